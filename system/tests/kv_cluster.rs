@@ -49,3 +49,5 @@ mod retries;
 mod security;
 #[path = "kv_cluster/traces.rs"]
 mod traces;
+#[path = "support/wall_clock.rs"]
+mod wall_clock;

@@ -1,47 +1,14 @@
 //! Leases while the clock on a wall is set: the leader is a process that is shown another time than this one.
 
-use std::{fs::File, os::unix::fs::FileExt, path::Path, process::Command, time::Duration};
+use std::{fs::File, os::unix::fs::FileExt, time::Duration};
 
 use queuebench_system::cluster::{ChangeError, ClusterKit, Options, Refusal};
 
 use crate::{
     processes::Process,
     support::{PATIENCE, eventually, options, until},
+    wall_clock::compile,
 };
-
-/// Shows a program the time on the wall as many seconds ahead as a file says. Other clocks stay as they are.
-const AHEAD: &str = r#"
-#define _GNU_SOURCE
-#include <fcntl.h>
-#include <stdlib.h>
-#include <sys/mman.h>
-#include <sys/syscall.h>
-#include <time.h>
-#include <unistd.h>
-
-static volatile long *ahead;
-
-__attribute__((constructor)) static void map_file(void) {
-    int file = open(getenv("CLOCK_AHEAD"), O_RDONLY);
-    void *mapped = mmap(0, sizeof(long), PROT_READ, MAP_SHARED, file, 0);
-    if (mapped == MAP_FAILED) abort();
-    ahead = mapped;
-}
-
-int clock_gettime(clockid_t clock, struct timespec *now) {
-    int failed = syscall(SYS_clock_gettime, clock, now);
-    if (!failed && clock == CLOCK_REALTIME && ahead) now->tv_sec += *ahead;
-    return failed;
-}
-"#;
-
-fn compile(directory: &Path) -> String {
-    let (source, library) = (directory.join("ahead.c"), directory.join("ahead.so"));
-    std::fs::write(&source, AHEAD).unwrap();
-    let compiled = Command::new("cc").args(["-shared", "-fPIC", "-o"]).args([&library, &source]).status();
-    assert!(compiled.unwrap().success());
-    library.display().to_string()
-}
 
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread")]

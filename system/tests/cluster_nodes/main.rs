@@ -20,3 +20,5 @@ mod released;
 mod security;
 mod storm;
 mod support;
+#[path = "../support/wall_clock.rs"]
+mod wall_clock;

@@ -55,6 +55,8 @@ pub(crate) struct Cluster {
     flags: Vec<String>,
     /// Between each node and each peer, if links can be cut.
     links: Vec<Vec<Link>>,
+    /// The library through which such a cluster's wall clocks are set.
+    clock: Option<String>,
 }
 
 impl Cluster {
@@ -94,6 +96,7 @@ impl Cluster {
             dir: TempDir::new().unwrap(),
             flags: flags.iter().map(ToString::to_string).chain(files).collect(),
             links: Vec::new(),
+            clock: None,
         };
         let ports: Vec<u16> = (0..size).map(|_| free_port()).collect();
         let urls: Vec<String> = ports.iter().map(|port| format!("{scheme}://127.0.0.1:{port}")).collect();
@@ -105,6 +108,8 @@ impl Cluster {
             cluster.flags.extend(detours);
         }
         if ways == Ways::Links {
+            cluster.clock = Some(crate::wall_clock::compile(cluster.dir.path()));
+            (0..size).for_each(|index| cluster.set_clock(index, 0));
             for _ in 0..size {
                 let to = ports.iter().map(|port| Link::open(*port));
                 cluster.links.push(futures_util::future::join_all(to).await);
@@ -183,6 +188,11 @@ impl Cluster {
                 command.arg(format!("--detour={url}=http://127.0.0.1:{}", link.port));
             }
         }
+        if let Some(library) = self.clock.as_ref().filter(|_| index < self.links.len()) {
+            command
+                .env("LD_PRELOAD", library)
+                .env("CLOCK_AHEAD", self.dir.path().join(format!("clock-{index}")));
+        }
         match &member.founders {
             Some(urls) => {
                 let peers: Vec<_> = urls.iter().filter(|url| **url != member.public).cloned().collect();
@@ -204,6 +214,20 @@ impl Cluster {
             self.links[apart][other].set(cut);
             self.links[other][apart].set(cut);
         }
+    }
+
+    /// The links that `from` opens to the others, and those that they open to it.
+    pub(crate) fn links_of(&self, from: usize) -> impl Iterator<Item = [&Link; 2]> {
+        let others = (0..self.links.len()).filter(move |other| *other != from);
+        others.map(move |other| [&self.links[from][other], &self.links[other][from]])
+    }
+
+    /// Sets a member's wall clock ahead, or back.
+    pub(crate) fn set_clock(&self, index: usize, seconds: i64) {
+        use std::os::unix::fs::FileExt as _;
+        let path = self.dir.path().join(format!("clock-{index}"));
+        let file = std::fs::File::options().write(true).create(true).truncate(false).open(path);
+        file.unwrap().write_all_at(&seconds.to_ne_bytes(), 0).unwrap();
     }
 
     /// Connections that a cut has silenced so far.

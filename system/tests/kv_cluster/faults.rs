@@ -194,13 +194,46 @@ impl Load {
     }
 }
 
+/// Cuts the leader off with answers on their way. They arrive after its successor has acknowledged a write, and before
+/// anything else does.
+async fn depose_with_late_answers(cluster: &Cluster, round: usize) {
+    const ON_THE_WAY: Duration = Duration::from_millis(30);
+    let old = cluster.leader().await;
+    cluster.links_of(old).for_each(|[out, _]| out.hold_answers.send_modify(|held| *held = true));
+    tokio::time::sleep(ON_THE_WAY).await;
+    cluster.links_of(old).flatten().for_each(|link| link.hold_requests.send_modify(|held| *held = true));
+    let others = [(old + 1) % 3, (old + 2) % 3];
+    cluster.wait_for_leader(&others).await;
+    assert_eq!(
+        cluster.write_at(&others, Method::PUT, "/kv/late", round.to_string()).await.status,
+        StatusCode::OK
+    );
+    let heal = async {
+        let answers = cluster.links_of(old).map(|[out, _]| &out.hold_answers);
+        for direction in answers.chain(cluster.links_of(old).flatten().map(|link| &link.hold_requests)) {
+            tokio::time::sleep(ON_THE_WAY).await;
+            direction.send_replace(false);
+        }
+    };
+    if let (Ok(read), ()) = tokio::join!(cluster.get(old, "/kv/late"), heal)
+        && [StatusCode::OK, StatusCode::NOT_FOUND].contains(&read.status)
+    {
+        assert_eq!(read.body, round.to_string(), "a stale read at the old leader");
+    }
+    cluster.wait_until_whole(old).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_acknowledged_write_is_lost_when_nodes_are_killed_under_load() {
     let kills = kills();
-    let mut cluster = Cluster::start(3, &["--snapshot-entries=200", FAST[0], FAST[1]]).await;
+    let mut cluster = Cluster::start_with_links(3, &["--snapshot-entries=200", FAST[0], FAST[1]]).await;
     let load = start_load(&cluster, 8);
     let (mut killed_leaders, mut slowest) = (0, Duration::ZERO);
     for round in 0..kills {
+        cluster.set_clock(round % 3, [3_600, -120, 0, 120][round % 4]);
+        if round % 5 == 1 {
+            depose_with_late_answers(&cluster, round).await;
+        }
         load.wait_for_progress(&cluster, 30).await;
         let leader = cluster.leader().await;
         let victim = if round % 2 == 0 { leader } else { round % 3 };

@@ -18,6 +18,9 @@ use tokio_util::task::AbortOnDropHandle;
 pub(crate) struct Link {
     pub(crate) port: u16,
     cut: watch::Sender<bool>,
+    /// Requests and answers that are held back arrive later, on the same connection.
+    pub(crate) hold_requests: watch::Sender<bool>,
+    pub(crate) hold_answers: watch::Sender<bool>,
     silenced: Arc<AtomicU64>,
     _task: AbortOnDropHandle<()>,
 }
@@ -28,24 +31,26 @@ impl Link {
         let port = listener.local_addr().unwrap().port();
         let (cut, state) = watch::channel(false);
         let silenced = Arc::new(AtomicU64::new(0));
+        let [(hold_requests, requests), (hold_answers, answers)] = [false; 2].map(watch::channel);
         let counter = silenced.clone();
         let task = tokio::spawn(async move {
             while let Ok((near, _)) = listener.accept().await {
                 let (state, counter) = (state.clone(), counter.clone());
+                let (requests, answers) = (requests.clone(), answers.clone());
                 tokio::spawn(async move {
                     if let Ok(far) = TcpStream::connect(("127.0.0.1", target)).await {
                         let _ = (near.set_nodelay(true), far.set_nodelay(true));
                         let ((near_in, near_out), (far_in, far_out)) = (near.into_split(), far.into_split());
                         // An end may have said all it has to say and still wait for answers.
                         let _ = tokio::try_join!(
-                            pass(near_in, far_out, state.clone(), &counter),
-                            pass(far_in, near_out, state, &counter),
+                            pass(near_in, far_out, state.clone(), requests, &counter),
+                            pass(far_in, near_out, state, answers, &counter),
                         );
                     }
                 });
             }
         });
-        Self { port, cut, silenced, _task: AbortOnDropHandle::new(task) }
+        Self { port, cut, hold_requests, hold_answers, silenced, _task: AbortOnDropHandle::new(task) }
     }
 
     pub(crate) fn set(&self, cut: bool) {
@@ -63,11 +68,13 @@ async fn pass(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
     mut cut: watch::Receiver<bool>,
+    mut held: watch::Receiver<bool>,
     silenced: &AtomicU64,
 ) -> std::io::Result<()> {
     let mut buffer = vec![0; 64 << 10];
     loop {
         let read = from.read(&mut buffer).await?;
+        let _ = held.wait_for(|held| !held).await;
         if *cut.borrow() {
             silenced.fetch_add(1, Ordering::Relaxed);
             let _ = cut.wait_for(|cut| !cut).await;
