@@ -67,7 +67,7 @@ impl PeerClient {
         let request = request.body(Full::new(body)).map_err(|error| broken(error.to_string()))?;
         let exchange = async {
             let response = self.client.request(request).await;
-            let response = response.map_err(|error| broken(error.to_string()))?;
+            let response = response.map_err(|error| broken(queuebench_raft::program::reason(&error)))?;
             let (parts, body) = response.into_parts();
             let read = Limited::new(body, ANSWER_BYTES_MAX).collect().await;
             let body = read.map_err(|error| broken(error.to_string()))?.to_bytes();

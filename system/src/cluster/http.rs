@@ -36,7 +36,7 @@ use super::{
     client::RAFT_ID_HEADER,
     kit::ClusterKit,
     state::MAX_VALUE_BYTES,
-    tls::{Remote, SecureListener, authorized, is_peer},
+    tls::{Remote, SecureListener, authorized, is_admin, is_peer},
 };
 use queuebench_raft::{
     network,
@@ -56,11 +56,13 @@ pub(super) fn router(kit: ClusterKit) -> Router {
         .route("/internal/whereabouts", post(change::whereabouts))
         .route("/join", any(change::join))
         .route_layer(middleware::from_fn_with_state(kit.clone(), authorize_peer));
-    let guarded = Router::new()
+    let admin = Router::new()
         .route("/remove-node", post(change::remove_node))
+        .route("/rebalance", post(change::rebalance))
+        .route_layer(middleware::from_fn_with_state(kit.clone(), authorize_admin));
+    let guarded = Router::new()
         .route("/backup", get(query::backup))
         .route("/rebalance/plan", get(query::plan))
-        .route("/rebalance", post(change::rebalance))
         .route(
             "/custom-data/{*key}",
             get(query::custom_data)
@@ -87,6 +89,7 @@ pub(super) fn router(kit: ClusterKit) -> Router {
         open = open.route_layer(middleware::from_fn_with_state(kit.clone(), authorize));
     }
     open.merge(members_only)
+        .merge(admin)
         .merge(guarded)
         .merge(probes)
         .fallback(|| async { text(StatusCode::NOT_FOUND, "404 page not found\n") })
@@ -112,6 +115,16 @@ async fn around(State(kit): State<ClusterKit>, request: Request, next: Next) -> 
 
 async fn authorize(State(kit): State<ClusterKit>, request: Request, next: Next) -> Response {
     enter(authorized(&kit.0.settings.options, remote(&request), request.headers()), request, next).await
+}
+
+async fn authorize_admin(State(kit): State<ClusterKit>, request: Request, next: Next) -> Response {
+    let options = &kit.0.settings.options;
+    match is_admin(options, remote(&request), request.headers()) {
+        false if options.admin_token.is_some() => {
+            text(StatusCode::UNAUTHORIZED, "this route asks for the admin token\n")
+        }
+        may => enter(may, request, next).await,
+    }
 }
 
 async fn authorize_peer(State(kit): State<ClusterKit>, request: Request, next: Next) -> Response {

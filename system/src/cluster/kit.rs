@@ -100,6 +100,7 @@ impl fmt::Debug for ClusterKit {
 }
 
 pub(super) struct Inner {
+    pub(super) certificate: Option<Arc<queuebench_service::certificates::Certificate>>,
     pub(super) settings: Settings,
     pub(super) machine: Arc<ClusterMachine>,
     pub(super) raft: Arc<RaftNode<ClusterMachine>>,
@@ -201,6 +202,7 @@ impl ClusterKit {
         let raft = RaftNode::start(config, machine.clone()).await?;
         let inner = Arc::new(Inner {
             client,
+            certificate: tls.map(|tls| tls.certificate),
             incarnation: uuid::Uuid::new_v4().as_u64_pair().0 >> 1,
             joining: Mutex::default(),
             met: Mutex::default(),

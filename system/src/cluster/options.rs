@@ -62,6 +62,8 @@ pub struct Options {
     pub snapshot_entries: u64,
     /// Asked for on joining, changing anything, custom data and between members; none asks for nothing.
     pub shared_secret: Option<String>,
+    /// Asked for on removing members and rebalancing over HTTP, in place of the secret or a certificate.
+    pub admin_token: Option<String>,
     /// Encrypts HTTP and Raft, and may know members by their certificates.
     pub tls: Option<TlsOptions>,
     /// Whether looking at members, partitions and figures asks for the same as changing them. Only the probes
@@ -95,6 +97,7 @@ impl Default for Options {
             rebalance_delay: Duration::from_millis(250),
             snapshot_entries: DEFAULT_SNAPSHOT_ENTRIES,
             shared_secret: None,
+            admin_token: None,
             tls: None,
             protect_reads: false,
             force_new_cluster: false,
@@ -222,6 +225,11 @@ impl Options {
             }
             _ => Ok(()),
         });
+        note(
+            self.admin_token.iter().try_for_each(|token| {
+                queuebench_service::bearer::read("CLUSTER_ADMIN_TOKEN", token).map(drop)
+            }),
+        );
         let guarded = self.shared_secret.is_some()
             || self.tls.as_ref().is_some_and(|tls| tls.require_client_certificates);
         note(

@@ -75,6 +75,9 @@ pub struct Args {
     /// Asked for on joining and changing anything
     #[arg(long, env = "CLUSTER_SECRET", hide_env_values = true)]
     secret: Option<String>,
+    /// Asked for on removing members and rebalancing, in place of the secret
+    #[arg(long, env = "CLUSTER_ADMIN_TOKEN", hide_env_values = true)]
+    admin_token: Option<String>,
     /// Ask for the secret, or a certificate, on looking too; only /health and /ready stay open
     #[arg(long, env = "CLUSTER_PROTECT_READS", action = clap::ArgAction::Set, default_value = "false", value_parser = clap::builder::FalseyValueParser::new())]
     protect_reads: bool,
@@ -147,6 +150,7 @@ impl Args {
             // What is given by name goes before what is given by port.
             services: store.into_iter().chain(self.services).collect(),
             shared_secret: self.secret.filter(|secret| !secret.is_empty()),
+            admin_token: self.admin_token,
             tls,
             protect_reads: self.protect_reads,
             force_new_cluster: self.force_new_cluster,

@@ -30,7 +30,8 @@
 //! # });
 //! ```
 
-use http::{HeaderMap, header};
+use http::HeaderMap;
+use queuebench_service::bearer;
 
 use super::options::Options;
 pub use queuebench_raft::tls::TlsOptions;
@@ -44,9 +45,15 @@ pub(super) fn authorized(options: &Options, remote: Option<Remote>, headers: &He
         return true;
     }
     let Some(secret) = &options.shared_secret else { return !by_certificate };
-    let given = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
-    let given = given.and_then(|value| value.strip_prefix("Bearer ")).unwrap_or_default();
-    same(given.as_bytes(), secret.as_bytes())
+    bearer::carries(headers, secret)
+}
+
+/// Whether a request may remove members and rebalance. Where there is an admin token, nothing else opens that.
+pub(super) fn is_admin(options: &Options, remote: Option<Remote>, headers: &HeaderMap) -> bool {
+    match &options.admin_token {
+        Some(token) => bearer::carries(headers, token.trim_end()),
+        None => authorized(options, remote, headers),
+    }
 }
 
 /// Whether a request may join, replicate, or say what only members say. Members show their certificates wherever there is
@@ -62,24 +69,16 @@ pub(super) fn warn_of_strangers(options: &Options) {
     if options.shared_secret.is_some() || certified {
         return;
     }
-    if options.tls.is_some() {
-        tracing::warn!(
-            "whoever reaches this node may remove members, rebalance, and read and change custom data: set \
-             CLUSTER_SECRET, or TLS_CLIENT_CERTIFICATES=true"
-        );
-    } else {
-        tracing::warn!(
-            "whoever reaches this node may join, replicate, remove members, and read and change everything: set \
-             CLUSTER_SECRET, or TLS_CERT, TLS_KEY and TLS_AUTHORITY with TLS_CLIENT_CERTIFICATES=true"
-        );
-    }
-}
-
-/// Compares without telling by its time how much is right.
-fn same(given: &[u8], wanted: &[u8]) -> bool {
-    use sha2::{Digest, Sha256};
-    let (given, wanted) = (Sha256::digest(given), Sha256::digest(wanted));
-    given.iter().zip(&wanted).fold(0, |differs, (a, b)| differs | (a ^ b)) == 0
+    let (replicate, closed_by) = match options.tls {
+        Some(_) => ("", "TLS_CLIENT_CERTIFICATES=true"),
+        None => {
+            ("join, replicate, ", "TLS_CERT, TLS_KEY and TLS_AUTHORITY with TLS_CLIENT_CERTIFICATES=true")
+        }
+    };
+    let administer = if options.admin_token.is_none() { "remove members, rebalance, " } else { "" };
+    tracing::warn!(
+        "whoever reaches this node may {replicate}{administer}read and change custom data: set CLUSTER_SECRET, or {closed_by}"
+    );
 }
 
 #[cfg(test)]

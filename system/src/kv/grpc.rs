@@ -17,9 +17,10 @@ use tonic::{Status, service::Routes};
 use tower::ServiceExt as _;
 
 use super::{
-    http::{Access, Api},
-    room::{BODY_TIMEOUT, Room, Taken},
-    service::REQUEST_BYTES_MAX,
+    access::{Access, Caller, audit},
+    http::Api,
+    room::{BODY_TIMEOUT, Taken},
+    service::{Kv, REQUEST_BYTES_MAX},
 };
 use queuebench_raft::{
     node::StartError,
@@ -102,13 +103,13 @@ fn router(api: &Api, requests: Arc<RequestMetrics>) -> Result<Router, StartError
     let keys = KeyValueServer::new(keys::Keys(api.kv.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let cluster = ClusterServer::new(cluster::Members { kv: api.kv.clone(), client: api.client.clone() });
     let routes = Routes::new(keys).add_service(cluster).add_service(health).add_service(reflection);
-    let around = middleware::from_fn_with_state((api.access, requests, api.kv.room().clone()), around);
+    let around = middleware::from_fn_with_state((api.access.clone(), requests, api.kv.clone()), around);
     Ok(routes.prepare().into_axum_router().layer(around))
 }
 
 /// Admits, bounds and counts.
 async fn around(
-    State((access, requests, room)): State<(Access, Arc<RequestMetrics>, Room)>,
+    State((access, requests, kv)): State<(Arc<Access>, Arc<RequestMetrics>, Arc<Kv>)>,
     ConnectInfo(remote): ConnectInfo<Remote>,
     request: Request,
     next: Next,
@@ -117,11 +118,14 @@ async fn around(
     let path = request.uri().path();
     let route = METHODS.into_iter().find(|method| path == *method).unwrap_or(UNMATCHED);
     let method = request.method().clone();
-    if !access.admits(route, remote) {
-        let refused = Status::unauthenticated("this node asks for a certificate of its cluster's authority");
-        return refused.into_http::<Body>().into_response();
+    let is_admin = path.strip_prefix("/queuebench.kv.v1.Cluster/").is_some_and(|method| method != "Status");
+    if let Err(missing) =
+        access.admit(if is_admin { Caller::Admin } else { Caller::Client }, remote, request.headers())
+    {
+        return Status::unauthenticated(missing).into_http::<Body>().into_response();
     }
-    let (taken, many) = (Taken::of(room), path.starts_with(REFLECTION));
+    let _audit = is_admin.then(|| audit(&kv, route.to_owned(), remote));
+    let (taken, many) = (Taken::of(kv.room().clone()), path.starts_with(REFLECTION));
     let request = request.map(|body| Body::new(Bounded::new(body, taken.clone(), BODY_TIMEOUT, many)));
     let response = next.run(request).await;
     drop(taken);

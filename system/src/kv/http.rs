@@ -19,12 +19,15 @@ use hyper_util::rt::TokioIo;
 use tokio_util::task::TaskTracker;
 use tower::ServiceExt as _;
 
-use super::{client::HttpClient, service::Kv};
+use super::{
+    access::{Access, Caller, audit},
+    client::HttpClient,
+    service::Kv,
+};
 use answer::Failure;
 use queuebench_raft::{
     network,
     serve::{Guest, Service},
-    tls::Remote,
 };
 use queuebench_service::telemetry::{
     metrics::Registry,
@@ -41,7 +44,7 @@ pub(crate) struct Api {
     pub(super) kv: Arc<Kv>,
     pub(super) client: HttpClient,
     pub(super) registry: Arc<Registry>,
-    pub(super) access: Access,
+    pub(super) access: Arc<Access>,
     pub(super) requests: Arc<RequestMetrics>,
     pub(super) serves: Serves,
     pub(super) peers: TaskTracker,
@@ -56,17 +59,6 @@ pub(super) enum Serves {
     Clients(Arc<str>),
     /// Peers.
     Peers,
-}
-
-/// Who must show a certificate.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Access {
-    /// Nobody: there is no TLS.
-    Open,
-    /// Peers.
-    Peers,
-    /// Peers and clients.
-    All,
 }
 
 const HEALTH: &str = "/healthz";
@@ -146,30 +138,27 @@ async fn respond(front: &Shared, guest: Guest, request: Request) -> Response {
         let known = |route: &&str| path == *route || (*route == MEMBERS && path.starts_with(MEMBERS));
         ROUTES.into_iter().find(known).unwrap_or(UNMATCHED)
     };
+    let caller = match route {
+        HEALTH | READY => Caller::Probe,
+        network::PATH => Caller::Peer,
+        MEMBERS | "/raft/transfer" | "/alarms" if !method.is_safe() => Caller::Admin,
+        _ => Caller::Client,
+    };
     let response = if guest.crowded && ![network::PATH, HEALTH, READY, METRICS].contains(&route) {
         Failure::crowded().into_response()
-    } else if !api.access.admits(route, guest.remote) {
-        Failure::forbidden("this node asks for a certificate of its cluster's authority").into_response()
+    } else if let Err(missing) = api.access.admit(caller, guest.remote, request.headers()) {
+        Failure::forbidden(missing).into_response()
     } else if matches!(api.serves, Serves::Peers) && route != network::PATH {
         Failure::not_found("this port is for peers").into_response()
     } else if route == "/kv" {
         keys::handle(api, request).await
     } else {
+        let asked = (caller == Caller::Admin).then(|| format!("{method} {path}"));
+        let _audit = asked.map(|asked| audit(&api.kv, asked, guest.remote));
         router.clone().oneshot(request).await.into_response()
     };
     api.requests.record(&method, route, response.status(), began.elapsed());
     response
-}
-
-impl Access {
-    pub(super) fn admits(self, route: &str, remote: Remote) -> bool {
-        match self {
-            _ if remote.certified => true,
-            Self::Open => true,
-            Self::Peers => route != network::PATH,
-            Self::All => route == HEALTH || route == READY,
-        }
-    }
 }
 
 async fn prometheus(State(api): State<Api>) -> Response {

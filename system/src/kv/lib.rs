@@ -6,7 +6,30 @@
 //! `snapshot` (its form on disk), [`service`] (writes and reads with their limits), `integrity` (whether all
 //! members have the same state), `forward` (writes at a member that does not lead), `http` and [`grpc`] (the
 //! APIs), [`server`], [`client`].
+//!
+//! A store of one member, and a client:
+//!
+//! ```
+//! use std::time::Duration;
+//!
+//! use queuebench_kv::{client::KvClient, server::KvServer};
+//! use queuebench_raft::{identity::Membership, node::NodeConfig};
+//!
+//! # #[tokio::main]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let data = tempfile::tempdir()?;
+//! let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+//! let urls = vec![format!("http://{}", listener.local_addr()?)];
+//! let node = NodeConfig::new("kv1", &urls[0], Membership::Founder(urls.clone()), data.path());
+//! let server = KvServer::start(listener.into(), node.into()).await?;
+//!
+//! KvClient::new(&urls, Duration::from_secs(30)).put(b"greeting", "hello".into()).await?;
+//! server.shutdown().await;
+//! # Ok(())
+//! # }
+//! ```
 
+mod access;
 pub mod client;
 pub mod command;
 mod forward;

@@ -16,7 +16,7 @@ use opentelemetry::trace::TracerProvider as _;
 use tokio::{net::TcpListener, signal::unix::SignalKind};
 
 use super::{
-    server::{KvConfig, KvServer, Listeners},
+    server::{KvConfig, KvServer, Listeners, Secrets},
     service::Limits,
 };
 use queuebench_raft::{
@@ -25,7 +25,7 @@ use queuebench_raft::{
     program,
     tls::TlsOptions,
 };
-use queuebench_service::{listen::listen_at, telemetry::logging};
+use queuebench_service::{bearer, listen::listen_at, telemetry::logging};
 
 /// A member of a durable, linearizable key-value cluster.
 #[derive(Debug, Parser)]
@@ -98,6 +98,12 @@ pub struct Args {
     /// Ask clients for a certificate of that authority too, not only peers
     #[arg(long, env = "KV_TLS_CLIENT_CERTIFICATES", value_parser = FalseyValueParser::new(), requires = "tls_cert")]
     tls_client_certificates: bool,
+    /// What members must show each other to replicate; the same on all of them
+    #[arg(long, env = "KV_CLUSTER_SECRET", hide_env_values = true)]
+    cluster_secret: Option<String>,
+    /// Bearer token for changing members, transferring leadership and clearing alarms
+    #[arg(long, env = "KV_ADMIN_TOKEN", hide_env_values = true)]
+    admin_token: Option<String>,
     /// Where to export traces by OTLP (gRPC), as in http://localhost:4317; off if not given
     #[arg(long, env = "OTEL_EXPORTER_OTLP_ENDPOINT")]
     otlp_endpoint: Option<String>,
@@ -178,18 +184,14 @@ impl Args {
         })
     }
 
-    /// What this node lets everybody do who reaches it, and the flags that close that.
-    fn open_to_all(&self) -> Option<(&'static str, &'static str)> {
-        match (self.tls_cert.is_some(), self.tls_client_certificates) {
-            (false, _) => {
-                let may = "read and write every key, replicate, and change the members";
-                Some((may, "--tls-cert with --tls-client-certificates"))
-            }
-            (true, false) => {
-                Some(("read and write every key and change the members", "--tls-client-certificates"))
-            }
-            (true, true) => None,
-        }
+    fn secrets(&self) -> Result<Secrets, String> {
+        let read = |setting, text: &Option<String>| {
+            text.as_ref().map(|text| bearer::read(setting, text)).transpose()
+        };
+        Ok(Secrets {
+            cluster: read("KV_CLUSTER_SECRET", &self.cluster_secret)?,
+            admin: read("KV_ADMIN_TOKEN", &self.admin_token)?,
+        })
     }
 
     fn limits(&self) -> Limits {
@@ -254,7 +256,7 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     let tracer = traces.as_ref().map(|traces| traces.tracer("kvnode"));
     let connections = args.connections.map(NonZeroUsize::get);
     let config = KvConfig { node, limits: args.limits(), tls: args.tls(), tracer, connections };
-    let server = KvServer::start(listeners, config).await?;
+    let server = KvServer::start_with_secrets(listeners, config, args.secrets()?).await?;
     if flush_in_place {
         watchdog::watch_from_outside(server.kv().node(), |reason| {
             tracing::error!(reason, "this node ends");
@@ -262,9 +264,6 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
         })?;
     }
     tracing::info!(id = args.id, address = %server.address(), url, "serving");
-    if let Some((may, closed_by)) = args.open_to_all() {
-        tracing::warn!(address = %server.address(), "without a log-in, whoever reaches this port may {may}; {closed_by} closes that");
-    }
     let ended = until_asked_to_end(server).await;
     if let Some(traces) = traces {
         // Sends what is left, and waits for that.

@@ -6,10 +6,12 @@ use opentelemetry_sdk::trace::SdkTracer;
 use tokio::{net::TcpListener, task::JoinSet};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
+pub use super::access::Secrets;
 use super::{
+    access::Access,
     client::HttpClient,
     grpc,
-    http::{Access, Api, Front, Serves},
+    http::{Api, Front, Serves},
     machine::KvMachine,
     service::{Kv, Limits},
 };
@@ -98,6 +100,27 @@ impl KvServer {
         config: KvConfig,
         disk: Arc<dyn Disk>,
     ) -> Result<Self, StartError> {
+        Self::launch(listeners, config, disk, Secrets::default()).await
+    }
+
+    /// As [`KvServer::start`], with secrets for peers and administrators.
+    ///
+    /// # Errors
+    /// As [`KvServer::start`].
+    pub async fn start_with_secrets(
+        listeners: Listeners,
+        config: KvConfig,
+        secrets: Secrets,
+    ) -> Result<Self, StartError> {
+        Self::launch(listeners, config, Arc::new(RealDisk), secrets).await
+    }
+
+    async fn launch(
+        listeners: Listeners,
+        config: KvConfig,
+        disk: Arc<dyn Disk>,
+        secrets: Secrets,
+    ) -> Result<Self, StartError> {
         let port = |listener: &TcpListener| {
             listener.local_addr().map_err(|error| StartError::Config(format!("listener: {error}")))
         };
@@ -106,23 +129,27 @@ impl KvServer {
         let tls = config.tls.as_ref().map(Tls::load).transpose()?;
         let client_tls = tls.as_ref().map(|tls| tls.client.clone());
         let node = NodeConfig {
-            dial: Dial::new(client_tls.clone(), None),
+            dial: Dial::new(client_tls.clone(), secrets.cluster.as_deref()),
             timeline: config.tracer.is_some(),
             ..config.node
         };
         let (url, registry) = (node.url.clone(), node.registry.clone());
         process::register(&registry);
+        if let Some(tls) = &tls {
+            tls.certificate.show(&registry);
+        }
+        let access = Access { tls: config.tls, secrets };
+        let may = access.open_to_all().join(", ");
+        if !may.is_empty() {
+            tracing::warn!(%address, "without a log-in, whoever reaches this port may {may}");
+        }
         let node = Node::start_on(node, Arc::new(KvMachine::default()), disk).await?;
         let kv = Kv::new(node, config.limits, &registry, config.tracer);
         let requests = |total, duration| Arc::new(RequestMetrics::new(registry.clone(), total, duration));
         let api = Api {
             kv: kv.clone(),
             client: HttpClient::with_tls(client_tls),
-            access: match &config.tls {
-                None => Access::Open,
-                Some(tls) if tls.require_client_certificates => Access::All,
-                Some(_) => Access::Peers,
-            },
+            access: Arc::new(access),
             requests: requests("http_requests_total", "http_request_duration_seconds"),
             registry: registry.clone(),
             serves: peers_port.map_or(Serves::All, |port| Serves::Clients(at_port(&url, port).into())),

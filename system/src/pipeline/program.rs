@@ -234,6 +234,7 @@ async fn serve<C: Part, R: Running>(
         Err(error) => return fail(program, &error.to_string()),
     };
     queuebench_service::open_files::raise_limit();
+    queuebench_service::heap::trim_periodically();
     let signals = signal(SignalKind::interrupt()).and_then(|int| Ok((int, signal(SignalKind::terminate())?)));
     let (mut interrupt, mut terminate) = match signals {
         Ok(signals) => signals,

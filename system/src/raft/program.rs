@@ -39,6 +39,7 @@ pub fn run(
         tracing::warn!("{complaint}");
     }
     open_files::raise_limit();
+    queuebench_service::heap::trim_periodically();
     let mut runtime = match threads.get() {
         // Without a second thread nothing has to be handed over, and no thread woken for it.
         1 => tokio::runtime::Builder::new_current_thread(),
@@ -67,7 +68,7 @@ pub fn run(
 }
 
 /// An error with its causes, each said once: a full disk shows at the end only.
-pub(crate) fn reason(error: &dyn Error) -> String {
+pub fn reason(error: &dyn Error) -> String {
     let mut reason = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {

@@ -15,6 +15,7 @@ use std::{
     time::Duration,
 };
 
+use queuebench_service::certificates::{Certificate, log_refusal};
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
@@ -62,6 +63,8 @@ pub struct Tls {
     pub acceptor: TlsAcceptor,
     /// For whom this side goes to.
     pub client: Arc<ClientConfig>,
+    /// The node's own, which both show. It is read again when its files change.
+    pub certificate: Arc<Certificate>,
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
@@ -123,25 +126,27 @@ impl Tls {
     /// Reads the files that the options name.
     ///
     /// # Errors
-    /// A file that cannot be read, or a key that does not fit its certificate.
+    /// A file that cannot be read, a key that does not fit its certificate, or a certificate that has expired or is
+    /// another authority's.
     pub fn load(options: &TlsOptions) -> Result<Self, TlsError> {
-        let (chain, key) = identity(&options.certificates, &options.key)?;
+        let roots = roots(&options.authority)?;
+        let certificate = Certificate::signed_by(&options.certificates, &options.key, Some(roots.clone()))
+            .map_err(failed)?;
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let verifier =
-            WebPkiClientVerifier::builder_with_provider(roots(&options.authority)?, provider.clone())
-                .allow_unauthenticated()
-                .build()
-                .map_err(failed)?;
+        let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider.clone())
+            .allow_unauthenticated()
+            .build()
+            .map_err(failed)?;
         let mut server = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(failed)?
             .with_client_cert_verifier(verifier)
-            .with_single_cert(chain, key)
-            .map_err(failed)?;
+            .with_cert_resolver(certificate.clone());
         // gRPC clients insist on being told that they may speak HTTP/2.
         server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        let client = client(&options.authority, Some((&options.certificates, &options.key)))?;
-        Ok(Self { acceptor: TlsAcceptor::from(Arc::new(server)), client })
+        let mut client = client(&options.authority, None)?;
+        Arc::make_mut(&mut client).client_auth_cert_resolver = certificate.clone();
+        Ok(Self { acceptor: TlsAcceptor::from(Arc::new(server)), client, certificate })
     }
 }
 
@@ -206,7 +211,7 @@ async fn handshake(acceptor: TlsAcceptor, tcp: TcpStream, address: SocketAddr) -
             Some((Box::new(stream), Remote { address, certified }))
         }
         Ok(Err(error)) => {
-            tracing::debug!(%address, %error, "a TLS handshake failed");
+            log_refusal(address.ip(), &error);
             None
         }
         Err(_) => None,

@@ -41,6 +41,8 @@ pub struct Certificate {
 struct Files {
     chain: PathBuf,
     key: PathBuf,
+    /// Who must have signed it, where that is known.
+    authority: Option<Arc<RootCertStore>>,
 }
 
 #[derive(Clone, Debug)]
@@ -62,7 +64,19 @@ impl Certificate {
     /// # Errors
     /// A file that cannot be read, a key that belongs to another certificate, or one that has expired.
     pub fn load(chain: &Path, key: &Path) -> Result<Arc<Self>, CertificateError> {
-        let files = Files { chain: chain.to_owned(), key: key.to_owned() };
+        Self::signed_by(chain, key, None)
+    }
+
+    /// The same for a certificate that its peers check against `authority`.
+    ///
+    /// # Errors
+    /// As [`load`](Self::load), and a certificate that they would refuse.
+    pub fn signed_by(
+        chain: &Path,
+        key: &Path,
+        authority: Option<Arc<RootCertStore>>,
+    ) -> Result<Arc<Self>, CertificateError> {
+        let files = Files { chain: chain.to_owned(), key: key.to_owned(), authority };
         let contents = files.read()?;
         let shown = RwLock::new(files.parse(&contents)?);
         let looked = Mutex::new(Looked { at: Instant::now(), contents, reminded: None });
@@ -129,6 +143,56 @@ impl ResolvesServerCert for Certificate {
     }
 }
 
+impl rustls::client::ResolvesClientCert for Certificate {
+    fn resolve(&self, _: &[&[u8]], _: &[rustls::SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        self.look();
+        Some(Arc::clone(&self.shown.read().key))
+    }
+
+    fn has_certs(&self) -> bool {
+        true
+    }
+}
+
+/// Why a connection failed, in plain words, if either side refused the other's certificate.
+pub fn refusal(error: &std::io::Error) -> Option<String> {
+    explain(error.get_ref()?.downcast_ref()?)
+}
+
+fn explain(error: &rustls::Error) -> Option<String> {
+    use rustls::AlertDescription as Alert;
+    use rustls::Error::{AlertReceived, InvalidCertificate};
+
+    let ours = |reason| format!("the other side refused our certificate: {reason}");
+    Some(match error {
+        InvalidCertificate(Fault::ExpiredContext { not_after, .. }) => {
+            format!(
+                "the certificate expired on {}",
+                date(UNIX_EPOCH + Duration::from_secs(not_after.as_secs()))
+            )
+        }
+        // Another authority of the same name shows as a bad signature.
+        InvalidCertificate(Fault::UnknownIssuer | Fault::BadSignature) => {
+            "the certificate is signed by another authority".to_owned()
+        }
+        InvalidCertificate(other) => format!("the certificate is not valid: {other}"),
+        AlertReceived(Alert::CertificateExpired) => ours("it has expired"),
+        AlertReceived(Alert::UnknownCA | Alert::DecryptError) => ours("it is signed by another authority"),
+        AlertReceived(Alert::BadCertificate | Alert::CertificateUnknown | Alert::UnsupportedCertificate) => {
+            ours("it is not valid for this name or use")
+        }
+        _ => return None,
+    })
+}
+
+/// Logs a handshake that failed over a certificate, once a minute for each host and reason.
+pub fn log_refusal(from: std::net::IpAddr, error: &std::io::Error) {
+    match refusal(error).filter(|reason| crate::telemetry::throttle::allows((from, reason))) {
+        Some(reason) => tracing::warn!(%from, reason, "a TLS handshake failed"),
+        None => tracing::debug!(%from, %error, "a TLS handshake failed"),
+    }
+}
+
 impl Files {
     fn read(&self) -> Result<[Vec<u8>; 2], CertificateError> {
         let read = |path: &Path| std::fs::read(path).map_err(|error| fault(path, &error));
@@ -148,6 +212,20 @@ impl Files {
         }
         let private = PrivateKeyDer::from_pem_slice(key).map_err(|error| fault(&self.key, &error))?;
         let provider = rustls::crypto::ring::default_provider();
+        if let Some(roots) = &self.authority {
+            let (between, algorithms) = (&certificates[1..], provider.signature_verification_algorithms.all);
+            ParsedCertificate::try_from(first)
+                .and_then(|own| {
+                    verify_server_cert_signed_by_trust_anchor(
+                        &own,
+                        roots,
+                        between,
+                        UnixTime::now(),
+                        algorithms,
+                    )
+                })
+                .map_err(|error| fault(&self.chain, &explain(&error).unwrap_or_else(|| error.to_string())))?;
+        }
         let key = CertifiedKey::from_der(certificates, private, &provider).map_err(|error| match error {
             rustls::Error::InconsistentKeys(_) => {
                 fault(&self.key, &format!("not the key of the certificate in {}", self.chain.display()))

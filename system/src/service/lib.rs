@@ -2,7 +2,10 @@
 
 #[doc(hidden)]
 pub mod arriving;
+#[doc(hidden)]
+pub mod bearer;
 pub mod certificates;
+pub mod heap;
 #[doc(hidden)]
 pub mod listen;
 pub mod open_files;

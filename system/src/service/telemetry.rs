@@ -9,4 +9,6 @@ pub mod metrics;
 pub mod process;
 #[doc(hidden)]
 pub mod requests;
+#[doc(hidden)]
+pub mod throttle;
 pub mod trace_context;

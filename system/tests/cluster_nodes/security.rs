@@ -186,3 +186,30 @@ async fn a_certificate_that_cannot_be_read_is_named() {
     let error = error.await.unwrap_err();
     assert!(error.to_string().contains("/nonexistent/node.key"), "{error}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_an_admin_token_a_certificate_administers_nothing() {
+    let directory = tempfile::tempdir().unwrap();
+    let tls = certificates(directory.path());
+    let address = format!("127.0.0.1:{}", crate::ports::free_port());
+    let kit = ClusterKit::builder("node-1", &address).raft_addr("127.0.0.1:0").replication_factor(1);
+    let kit = kit
+        .data_dir(directory.path().join("data"))
+        .tls(tls.clone())
+        .admin_token("root\n")
+        .start()
+        .await
+        .unwrap();
+    kit.wait_for_partitions(crate::support::PATIENCE).await.unwrap();
+    let member = connector(&tls, true);
+    for path in ["/rebalance", "/remove-node"] {
+        assert_eq!(status(&member, &address, "POST", path, "").await, "401");
+    }
+    assert_eq!(
+        status(&member, &address, "POST", "/rebalance", "Authorization: Bearer root\r\n").await,
+        "200"
+    );
+    let (_, metrics) = ask_secured(&member, &address, "GET", "/metrics/prometheus", "").await.unwrap();
+    assert!(metrics.contains("tls_certificate_expires_timestamp_seconds"), "{metrics}");
+    kit.stop().await;
+}

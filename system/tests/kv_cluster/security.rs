@@ -2,9 +2,15 @@
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use queuebench_system::{kv::client::HttpClient, raft::tls::client};
+use queuebench_system::{
+    kv::client::HttpClient,
+    raft::tls::{Tls, TlsOptions, client},
+};
 
-use crate::{certificates::certificates, cluster::Cluster};
+use crate::{
+    certificates::certificates,
+    cluster::{Cluster, HEAL},
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_replicate_over_tls_and_clients_show_what_is_asked_for() {
@@ -26,4 +32,95 @@ async fn members_replicate_over_tls_and_clients_show_what_is_asked_for() {
         assert_eq!(refused.status, StatusCode::FORBIDDEN);
         assert!(HttpClient::new().get(&format!("{url}/readyz")).await.is_err());
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn administration_and_replication_each_have_their_own_secret() {
+    use queuebench_system::kv::grpc::proto::{RemoveMemberRequest, cluster_client::ClusterClient};
+
+    let cluster = Cluster::start(3, &["--admin-token=root", "--cluster-secret=peer"]).await;
+    assert_eq!(cluster.write(Method::PUT, "/kv/k", "v").await.status, StatusCode::OK);
+    let leader = cluster.leader().await;
+    let ask = async |method, path: &str, token: &str| {
+        let url = format!("{}{path}", cluster.members[leader].url);
+        let headers = [("authorization", &*format!("Bearer {token}"))];
+        cluster.client.send(method, &url, &headers, Bytes::new(), HEAL).await.unwrap().status
+    };
+    let id = cluster.members[(leader + 1) % 3].name.clone();
+    let member = format!("/raft/members/{id}");
+    for (method, path, token) in [
+        (Method::DELETE, &*member, "peer"),
+        (Method::POST, "/raft/members", "rootroot"),
+        (Method::POST, "/raft/transfer", "roo"),
+        (Method::DELETE, "/alarms", ""),
+        (Method::POST, "/raft/stream", "root"),
+    ] {
+        assert_eq!(ask(method, path, token).await, StatusCode::FORBIDDEN, "{path}");
+    }
+    let grpc = ClusterClient::connect(format!("http://127.0.0.1:{}", cluster.members[leader].grpc_port));
+    let refused = grpc.await.unwrap().remove_member(RemoveMemberRequest { id }).await.unwrap_err();
+    assert_eq!(refused.code(), tonic::Code::Unauthenticated);
+    assert_eq!(ask(Method::GET, "/raft/members", "").await, StatusCode::OK);
+    assert_eq!(ask(Method::DELETE, &member, "root").await, StatusCode::OK);
+    let log = cluster.log_of(leader);
+    assert!(log.contains(&format!("{member}\" asked_by=127.0.0.1:")), "{log}");
+    assert!(log.contains("may read and write every key") && !log.contains("KV_ADMIN_TOKEN"), "{log}");
+}
+
+#[test]
+fn a_node_refuses_its_own_certificate_when_its_peers_would() {
+    let (folder, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let tls = certificates(folder.path());
+    for (options, reason) in [
+        (
+            TlsOptions { certificates: folder.path().join("expired.pem"), ..tls.clone() },
+            "expired on 2020-01-01",
+        ),
+        (
+            TlsOptions { authority: certificates(other.path()).authority, ..tls },
+            "signed by another authority",
+        ),
+    ] {
+        let error = Tls::load(&options).unwrap_err().to_string();
+        assert!(error.contains(reason), "{error}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn certificates_are_renewed_in_place_and_a_foreign_one_is_explained_once_on_both_sides() {
+    let folder = tempfile::tempdir().unwrap();
+    let tls = certificates(folder.path());
+    let mut cluster = Cluster::start_secure(3, &[], &tls).await;
+    std::fs::copy(folder.path().join("renewed.pem"), &tls.certificates).unwrap();
+    let renewed = async |cluster: &Cluster| {
+        let metrics = cluster.get(0, "/metrics").await.ok()?.body;
+        String::from_utf8_lossy(&metrics)
+            .contains("tls_certificate_expires_timestamp_seconds 4102444800")
+            .then_some(())
+    };
+    cluster.until("the new certificate is in use", renewed).await;
+
+    let leader = cluster.leader().await;
+    let stranger = (leader + 1) % 3;
+    cluster.kill(stranger);
+    // A new authority in the same files: running members keep what they have, and a new start takes it.
+    certificates(folder.path());
+    cluster.spawn(stranger);
+    let member = format!("member={}", cluster.members[stranger].name);
+    let lines = |cluster: &Cluster, index, word: &str| {
+        cluster
+            .log_of(index)
+            .lines()
+            .filter(|line| line.contains(word) && line.contains("another authority"))
+            .count()
+    };
+    let explained = async |cluster: &Cluster| {
+        (lines(cluster, leader, &member) > 0 && lines(cluster, stranger, "refused our certificate") > 0)
+            .then_some(())
+    };
+    cluster.until("both sides say why", explained).await;
+    for _ in 0..200 {
+        cluster.write_at(&[leader, (leader + 2) % 3], Method::PUT, "/kv/k", "v").await;
+    }
+    assert_eq!(lines(&cluster, leader, &member), 1, "{}", cluster.log_of(leader));
 }

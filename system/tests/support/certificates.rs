@@ -18,6 +18,12 @@ pub(crate) fn certificates(directory: &Path) -> TlsOptions {
         std::fs::write(&path, text).unwrap();
         path
     };
+    // Others for the same key, for tests that put them in its place.
+    for (name, year) in [("expired.pem", 2020), ("renewed.pem", 2100)] {
+        let mut other = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
+        other.not_after = rcgen::date_time_ymd(year, 1, 1);
+        write(name, other.signed_by(&key, &authority).unwrap().pem());
+    }
     TlsOptions {
         certificates: write("node.pem", certificate.pem()),
         key: write("node.key", key.serialize_pem()),

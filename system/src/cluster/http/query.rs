@@ -134,7 +134,10 @@ pub(super) async fn prometheus(State(kit): State<ClusterKit>) -> Response {
     use std::fmt::Write;
     let (figures, hooks) = (kit.metrics(), kit.hook_statistics());
     let mut body = String::new();
-    for (name, kind, value) in [
+    let ends =
+        kit.0.certificate.as_ref().and_then(|own| own.ends().duration_since(std::time::UNIX_EPOCH).ok());
+    let ends = ends.map(|ends| ("tls_certificate_expires_timestamp_seconds", "gauge", ends.as_secs()));
+    let figures = [
         ("cluster_nodes", "gauge", figures.node_count as u64),
         ("cluster_partitions", "gauge", figures.partition_count as u64),
         ("cluster_http_requests_total", "counter", figures.request_count),
@@ -145,7 +148,8 @@ pub(super) async fn prometheus(State(kit): State<ClusterKit>) -> Response {
         ("cluster_hooks_delivered_total", "counter", hooks.delivered),
         ("cluster_hooks_missed_total", "counter", hooks.missed),
         ("cluster_hooks_panicked_total", "counter", hooks.panicked),
-    ] {
+    ];
+    for (name, kind, value) in figures.into_iter().chain(ends) {
         // Writing to a string cannot fail.
         let _ = writeln!(body, "# TYPE {name} {kind}\n{name} {value}");
     }

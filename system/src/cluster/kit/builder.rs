@@ -156,6 +156,11 @@ impl Builder {
         self.with(|options| options.shared_secret = Some(secret.into()))
     }
 
+    /// Asks for this, and nothing else, on removing members and rebalancing over HTTP.
+    pub fn admin_token(self, token: impl Into<String>) -> Self {
+        self.with(|options| options.admin_token = Some(token.into()))
+    }
+
     /// Encrypts HTTP and Raft, and may know members by their certificates.
     pub fn tls(self, tls: TlsOptions) -> Self {
         self.with(|options| options.tls = Some(tls))

@@ -39,8 +39,13 @@ pub(super) fn accept(
             let acceptor = TlsAcceptor::from(tls);
             connections(listener, Arc::clone(&places), refused.clone())
                 .map(move |(stream, place)| {
+                    let from = stream.peer_addr().ok();
+                    let log = move |error: &_| {
+                        from.iter()
+                            .for_each(|from| queuebench_service::certificates::log_refusal(from.ip(), error))
+                    };
                     let handshake = tokio::time::timeout(limit, acceptor.accept(stream));
-                    async move { Some((handshake.await.ok()?.ok()?, place)) }
+                    async move { Some((handshake.await.ok()?.inspect_err(log).ok()?, place)) }
                 })
                 // Each has a place, so one that is slow keeps no other waiting.
                 .buffer_unordered(config.max_connections.max(1))

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use queuebench_service::bearer::same;
 
 /// How often the file is looked at.
 const LOOK: Duration = Duration::from_secs(1);
@@ -78,12 +79,6 @@ impl Tokens {
         }
         found
     }
-}
-
-fn same(given: &[u8], wanted: &[u8]) -> bool {
-    !wanted.is_empty()
-        && given.len() == wanted.len()
-        && given.iter().zip(wanted).fold(0, |differences, (a, b)| differences | (a ^ b)) == 0
 }
 
 #[cfg(test)]

@@ -147,7 +147,8 @@ async fn accept<S: Service>(
             Some(acceptor) => {
                 lifecycle.tasks.spawn(async move {
                     let handshake = tokio::time::timeout(config.header_timeout(), acceptor.accept(stream));
-                    if let Ok(Ok(stream)) = handshake.await {
+                    let log = |error: &_| queuebench_service::certificates::log_refusal(client.ip(), error);
+                    if let Ok(Ok(stream)) = handshake.await.map(|ended| ended.inspect_err(log)) {
                         let stream = Opening::new(stream, place, config.header_timeout());
                         let io = WriteTimeout::new(TokioIo::new(stream), config.write_timeout());
                         serve_any(io, client, service, &config, &lifecycle_of_task).await;

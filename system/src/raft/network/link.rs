@@ -20,6 +20,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use queuebench_service::{certificates, telemetry::throttle};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -106,8 +107,16 @@ impl Link {
             greeted.map(|()| connection)
         };
         let greeted = tokio::time::timeout(CONNECT_TIMEOUT, greet).await.map_err(|_| WireError::Silent)?;
-        if let Err(WireError::Refused(reason)) = &greeted {
-            tracing::error!(peer = self.target, url, %reason, "a peer refuses this node");
+        let refusal = match &greeted {
+            Err(WireError::Refused(reason)) => Some(("a peer refuses this node", reason.clone())),
+            Err(WireError::Io(error)) => {
+                certificates::refusal(error).map(|reason| ("no TLS with a peer", reason))
+            }
+            _ => None,
+        };
+        if let Some((what, reason)) = refusal.filter(|refusal| throttle::allows((url, refusal))) {
+            let member = self.identity.name_of(self.target).unwrap_or_else(|| self.target.to_string());
+            tracing::error!(%member, url, %reason, "{what}");
         }
         greeted
     }

@@ -90,7 +90,9 @@ impl<M: Machine> PeerServer<M> {
         let greeting: Greeting<Hello> = serde_json::from_slice(&first.payload)?;
         if let Err(refusal) = self.identity.accept(&greeting) {
             let hello = &greeting.who;
-            tracing::warn!(peer = hello.from, name = hello.name, %refusal, "a peer was refused");
+            if queuebench_service::telemetry::throttle::allows((hello.from, refusal.to_string())) {
+                tracing::warn!(peer = hello.from, name = hello.name, %refusal, "a peer was refused");
+            }
             let knows_of_losses = greeting.starts.is_some();
             let lost = knows_of_losses && self.identity.has_lost(hello);
             let kind = if lost { FrameKind::Lost } else { FrameKind::Refusal };

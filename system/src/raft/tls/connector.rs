@@ -51,7 +51,9 @@ async fn connect(tls: Option<TlsConnector>, uri: Uri) -> io::Result<Io> {
         let tls =
             tls.ok_or_else(|| io::Error::other("https needs the authority that signed the certificate"))?;
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        Box::new(tls.connect(name, tcp).await?)
+        let explained =
+            |error| queuebench_service::certificates::refusal(&error).map_or(error, io::Error::other);
+        Box::new(tls.connect(name, tcp).await.map_err(explained)?)
     } else {
         Box::new(tcp)
     };

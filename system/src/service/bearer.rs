@@ -1,0 +1,29 @@
+//! Secrets that a client sends as `Authorization: Bearer …`.
+
+use http::{HeaderMap, header};
+
+/// Whether the request carries `secret`.
+pub fn carries(headers: &HeaderMap, secret: &str) -> bool {
+    let given =
+        headers.get(header::AUTHORIZATION).and_then(|value| value.as_bytes().strip_prefix(b"Bearer "));
+    given.is_some_and(|given| same(given, secret.as_bytes()))
+}
+
+/// Compares in a time that does not depend on where the first difference lies.
+pub fn same(given: &[u8], wanted: &[u8]) -> bool {
+    let pairs = given.iter().zip(wanted.iter().cycle());
+    let difference = pairs.fold(0, |difference, (a, b)| std::hint::black_box(difference | (a ^ b)));
+    (difference == 0) & (given.len() == wanted.len())
+}
+
+/// A secret from a setting, without the line end that files add.
+///
+/// # Errors
+/// When no header could carry it; the error does not show it.
+pub fn read(setting: &str, text: &str) -> Result<String, String> {
+    let secret = text.trim_end_matches(['\r', '\n']);
+    if secret.is_empty() || !secret.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err(format!("{setting}: use one or more printable ASCII characters without spaces"));
+    }
+    Ok(secret.to_owned())
+}
