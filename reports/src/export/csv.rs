@@ -24,12 +24,12 @@ pub(super) fn summary(run: &Run) -> Result<String, ExportError> {
     for (subject, phase, metric, interval) in figures(run) {
         let bound = |index: usize| interval.ci95.map_or_else(String::new, |ci95| ci95[index].to_string());
         writer.write_record([
-            &run.id,
-            &subject.name,
-            &subject.version,
+            &*cell(&run.id),
+            &cell(&subject.name),
+            &cell(&subject.version),
             provisioner(subject.provisioner),
             durability(subject.durability),
-            phase,
+            &cell(phase),
             metric.key(),
             &interval.median.to_string(),
             &bound(0),
@@ -39,4 +39,20 @@ pub(super) fn summary(run: &Run) -> Result<String, ExportError> {
     }
     let bytes = writer.into_inner().map_err(|error| ::csv::Error::from(error.into_error()))?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// Text that no spreadsheet takes for a formula, and no terminal for an escape sequence.
+fn cell(text: &str) -> String {
+    let text = text.replace(char::is_control, " ");
+    if text.trim_start().starts_with(['=', '+', '-', '@']) { format!("'{text}") } else { text }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_name_is_no_formula() {
+        let (mut run, _) = crate::sample::run();
+        run.subjects[0].name = "=1+1\u{1b}[2J".to_owned();
+        assert!(super::summary(&run).unwrap().contains(",'=1+1 [2J,"));
+    }
 }
