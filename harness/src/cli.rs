@@ -18,6 +18,7 @@ use crate::units::Span;
 mod backends;
 mod capacity;
 mod compare;
+mod faults;
 mod gates;
 mod guests;
 mod pipeline;
@@ -109,7 +110,7 @@ impl Node {
 
 #[derive(Debug, Subcommand)]
 enum Compare {
-    /// Message queues: memory, NATS JetStream, Kafka, and both at once
+    /// Message queues: memory, nats, kafka, composite, postgres, rabbitmq, redis
     Queues {
         /// Subjects, separated by commas
         #[arg(
@@ -168,6 +169,12 @@ struct RunOptions {
     /// Processes that load a subject at once, instead of the profile's
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=64))]
     shards: Option<u16>,
+    /// Break the servers during the longest measured phase, instead of the profile's faults
+    #[arg(long, value_enum, value_name = "NAME")]
+    faults: Option<crate::profile::Scenario>,
+    /// Check everything and print the timeline of a trial; start nothing
+    #[arg(long)]
+    dry_run: bool,
     /// How servers may be started
     #[arg(long, value_enum, default_value = "auto")]
     via: Way,
@@ -354,7 +361,7 @@ fn warn(line: &str) {
 fn print(text: &str) {
     use std::io::Write as _;
     // A reader that has gone (`| head`) wants no more.
-    let _ = writeln!(std::io::stdout(), "{}", text.trim_end());
+    let _ = writeln!(std::io::stdout(), "{}", crate::ui::printable(text.trim_end()));
 }
 
 #[cfg(test)]

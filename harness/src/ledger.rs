@@ -119,6 +119,16 @@ impl Ledger {
     }
 }
 
+const LOST: &str = "acknowledged messages were never received";
+
+/// A fault went beyond the subject's durability class: what it lost is still counted, and breaks no promise.
+pub(crate) fn allow_loss(delivery: &mut Delivery) {
+    delivery.violations.retain(|violation| !violation.ends_with(LOST));
+    if delivery.violations.is_empty() {
+        delivery.verdict = DeliveryVerdict::Kept;
+    }
+}
+
 /// Each broken promise in a sentence. What is missing proves nothing unless it was `waited` for.
 fn violations(delivery: &Delivery, promise: queue::Promise, waited: bool) -> Vec<String> {
     let mut broken = Vec::new();
@@ -128,11 +138,7 @@ fn violations(delivery: &Delivery, promise: queue::Promise, waited: bool) -> Vec
         }
     };
     let kind = promise.delivery;
-    check(
-        delivery.lost,
-        waited && kind != queue::DeliveryPromise::AtMostOnce,
-        "acknowledged messages were never received",
-    );
+    check(delivery.lost, waited && kind != queue::DeliveryPromise::AtMostOnce, LOST);
     check(
         delivery.duplicated,
         kind != queue::DeliveryPromise::AtLeastOnce,

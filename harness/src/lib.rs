@@ -1,6 +1,8 @@
 //! The harness: loads, trials, runs and the `queuebench` program.
 //!
-//! In the order of one message's way:
+//! To compare a queue of your own, implement a [`queue::driver::Driver`] and hand it to [`Harness`].
+//!
+//! The modules, in the order of one message's way:
 //!
 //! - [`profile`] and [`units`]: a load, in TOML.
 //! - [`plan`]: who sends what when, fixed before the start.
@@ -32,6 +34,7 @@ pub mod operation;
 mod own;
 pub mod plan;
 pub mod profile;
+mod program;
 pub mod recorder;
 pub mod run;
 pub mod shard;
@@ -41,3 +44,7 @@ mod traffic;
 pub mod trial;
 pub mod ui;
 pub mod units;
+
+pub use program::Harness;
+#[doc(no_inline)]
+pub use queuebench_system::queue;

@@ -33,6 +33,7 @@ mod workload;
 
 pub use error::ProfileError;
 pub(crate) use error::{did_you_mean, with_suggestion};
+pub(crate) use fault::Scenario;
 pub use fault::{Fault, FaultKind, FaultTarget};
 pub use keys::Keys;
 pub use message_ids::MessageIds;
@@ -305,9 +306,22 @@ impl Profile {
         }
     }
 
-    /// Whether a member of a subject is cut off from the others.
+    /// Whether a fault breaks links between the members of a subject.
     pub fn cuts(&self) -> bool {
-        self.faults.iter().any(|fault| fault.kind == FaultKind::Cut)
+        self.faults.iter().any(|fault| fault.kind.of_links().is_some())
+    }
+
+    /// Whether a fault needs the servers' data on a disk of ours.
+    pub fn breaks_disks(&self) -> bool {
+        self.faults.iter().any(|fault| fault.kind.of_disk().is_some() || fault.kind.cuts_power())
+    }
+
+    /// Whether a fault needs proxies between members: taking a container off its network only cuts it off alone.
+    pub(crate) fn degrades_links(&self) -> bool {
+        self.faults.iter().any(|fault| match fault.kind {
+            FaultKind::Cut => matches!(fault.target, Some(FaultTarget::Minority | FaultTarget::Majority)),
+            other => other.of_links().is_some(),
+        })
     }
 
     /// Length of a window of the time series in nanoseconds.

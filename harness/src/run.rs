@@ -20,7 +20,7 @@ use crate::cluster::ClusterConfig;
 use crate::consistency::Verdict;
 use crate::plan::mix;
 use crate::profile::{Fault, Profile};
-use crate::subject::{Backend, SubjectConfig, SubjectRequest, configure};
+use crate::subject::{Backend, SubjectConfig, SubjectRequest, configure_at};
 use crate::ui::Ui;
 
 mod calibrate;
@@ -31,6 +31,7 @@ mod ensemble;
 pub mod environment;
 mod gates;
 mod growth;
+mod nemesis;
 mod nodes;
 mod pass;
 mod process;
@@ -235,7 +236,7 @@ impl Work {
                 }
             }
             // Wrong settings are found before the first trial.
-            let config = configure(&request, &self.spec.profile, servers.addresses(&request), "probe")?;
+            let config = configure_at(&request, &self.spec.profile, &servers.endpoints(&request), "probe")?;
             self.record.subjects.push(Subject {
                 name: request.name.clone(),
                 backend: request.backend.name().to_owned(),
@@ -249,6 +250,14 @@ impl Work {
             self.warn_of_faults_left_out(&request, servers);
             self.warn_of_one_shard(&request);
             ready.push(request);
+        }
+        if self.spec.profile.breaks_disks() {
+            self.record.warnings.push(Warning {
+                code: "simulated-disk".to_owned(),
+                subject: None,
+                text: "The servers kept their data on a file system in user space, so that it could be broken. Their \
+                       latencies are higher than on the plain disk.".to_owned(),
+            });
         }
         Ok(ready)
     }
@@ -273,9 +282,9 @@ impl Work {
     fn warn_of_faults_left_out(&mut self, request: &SubjectRequest, servers: &Servers) {
         let breakable = servers.breakable(request);
         let faults = &self.spec.profile.faults;
-        let has_members = request.backend == Backend::Cluster || servers.store(request).is_some();
         let hits = |fault: &&Fault| {
-            breakable.iter().any(|s| fault.hits(s.backend())) || has_members && fault.member().is_some()
+            breakable.iter().any(|set| set.victims(fault) > 0)
+                || request.backend == Backend::Cluster && fault.member().is_some()
         };
         let left_out = faults.iter().filter(|fault| !hits(fault)).count();
         if left_out > 0 {
@@ -324,6 +333,9 @@ impl Work {
         trial.deaths = deaths;
         usage.fill(&mut trial, begun);
         subject.durability = result.durability;
+        if subject.version.is_empty() {
+            subject.version = result.server_settings.get("version").cloned().unwrap_or_default();
+        }
         for (key, value) in result.server_settings {
             subject.settings.insert(format!("server.{key}"), value.into());
         }
@@ -398,14 +410,17 @@ fn visible_settings(config: &serde_json::Value) -> record::Settings {
         let shown = cluster.iter().filter(|(key, _)| !ClusterConfig::PLACES.contains(&key.as_str()));
         return shown.map(|(key, value)| (key.clone(), value.clone())).collect();
     }
-    let typed = serde_json::from_value::<SubjectConfig>(config);
+    let typed = serde_json::from_value::<SubjectConfig>(config.clone());
     let value = typed.ok().and_then(|c| serde_json::to_value(c).ok());
+    let value = value.or_else(|| crate::subject::custom::of_config(&config).map(|_| config));
     let settings =
         value.as_ref().and_then(|v| v.as_object()).and_then(|v| v.values().next()?.as_object().cloned());
     settings
         .unwrap_or_default()
         .into_iter()
-        .filter(|(key, value)| !value.is_null() && !["stream", "subject", "topic"].contains(&key.as_str()))
+        .filter(|(key, value)| {
+            !value.is_null() && !["stream", "subject", "topic", "table", "exchange"].contains(&key.as_str())
+        })
         .collect()
 }
 

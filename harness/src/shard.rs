@@ -65,7 +65,8 @@ impl ShardSpec {
         profile.subjects.clear();
         let message_ids = profile.workload.message_ids.unwrap_or_else(|| {
             // The pipeline names its messages itself.
-            match SubjectConfig::deserialize(&config).is_ok_and(|config| config.knows_ids()) {
+            let of_custom = subject::custom::of_config(&config).is_some_and(|custom| custom.knows_ids);
+            match of_custom || SubjectConfig::deserialize(&config).is_ok_and(|config| config.knows_ids()) {
                 true => MessageIds::Unique,
                 false => MessageIds::None,
             }
@@ -156,8 +157,6 @@ pub fn run(
             serde_json::from_value(config.clone()).context("`config` does not describe a cluster")?;
         return over_cluster(&config, &plan, &trial, out, stop);
     }
-    let config: SubjectConfig =
-        serde_json::from_value(spec.config).context("`config` does not describe a subject")?;
     // Connections that belong to the queue rather than to a producer or consumer live here.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
@@ -169,14 +168,23 @@ pub fn run(
     let (trial_id, groups) = (spec.trial_id, workload.groups);
     let has_keys = workload.has_keys();
     let topics = first_topic..first_topic.saturating_add(topics);
-    let (outcome, promise, server_settings) =
-        subject::with_queues(&spec.subject, &config, topics, &runtime, task)??;
+    let (outcome, promise, server_settings) = match subject::custom::of_config(&spec.config) {
+        Some(custom) => {
+            (custom.run)(&spec.config[custom.name], subject::Opening { topics, runtime: &runtime, task })??
+        }
+        None => {
+            let config =
+                serde_json::from_value(spec.config).context("`config` does not describe a subject")?;
+            subject::with_queues(&spec.subject, &config, topics, &runtime, task)??
+        }
+    };
     let promise = Ledger::promise_to(has_keys, promise);
     let (record, histograms) = outcome.into_shard_record();
     let durability = match promise.durability {
         queue::Durability::Volatile => Durability::Volatile,
         queue::Durability::ProcessCrash => Durability::ProcessCrash,
         queue::Durability::PowerLoss => Durability::PowerLoss,
+        queue::Durability::NodeLoss => Durability::NodeLoss,
     };
     let result = ShardResult {
         shard,
@@ -242,7 +250,7 @@ fn write_operated(
 }
 
 /// A trial over whichever queue was opened.
-struct Pass<'a> {
+pub(crate) struct Pass<'a> {
     plan: Arc<Plan>,
     runtime: &'a tokio::runtime::Runtime,
     orders: Option<mpsc::Receiver<Order>>,
@@ -252,8 +260,10 @@ struct Pass<'a> {
 
 type Settings = std::collections::BTreeMap<String, String>;
 
+pub(crate) type PassResult = Result<(TrialOutcome, queue::Promise, Settings), TrialError>;
+
 impl Task for Pass<'_> {
-    type Output = Result<(TrialOutcome, queue::Promise, Settings), TrialError>;
+    type Output = PassResult;
 
     fn run<Q: Queue>(self, topics: Vec<Arc<Q>>) -> Self::Output {
         let mut tell = |event: Event| emit(&event);

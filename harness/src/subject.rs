@@ -11,6 +11,9 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use crate::profile::did_you_mean;
 
+mod config;
+pub(crate) mod custom;
+mod deployment;
 mod limits;
 pub mod null;
 mod open;
@@ -18,9 +21,13 @@ mod overrides;
 pub mod pipeline;
 mod settings;
 
+pub use config::SubjectConfig;
+pub(crate) use deployment::Deployment;
 pub use limits::longest_message;
+pub(crate) use open::Opening;
 pub use open::{Task, with_queues};
-pub use settings::{Addresses, SubjectConfig, configure};
+pub use settings::{Addresses, configure};
+pub(crate) use settings::{Endpoints, configure_at};
 
 /// The queues that are compared unless told otherwise, but for the composite of them, which stand first in every list.
 const COMPARED_ALONE: usize = 3;
@@ -121,6 +128,17 @@ impl Backend {
         Self::STORES.contains(&self)
     }
 
+    /// Whether a user's program added it.
+    pub(crate) fn is_custom(self) -> bool {
+        !Self::ALL.contains(&self)
+    }
+
+    /// Whether it is a queue that several servers can keep.
+    pub fn has_replicas(self) -> bool {
+        let servers = self.servers();
+        !self.has_own_processes() && !servers.is_empty() && servers.iter().all(|server| server.has_replicas())
+    }
+
     /// Whether its processes are our own, fresh for every trial.
     pub fn has_own_processes(self) -> bool {
         self == Self::Cluster || self.of_pipeline().is_some()
@@ -184,8 +202,9 @@ impl FromStr for Backend {
     type Err = String;
 
     fn from_str(word: &str) -> Result<Self, String> {
-        Self::ALL.into_iter().find(|b| b.name() == word).ok_or_else(|| {
-            let known: Vec<_> = Self::ALL.iter().map(|b| b.name()).collect();
+        let all = || Self::ALL.into_iter().chain(custom::all().into_iter().map(|custom| Self(custom.name)));
+        all().find(|b| b.name() == word).ok_or_else(|| {
+            let known: Vec<_> = all().map(Self::name).collect();
             let hint = did_you_mean(word, known.iter().copied());
             format!("`{word}` is no backend{hint}; there are {}", known.join(", "))
         })
@@ -226,18 +245,6 @@ impl SubjectRequest {
             })?,
         };
         Ok(Self { name: name.to_owned(), backend, durability, overrides })
-    }
-
-    /// Whether its server has to flush before it acknowledges: for the whole run, or because the profile says
-    /// so of this subject or of a child of it.
-    pub(crate) fn survives_power_loss(&self) -> bool {
-        let says_so = |table: &toml::Table| {
-            let class = table.get("durability").and_then(|word| word.clone().try_into().ok());
-            class == Some(Durability::PowerLoss)
-        };
-        self.durability == Some(Durability::PowerLoss)
-            || says_so(&self.overrides)
-            || self.overrides.values().filter_map(toml::Value::as_table).any(says_so)
     }
 
     /// Its name in letters, digits and dashes only: good in a file name, a stream's and a topic's.

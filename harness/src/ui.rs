@@ -77,6 +77,7 @@ impl Ui {
 
     /// A line for the user.
     pub fn say(&self, line: &str) {
+        let line = &printable(line);
         self.note(line);
         match &self.bars {
             Some(bars) => {
@@ -245,6 +246,9 @@ impl TrialBar {
             return;
         }
         let delivery = match trial.delivery.verdict {
+            DeliveryVerdict::Kept if trial.delivery.lost > 0 => {
+                format!("{} missing, which breaks no promise", trial.delivery.lost)
+            }
             DeliveryVerdict::Kept => "✓ promise kept".to_owned(),
             DeliveryVerdict::Violated => format!("✗ {}", trial.delivery.violations.join(", ")),
         };
@@ -291,12 +295,17 @@ fn style(template: &str) -> ProgressStyle {
 /// was measured.
 pub(crate) fn plain(line: &str) {
     static TOLD: AtomicBool = AtomicBool::new(false);
-    let written = writeln!(std::io::stderr(), "{line}");
+    let written = writeln!(std::io::stderr(), "{}", printable(line));
     let is_gone = written.is_err_and(|error| error.kind() == std::io::ErrorKind::BrokenPipe);
     if is_gone && !TOLD.swap(true, Ordering::Relaxed) {
         // Without a handler the program ends at once, as others do.
         let _ = rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::INT);
     }
+}
+
+/// Without the control characters with which a name from a profile or a record could drive a terminal.
+pub(crate) fn printable(text: &str) -> String {
+    text.replace(|c: char| c.is_control() && !matches!(c, '\n' | '\t'), "\u{fffd}")
 }
 
 /// Columns for what is printed at the end: of the terminal, if it is one.

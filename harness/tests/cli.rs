@@ -2,6 +2,8 @@
 
 #[path = "cli/cluster.rs"]
 mod cluster;
+#[path = "cli/faults.rs"]
+mod faults;
 #[path = "cli/journeys.rs"]
 mod journeys;
 #[path = "cli/objectives.rs"]

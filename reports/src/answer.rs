@@ -6,12 +6,14 @@
 //! that loses messages has not won.
 
 mod capacity;
+mod clients;
 mod deaths;
 mod faults;
 mod load;
 mod standing;
 
 pub(crate) use capacity::slo_words;
+pub(crate) use faults::done_to;
 pub(crate) use load::{headline_phase, load_of, phases_of, planned, rate_varies, throughput_phase};
 
 use crate::{
@@ -49,6 +51,10 @@ pub fn answer(run: &Run) -> Answer {
     let statement = main.iter().map(|one| one.headline.as_str()).collect::<Vec<_>>().join(" ");
     let mut headline = broken_promises(run);
     let mut details = Vec::new();
+    match faults::power_cut(run) {
+        Some(losses) if headline.is_empty() => headline = losses,
+        losses => details.extend(losses),
+    }
     if headline.is_empty() {
         headline = statement;
     } else {
@@ -58,6 +64,7 @@ pub fn answer(run: &Run) -> Answer {
     details.extend(main.into_iter().flat_map(|one| one.more));
     details.extend(others.into_iter().flat_map(|one| std::iter::once(one.headline).chain(one.more)));
     details.extend(run.subjects.iter().filter_map(|subject| deaths::sentence(run, subject)));
+    details.extend(clients::sentences(run));
     details.extend(fell_behind(run));
     details.extend(headline_phase(run).and_then(|phase| refused(run, &phase)));
     details.extend(crate::scaling::scalings(run).iter().map(crate::scaling::Scaling::words));

@@ -113,6 +113,7 @@ pub(crate) fn durability(durability: Durability) -> &'static str {
         Durability::Volatile => "volatile",
         Durability::ProcessCrash => "process crash",
         Durability::PowerLoss => "power loss",
+        Durability::NodeLoss => "node loss",
     }
 }
 
@@ -122,6 +123,7 @@ pub(crate) fn survives(durability: Durability) -> &'static str {
         Durability::Volatile => "nothing",
         Durability::ProcessCrash => "a crash of the server",
         Durability::PowerLoss => "a loss of power",
+        Durability::NodeLoss => "the loss of a node",
     }
 }
 

@@ -18,6 +18,7 @@
 //! |---|---|---|
 //! | `nats` | NATS JetStream backend | yes |
 //! | `kafka` | Apache Kafka backend (builds the bundled librdkafka) | yes |
+//! | `postgres`, `rabbitmq`, `redis` | these backends | yes |
 //! | `kafka-tls` | TLS and SCRAM for Kafka, by the system's OpenSSL | no |
 //! | `pipeline` | gateway, ingest, processor and gRPC server | yes |
 //! | `kv` | key-value store | yes |

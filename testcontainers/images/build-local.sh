@@ -1,10 +1,11 @@
 #!/bin/sh
-# Makes container images of NATS, Kafka and etcd on a machine whose engine reaches no registry.
+# Makes container images of the servers on a machine whose engine reaches no registry.
 #
-#   testcontainers/images/build-local.sh [nats] [kafka] [etcd]
+#   testcontainers/images/build-local.sh [nats] [kafka] [etcd] [conda]
 #
 # An image that is already there is left as it is. Needs a running engine; for nats and etcd Go; for kafka Maven
-# and mmdebstrap (Debian). Set QUEUEBENCH_NATS_IMAGE, QUEUEBENCH_KAFKA_IMAGE and QUEUEBENCH_ETCD_IMAGE to other
+# and mmdebstrap (Debian); for conda, which holds PostgreSQL, RabbitMQ and Redis, micromamba and mmdebstrap.
+# Set QUEUEBENCH_NATS_IMAGE, QUEUEBENCH_KAFKA_IMAGE and QUEUEBENCH_ETCD_IMAGE to other
 # images to use those. Nodes of our own need no image: they run in an empty one, from the program itself.
 set -eu
 
@@ -95,13 +96,28 @@ POM
     say "$image is made"
 }
 
+build_conda() {
+    image=queuebench/conda-servers:1
+    if present "$image"; then say "$image is there"; return; fi
+    need micromamba conda
+    build_java
+    say "installing postgresql, rabbitmq and redis with micromamba"
+    context=$work/conda
+    micromamba create --yes --quiet --prefix "$context/servers" --relocate-prefix /opt/servers \
+        --channel conda-forge --override-channels postgresql=18 rabbitmq-server=4.2 redis-server=8.8 >/dev/null
+    cp "$here/conda/Dockerfile" "$context/"
+    docker build -q -t "$image" "$context" >/dev/null
+    say "$image is made"
+}
+
 docker info >/dev/null 2>&1 || { say "no container engine answers: start one, or set DOCKER_HOST"; exit 1; }
-if [ $# -eq 0 ]; then set -- nats kafka etcd; fi
+if [ $# -eq 0 ]; then set -- nats kafka etcd conda; fi
 for name in "$@"; do
     case $name in
         nats) build_nats ;;
         kafka) build_kafka ;;
         etcd) build_etcd ;;
-        *) say "no image is called $name: nats, kafka, etcd"; exit 2 ;;
+        conda) build_conda ;;
+        *) say "no image is called $name: nats, kafka, etcd, conda"; exit 2 ;;
     esac
 done

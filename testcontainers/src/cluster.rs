@@ -1,5 +1,5 @@
-//! A cluster of several members, started together and broken one by one: etcd, our own key-value store, or our
-//! own coordination cluster.
+//! A cluster of several members, started together and broken one by one: etcd, our own key-value store, our own
+//! coordination cluster, or the replicas of a broker.
 //!
 //! Members know each other from the start, so their ports are chosen before any of them runs, and none is
 //! ready before most of them are. In containers they meet on a network of their own, and clients reach them
@@ -16,15 +16,18 @@ use crate::error::{FaultError, StartError};
 use crate::external::External;
 use crate::native::{Link, Links, NativeServer, Program};
 use crate::options::StartOptions;
-use crate::ports::Port;
+use crate::ports::{Port, Ports};
 use crate::running::Running;
 use crate::server::{Entry, Members, Membership, Peer, Server};
 use crate::start::{PORT_ATTEMPTS, by_first_way, connect, sweep_for, swept_engine, unique};
 
 mod changes;
+mod faults;
 
 /// The most members of a cluster.
 const MEMBERS_MAX: usize = 9;
+
+const FIXED: &str = "the replicas of a broker stay those that were started";
 
 /// Members that run.
 #[derive(Debug)]
@@ -43,8 +46,28 @@ pub struct Cluster {
 /// What the members stand on.
 #[derive(Clone, Debug)]
 enum Ground {
-    Docker { engine: Engine, network: Arc<PeerNetwork> },
-    Native { program: Program, links: Option<Arc<Links>> },
+    Docker {
+        engine: Engine,
+        network: Arc<PeerNetwork>,
+    },
+    Native {
+        program: Program,
+        links: Option<Arc<Links>>,
+    },
+    /// Containers on the machine's own network. Brokers send their clients on to each other, so they meet on loopback.
+    HostNetwork {
+        engine: Engine,
+        links: Option<Arc<Links>>,
+    },
+}
+
+impl Ground {
+    fn links(&self) -> Option<&Arc<Links>> {
+        match self {
+            Self::Docker { .. } => None,
+            Self::Native { links, .. } | Self::HostNetwork { links, .. } => links.as_ref(),
+        }
+    }
 }
 
 impl Cluster {
@@ -66,7 +89,7 @@ impl Cluster {
     /// The member that leads, by the word of the first one that knows.
     pub fn leader(&self) -> BoxFuture<'_, Option<usize>> {
         Box::pin(async move {
-            let name = changes::leader(self.kind(), &self.hosts()).await?;
+            let name = changes::leader(self.kind()?, &self.hosts()).await?;
             self.peers.iter().position(|peer| peer.name == name)
         })
     }
@@ -80,6 +103,7 @@ impl Cluster {
             let reason = |reason: &str| StartError::Option { option: "nodes", reason: reason.to_owned() };
             let ground =
                 self.ground.clone().ok_or_else(|| reason("nothing is added to an external cluster"))?;
+            let kind = self.kind().ok_or_else(|| reason(FIXED))?;
             if self.members.len() >= MEMBERS_MAX {
                 return Err(reason(&format!("there are {MEMBERS_MAX} members already")));
             }
@@ -88,7 +112,7 @@ impl Cluster {
             let (hosts, peer) = (self.hosts(), place.peer.clone());
             let limit = self.options.time_limit;
             let admit = async {
-                let admitted = changes::admit(self.kind(), &hosts, &peer, limit).await;
+                let admitted = changes::admit(kind, &hosts, &peer, limit).await;
                 admitted.map_err(|last| StartError::Unreachable {
                     backend: self.backend,
                     address: hosts.join(","),
@@ -98,7 +122,7 @@ impl Cluster {
             };
             let start =
                 Box::pin(place.start(&ground, self.backend, &self.options, &self.peers, Entry::Joiner));
-            let started = if self.kind().must_be_expected() {
+            let started = if kind.must_be_expected() {
                 admit.await?;
                 start.await?
             } else {
@@ -125,11 +149,16 @@ impl Cluster {
             let Some(name) = self.name(member) else {
                 return Err(FaultError::External { backend, address: self.addresses(), verb: "removed" });
             };
+            let kind = self.kind().ok_or_else(|| FaultError::Refused {
+                backend,
+                verb: "removed",
+                reason: FIXED.to_owned(),
+            })?;
             let mut hosts = self.hosts();
             // The one that goes is asked last: it may lead, and has to be told.
             let own = hosts.remove(member);
             hosts.push(own);
-            let removed = changes::dismiss(self.kind(), &hosts, name, self.options.time_limit).await;
+            let removed = changes::dismiss(kind, &hosts, name, self.options.time_limit).await;
             removed.map_err(|reason| FaultError::Refused { backend, verb: "removed", reason })?;
             self.peers.remove(member);
             self.members.remove(member).stop(deadline).await
@@ -147,8 +176,8 @@ impl Cluster {
         })
     }
 
-    fn kind(&self) -> &'static dyn Members {
-        self.backend.recipe().members().expect("clusters are of servers with members")
+    fn kind(&self) -> Option<&'static dyn Members> {
+        self.backend.recipe().members()
     }
 
     fn hosts(&self) -> Vec<String> {
@@ -168,8 +197,9 @@ pub fn start_cluster(
     options: &StartOptions,
 ) -> LocalBoxFuture<'_, Result<Cluster, StartError>> {
     Box::pin(async move {
-        if !backend.has_members() {
-            let clusters = Server::ALL.into_iter().filter(|server| server.has_members()).map(Server::name);
+        let forms_cluster = |server: &Server| server.has_members() || server.has_replicas();
+        if !forms_cluster(&backend) {
+            let clusters = Server::ALL.into_iter().filter(forms_cluster).map(Server::name);
             let clusters = clusters.collect::<Vec<_>>().join(", ");
             let reason = format!("{backend} is started as one server; clusters are of {clusters}");
             return Err(StartError::Option { option: "backend", reason });
@@ -187,6 +217,14 @@ pub fn start_cluster(
         }
         let docker = async {
             let engine = swept_engine(options).await?;
+            if backend.has_replicas() {
+                if engine.network(options.container_network) != crate::ContainerNetwork::Host {
+                    let reason = "replicas need containers on this machine's own network".to_owned();
+                    return Err(StartError::Engine { reason });
+                }
+                let links = options.cuttable.then(Arc::<Links>::default);
+                return start_on(Ground::HostNetwork { engine, links }, backend, nodes, options).await;
+            }
             let name = format!("{}-{:032x}", options.name.as_deref().unwrap_or(backend.name()), unique());
             let network = PeerNetwork::create(&engine, &name, &options.run_label).await?;
             start_on(Ground::Docker { engine, network }, backend, nodes, options).await
@@ -226,7 +264,9 @@ async fn start_on(
             Err(error) => return Err(error),
             Ok((members, peers)) => {
                 let options = options.clone();
-                return Ok(Cluster { backend, members, peers, ground: Some(ground), options, next: nodes });
+                let cluster = Cluster { backend, members, peers, ground: Some(ground), options, next: nodes };
+                cluster.until_in_sync().await?;
+                return Ok(cluster);
             }
         }
     }
@@ -262,7 +302,7 @@ async fn start_members(
 
 /// Where a member will be, before it runs.
 struct Place {
-    ports: (Port, Port),
+    ports: Ports,
     peer: Peer,
 }
 
@@ -275,18 +315,24 @@ impl Place {
         id: u128,
     ) -> Result<Self, StartError> {
         let choose = || Port::free().map_err(StartError::io("choose a port"));
-        let ports = (choose()?, choose()?);
-        let name = format!("{}-{number}-{id:032x}", backend.name());
-        let reached = async |port: &Port| match ground {
-            Ground::Docker { .. } => Ok(format!("{}:{}", host(&name), port.number())),
-            Ground::Native { links: Some(links), .. } if !takes_detours(backend, entry) => {
+        let ports = (choose()?, choose()?, choose()?);
+        let name = match backend.recipe().replicas() {
+            Some(replicas) if replicas.share_identity() => {
+                backend.recipe().identity(id, "/dev/null".as_ref())
+            }
+            _ => format!("{}-{number}-{id:032x}", backend.name()),
+        };
+        let reached = async |port: &Port| match (ground, ground.links()) {
+            (Ground::Docker { .. }, _) => Ok(format!("{}:{}", host(&name), port.number())),
+            (_, Some(links)) if !takes_detours(backend, entry) => {
                 let door = links.open(None, number, port.number()).await;
                 Ok(door.map_err(StartError::io("open a door"))?.to_string())
             }
-            Ground::Native { .. } => Ok(format!("127.0.0.1:{}", port.number())),
+            _ => Ok(format!("127.0.0.1:{}", port.number())),
         };
         let (address, side_address) = (reached(&ports.0).await?, reached(&ports.1).await?);
-        let peer = Peer { name, address, side_address, number };
+        let peer_address = reached(&ports.2).await?;
+        let peer = Peer { name, address, side_address, peer_address, number };
         Ok(Self { ports, peer })
     }
 
@@ -317,7 +363,7 @@ impl Place {
                 detours.push((other.address.clone(), door.to_string()));
             }
         }
-        let number = self.peer.number;
+        let link = ground.links().cloned().map(|links| Link { links, member: self.peer.number });
         let membership = Membership { own: self.peer, others, entry, detours };
         match ground {
             Ground::Docker { engine, network } => {
@@ -325,12 +371,16 @@ impl Place {
                 let (run, wanted) = (&options.run_label, options.container_network);
                 let clients = Arc::new(ClientNetwork::create(engine, &host, run, wanted).await?);
                 let seat = Seat { network: Arc::clone(network), host, clients };
-                let member = Some((membership, seat));
+                let member = Some((membership, Some(seat), None));
                 let started = DockerServer::start(engine, backend, &options, self.ports, member).await;
                 started.map(|(server, facts)| Running::docker(backend, server, facts))
             }
-            Ground::Native { program, links } => {
-                let link = links.clone().map(|links| Link { links, member: number });
+            Ground::HostNetwork { engine, .. } => {
+                let member = Some((membership, None, link));
+                let started = DockerServer::start(engine, backend, &options, self.ports, member).await;
+                started.map(|(server, facts)| Running::docker(backend, server, facts))
+            }
+            Ground::Native { program, .. } => {
                 let member = Some((membership, link));
                 let started = NativeServer::start(backend, program, &options, self.ports, member).await;
                 started.map(|(server, facts)| Running::native(backend, server, facts))

@@ -6,8 +6,8 @@
 use std::env;
 use std::fmt;
 
-pub use queuebench_system::queue::Credentials;
-use queuebench_system::queue::address::without_login;
+pub use queuebench_queue::Credentials;
+use queuebench_queue::address::without_login;
 
 use crate::server::Server;
 
@@ -74,7 +74,7 @@ impl fmt::Debug for External {
 
 #[cfg(test)]
 mod tests {
-    use queuebench_system::queue::nats::{NatsAuth, Secret};
+    use queuebench_queue::nats::{NatsAuth, Secret};
 
     use super::*;
 

@@ -26,13 +26,14 @@
 //! What waits returns a boxed future: the clients behind it (Docker's, HTTP, TLS) are then compiled with this crate,
 //! once, and not again in every program and test that starts a server.
 //!
-//! [`start_cluster`] does the same for a store or a coordination cluster of several members, which can also be
-//! cut off from each other, added and removed.
+//! [`start_cluster`] does the same for the members of a store or a coordination cluster and for the replicas of a
+//! broker. Their links can be broken ([`LinkFault`]), and so can the [`Disk`] of a child process.
 //!
 //! Read in this order: [`Server`] and [`StartOptions`], `start.rs` for the order of ways, `server.rs` for
 //! what is known of each, then `native.rs`, `docker.rs` and `external.rs` for the three ways.
 
 mod cluster;
+mod disk;
 mod docker;
 mod error;
 mod external;
@@ -53,8 +54,10 @@ mod way;
 mod workspace;
 
 pub use cluster::{Cluster, start_cluster};
+pub use disk::{Disk, DiskFault};
 pub use error::{FaultError, LogTail, StartError};
 pub use external::{Credentials, External};
+pub use native::{Degradation, LinkFault};
 pub use options::{ContainerNetwork, Progress, StartOptions};
 pub use ports::Port;
 pub use running::{Facts, Running};

@@ -5,11 +5,13 @@
 //! this process dies, however it dies; and a record on disk lets the next start sweep the rest.
 
 pub(crate) mod build;
+mod link_fault;
 mod links;
 mod process;
 mod program;
 mod server;
 
+pub use link_fault::{Degradation, LinkFault};
 pub(crate) use links::{Link, Links};
 pub(crate) use process::Process;
 pub(crate) use program::{Invocation, Program, is_executable, on_path};

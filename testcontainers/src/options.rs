@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use queuebench_system::queue::Durability;
+use queuebench_queue::Durability;
 
 use crate::external::External;
 use crate::server::Server;
@@ -48,8 +48,10 @@ pub struct StartOptions {
     /// Further arguments of the server.
     pub arguments: Vec<String>,
     /// Whether the links between the members of a cluster of child processes can be cut: each then runs through
-    /// a proxy of this process. Containers need none.
+    /// a proxy of this process. Stores in containers need none.
     pub cuttable: bool,
+    /// Whether the data lies on a [`Disk`](crate::Disk) that can be broken. Child processes only, without `data_dir`.
+    pub breakable_disk: bool,
     /// From the start of the server until it is ready.
     pub time_limit: Duration,
     /// For what comes before: a build or a pull.
@@ -76,6 +78,7 @@ impl Default for StartOptions {
             program_args: Vec::new(),
             arguments: Vec::new(),
             cuttable: false,
+            breakable_disk: false,
             time_limit: Duration::from_secs(60),
             prepare_limit: Duration::from_secs(600),
             progress: Progress::default(),

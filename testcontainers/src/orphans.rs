@@ -142,6 +142,7 @@ pub(crate) fn sweep(cache: &Path) -> Vec<String> {
             swept.push(format!("killed server {} of run {}", server.pid, entry.run));
         }
         if let Some(directory) = entry.temporary.filter(|directory| directory.is_dir()) {
+            crate::disk::unmount_stale(&directory.join("data"));
             if fs::remove_dir_all(&directory).is_err() {
                 // Something still writes there; the record stays for the next sweep.
                 continue;

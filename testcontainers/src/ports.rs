@@ -20,6 +20,9 @@ static TAKEN: LazyLock<Mutex<HashSet<u16>>> = LazyLock::new(|| Mutex::new(HashSe
 #[derive(Debug)]
 pub struct Port(u16);
 
+/// A server's ports: for clients, its side port, and for its replicas.
+pub(crate) type Ports = (Port, Port, Port);
+
 impl Port {
     /// As it stands in an address.
     pub fn number(&self) -> u16 {

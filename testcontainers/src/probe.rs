@@ -6,6 +6,8 @@
 
 use std::time::Duration;
 
+use queuebench_queue::QueueError;
+use queuebench_queue::client::{Client, Place};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::external::Credentials;
@@ -43,6 +45,27 @@ pub(crate) struct Target<'a> {
     /// The name that our server was given; none for an external one.
     pub(crate) identity: Option<&'a str>,
     pub(crate) credentials: &'a Credentials,
+}
+
+impl Target<'_> {
+    /// The settings with which a queue's own client reaches the server.
+    pub(crate) fn settings<C: Client>(&self) -> Result<C::Config, NotReady> {
+        let never = |error: serde_json::Error| NotReady::Never(error.to_string());
+        let mut settings =
+            serde_json::to_value(C::fresh(&Place::new("queuebench", self.address))).map_err(never)?;
+        C::admit(&mut settings, self.credentials);
+        serde_json::from_value(settings).map_err(never)
+    }
+}
+
+impl From<QueueError> for NotReady {
+    fn from(error: QueueError) -> Self {
+        match error {
+            QueueError::Unreachable { reason, .. } => Self::Yet(reason),
+            QueueError::Failed { reason, .. } => Self::Never(reason),
+            other => Self::Never(other.to_string()),
+        }
+    }
 }
 
 /// An attempt that failed; the next one may not.

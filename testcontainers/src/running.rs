@@ -147,6 +147,11 @@ impl Running {
         }
     }
 
+    /// Its disk, where that can be broken.
+    pub fn disk(&self) -> Option<&crate::Disk> {
+        if let Inner::Native(server) = &self.inner { server.disk.as_deref() } else { None }
+    }
+
     /// SIGKILL: no goodbye, nothing flushed by the server itself. Returns when it is gone.
     ///
     /// # Errors

@@ -11,7 +11,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, LocalBoxFuture};
-use queuebench_system::queue::Durability;
+use queuebench_queue::Durability;
 use rustix::process::Signal;
 use serde::de::{Deserialize, Deserializer, Error as _};
 use serde::{Serialize, Serializer};
@@ -21,6 +21,7 @@ use crate::external::External;
 use crate::native::{Invocation, Program};
 use crate::options::StartOptions;
 use crate::probe::{NotReady, Ready, Target};
+use crate::running::Running;
 use crate::way::UnknownWord;
 
 mod clusternode;
@@ -103,6 +104,11 @@ impl Server {
         self.recipe().members().is_some()
     }
 
+    /// Whether several of them keep copies of a queue; [`start_cluster`](crate::start_cluster) starts those too.
+    pub fn has_replicas(self) -> bool {
+        self.recipe().replicas().is_some()
+    }
+
     pub(crate) fn recipe(self) -> &'static dyn Recipe {
         RECIPES[usize::from(self.place)].1
     }
@@ -164,6 +170,25 @@ pub(crate) trait Recipe: Sync {
     /// What several of them ask each other; none of a server that is always alone.
     fn members(&self) -> Option<&dyn Members> {
         None
+    }
+
+    /// What is known of its replicas; none of a server that is not replicated here.
+    fn replicas(&self) -> Option<&dyn Replicas> {
+        None
+    }
+
+    /// Variables of its process, in a container or not. They stay out of the record.
+    fn environment(
+        &self,
+        _layout: &Layout,
+        _config_dir: &Path,
+    ) -> Result<Vec<(&'static str, String)>, StartError> {
+        Ok(Vec::new())
+    }
+
+    /// Whether it refuses to run as a user that its container does not know.
+    fn looks_up_its_user(&self) -> bool {
+        false
     }
 
     /// The version that is got where none is installed.
@@ -261,6 +286,20 @@ pub(crate) trait Members: Sync {
     }
 }
 
+/// What is known of the replicas of a broker.
+pub(crate) trait Replicas: Sync {
+    /// Whether a client hears the cluster's name from each of them, and not the node's own.
+    fn share_identity(&self) -> bool {
+        true
+    }
+
+    /// One attempt to see that all of them have joined and none is behind.
+    fn in_sync<'a>(&'a self, replicas: &'a [Running]) -> LocalBoxFuture<'a, Result<(), String>>;
+
+    /// Which of them leads the queue of this name, or its first partition.
+    fn leader<'a>(&'a self, replicas: &'a [Running], queue: &'a str) -> LocalBoxFuture<'a, Option<usize>>;
+}
+
 /// How a container runs a server.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Contained {
@@ -279,6 +318,8 @@ pub(crate) struct Layout {
     pub(crate) port: u16,
     /// For whatever else it serves: figures, a controller, the other members.
     pub(crate) side_port: u16,
+    /// For replication, where that has a port of its own.
+    pub(crate) peer_port: u16,
     /// As the server sees it.
     pub(crate) data_dir: String,
     /// What an acknowledgement has to survive.
@@ -317,15 +358,30 @@ pub(crate) struct Peer {
     pub(crate) address: String,
     /// `host:port` of its side port.
     pub(crate) side_address: String,
+    /// `host:port` of its port for replication.
+    pub(crate) peer_address: String,
     /// Counted from the first that was started.
     pub(crate) number: usize,
 }
 
 impl Membership {
+    /// All members, the first that was started first.
+    pub(crate) fn all(&self) -> Vec<&Peer> {
+        let mut all: Vec<_> = self.others.iter().chain([&self.own]).collect();
+        all.sort_by_key(|peer| peer.number);
+        all
+    }
+
     /// Of a server that is alone.
-    pub(crate) fn alone(name: String, port: u16, side_port: u16) -> Self {
+    pub(crate) fn alone(name: String, port: u16, side_port: u16, peer_port: u16) -> Self {
         let on_loopback = |port: u16| format!("127.0.0.1:{port}");
-        let own = Peer { name, address: on_loopback(port), side_address: on_loopback(side_port), number: 0 };
+        let own = Peer {
+            name,
+            address: on_loopback(port),
+            side_address: on_loopback(side_port),
+            peer_address: on_loopback(peer_port),
+            number: 0,
+        };
         Self { own, others: Vec::new(), entry: Entry::Founder, detours: Vec::new() }
     }
 }
@@ -341,6 +397,9 @@ impl Layout {
     }
 }
 
+/// What `images/build-local.sh` makes of the servers from conda-forge where no registry answers.
+const CONDA_IMAGE: &str = "queuebench/conda-servers:1";
+
 /// Room for the data of a store, the most that etcd advises: its usual 2 GiB are full after a few trials with large
 /// values, since it keeps what was overwritten.
 pub(crate) const STORE_QUOTA_BYTES: u64 = 8 << 30;
@@ -354,11 +413,12 @@ pub(crate) const MAX_MESSAGE_BYTES: usize = MAX_PAYLOAD_BYTES + 64 * 1024;
 /// A layout for tests of configurations: member `b` of three on ports 1 and 2.
 #[cfg(test)]
 pub(crate) fn sample() -> Layout {
-    let peer = |name: &str, port: u16| Membership::alone(name.to_owned(), port, port + 1).own;
+    let peer = |name: &str, port: u16| Membership::alone(name.to_owned(), port, port + 1, port + 100).own;
     Layout {
         bind: "127.0.0.1",
         port: 1,
         side_port: 2,
+        peer_port: 101,
         data_dir: "/data".to_owned(),
         durability: Durability::ProcessCrash,
         membership: Membership {

@@ -11,7 +11,7 @@ use crate::external::External;
 use crate::native::{NativeServer, Program};
 use crate::options::StartOptions;
 use crate::orphans;
-use crate::ports::Port;
+use crate::ports::{Port, Ports};
 use crate::probe::{self, NotReady, Target};
 use crate::running::{Facts, Running};
 use crate::server::Server;
@@ -51,6 +51,7 @@ pub(crate) async fn by_first_way<T>(
     match options.via {
         Via::Docker => docker.await,
         Via::Native => native.await,
+        Via::Auto if options.breakable_disk => native.await,
         Via::Auto => {
             let closed = match docker.await {
                 Err(error) if may_try_another(&error, options) => error,
@@ -142,11 +143,11 @@ async fn native(backend: Server, options: &StartOptions) -> Result<Running, Star
 async fn on_free_ports(
     backend: Server,
     options: &StartOptions,
-    mut start: impl AsyncFnMut((Port, Port)) -> Result<Running, StartError>,
+    mut start: impl AsyncFnMut(Ports) -> Result<Running, StartError>,
 ) -> Result<Running, StartError> {
     let mut attempt = 1;
     loop {
-        let ports = (client_port(backend, options)?, free_port()?);
+        let ports = (client_port(backend, options)?, free_port()?, free_port()?);
         let number = ports.0.number();
         match start(ports).await {
             Err(error) if !error.is_port_clash() => return Err(error),

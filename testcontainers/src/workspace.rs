@@ -8,6 +8,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
+use crate::disk::Mount;
 use crate::error::{LogTail, StartError};
 use crate::log;
 use crate::options::StartOptions;
@@ -32,6 +33,8 @@ pub(crate) struct Workspace {
     pub(crate) log: PathBuf,
     log_is_kept: bool,
     pub(crate) record: Record,
+    /// Dropped before the directory that it is mounted in.
+    pub(crate) mount: Option<Mount>,
     temporary: TempDir,
 }
 
@@ -62,7 +65,13 @@ impl Workspace {
             fs::create_dir_all(directory)
                 .map_err(StartError::io(format!("create {}", directory.display())))?;
         }
+        if options.breakable_disk && (provisioner != Provisioner::Native || options.data_dir.is_some()) {
+            let reason = "only a child process with a temporary data directory can have one".to_owned();
+            return Err(StartError::Option { option: "breakable_disk", reason });
+        }
+        let mount = options.breakable_disk.then(|| Mount::new(&root.join("disk"), &data_dir));
         Ok(Self {
+            mount: mount.transpose().map_err(StartError::io("prepare a disk that can be broken"))?,
             backend,
             provisioner,
             unique_name,
@@ -126,8 +135,9 @@ impl Workspace {
 
     /// Removes what is temporary, away from the runtime's threads: much data takes a while to unlink.
     pub(crate) async fn remove(self) {
-        let Self { record, temporary, .. } = self;
+        let Self { record, mount, temporary, .. } = self;
         let _ = tokio::task::spawn_blocking(move || {
+            drop(mount);
             let _ = temporary.close();
             drop(record);
         })

@@ -47,6 +47,9 @@ impl Backends {
             row(way.backend.name(), way.provisioner.name(), state, &what);
         }
         row("composite", "", "", "needs nats and kafka");
+        for custom in crate::subject::custom::all() {
+            row(custom.name, "external", "", &format!("--at {}=ADDRESS", custom.name));
+        }
         Ok(Exit::Done)
     }
 }

@@ -2,15 +2,18 @@
 
 use std::path::Path;
 
+use clap::ValueEnum as _;
 use queuebench_reports::export;
 use queuebench_reports::record::DeliveryVerdict;
 use queuebench_testcontainers::{External, Server, Via};
 
-use super::{RunOptions, Usage, Way, guests, load_profile, print, quoted, runtime, say, stop_on_signal};
+use super::{
+    RunOptions, Usage, Way, faults, guests, load_profile, print, quoted, runtime, say, stop_on_signal,
+};
 use crate::exit::Exit;
 use crate::profile::Profile;
 use crate::run::{self, Gates, RunReport, RunSpec, Task};
-use crate::subject::{Addresses, Backend, SubjectRequest, configure, longest_message};
+use crate::subject::{Backend, Deployment, Endpoints, SubjectRequest, configure_at, longest_message};
 use crate::ui::Ui;
 use crate::units::Size;
 
@@ -108,23 +111,36 @@ pub(super) fn execute(
 /// What `compare`, `run` and `capacity` have in common. `command` is theirs without the program and these options.
 pub(super) fn conduct(
     compared: &str,
-    subjects: Vec<SubjectRequest>,
-    profile: Profile,
+    mut subjects: Vec<SubjectRequest>,
+    mut profile: Profile,
     mut command: String,
-    options: RunOptions,
+    mut options: RunOptions,
     gates: Gates,
     task: Task,
 ) -> anyhow::Result<Exit> {
+    options.place.apply(&mut subjects)?;
+    if let Some(scenario) = options.faults {
+        if !matches!(task, Task::Rounds) {
+            return Err(Usage(
+                "--faults: a search for capacity breaks nothing; see `compare queues`".to_owned(),
+            )
+            .into());
+        }
+        profile.faults = vec![scenario.in_profile(&profile)];
+        profile.check()?;
+        command.extend(scenario.to_possible_value().map(|value| format!(" --faults {}", value.get_name())));
+    }
+    faults::check(&profile, &subjects, options.via)?;
     check_users(&profile, &subjects)?;
     check_servers(&options, &subjects)?;
     // Whatever is wrong is found before a server is started for it.
     let (longest, _) = profile.check_files_telling(&mut say)?;
     for subject in &subjects {
-        let foreign = subject.backend.servers().iter().copied();
-        let foreign: Vec<_> = foreign.filter(|server| given(&options, *server).is_some()).collect();
-        let to_come = Addresses { foreign: &foreign, ..Addresses::default() };
-        let config = configure(subject, &profile, to_come, "probe")?;
-        let limit = longest_message(subject.backend, &config, |server| given(&options, server).is_some());
+        let is_external = |server| Deployment::of(subject).at.is_some() || given(&options, server).is_some();
+        let external =
+            subject.backend.servers().iter().copied().filter(|server| is_external(*server)).collect();
+        let config = configure_at(subject, &profile, &Endpoints { running: Vec::new(), external }, "probe")?;
+        let limit = longest_message(subject.backend, &config, is_external);
         let limit = limit.map(|bytes| Size(bytes as u64));
         if let Some(limit) = limit.filter(|limit| longest > *limit) {
             let (profile, subject) = (&profile.name, &subject.name);
@@ -134,8 +150,23 @@ pub(super) fn conduct(
         }
     }
     let require = required(&options.require, &subjects)?;
+    if options.dry_run {
+        print(&faults::timeline(&profile, &subjects));
+        return Ok(Exit::Done);
+    }
     // By its alias, since a clone has the program on no path.
-    command.insert_str(0, if profile.users.is_empty() { "cargo queuebench " } else { "cargo journeys " });
+    let program = match profile.users.is_empty() {
+        _ if subjects.iter().any(|subject| subject.backend.is_custom()) => "cargo run --release -- ",
+        true => "cargo queuebench ",
+        false => "cargo journeys ",
+    };
+    command.insert_str(0, program);
+    command.extend(options.place.replicas.map(|replicas| format!(" --replicas {replicas}")));
+    for subject in subjects.iter().filter(|subject| subject.name.parse::<Server>().is_err()) {
+        let at =
+            Deployment::of(subject).at.map(|at| format!("{}={}", subject.name, External::at(at).shown()));
+        command.extend(at.map(|at| format!(" --at {}", quoted(&at))));
+    }
     if matches!(task, Task::Rounds) {
         command.push_str(&format!(" --trials {}", super::trials_word(profile.trials)));
         if options.budget.is_some() {

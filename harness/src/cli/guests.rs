@@ -42,12 +42,11 @@ fn warning(server: Server, external: &External, profile: &Profile) -> Option<Str
     let phases = profile.phases.iter().map(load).collect::<Vec<_>>().join(", ");
     Some(format!(
         "{variable} names {host}, which is not this machine. What this run creates there begins with `qb-` and is \
-         removed again. In each of {} trials it gets: {phases}. `--at {server}=…` starts at once.",
-        profile.trials
+         removed again. In each of its trials it gets: {phases}. `--at {server}=…` starts at once."
     ))
 }
 
-fn load(phase: &Phase) -> String {
+pub(super) fn load(phase: &Phase) -> String {
     let rate = match (&phase.rate, phase.model) {
         (Some(rate), Model::Open) => match serde_json::to_value(rate) {
             Ok(serde_json::Value::String(rate)) => rate,

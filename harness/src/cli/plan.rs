@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use queuebench_testcontainers::{External, Running, StartOptions, start};
+use rustix::fs::{FileType, Mode, fchmod, fstat};
 
 use super::servers::ServerOptions;
 use super::{Usage, print, runtime, say, warn};
@@ -11,7 +12,7 @@ use crate::exit::Exit;
 use crate::profile::Profile;
 use crate::run::uuid_seed;
 use crate::shard::ShardSpec;
-use crate::subject::{Addresses, SubjectRequest, configure};
+use crate::subject::{Addresses, Deployment, SubjectRequest, configure};
 
 /// How long a server at a given address may take to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
@@ -24,7 +25,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(10);
     queuebench merge shard-* --out trial\n\n\
     The specification holds the credentials that the servers ask for.")]
 pub(super) struct Plan {
-    /// nats, kafka, composite, memory or null, or a name under [subjects] of the profile
+    /// A backend, or a name under [subjects] of the profile
     subject: String,
     /// A built-in profile or a file
     #[arg(long, value_name = "NAME|FILE", default_value = "standard")]
@@ -37,11 +38,12 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    pub(super) fn run(self) -> anyhow::Result<Exit> {
+    pub(super) fn run(mut self) -> anyhow::Result<Exit> {
         let profile = Profile::load(&self.profile, warn)?;
         profile.check_files()?;
         let durability = self.place.durability.map(Into::into);
-        let request = SubjectRequest::new(&self.subject, &profile, durability).map_err(Usage)?;
+        let mut request = SubjectRequest::new(&self.subject, &profile, durability).map_err(Usage)?;
+        self.place.apply(std::slice::from_mut(&mut request))?;
         let backend = request.backend;
         if backend.is_store() || backend.has_own_processes() {
             return Err(Usage(format!("{backend} is loaded by one process: shards are of queues")).into());
@@ -49,7 +51,8 @@ impl Plan {
         let mut servers: Vec<Running> = Vec::new();
         for &server in backend.servers() {
             let given = self.place.servers.iter().rev().find(|(of, _)| *of == server);
-            let external = given.map(|(_, at)| at.clone()).or_else(|| External::from_env(server));
+            let own = Deployment::of(&request).at.and_then(|address| External::at_for(server, &address));
+            let external = own.or(given.map(|(_, at)| at.clone())).or_else(|| External::from_env(server));
             let Some(external) = external else {
                 let message =
                     format!("shards start no servers: say where {server} runs, with --at {server}=ADDRESS");
@@ -68,11 +71,16 @@ impl Plan {
                 }
             }
         }
-        let addresses = Addresses { queues: [servers.first(), servers.get(1)], ..Addresses::default() };
+        let addresses = Addresses { members: &servers, ..Addresses::default() };
         let trial_id = uuid_seed();
         let name = format!("qb-{:06x}-{}", trial_id & 0xff_ffff, request.plain_name());
         let config = configure(&request, &profile, addresses, &name)?;
         let spec = ShardSpec::new(&request, config, profile, self.seed, trial_id);
+        // It may hold a password, and the shell has made its file readable for all.
+        let out = std::io::stdout();
+        if fstat(&out).is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode).is_file()) {
+            let _ = fchmod(&out, Mode::RUSR | Mode::WUSR);
+        }
         print(&serde_json::to_string_pretty(&spec)?);
         Ok(Exit::Done)
     }

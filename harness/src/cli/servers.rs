@@ -4,22 +4,64 @@ use clap::{Args, ValueEnum};
 use queuebench_system::queue::Durability;
 use queuebench_testcontainers::{External, Server};
 
+use super::{Usage, warn};
+use crate::subject::SubjectRequest;
+
 /// What every load on queues understands.
 #[derive(Debug, Args)]
 pub(super) struct ServerOptions {
     /// A server that runs already, like `nats=nats://10.0.0.1:4222` or `kafka=a:9092,b:9092`; may be given more than
-    /// once. Credentials come from the environment (`NATS_USER`, `KAFKA_SSL_CA`, …)
-    #[arg(long = "at", value_name = "SERVER=ADDRESS", value_parser = server_at)]
+    /// once. A subject's name gives that subject a server of its own. Credentials come from the environment
+    /// (`NATS_USER`, `KAFKA_SSL_CA`, …)
+    #[arg(long, value_name = "SERVER=ADDRESS")]
+    at: Vec<String>,
+    /// Those of them that name a kind of server.
+    #[arg(skip)]
     pub(super) servers: Vec<(Server, External)>,
     /// What an acknowledgement must survive
     #[arg(long, value_enum, value_name = "CLASS")]
     pub(super) durability: Option<Class>,
+    /// Servers that keep each queue, for subjects whose profile table names no number
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=5))]
+    pub(super) replicas: Option<u8>,
+}
+
+impl ServerOptions {
+    /// Reads `--at` and `--replicas` into `servers` and the subjects. Clap does not: its errors would show a password.
+    pub(super) fn apply(&mut self, subjects: &mut [SubjectRequest]) -> Result<(), Usage> {
+        for text in &self.at {
+            let (name, address) = text.split_once('=').unwrap_or_default();
+            match subjects.iter_mut().find(|subject| subject.name == name && name.parse::<Server>().is_err())
+            {
+                Some(subject) => drop(subject.overrides.insert("at".to_owned(), address.into())),
+                None => {
+                    self.servers.push(server_at(text).map_err(|reason| Usage(format!("--at: {reason}")))?)
+                }
+            }
+        }
+        let Some(replicas) = self.replicas.filter(|replicas| *replicas > 1) else { return Ok(()) };
+        if !subjects.iter().any(|subject| subject.backend.has_replicas()) {
+            let able = Server::ALL.into_iter().filter(|server| server.has_replicas()).map(Server::name);
+            let able = able.collect::<Vec<_>>().join(", ");
+            return Err(Usage(format!(
+                "--replicas: no subject of this run can have any; the queues {able} can"
+            )));
+        }
+        for subject in subjects {
+            if subject.backend.has_replicas() {
+                subject.overrides.entry("replicas").or_insert(replicas.into());
+            } else {
+                warn(&format!("--replicas does not apply to {}", subject.name));
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Reads `nats=nats://10.0.0.1:4222`.
 fn server_at(text: &str) -> Result<(Server, External), String> {
-    let (server, address) =
-        text.split_once('=').ok_or("want a server and its address, like nats=host:4222")?;
+    let named = text.split_once('=').filter(|(server, _)| !server.contains([':', '@']));
+    let (server, address) = named.ok_or("want a server and its address, like nats=host:4222")?;
     let server = server.parse::<Server>().map_err(|error| error.to_string())?;
     if address.is_empty() {
         return Err(format!("{server} has no address"));
@@ -37,6 +79,8 @@ pub(super) enum Class {
     ProcessCrash,
     /// The loss of power
     PowerLoss,
+    /// The death of one node with its disk; three replicas unless --replicas is given
+    NodeLoss,
 }
 
 impl From<Class> for Durability {
@@ -45,6 +89,7 @@ impl From<Class> for Durability {
             Class::Volatile => Self::Volatile,
             Class::ProcessCrash => Self::ProcessCrash,
             Class::PowerLoss => Self::PowerLoss,
+            Class::NodeLoss => Self::NodeLoss,
         }
     }
 }

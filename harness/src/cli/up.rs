@@ -37,6 +37,12 @@ pub(super) struct Up {
 
 impl Up {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
+        if matches!(self.durability, Class::NodeLoss) {
+            return Err(Usage(
+                "--durability node-loss needs replicas, and `up` starts single brokers".to_owned(),
+            )
+            .into());
+        }
         let members = match self.subject {
             Backend::Kv => Some(Server::Kv),
             Backend::Etcd => Some(Server::Etcd),

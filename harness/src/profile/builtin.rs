@@ -1,6 +1,6 @@
 //! The profiles that come with the program. Each is a file a user can print and change.
 
-const ALL: [(&str, &str); 20] = [
+const ALL: [(&str, &str); 23] = [
     ("smoke", include_str!("../../profiles/smoke.toml")),
     ("standard", include_str!("../../profiles/standard.toml")),
     ("ramp", include_str!("../../profiles/ramp.toml")),
@@ -8,6 +8,9 @@ const ALL: [(&str, &str); 20] = [
     ("soak", include_str!("../../profiles/soak.toml")),
     ("backlog", include_str!("../../profiles/backlog.toml")),
     ("fanout", include_str!("../../profiles/fanout.toml")),
+    ("failover", include_str!("../../profiles/failover.toml")),
+    ("power-cut", include_str!("../../profiles/power-cut.toml")),
+    ("vacuum", include_str!("../../profiles/vacuum.toml")),
     ("pipeline", include_str!("../../profiles/pipeline.toml")),
     ("pipeline-scaling", include_str!("../../profiles/pipeline-scaling.toml")),
     ("pipeline-smoke", include_str!("../../profiles/pipeline-smoke.toml")),

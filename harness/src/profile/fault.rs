@@ -1,30 +1,33 @@
 //! Something to break while the load goes on.
 
-use queuebench_testcontainers::Server;
+use std::fmt;
+
+use queuebench_testcontainers::{Degradation, DiskFault, LinkFault, Server};
 use serde::de::{Deserializer, Error as _};
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::any_case;
 use crate::units::Span;
+
+mod scenario;
+mod table;
+
+pub(crate) use scenario::Scenario;
 
 /// A fault on the timeline of every trial whose subject has such a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(try_from = "table::FaultTable", into = "table::FaultTable")]
 pub struct Fault {
     /// From the start of the load, warm-up included.
     pub at: Span,
     /// What is done.
-    #[serde(deserialize_with = "any_case::word")]
     pub kind: FaultKind,
     /// To which server; to all of the subject's unless given.
-    #[serde(default, deserialize_with = "any_case::given", skip_serializing_if = "Option::is_none")]
     pub target: Option<FaultTarget>,
     /// How long until it is undone.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub duration: Option<Span>,
 }
 
-/// What is done to a server.
+/// What is done to a server. Serde reads and writes the word alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FaultKind {
@@ -37,6 +40,24 @@ pub enum FaultKind {
     /// Cut off from the other members of its cluster for the duration, in both directions; clients still reach
     /// it.
     Cut,
+    /// One server after the other restarts, each when all are in sync again.
+    RollingRestart,
+    /// The other members do not hear it, while it still hears them.
+    CutOneWay,
+    /// Its links to the other members are slow or lossy.
+    SlowLink(#[serde(skip)] Degradation),
+    /// Each flush takes this much longer.
+    SlowDisk(#[serde(skip)] std::time::Duration),
+    /// Writes and flushes hang.
+    StalledDisk,
+    /// No file can grow. The server is restarted afterwards.
+    FullDisk,
+    /// Writes and flushes fail. The server is restarted afterwards.
+    FailingDisk,
+    /// Killed, and what it had not flushed is gone.
+    PowerCut,
+    /// The same, but some of the unflushed sectors survive.
+    TornPowerCut,
 }
 
 impl FaultKind {
@@ -47,19 +68,64 @@ impl FaultKind {
             Self::Pause => "pause",
             Self::Restart => "restart",
             Self::Cut => "cut",
+            Self::RollingRestart => "rolling-restart",
+            Self::CutOneWay => "cut-one-way",
+            Self::SlowLink(_) => "slow-link",
+            Self::SlowDisk(_) => "slow-disk",
+            Self::StalledDisk => "stalled-disk",
+            Self::FullDisk => "full-disk",
+            Self::FailingDisk => "failing-disk",
+            Self::PowerCut => "power-cut",
+            Self::TornPowerCut => "torn-power-cut",
         }
+    }
+
+    pub(crate) fn of_links(self) -> Option<LinkFault> {
+        match self {
+            Self::Cut => Some(LinkFault::Cut),
+            Self::CutOneWay => Some(LinkFault::CutOneWay),
+            Self::SlowLink(link) => Some(LinkFault::Degraded(link)),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn of_disk(self) -> Option<DiskFault> {
+        match self {
+            Self::SlowDisk(delay) => Some(DiskFault::Slow(delay)),
+            Self::StalledDisk => Some(DiskFault::Stalled),
+            Self::FullDisk => Some(DiskFault::Full),
+            Self::FailingDisk => Some(DiskFault::Failing),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn cuts_power(self) -> bool {
+        matches!(self, Self::PowerCut | Self::TornPowerCut)
+    }
+
+    /// A restart takes as long as the server does; all other faults last as long as the profile says.
+    pub(crate) fn has_duration(self) -> bool {
+        !matches!(self, Self::Restart | Self::RollingRestart)
     }
 }
 
-/// Which server is broken: `nats`, `kafka` and every other server of queues by its name, or a member of a cluster.
+/// Which server is broken: `nats`, `kafka` and every other server of queues by its name, or members of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FaultTarget {
-    /// This server, also as a composite's child.
+    /// This server with all its replicas, also as a composite's child.
     Server(Server),
-    /// A member of a store or a cluster that does not lead it.
+    /// A member or replica that does not lead.
     Follower,
-    /// The member that leads a store or a cluster.
+    /// The member that leads a store or a cluster, or the server that leads the trial's first partition or queue.
     Leader,
+    /// One member, chosen from the run's seed.
+    Random,
+    /// As many members as are fewer than half, the leader among them.
+    Minority,
+    /// More than half of the members, followers first.
+    Majority,
+    /// Every member.
+    All,
 }
 
 #[expect(non_upper_case_globals, reason = "these were variants")]
@@ -71,12 +137,19 @@ impl FaultTarget {
 }
 
 impl FaultTarget {
+    const MEMBERS: [Self; 6] =
+        [Self::Follower, Self::Leader, Self::Random, Self::Minority, Self::Majority, Self::All];
+
     /// The word for it everywhere.
     pub fn name(self) -> &'static str {
         match self {
             Self::Server(server) => server.name(),
             Self::Follower => "follower",
             Self::Leader => "leader",
+            Self::Random => "random",
+            Self::Minority => "minority",
+            Self::Majority => "majority",
+            Self::All => "all",
         }
     }
 
@@ -94,27 +167,41 @@ impl Serialize for FaultTarget {
 
 impl<'de> Deserialize<'de> for FaultTarget {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let alone = || Server::ALL.into_iter().filter(|server| !server.has_members());
+        let servers = Server::ALL.into_iter().filter(|server| !server.has_members());
+        let all = servers.map(Self::Server).chain(Self::MEMBERS);
         let word = String::deserialize(deserializer)?;
-        match word.strip_prefix("cluster-").unwrap_or(&word) {
-            "follower" => Ok(Self::Follower),
-            "leader" => Ok(Self::Leader),
-            _ => alone().find(|server| server.name() == word).map(Self::Server).ok_or_else(|| {
-                let known = alone().map(|server| format!("`{server}`")).collect::<Vec<_>>().join(", ");
-                D::Error::custom(format!(
-                    "unknown variant `{word}`, expected one of {known}, `follower`, `leader`"
-                ))
-            }),
-        }
+        let name = word.strip_prefix("cluster-").unwrap_or(&word);
+        all.clone().find(|target| target.name() == name).ok_or_else(|| {
+            let known = all.map(|target| format!("`{}`", target.name())).collect::<Vec<_>>().join(", ");
+            D::Error::custom(format!("unknown variant `{word}`, expected one of {known}"))
+        })
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.kind.name(), self.target.unwrap_or(FaultTarget::All).name())?;
+        self.duration.map_or(Ok(()), |duration| write!(f, " for {duration}"))
     }
 }
 
 impl Fault {
     /// Whether it is meant for this server, whoever leads.
     pub fn hits(&self, server: Server) -> bool {
-        let has_peers = server.has_members();
-        (has_peers || self.kind != FaultKind::Cut)
-            && self.target.is_none_or(|target| target.server() == Some(server))
+        self.member().is_none() && self.victims(server, if server.has_members() { 3 } else { 1 }) > 0
+    }
+
+    /// How many it hits of `count` such servers. A server that is alone leads, and has no links.
+    pub(crate) fn victims(&self, server: Server, count: usize) -> usize {
+        match self.target.unwrap_or(FaultTarget::All) {
+            _ if count == 1 && self.kind.of_links().is_some() => 0,
+            FaultTarget::Server(named) if named != server => 0,
+            FaultTarget::Server(_) | FaultTarget::All => count,
+            FaultTarget::Leader | FaultTarget::Random => 1,
+            FaultTarget::Follower => usize::from(count > 1),
+            FaultTarget::Minority => (count - 1) / 2,
+            FaultTarget::Majority => count / 2 + 1,
+        }
     }
 
     /// Which member of a store or a cluster it is meant for, if it is for one.
@@ -127,7 +214,7 @@ impl Fault {
         let end = |fault: &Self| fault.at.0 + fault.duration.map(|d| d.0).unwrap_or_default();
         // One member of a cluster at a time: who leads after the first is not known, and each has figures of
         // its own.
-        let members = self.member().is_some() && other.member().is_some();
+        let members = self.member().is_some() || other.member().is_some();
         let same = self.target.is_none() || other.target.is_none() || self.target == other.target || members;
         same && self.at.0 <= end(other) && other.at.0 <= end(self)
     }

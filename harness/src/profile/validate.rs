@@ -190,18 +190,20 @@ pub(super) fn problems(profile: &Profile) -> Vec<Problem> {
             check(false, &["gates", &index.to_string()], &format!("is no gate: {error}"));
         }
     }
+    let plain_names = profile.subjects.keys().all(|name| !name.contains(char::is_control));
+    check(plain_names, &["subjects"], "must have names without control characters");
     check(profile.faults.len() <= 64, &["fault"], "may occur at most 64 times");
     for (index, fault) in profile.faults.iter().enumerate() {
         let place = index.to_string();
         let at = |key: &'static str| ["fault", place.as_str(), key];
         let duration = fault.duration.map(|span| span.0);
-        match fault.kind {
-            FaultKind::Restart => check(
+        match fault.kind.has_duration() {
+            false => check(
                 duration.is_none(),
                 &at("duration"),
-                "goes with kill, pause and cut; a restart takes as long as the server does",
+                "goes with the other kinds; a restart takes as long as the server does",
             ),
-            FaultKind::Kill | FaultKind::Pause | FaultKind::Cut => check(
+            true => check(
                 duration.is_some_and(|span| span.as_millis() >= 1),
                 &at("kind"),
                 "needs a duration, for instance \"1s\", after which it is undone",

@@ -57,7 +57,7 @@ pub(super) async fn calibrate(
         bar: &ui.hidden(),
         pids: &Vec::<i32>::new,
         tasks: None,
-        timeline: &Timeline::new(&[], &[], None),
+        timeline: &Timeline::default(),
         stop,
     };
     let finished = perform(&spec, 1, &scratch, &around).await?;

@@ -40,6 +40,7 @@ pub(super) struct NodeOptions<'a> {
     pub(super) logs: &'a Path,
     /// Whether some shall be cut off from others.
     pub(super) cuttable: bool,
+    pub(super) breakable_disk: bool,
 }
 
 impl Nodes {
@@ -60,6 +61,7 @@ impl Nodes {
             log_dir: Some(how.logs.to_owned()),
             arguments: arguments.map(|(flag, value)| format!("--{flag}={value}")).into(),
             cuttable: how.cuttable,
+            breakable_disk: how.breakable_disk,
             ..with_own_program(BACKEND, containers::StartOptions::from_env(BACKEND))
         };
         let count = usize::from(config.nodes);

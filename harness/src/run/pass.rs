@@ -5,13 +5,13 @@ use anyhow::Context as _;
 use super::ensemble::{Around, Finished, perform};
 use super::nodes::{NodeOptions, Nodes};
 use super::services::{Services, TaskWatch};
-use super::timeline::{Members, Timeline};
+use super::timeline::Timeline;
 use super::{Servers, Work};
 use crate::cluster::ClusterConfig;
 use crate::plan::mix;
 use crate::profile::Profile;
 use crate::shard::ShardSpec;
-use crate::subject::{Addresses, SubjectConfig, SubjectRequest, configure};
+use crate::subject::{Endpoints, SubjectConfig, SubjectRequest, configure_at};
 use crate::ui::TrialBar;
 use tokio_util::sync::CancellationToken;
 
@@ -39,8 +39,8 @@ impl Work {
         stop: &CancellationToken,
     ) -> anyhow::Result<Finished> {
         let name = format!("qb-{}-{}-{}", self.short_id, request.plain_name(), pass.label);
-        let mut config = configure(request, pass.profile, servers.addresses(request), &name)?;
-        let services = self.services(&mut config, servers.addresses(request), &name).await?;
+        let mut config = configure_at(request, pass.profile, &servers.endpoints(request), &name)?;
+        let services = self.services(&mut config, &servers.endpoints(request), &name).await?;
         let nodes = self.nodes(&mut config, &name, servers, bar).await?;
         let trial_id = self.trial_id(request, &pass.label);
         let spec = ShardSpec {
@@ -51,11 +51,13 @@ impl Work {
         let folder = format!("{}-{}", request.plain_name(), pass.label);
         let scratch = self.folder.path().join("shards").join(&folder);
         let shards = if request.backend.takes_one_shard() { 1 } else { pass.profile.shards };
-        let members = match &nodes {
-            Some(nodes) => Some(Members::Nodes(nodes)),
-            None => servers.store(request).map(Members::Store),
-        };
-        let timeline = Timeline::new(&pass.profile.faults, &servers.breakable(request), members);
+        let sets = servers.breakable(request);
+        // The last trial's faults may have left a replica behind.
+        for set in &sets {
+            stop.run_until_cancelled(set.until_in_sync()).await.transpose()?;
+        }
+        let seed = mix(self.spec.seed, pass.index.into());
+        let timeline = Timeline::new(&pass.profile.faults, sets, nodes.as_ref(), &name, seed);
         let pids = || {
             let mut pids = servers.pids(request);
             pids.extend(services.iter().flat_map(Services::pids));
@@ -67,7 +69,12 @@ impl Work {
             pass.profile.judge_growth.then(|| services.as_ref().map(Services::watch_tasks)).flatten();
         let tasks = watched.as_ref().map(TaskWatch::count);
         let around = Around { bar, pids: &pids, tasks, timeline: &timeline, stop };
-        let finished = perform(&spec, shards, &scratch, &around).await;
+        let mut finished = perform(&spec, shards, &scratch, &around).await;
+        if let Ok(Finished { result, .. }) = &mut finished
+            && timeline.exceeds(result.durability)
+        {
+            crate::ledger::allow_loss(&mut result.record.trial.delivery);
+        }
         drop(watched);
         // Services and nodes end in order also when the trial failed.
         let mut problems = match services {
@@ -92,7 +99,7 @@ impl Work {
     async fn services(
         &self,
         config: &mut serde_json::Value,
-        addresses: Addresses<'_>,
+        endpoints: &Endpoints<'_>,
         name: &str,
     ) -> anyhow::Result<Option<Services>> {
         // A store's settings are no queue's.
@@ -100,7 +107,7 @@ impl Work {
             return Ok(None);
         };
         let logs = self.folder.path().join("logs");
-        let services = Services::start(&mut pipeline, addresses, name, &logs).await?;
+        let services = Services::start(&mut pipeline, endpoints, name, &logs).await?;
         *config = serde_json::to_value(SubjectConfig::Pipeline(pipeline))?;
         Ok(Some(services))
     }
@@ -122,6 +129,7 @@ impl Work {
             run_label: &self.short_id,
             logs: &self.folder.path().join("logs"),
             cuttable: self.spec.profile.cuts(),
+            breakable_disk: self.spec.profile.breaks_disks(),
         };
         let nodes = Nodes::start(&mut cluster, &how).await?;
         *config = serde_json::json!({ "cluster": cluster });

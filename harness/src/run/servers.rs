@@ -9,8 +9,9 @@ use queuebench_testcontainers as containers;
 use tokio_util::sync::CancellationToken;
 
 use super::RunSpec;
+use super::nemesis::ServerSet;
 use crate::own::with_own_program;
-use crate::subject::{Addresses, Backend, SubjectRequest};
+use crate::subject::{Backend, Deployment, Endpoints, SubjectRequest};
 use crate::ui::Ui;
 
 /// All servers of a run.
@@ -20,17 +21,18 @@ pub(super) struct Servers {
     given: Vec<(containers::Server, containers::External)>,
     /// Of stores that are compared: found before the first is started.
     store_via: Option<containers::Via>,
-    /// Whether members of stores are cut off from others.
+    /// Whether faults break links between members.
     cuttable: bool,
+    breakable_disks: bool,
     run_label: String,
     logs: PathBuf,
     running: Vec<Entry>,
 }
 
-/// One server, or why it is not there. A power-loss subject and a process-crash subject do not share one.
+/// One server, or why it is not there.
 struct Entry {
     backend: containers::Server,
-    flushed: bool,
+    deployment: Deployment,
     server: Result<Started, String>,
 }
 
@@ -41,10 +43,10 @@ enum Started {
 }
 
 impl Started {
-    fn members(&self) -> &[containers::Running] {
+    fn set(&self) -> ServerSet<'_> {
         match self {
-            Self::One(server) => std::slice::from_ref(&**server),
-            Self::Cluster(cluster) => cluster.members(),
+            Self::One(server) => ServerSet::One(server),
+            Self::Cluster(cluster) => ServerSet::Cluster(cluster),
         }
     }
 }
@@ -60,7 +62,8 @@ impl Servers {
         Self {
             via: spec.via,
             given: spec.servers.clone(),
-            store_via: None,
+            store_via: spec.profile.degrades_links().then_some(containers::Via::Native),
+            breakable_disks: spec.profile.breaks_disks(),
             cuttable: spec.profile.cuts(),
             run_label: run_label.to_owned(),
             logs: folder.join("logs"),
@@ -118,12 +121,13 @@ impl Servers {
         stop: &CancellationToken,
     ) -> Result<(), String> {
         for &backend in request.backend.servers() {
-            let flushed = is_flushed(request);
-            if self.find(backend, flushed).is_none() {
-                let server = Box::pin(self.start(backend, flushed, ui, stop)).await;
-                self.running.push(Entry { backend, flushed, server });
+            if self.find(backend, request).is_none() {
+                let deployment = Deployment::of(request);
+                let server =
+                    Box::pin(self.start(backend, &deployment, &request.plain_name(), ui, stop)).await;
+                self.running.push(Entry { backend, deployment, server });
             }
-            if let Some(Entry { server: Err(reason), .. }) = self.find(backend, flushed) {
+            if let Some(Err(reason)) = self.find(backend, request) {
                 return Err(reason.clone());
             }
         }
@@ -133,40 +137,58 @@ impl Servers {
     async fn start(
         &self,
         backend: containers::Server,
-        flushed: bool,
+        deployment: &Deployment,
+        subject: &str,
         ui: &Ui,
         stop: &CancellationToken,
     ) -> Result<Started, String> {
         let step = ui.step(&format!("starting {}", backend.name()));
+        let Deployment { at, image, program, replicas, durability } = deployment.clone();
         let given = self.options(backend);
+        let own_address = at.and_then(|address| containers::External::at_for(backend, &address));
+        let via = match (&own_address, &image, &program) {
+            (Some(_), ..) => containers::Via::Auto,
+            (_, Some(_), _) => containers::Via::Docker,
+            (.., Some(_)) => containers::Via::Native,
+            _ => self
+                .store_via
+                .filter(|_| backend.has_members() && given.external.is_none())
+                .unwrap_or(self.via),
+        };
+        let external = own_address.or(given.external).filter(|_| via == containers::Via::Auto);
+        let nodes = match external {
+            _ if backend.has_members() => STORE_NODES,
+            Some(_) => 1,
+            None => replicas.into(),
+        };
+        let flushed = if durability == Durability::PowerLoss { "-flushed" } else { "" };
+        let is_first = !self.running.iter().any(|entry| entry.backend == backend);
         let options = containers::StartOptions {
-            // A server that somebody else runs is there or is not; ours has to start first.
-            time_limit: if given.external.is_some() { EXTERNAL_LIMIT } else { given.time_limit },
-            via: self.via,
-            durability: if flushed { Durability::PowerLoss } else { Durability::ProcessCrash },
+            // A server that somebody else runs is there or is not; ours has to start first, and replicas share the cores.
+            time_limit: if external.is_some() { EXTERNAL_LIMIT } else { given.time_limit * replicas.into() },
+            via,
+            external,
+            image: image.or(given.image),
+            program,
+            durability,
+            cuttable: self.cuttable,
+            breakable_disk: self.breakable_disks,
             run_label: self.run_label.clone(),
             log_dir: Some(self.logs.clone()),
-            name: Some(if flushed {
-                format!("{}-flushed", backend.name())
-            } else {
-                backend.name().to_owned()
-            }),
+            name: Some(if is_first { format!("{backend}{flushed}") } else { format!("{backend}.{subject}") }),
             progress: step.progress(),
             ..given
         };
+        let options = with_own_program(backend, options);
         let starting = async {
-            if backend.has_members() {
-                let options = containers::StartOptions {
-                    via: self.store_via.unwrap_or(self.via),
-                    cuttable: self.cuttable,
-                    ..with_own_program(backend, options)
-                };
-                let started = containers::start_cluster(backend, STORE_NODES, &options).await;
-                Ok(Started::Cluster(Box::new(started.map_err(|e| e.to_string())?)))
-            } else {
-                let started = containers::start(backend, options).await;
-                Ok(Started::One(Box::new(started.map_err(|e| e.to_string())?)))
-            }
+            let started = match nodes {
+                1 => containers::start(backend, options).await.map(Box::new).map(Started::One),
+                _ => containers::start_cluster(backend, nodes, &options)
+                    .await
+                    .map(Box::new)
+                    .map(Started::Cluster),
+            };
+            started.map_err(|error| error.to_string())
         };
         let started = tokio::select! {
             started = starting => started,
@@ -174,7 +196,7 @@ impl Servers {
         };
         match &started {
             Ok(started) => {
-                let members = started.members();
+                let members = started.set().members();
                 let text = members.first().map_or_else(String::new, |server| {
                     format!("{} {} ({})", backend.name(), server.version(), server.provisioner().name())
                 });
@@ -186,37 +208,36 @@ impl Servers {
         started
     }
 
-    fn find(&self, backend: containers::Server, flushed: bool) -> Option<&Entry> {
-        self.running.iter().find(|e| e.backend == backend && e.flushed == flushed)
+    fn find(
+        &self,
+        backend: containers::Server,
+        request: &SubjectRequest,
+    ) -> Option<&Result<Started, String>> {
+        let deployment = Deployment::of(request);
+        let entry =
+            self.running.iter().find(|entry| entry.backend == backend && entry.deployment == deployment);
+        entry.map(|entry| &entry.server)
+    }
+
+    fn sets<'a>(&'a self, request: &SubjectRequest) -> impl Iterator<Item = ServerSet<'a>> {
+        let backends = request.backend.servers().iter();
+        backends.filter_map(|&backend| self.find(backend, request)?.as_ref().ok()).map(Started::set)
     }
 
     fn of<'a>(&'a self, request: &SubjectRequest) -> impl Iterator<Item = &'a containers::Running> {
-        let flushed = is_flushed(request);
-        let backends = request.backend.servers();
-        let started = backends.iter().filter_map(move |&b| self.find(b, flushed)?.server.as_ref().ok());
-        started.flat_map(Started::members)
+        self.sets(request).flat_map(ServerSet::members)
     }
 
     /// The names of the servers that `request` needs and that are not running.
     pub(super) fn absent(&self, request: &SubjectRequest) -> impl Iterator<Item = &'static str> {
-        let flushed = is_flushed(request);
-        let is_running = move |&backend| self.find(backend, flushed).is_some_and(|e| e.server.is_ok());
-        request.backend.servers().iter().filter(move |b| !is_running(b)).map(|b| b.name())
+        let backends = request.backend.servers().iter();
+        backends
+            .filter(|backend| !self.find(**backend, request).is_some_and(Result::is_ok))
+            .map(|backend| backend.name())
     }
 
-    pub(super) fn addresses(&self, request: &SubjectRequest) -> Addresses<'_> {
-        let mut addresses = Addresses::default();
-        if let [backend] = request.backend.servers()
-            && request.backend.is_store()
-            && let Some(Entry { server: Ok(started), .. }) = self.find(*backend, is_flushed(request))
-        {
-            addresses.members = started.members();
-            return addresses;
-        }
-        for (place, server) in addresses.queues.iter_mut().zip(self.of(request)) {
-            *place = Some(server);
-        }
-        addresses
+    pub(super) fn endpoints(&self, request: &SubjectRequest) -> Endpoints<'_> {
+        Endpoints { running: self.of(request).collect(), external: Vec::new() }
     }
 
     pub(super) fn pids(&self, request: &SubjectRequest) -> Vec<i32> {
@@ -224,17 +245,10 @@ impl Servers {
     }
 
     /// Those that we started, and so may break.
-    pub(super) fn breakable(&self, request: &SubjectRequest) -> Vec<&containers::Running> {
-        self.of(request).filter(|s| s.provisioner() != containers::Provisioner::External).collect()
-    }
-
-    /// The members of a store, if we started them.
-    pub(super) fn store(&self, request: &SubjectRequest) -> Option<&containers::Cluster> {
-        let [backend] = request.backend.servers() else { return None };
-        match &self.find(*backend, is_flushed(request))?.server {
-            Ok(Started::Cluster(cluster)) if !self.breakable(request).is_empty() => Some(cluster),
-            _ => None,
-        }
+    pub(super) fn breakable(&self, request: &SubjectRequest) -> Vec<ServerSet<'_>> {
+        self.sets(request)
+            .filter(|set| set.members().iter().any(|member| member.external_access().is_none()))
+            .collect()
     }
 
     /// As the servers state it; our own for an embedded subject.
@@ -242,7 +256,11 @@ impl Servers {
         let mut versions: Vec<_> = self.of(request).map(|s| s.version().to_owned()).collect();
         // Members of a cluster are of one version.
         versions.dedup();
-        if versions.is_empty() { env!("CARGO_PKG_VERSION").to_owned() } else { versions.join(" + ") }
+        if versions.is_empty() && !request.backend.is_custom() {
+            env!("CARGO_PKG_VERSION").to_owned()
+        } else {
+            versions.join(" + ")
+        }
     }
 
     pub(super) fn provisioner(&self, request: &SubjectRequest) -> Provisioner {
@@ -253,6 +271,7 @@ impl Servers {
             request.backend == Backend::Cluster && self.nodes_via() == containers::Via::Docker;
         let mut found = match own {
             _ if in_containers => Provisioner::Docker,
+            _ if request.backend.is_custom() => Provisioner::External,
             true => Provisioner::Native,
             false => Provisioner::Embedded,
         };
@@ -284,9 +303,4 @@ impl Servers {
             }
         }
     }
-}
-
-fn is_flushed(request: &SubjectRequest) -> bool {
-    // Stores always are.
-    request.survives_power_loss() || request.backend.is_store()
 }

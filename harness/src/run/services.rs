@@ -18,7 +18,7 @@ use queuebench_testcontainers::{Server, Service, ServiceSpec};
 use tokio::task::JoinHandle;
 
 use crate::subject::pipeline::{PipelineConfig, get};
-use crate::subject::{Addresses, Backend};
+use crate::subject::{Backend, Endpoints};
 
 /// Until a service listens; a processor waits for its broker meanwhile.
 const START_LIMIT: Duration = Duration::from_secs(60);
@@ -69,13 +69,13 @@ impl Services {
     /// carries `name`.
     pub(super) async fn start(
         config: &mut PipelineConfig,
-        addresses: Addresses<'_>,
+        endpoints: &Endpoints<'_>,
         name: &str,
         logs: &Path,
     ) -> anyhow::Result<Self> {
         let mut processors = Vec::new();
         for number in 0..config.processors {
-            let env = processor_env(config, addresses, name)?;
+            let env = processor_env(config, endpoints, name)?;
             let label = format!("{name}-processor-{number}");
             // One after another, so that the first creates what the others find.
             processors.push(start("processor", label, env, logs).await?);
@@ -182,7 +182,7 @@ async fn start(
 
 fn processor_env(
     config: &PipelineConfig,
-    addresses: Addresses<'_>,
+    endpoints: &Endpoints<'_>,
     name: &str,
 ) -> anyhow::Result<BTreeMap<String, String>> {
     let mut env: BTreeMap<&str, String> = BTreeMap::from([
@@ -196,7 +196,7 @@ fn processor_env(
         ("SHUTDOWN_DEADLINE_S", "30".to_owned()),
     ]);
     if matches!(config.queue, Backend::Nats | Backend::Composite) {
-        let server = addresses.of(Server::Nats).context("no NATS server was started")?;
+        let server = endpoints.of(Server::Nats).next().context("no NATS server was started")?;
         // An address is the only place where the processor looks for a log-in.
         let auth = server.external_access().and_then(|external| external.credentials.nats_auth());
         let address = server.address();
@@ -204,7 +204,7 @@ fn processor_env(
         env.insert("NATS_STREAM", name.to_owned());
     }
     if matches!(config.queue, Backend::Kafka | Backend::Composite) {
-        let server = addresses.of(Server::Kafka).context("no Kafka broker was started")?;
+        let server = endpoints.of(Server::Kafka).next().context("no Kafka broker was started")?;
         env.insert("KAFKA_BROKERS", server.address().to_owned());
         if server.external_access().is_none() {
             // A log-in that the environment has for another broker is none of ours.

@@ -4,107 +4,102 @@
 //! meets a server that answers; a server that does not come back fails the trial, and so does a fault whose time had
 //! not come when the load was over.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use queuebench_reports::record;
-use queuebench_testcontainers::{Cluster, FaultError, Running};
+use queuebench_reports::record::{self, Durability};
+use queuebench_testcontainers::{Disk, FaultError, Running, Server, StartError};
 use tokio_util::sync::CancellationToken;
 
 use super::deaths::death;
+use super::nemesis::{LEADER_LIMIT, ServerSet};
 use super::nodes::Nodes;
 use crate::clock::{self, Nanos};
+use crate::plan::mix;
 use crate::profile::{Fault, FaultKind, FaultTarget};
 use crate::ui::TrialBar;
 
-/// How long the members of a cluster may take to know who leads.
-const LEADER_LIMIT: Duration = Duration::from_secs(30);
-/// Between two questions who does.
-const LEADER_INTERVAL: Duration = Duration::from_millis(20);
-
 /// The faults of one trial.
+#[derive(Default)]
 pub(super) struct Timeline<'a> {
-    acts: Vec<(Fault, Victim<'a>)>,
+    acts: Vec<(Fault, ServerSet<'a>)>,
+    /// Of a coordination cluster, whose reaction to a death is watched.
+    nodes: Option<&'a Nodes>,
+    /// The name of the trial's queue, whose leader a fault may be meant for.
+    queue: &'a str,
+    seed: u64,
+    /// A fault waits until the same servers are back from the one before it.
+    turns: HashMap<Server, tokio::sync::Mutex<()>>,
     done: Mutex<Vec<record::Fault>>,
     deaths: Mutex<Vec<record::Death>>,
     over: CancellationToken,
 }
 
-/// What a fault is done to.
-#[derive(Clone, Copy)]
-enum Victim<'a> {
-    Server(&'a Running),
-    /// A member of many; which one is seen when its time has come.
-    Member(Members<'a>, FaultTarget),
-}
-
-impl Victim<'_> {
-    fn name(self) -> &'static str {
-        match self {
-            Self::Server(server) => server.backend().name(),
-            Self::Member(_, FaultTarget::Leader) => "the leader",
-            Self::Member(..) => "a follower",
-        }
-    }
-}
-
-/// The members of a subject that has several.
-#[derive(Clone, Copy)]
-pub(super) enum Members<'a> {
-    Store(&'a Cluster),
-    /// What the others make of a death is watched.
-    Nodes(&'a Nodes),
-}
-
-impl<'a> Members<'a> {
-    fn cluster(self) -> &'a Cluster {
-        match self {
-            Self::Store(cluster) => cluster,
-            Self::Nodes(nodes) => nodes.cluster(),
-        }
-    }
-}
-
 /// A fault that could not be done or undone.
 #[derive(Debug, thiserror::Error)]
-#[error("fault at {at_s} s: {source}")]
+#[error("fault at {at_s} s: {cause}")]
 pub struct TimelineError {
     at_s: f64,
-    source: Cause,
+    cause: Cause,
 }
 
 /// Why.
 #[derive(Debug, thiserror::Error)]
-enum Cause {
+pub(super) enum Cause {
     #[error(transparent)]
     Server(#[from] FaultError),
+    #[error("the replicas did not get in sync again: {0}")]
+    OutOfSync(#[from] Box<StartError>),
+    #[error("the power cut failed: {0}")]
+    Disk(#[from] std::io::Error),
     #[error("no member told within {LEADER_LIMIT:?} who leads")]
     NoLeader,
+    #[error("the {0} had no effect: nothing was written or sent while it lasted")]
+    NoEffect(&'static str),
     #[error("the {kind} of {target} was not done, since the load was over before its time")]
     TooLate { kind: &'static str, target: &'static str },
 }
 
 impl<'a> Timeline<'a> {
-    /// Those of `faults` that hit one of `servers` or one of `members`.
-    pub(super) fn new(faults: &[Fault], servers: &[&'a Running], members: Option<Members<'a>>) -> Self {
-        let hits = |fault: &Fault| {
-            let fault = *fault;
-            let servers = servers.iter().filter(move |s| fault.hits(s.backend()));
-            let member = members.zip(fault.member()).map(|(members, target)| Victim::Member(members, target));
-            servers.map(|server| Victim::Server(server)).chain(member).map(move |victim| (fault, victim))
-        };
-        let acts = faults.iter().flat_map(hits).collect();
-        Self { acts, done: Mutex::default(), deaths: Mutex::default(), over: CancellationToken::new() }
+    /// Those of `faults` that hit one of `sets` or of `nodes`.
+    pub(super) fn new(
+        faults: &[Fault],
+        mut sets: Vec<ServerSet<'a>>,
+        nodes: Option<&'a Nodes>,
+        queue: &'a str,
+        seed: u64,
+    ) -> Self {
+        sets.extend(nodes.map(|nodes| ServerSet::Cluster(nodes.cluster())));
+        let pairs = faults.iter().flat_map(|fault| sets.iter().map(|set| (*fault, *set)));
+        let acts = pairs.filter(|(fault, set)| set.victims(fault) > 0).collect();
+        let turns = sets.iter().map(|set| (set.server(), Default::default())).collect();
+        Self { acts, nodes, queue, seed, turns, ..Self::default() }
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.acts.is_empty()
     }
 
+    /// Whether a power cut takes more than a subject of this class promises to survive.
+    pub(super) fn exceeds(&self, durability: Durability) -> bool {
+        let mut cuts = self.acts.iter().filter(|(fault, _)| fault.kind.cuts_power());
+        cuts.any(|(fault, set)| match durability {
+            Durability::Volatile | Durability::ProcessCrash => true,
+            Durability::NodeLoss => set.victims(fault) > 1,
+            Durability::PowerLoss => false,
+        })
+    }
+
     /// Does everything at its time, counted from `origin`.
     pub(super) async fn play(&self, origin: Nanos, bar: &TrialBar) -> Result<(), TimelineError> {
-        let all = join_all(self.acts.iter().map(|(fault, victim)| self.act(*fault, *victim, origin, bar)));
+        // As in production, the server and its queue are on the disk long before the power fails.
+        self.acts.iter().flat_map(|(_, set)| set.members()).filter_map(Running::disk).for_each(Disk::sync);
+        let all = join_all(self.acts.iter().map(async |(fault, set)| {
+            let done = self.act(*fault, *set, origin, bar).await;
+            done.map_err(|cause| TimelineError { at_s: fault.at.0.as_secs_f64(), cause })
+        }));
         // All have ended before the first failure is told, so none is left half done.
         all.await.into_iter().collect()
     }
@@ -126,88 +121,37 @@ impl<'a> Timeline<'a> {
     async fn act(
         &self,
         fault: Fault,
-        victim: Victim<'_>,
-        origin: Nanos,
-        bar: &TrialBar,
-    ) -> Result<(), TimelineError> {
-        let due = origin + clock::nanos(fault.at.0);
-        let failed = |source| TimelineError { at_s: fault.at.0.as_secs_f64(), source };
-        tokio::select! {
-            biased;
-            () = self.over.cancelled() => {
-                return Err(failed(Cause::TooLate { kind: fault.kind.name(), target: victim.name() }));
-            }
-            () = tokio::time::sleep(Duration::from_nanos(due.saturating_sub(clock::now()))) => {}
-        }
-        let done = match victim {
-            Victim::Server(server) => {
-                self.on_server(fault, server, server.backend().name(), origin, bar).await
-            }
-            Victim::Member(members, target) => self.on_member(fault, members, target, origin, bar).await,
-        };
-        done.map_err(failed)
-    }
-
-    async fn on_server(
-        &self,
-        fault: Fault,
-        server: &Running,
-        name: &str,
+        set: ServerSet<'_>,
         origin: Nanos,
         bar: &TrialBar,
     ) -> Result<(), Cause> {
-        let place = self.begin(fault, name, origin, bar);
-        let wait = fault.duration.map(|span| span.0).unwrap_or_default();
-        match fault.kind {
-            FaultKind::Kill => {
-                server.kill().await?;
-                tokio::time::sleep(wait).await;
-                server.restart().await?;
-            }
-            FaultKind::Pause => {
-                server.pause().await?;
-                tokio::time::sleep(wait).await;
-                server.resume().await?;
-            }
-            FaultKind::Cut => {
-                server.cut().await?;
-                tokio::time::sleep(wait).await;
-                server.heal().await?;
-            }
-            FaultKind::Restart => server.restart().await?,
-        }
-        self.end(place, name, origin, bar);
-        Ok(())
-    }
-
-    async fn on_member(
-        &self,
-        fault: Fault,
-        members: Members<'_>,
-        target: FaultTarget,
-        origin: Nanos,
-        bar: &TrialBar,
-    ) -> Result<(), Cause> {
-        let cluster = members.cluster();
-        let at = choose(cluster, target).await?;
-        let is_leader = target == FaultTarget::Leader;
-        let server = &cluster.members()[at];
-        let node = match members {
-            // Two stores are broken in one picture.
-            Members::Store(_) => format!("{} node-{}", server.backend(), at + 1),
-            Members::Nodes(_) => format!("node-{}", at + 1),
+        let (at, server) = (clock::nanos(fault.at.0), set.server().name());
+        let due = async {
+            tokio::time::sleep(Duration::from_nanos((origin + at).saturating_sub(clock::now()))).await;
+            self.turns[&set.server()].lock().await
         };
-        let name = format!("{node} ({})", if is_leader { "leader" } else { "follower" });
-        let Members::Nodes(nodes) = members else {
-            return self.on_server(fault, server, &name, origin, bar).await;
+        let too_late = Cause::TooLate { kind: fault.kind.name(), target: server };
+        let _turn = self.over.run_until_cancelled(due).await.ok_or(too_late)?;
+        let seed = mix(self.seed, at);
+        let victims = set.choose(&fault, self.queue, seed).await?;
+        let names =
+            victims.iter().map(|victim| format!("node-{}", victim + 1)).collect::<Vec<_>>().join(", ");
+        let name = match fault.member().filter(|_| victims.len() < set.members().len()) {
+            None => server.to_owned(),
+            Some(role) if self.nodes.is_some() => format!("{names} ({})", role.name()),
+            Some(role) => format!("{server} {names} ({})", role.name()),
         };
-        if fault.kind != FaultKind::Kill {
-            return self.on_server(fault, server, &name, origin, bar).await;
-        }
         let place = self.begin(fault, &name, origin, bar);
         let wait = fault.duration.map(|span| span.0).unwrap_or_default();
-        let died = death(nodes, at, node, is_leader, wait, since_s(origin)).await?;
-        self.deaths.lock().push(died);
+        match (self.nodes, fault.kind, fault.target) {
+            (Some(nodes), FaultKind::Kill, Some(role @ (FaultTarget::Leader | FaultTarget::Follower))) => {
+                let died =
+                    death(nodes, victims[0], names, role == FaultTarget::Leader, wait, since_s(origin))
+                        .await?;
+                self.deaths.lock().push(died);
+            }
+            _ => set.inflict(fault.kind, &victims, wait, seed).await?,
+        }
         self.end(place, &name, origin, bar);
         Ok(())
     }
@@ -231,23 +175,6 @@ impl<'a> Timeline<'a> {
         self.done.lock()[place].end_s = Some(end_s);
         bar.remark(&format!("{target} answers again at {end_s:.1} s"));
     }
-}
-
-/// The member that leads, or the last of the others.
-async fn choose(cluster: &Cluster, target: FaultTarget) -> Result<usize, Cause> {
-    let leader = async {
-        loop {
-            match cluster.leader().await {
-                Some(leader) => return leader,
-                None => tokio::time::sleep(LEADER_INTERVAL).await,
-            }
-        }
-    };
-    let leader = tokio::time::timeout(LEADER_LIMIT, leader).await.map_err(|_| Cause::NoLeader)?;
-    if target == FaultTarget::Leader {
-        return Ok(leader);
-    }
-    (0..cluster.members().len()).rev().find(|at| *at != leader).ok_or(Cause::NoLeader)
 }
 
 fn since_s(origin: Nanos) -> f64 {

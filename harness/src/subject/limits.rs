@@ -22,11 +22,10 @@ pub fn longest_message(backend: Backend, config: &Value, is_given: impl Fn(Serve
         _ => {}
     }
     match SubjectConfig::deserialize(config).ok()? {
-        SubjectConfig::Null => None,
         SubjectConfig::Pipeline(_) => Some(PipelinePublisher::MAX_PAYLOAD_BYTES),
-        SubjectConfig::Queue(queue) => {
+        other => {
             let of_server = backend.servers().iter().find_map(|&server| of_ours(server, MAX_PAYLOAD_BYTES));
-            queue.longest_payload().into_iter().chain(of_server).min()
+            other.queue()?.longest_payload().into_iter().chain(of_server).min()
         }
     }
 }

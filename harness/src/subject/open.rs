@@ -40,24 +40,24 @@ pub fn with_queues<T: Task>(
 ) -> Result<T::Output, SettingsError> {
     let failed = |source| SettingsError::Queue { subject: subject.to_owned(), source };
     let opening = Opening { topics, runtime, task };
-    match config {
-        SubjectConfig::Null => opening.with(|_| Ok(Null::default())),
-        SubjectConfig::Pipeline(config) => opening.with(|_| Pipeline::open(config.clone())),
-        SubjectConfig::Queue(composite @ QueueConfig::Composite(_)) => opening.with(|topic| {
+    match (config, config.queue()) {
+        (_, Some(composite @ QueueConfig::Composite(_))) => opening.with(|topic| {
             let mut config = composite.clone();
             config.among(topic);
             runtime.block_on(config.open())
         }),
-        SubjectConfig::Queue(queue) => queue.visit(opening).expect("a composite is opened above"),
+        (_, Some(queue)) => queue.visit(opening).expect("a composite is opened above"),
+        (SubjectConfig::Pipeline(config), _) => opening.with(|_| Pipeline::open(config.clone())),
+        (_, None) => opening.with(|_| Ok(Null::default())),
     }
     .map_err(failed)
 }
 
 /// A task, and what its queues are opened with.
-struct Opening<'a, T> {
-    topics: Range<u16>,
-    runtime: &'a tokio::runtime::Runtime,
-    task: T,
+pub(crate) struct Opening<'a, T> {
+    pub(crate) topics: Range<u16>,
+    pub(crate) runtime: &'a tokio::runtime::Runtime,
+    pub(crate) task: T,
 }
 
 impl<T: Task> Opening<'_, T> {

@@ -6,7 +6,7 @@ use serde::Deserialize as _;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::{Backend, SettingsError, SubjectConfig, SubjectRequest};
+use super::{Backend, Deployment, SettingsError, SubjectConfig, SubjectRequest};
 use crate::profile::{Profile, with_suggestion};
 
 /// Where refusals come from.
@@ -23,25 +23,43 @@ impl Source<'_> {
     }
 
     /// An error about a key below the subject's table.
-    fn refuse_key(self, keys: &[&str], reason: impl std::fmt::Display) -> SettingsError {
+    pub(super) fn refuse_key(self, keys: &[&str], reason: impl std::fmt::Display) -> SettingsError {
         let place = self.profile.place_of(&self.request.name, keys);
-        SettingsError::Override { place, reason: with_suggestion(reason.to_string()) }
+        let mut reason = reason.to_string();
+        // Serde quotes a value of the wrong type, and that may be a password.
+        let is_secret = |key: &&str| ["auth", "sasl", "password", "tls", "properties"].contains(key);
+        if keys.iter().any(is_secret)
+            && !reason.starts_with("unknown field")
+            && let Some((_, expected)) = reason.rsplit_once(", expected")
+        {
+            reason = format!("cannot be read; expected{expected}");
+        }
+        SettingsError::Override { place, reason: with_suggestion(reason) }
     }
 
     /// Puts the profile's settings over `settings`, which are a table, and reads them.
-    pub(super) fn read_over<T: DeserializeOwned>(self, mut settings: Value) -> Result<T, SettingsError> {
-        for (key, setting) in &self.request.overrides {
+    pub(super) fn read_over<T: DeserializeOwned>(self, settings: Value) -> Result<T, SettingsError> {
+        self.lay_over(settings).map(|(_, read)| read)
+    }
+
+    /// The same, and the table too, which still has the secrets that `T` may not write.
+    pub(super) fn lay_over<T: DeserializeOwned>(
+        self,
+        mut settings: Value,
+    ) -> Result<(Value, T), SettingsError> {
+        for (key, setting) in self.settings() {
             settings[key] = serde_json::to_value(setting).map_err(|e| self.refuse_key(&[key], e))?;
             T::deserialize(&settings).map_err(|e| self.refuse_key(&[key], e))?;
         }
-        T::deserialize(&settings).map_err(|e| self.refuse(e))
+        let read = T::deserialize(&settings).map_err(|e| self.refuse(e))?;
+        Ok((settings, read))
     }
 
     /// Puts the profile's settings over a queue's. In a composite's table, `nats` and `kafka` are tables for its
     /// children.
     pub(super) fn overlay(self, value: &mut Value) -> Result<(), SettingsError> {
         let Self { request, .. } = self;
-        for (key, setting) in &request.overrides {
+        for (key, setting) in self.settings() {
             let child = Backend::ALL.into_iter().find(|child| child.name() == key);
             match (request.backend, child, setting) {
                 (Backend::Composite, Some(child), toml::Value::Table(table)) => {
@@ -75,14 +93,17 @@ impl Source<'_> {
 
     /// Lets the queue itself look at its settings.
     pub(super) fn validate(self, value: &Value) -> Result<(), SettingsError> {
-        match SubjectConfig::deserialize(value).map_err(|e| self.refuse(e))? {
-            SubjectConfig::Queue(queue) => queue.validate().map_err(|error| self.refuse_setting(error)),
-            SubjectConfig::Null | SubjectConfig::Pipeline(_) => Ok(()),
-        }
+        let queue = SubjectConfig::deserialize(value).map_err(|e| self.refuse(e))?.queue();
+        queue.map_or(Ok(()), |queue| queue.validate()).map_err(|error| self.refuse_setting(error))
+    }
+
+    /// The profile's settings for the client, without those that say where its servers are.
+    fn settings(&self) -> impl Iterator<Item = (&String, &toml::Value)> {
+        self.request.overrides.iter().filter(|(key, _)| !Deployment::KEYS.contains(&key.as_str()))
     }
 
     /// What a queue refuses is the profile's if it stands there; else a flag or an address asks for it.
-    fn refuse_setting(self, error: QueueError) -> SettingsError {
+    pub(super) fn refuse_setting(self, error: QueueError) -> SettingsError {
         let QueueError::Setting { backend, setting, reason } = &error else {
             return SettingsError::Queue { subject: self.request.name.clone(), source: error };
         };

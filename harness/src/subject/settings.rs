@@ -1,80 +1,43 @@
 //! From a request, the profile and the servers' addresses to a queue's settings.
 
-use std::collections::BTreeMap;
-
 use queuebench_system::queue::client::Place;
 use queuebench_system::queue::composite::CompositeConfig;
 use queuebench_system::queue::{Durability, QueueConfig};
 use queuebench_testcontainers::{Running, Server};
-use serde::de::{Deserializer, Error as _};
-use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 
 use super::overrides::{Source, settings_of};
 use super::pipeline::PipelineConfig;
-use super::{Backend, SettingsError, SubjectRequest};
+use super::{Backend, Deployment, SettingsError, SubjectConfig, SubjectRequest};
 use crate::cluster::{ClusterConfig, ClusterOperation};
 use crate::profile::{Keys, Profile};
 use crate::store::{StoreConfig, StoreOperation};
 
-/// A subject's settings, ready to open. As JSON one table named after the backend.
-#[derive(Clone, Debug, PartialEq)]
-pub enum SubjectConfig {
-    /// The null subject.
-    Null,
-    /// A queue of one backend, or several at once.
-    Queue(QueueConfig),
-    /// The whole pipeline over a queue.
-    Pipeline(PipelineConfig),
-}
-
-const NULL: &str = "null";
-const PIPELINE: &str = "pipeline";
-
-impl SubjectConfig {
-    /// Whether a message's id keeps a second copy of it away.
-    pub fn knows_ids(&self) -> bool {
-        matches!(self, Self::Queue(queue) if queue.knows_ids())
-    }
-}
-
-impl Serialize for SubjectConfig {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match self {
-            Self::Null => serializer.serialize_str(NULL),
-            Self::Queue(queue) => queue.serialize(serializer),
-            Self::Pipeline(pipeline) => BTreeMap::from([(PIPELINE, pipeline)]).serialize(serializer),
-        }
-    }
-}
-
-impl<'de> Deserialize<'de> for SubjectConfig {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let value = Value::deserialize(deserializer)?;
-        let read = match value.get(PIPELINE) {
-            _ if value == NULL => return Ok(Self::Null),
-            Some(pipeline) => PipelineConfig::deserialize(pipeline).map(Self::Pipeline),
-            None => QueueConfig::deserialize(&value).map(Self::Queue),
-        };
-        read.map_err(D::Error::custom)
-    }
-}
-
 /// Where the servers of a subject are.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Addresses<'a> {
-    /// The servers of a queue; a composite has two.
-    pub queues: [Option<&'a Running>; 2],
-    /// The members of a store.
+    /// A NATS server.
+    pub nats: Option<&'a Running>,
+    /// A Kafka broker.
+    pub kafka: Option<&'a Running>,
+    /// The members of a store, or any other servers.
     pub members: &'a [Running],
-    /// Servers whose addresses are still to come and that are somebody else's, and so tell no figures.
-    pub foreign: &'a [Server],
+    /// Whether a NATS server whose address is still to come is somebody else's, and so tells no figures.
+    pub foreign_nats: bool,
 }
 
-impl<'a> Addresses<'a> {
-    /// The one of this kind, if it runs.
-    pub fn of(self, server: Server) -> Option<&'a Running> {
-        self.queues.into_iter().flatten().find(|running| running.backend() == server)
+/// [`Addresses`] for any kinds and numbers of servers.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Endpoints<'a> {
+    pub(crate) running: Vec<&'a Running>,
+    /// External servers that are not connected yet. They have no monitoring port for us.
+    pub(crate) external: Vec<Server>,
+}
+
+impl<'a> Endpoints<'a> {
+    /// The server of this kind, or its replicas.
+    pub(crate) fn of(&self, server: Server) -> impl Iterator<Item = &'a Running> {
+        self.running.iter().copied().filter(move |running| running.backend() == server)
     }
 }
 
@@ -94,8 +57,23 @@ pub fn configure(
     addresses: Addresses<'_>,
     name: &str,
 ) -> Result<Value, SettingsError> {
+    let Addresses { nats, kafka, members, foreign_nats } = addresses;
+    let running = nats.into_iter().chain(kafka).chain(members).collect();
+    let external = Vec::from_iter(foreign_nats.then_some(Server::Nats));
+    configure_at(request, profile, &Endpoints { running, external }, name)
+}
+
+/// [`configure`] for any servers.
+pub(crate) fn configure_at(
+    request: &SubjectRequest,
+    profile: &Profile,
+    endpoints: &Endpoints<'_>,
+    name: &str,
+) -> Result<Value, SettingsError> {
+    let source = Source { request, profile };
+    let deployment = Deployment::check(source)?;
     if request.backend.is_store() {
-        return configure_store(request, profile, addresses.members, name);
+        return configure_store(request, profile, &endpoints.running, name);
     }
     if request.backend == Backend::Cluster {
         return configure_cluster(request, profile, name);
@@ -103,25 +81,32 @@ pub fn configure(
     if let Some(queue) = request.backend.of_pipeline() {
         return pipeline(request, profile, queue);
     }
-    let durability = request.durability.unwrap_or(match request.backend {
-        Backend::Memory | Backend::Null => Durability::Volatile,
-        _ => Durability::ProcessCrash,
-    });
-    let one = |backend: Backend| queue(backend, profile, addresses, durability, name);
+    let place = Place {
+        name,
+        address: deployment.at.as_deref(),
+        monitoring: None,
+        partitions: profile.workload.partitions,
+        in_flight: profile.max_in_flight() as usize,
+        durability: request.durability.unwrap_or(deployment.usual_durability()),
+        replicas: deployment.replicas,
+    };
+    if let Some(custom) = super::custom::find(request.backend.name()) {
+        return Ok(serde_json::json!({ custom.name: (custom.configure)(source, &place)? }));
+    }
+    let one = |backend: Backend| queue(backend, endpoints, place);
     let base = match request.backend {
         Backend::Null => SubjectConfig::Null,
-        Backend::Composite => SubjectConfig::Queue(QueueConfig::Composite(CompositeConfig {
+        Backend::Composite => SubjectConfig::Composite(CompositeConfig {
             max_in_flight: profile.max_in_flight(),
             ..CompositeConfig::new([Backend::Nats, Backend::Kafka].into_iter().filter_map(one).collect())
-        })),
-        single => SubjectConfig::Queue(one(single).ok_or_else(|| {
-            Source { request, profile }.refuse(format!("this program was built without {single}"))
-        })?),
+        }),
+        single => one(single)
+            .ok_or_else(|| source.refuse(format!("this program was built without {single}")))?
+            .into(),
     };
-    let source = Source { request, profile };
     let mut value = serde_json::to_value(&base).map_err(|e| source.refuse(e))?;
     source.overlay(&mut value)?;
-    for running in addresses.queues.into_iter().flatten() {
+    for running in &endpoints.running {
         let backend = running.backend().name();
         if let Some(external) = running.external_access()
             && let Some(settings) = settings_of(&mut value, backend)
@@ -135,30 +120,18 @@ pub fn configure(
 }
 
 /// The settings of a queue of one backend; `None` for what is none.
-fn queue(
-    backend: Backend,
-    profile: &Profile,
-    addresses: Addresses<'_>,
-    durability: Durability,
-    name: &str,
-) -> Option<QueueConfig> {
+fn queue(backend: Backend, endpoints: &Endpoints<'_>, place: Place<'_>) -> Option<QueueConfig> {
     let server = backend.servers().first().copied();
-    let running = server.and_then(|server| addresses.of(server));
-    let monitoring = match running {
+    let running: Vec<_> = server.into_iter().flat_map(|server| endpoints.of(server)).collect();
+    let monitoring = match running.first() {
         Some(running) => running.monitoring_url(),
         None => {
-            server.filter(|server| !addresses.foreign.contains(server)).map(|_| MONITORING_TO_COME.into())
+            server.filter(|server| !endpoints.external.contains(server)).map(|_| MONITORING_TO_COME.into())
         }
     };
-    let place = Place {
-        name,
-        address: running.map(Running::address),
-        monitoring: monitoring.as_deref(),
-        partitions: profile.workload.partitions,
-        in_flight: profile.max_in_flight() as usize,
-        durability,
-    };
-    QueueConfig::fresh(backend.name(), &place)
+    let address = running.iter().map(|running| running.address()).collect::<Vec<_>>().join(",");
+    let address = Some(address.as_str()).filter(|address| !address.is_empty());
+    QueueConfig::fresh(backend.name(), &Place { address, monitoring: monitoring.as_deref(), ..place })
 }
 
 /// The pipeline's settings. The addresses of its services are filled in when they run.
@@ -185,7 +158,7 @@ fn pipeline(request: &SubjectRequest, profile: &Profile, queue: Backend) -> Resu
 fn configure_store(
     request: &SubjectRequest,
     profile: &Profile,
-    members: &[Running],
+    members: &[&Running],
     name: &str,
 ) -> Result<Value, SettingsError> {
     let source = Source { request, profile };
@@ -204,7 +177,7 @@ fn configure_store(
     }
     let store = serde_json::json!({
         "api": request.backend.name(),
-        "endpoints": members.iter().map(Running::direct_address).collect::<Vec<_>>(),
+        "endpoints": members.iter().map(|member| member.direct_address()).collect::<Vec<_>>(),
         "prefix": name,
     });
     let typed: StoreConfig = source.read_over(store)?;

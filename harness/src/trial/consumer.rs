@@ -97,7 +97,8 @@ async fn work<Q: Queue>(
     } = spec;
     let mut ready = Some(ready);
     if absent {
-        let _ = ready.take().map(|ready| ready.send(Ok(())));
+        let declared = queue.declare_group(&options.group).await;
+        let _ = ready.take().map(|ready| ready.send(declared.map_err(Into::into)));
         tokio::select! {
             () = stop.cancelled() => return Ok(ConsumerResult { ledger, recorder, failed_acks: 0 }),
             _ = paused.wait_for(|paused| !paused) => {}

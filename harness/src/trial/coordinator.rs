@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use queuebench_reports::record::Backlog;
-use queuebench_system::queue::Queue;
+use queuebench_system::queue::{Queue, Storage};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -53,7 +53,36 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
         orders: Option<mpsc::Receiver<Order>>,
         events: &mut dyn FnMut(Event),
     ) -> Result<TrialOutcome, TrialError> {
-        self.runtime.block_on(self.conduct(Baton::new(orders), events))
+        let mut samples = Vec::new();
+        let mut outcome = self.runtime.block_on(async {
+            tokio::select! {
+                outcome = self.conduct(Baton::new(orders), events) => outcome,
+                never = self.sample_storage(&mut samples) => never,
+            }
+        })?;
+        for (at, storage) in samples {
+            let index = at.saturating_sub(outcome.started_ns) / self.spec.profile.window_ns();
+            if let Some(window) =
+                outcome.trial.series.windows.get_mut(usize::try_from(index).unwrap_or(usize::MAX))
+            {
+                (window.stored_bytes, window.dead_rows) = (Some(storage.bytes), Some(storage.dead_rows));
+            }
+        }
+        Ok(outcome)
+    }
+
+    /// Asks twice a window how much room the first topic takes, if its backend tells.
+    async fn sample_storage(&self, samples: &mut Vec<(Nanos, Storage)>) -> ! {
+        let pause = Duration::from_nanos(self.spec.profile.window_ns() / 2).max(ASK);
+        loop {
+            match self.topics[0].storage().await {
+                Ok(Some(storage)) => samples.push((clock::now(), storage)),
+                Ok(None) => std::future::pending().await,
+                // A fault may have taken the server away.
+                Err(_) => {}
+            }
+            tokio::time::sleep(pause).await;
+        }
     }
 
     async fn conduct(

@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::{PROGRAM, finish, queuebench, scene, shards_of, signal, start, text, wait_until};
 
 /// Whether a NATS server can be started as a child process, or built for it.
-fn nats_is_open() -> bool {
+pub(super) fn nats_is_open() -> bool {
     let survey = Command::new(PROGRAM).args(["backends", "--json"]).output().expect("the program starts");
     let ways: Value = serde_json::from_slice(&survey.stdout).expect("nothing but JSON");
     let native = |way: &&Value| way["backend"] == "nats" && way["provisioner"] == "native";
@@ -24,7 +24,7 @@ fn nats_is_open() -> bool {
     !closed
 }
 
-fn record(dir: &Path) -> Value {
+pub(super) fn record(dir: &Path) -> Value {
     let text = std::fs::read_to_string(dir.join("reports/runs/latest/result.json")).expect("a record");
     serde_json::from_str(&text).expect("JSON")
 }

@@ -60,6 +60,25 @@ fn felt_in(trial: &Trial, fault: &Fault, phase: &Phase) -> bool {
     overlaps || recovered_s.is_none() && is_next()
 }
 
+/// After a power cut the first question is who lost acknowledged messages, whether that breaks a promise or not.
+pub(super) fn power_cut(run: &Run) -> Option<String> {
+    let was_cut = |trial: &Trial| trial.faults.iter().any(|fault| fault.kind.ends_with("power-cut"));
+    let hit = run.subjects.iter().filter(|subject| subject.trials.iter().any(was_cut));
+    let (lost, kept): (Vec<_>, Vec<_>) =
+        hit.partition(|subject| subject.trials.iter().any(|trial| trial.delivery.lost > 0));
+    let names =
+        |subjects: &[&Subject]| and(&subjects.iter().map(|subject| &*subject.name).collect::<Vec<_>>());
+    let losers = format!("{} lost acknowledged {}", names(&lost), Counted::of(run).many());
+    let outcome = match (lost.len(), kept.len()) {
+        (0, 0) => return None,
+        (0, _) => format!("{} lost nothing", names(&kept)),
+        (_, 0) => losers,
+        (_, 1..=3) => format!("{losers}; {} lost none", names(&kept)),
+        (_, others) => format!("{losers}; the other {others} lost none"),
+    };
+    Some(format!("In a power cut, {outcome}."))
+}
+
 /// A line for each subject that was hit.
 pub(super) fn lines(run: &Run) -> Vec<String> {
     run.subjects.iter().filter_map(|subject| line(run, subject)).collect()
@@ -96,15 +115,19 @@ fn line(run: &Run, subject: &Subject) -> Option<String> {
 }
 
 /// `killed for 1.0 s`, `leader killed`, `kafka paused` of a composite.
-fn done_to(subject: &Subject, fault: &Fault) -> String {
+pub(crate) fn done_to(subject: &Subject, fault: &Fault) -> String {
     let verb = match fault.kind.as_str() {
         "kill" => "killed",
         "pause" => "paused",
         "restart" => "restarted",
         "cut" => "cut off",
-        other => other,
+        "rolling-restart" => "restarted in turn",
+        "cut-one-way" => "cut off one way",
+        other => &other.replace('-', " "),
     };
-    let role = ["leader", "follower"].into_iter().find(|role| fault.target.ends_with(&format!("({role})")));
+    let role = ["leader", "follower", "minority", "majority"]
+        .into_iter()
+        .find(|role| fault.target.ends_with(&format!("({role})")));
     match role {
         Some(role) => format!("{role} {verb}"),
         None if fault.target == subject.name || fault.target == subject.backend => verb.to_owned(),

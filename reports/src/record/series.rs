@@ -71,4 +71,10 @@ pub struct Window {
     /// Tasks alive in the subject's services, where growth is judged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject_tasks: Option<u64>,
+    /// Room that the queue took at its server, where the backend tells.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stored_bytes: Option<u64>,
+    /// Rows of the queue's table that waited for a vacuum.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dead_rows: Option<u64>,
 }

@@ -183,6 +183,8 @@ pub enum Durability {
     ProcessCrash,
     /// The loss of power.
     PowerLoss,
+    /// The death of any one node with its disk.
+    NodeLoss,
 }
 
 /// A subject that was asked for and could not be started.

@@ -35,6 +35,7 @@ pub(super) struct Page {
     /// Whether operations were done, rather than messages sent.
     operations: bool,
     backlog: Option<Table>,
+    faults: Option<Table>,
     settings: Vec<tables::Settings>,
     environment: Vec<(String, String)>,
     own_cost: Vec<(String, String)>,
@@ -119,6 +120,7 @@ impl Page {
             pairs: tables::pairs(run, &palette),
             ledger: tables::ledger(run, &palette),
             operations: Counted::of(run) == Counted::Operations,
+            faults: tables::faults(run),
             backlog: tables::backlog(run),
             settings: tables::settings(run, &palette),
             environment: tables::environment(run),

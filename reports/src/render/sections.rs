@@ -52,6 +52,7 @@ pub(super) fn all(
     drawn.extend(sections.cost()?);
     drawn.extend(sections.cores()?);
     drawn.extend(sections.backlog()?);
+    drawn.extend(sections.storage()?);
     Ok(drawn)
 }
 

@@ -13,12 +13,14 @@ use crate::{
     },
 };
 
+mod faults;
 mod gates;
 mod ledger;
 mod pairs;
 mod settings;
 mod trials;
 
+pub(super) use faults::faults;
 pub(super) use gates::{Gates, gates};
 pub(super) use ledger::{Ledger, backlog, ledger};
 pub(super) use pairs::{Pairs, comparison_state, pairs};

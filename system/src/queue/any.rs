@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::{
     AckError, Completions, Composite, Delivery, Depth, Memory, Promise, PublishError, Publisher, Queue,
-    QueueError, Statistics, Submitted, SubscribeError, SubscribeOptions, Subscriber, Token,
+    QueueError, Statistics, Storage, Submitted, SubscribeError, SubscribeOptions, Subscriber, Token,
 };
 use crate::message::Message;
 
@@ -97,6 +97,14 @@ macro_rules! family {
 
             async fn depth(&self) -> Result<Depth, QueueError> {
                 match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.depth().await),+ }
+            }
+
+            async fn declare_group(&self, group: &str) -> Result<(), QueueError> {
+                match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.declare_group(group).await),+ }
+            }
+
+            async fn storage(&self) -> Result<Option<Storage>, QueueError> {
+                match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.storage().await),+ }
             }
 
             fn statistics(&self) -> Statistics {

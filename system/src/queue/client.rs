@@ -44,6 +44,31 @@ pub trait Client: Queue + Sized {
 
     /// Adds to `settings`, as JSON, what the server asks for. Typed settings do not write their secrets.
     fn admit(_settings: &mut Value, _credentials: &Credentials) {}
+
+    /// Hands `visitor` the client that these settings choose, where a backend has several.
+    fn choose<V: Visit>(config: &Self::Config, visitor: V) -> V::Output {
+        visitor.visit::<Self>(config)
+    }
+}
+
+/// Which client code carries a backend's messages.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, serde::Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ClientKind {
+    /// Our adapter, which avoids most of the library's work per message.
+    #[default]
+    Tuned,
+    /// The client library, used as its documentation shows.
+    Stock,
+}
+
+impl ClientKind {
+    /// Refuses to open the tuned client with settings that ask for the other one.
+    #[cfg(any(feature = "nats", feature = "kafka"))]
+    pub(crate) fn expect_tuned(self, backend: &'static str) -> Result<(), QueueError> {
+        let reason = "`stock` works for a subject of one backend only; want `tuned` here".to_owned();
+        (self == Self::Tuned).then_some(()).ok_or(QueueError::Setting { backend, setting: "client", reason })
+    }
 }
 
 /// Something to do with a backend's settings, whichever it is.
@@ -70,6 +95,23 @@ pub struct Place<'a> {
     pub in_flight: usize,
     /// What an acknowledgement shall survive. A backend whose weakest promise is more gives that.
     pub durability: Durability,
+    /// How many servers keep each message.
+    pub replicas: u8,
+}
+
+impl<'a> Place<'a> {
+    /// A queue with one partition on one server, which asks for no durability.
+    pub fn new(name: &'a str, address: &'a str) -> Self {
+        Self {
+            name,
+            address: Some(address),
+            monitoring: None,
+            partitions: 1,
+            in_flight: 4_096,
+            durability: Durability::Volatile,
+            replicas: 1,
+        }
+    }
 }
 
 /// What a server may ask for. Secrets are not printed.

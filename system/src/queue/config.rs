@@ -61,7 +61,7 @@ macro_rules! configurations {
             pub fn visit<V: Visit>(&self, visitor: V) -> Option<V::Output> {
                 Some(match self {
                     Self::Memory(config) => visitor.visit::<Memory<Message>>(config),
-                    $($(#[cfg($gate)])? Self::$variant(config) => visitor.visit::<$client>(config),)+
+                    $($(#[cfg($gate)])? Self::$variant(config) => <$client>::choose(config, visitor),)+
                     Self::Composite(_) => return None,
                 })
             }

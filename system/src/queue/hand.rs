@@ -13,14 +13,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc};
-#[cfg(feature = "postgres")]
 use tokio_util::sync::CancellationToken;
 
 use crate::counters::Counters;
 use crate::message::Message;
-use crate::{AckError, Delivery};
-#[cfg(feature = "postgres")]
-use crate::{SubscribeError, Subscriber};
+use crate::{AckError, Delivery, SubscribeError, Subscriber};
 
 /// What names a message at the server.
 pub trait Name: Copy + Debug + Eq + Hash + Send + Sync + 'static {}
@@ -116,8 +113,16 @@ impl<I: Name> Hand<I> {
     pub(crate) fn hand_over(&self, entries: Vec<Entry<I>>) {
         if !entries.is_empty() {
             self.arrived(&entries);
-            self.returned.lock().extend(entries);
-            self.changed.notify_one();
+            self.push(entries);
+        }
+    }
+
+    /// The same where the server needs no sign that they are still worked on.
+    pub(crate) fn push(&self, entries: impl IntoIterator<Item = Entry<I>>) {
+        self.returned.lock().extend(entries);
+        self.changed.notify_one();
+        if self.is_over.load(Ordering::Acquire) {
+            self.end(std::iter::empty());
         }
     }
 
@@ -240,14 +245,14 @@ impl<I: Name> Drop for InHand<I> {
 }
 
 /// A subscriber to whom everything is handed over by its keeper.
-#[cfg(feature = "postgres")]
 #[derive(Debug)]
 pub struct Taker<I: Name> {
     pub(crate) hand: Arc<Hand<I>>,
     pub(crate) closed: CancellationToken,
+    /// Whether other subscribers take from the same hand, which then outlives this one.
+    pub(crate) is_shared: bool,
 }
 
-#[cfg(feature = "postgres")]
 impl<I: Name> Subscriber for Taker<I> {
     type Delivery = InHand<I>;
 
@@ -274,9 +279,12 @@ impl<I: Name> Subscriber for Taker<I> {
     }
 }
 
-#[cfg(feature = "postgres")]
 impl<I: Name> Drop for Taker<I> {
     fn drop(&mut self) {
-        self.hand.end(std::iter::empty());
+        if self.is_shared {
+            self.hand.changed.notify_one();
+        } else {
+            self.hand.end(std::iter::empty());
+        }
     }
 }

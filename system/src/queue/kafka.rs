@@ -37,6 +37,7 @@ mod poller;
 mod publisher;
 mod reports;
 mod stats;
+mod stock;
 mod subscriber;
 mod tracker;
 mod transaction;
@@ -45,6 +46,7 @@ mod window;
 pub use super::secret::Secret;
 pub use config::{Compression, KafkaConfig, Sasl, SaslMechanism, Tls, Transactions};
 pub use publisher::KafkaPublisher;
+pub use stock::StockKafka;
 pub use subscriber::{KafkaDelivery, KafkaSubscriber};
 
 use self::admin::Admin;
@@ -86,6 +88,7 @@ impl Kafka {
     /// said last, [`QueueError::Clash`] naming every setting of an existing topic that differs.
     pub async fn open(config: KafkaConfig) -> Result<Self, QueueError> {
         config.validate()?;
+        config.client.expect_tuned(BACKEND)?;
         let counters = Arc::new(Counters::default());
         let notes = Arc::new(ClientNotes::new(Arc::clone(&counters)));
         let settings = config.clone();

@@ -19,6 +19,28 @@
 //!
 //! Delivery is at least once unless a backend's [`Promise`] says otherwise: a [`Delivery`] that is neither
 //! acknowledged nor given back is delivered again.
+//!
+//! ```
+//! use queuebench_queue::message::Message;
+//! use queuebench_queue::*;
+//!
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let queue = QueueConfig::Memory(MemoryConfig::default()).open().await?;
+//! let options = SubscribeOptions { group: "workers".into(), prefetch: 16, acknowledge: Acknowledge::Explicit };
+//! let mut subscriber = queue.subscriber(options).await?;
+//!
+//! let producer = Producer::open(&queue, 16).await?;
+//! assert_eq!(producer.publish(Message::new("hello")).await?.await, Outcome::Acknowledged);
+//!
+//! let delivery = subscriber.recv().await?;
+//! assert_eq!(delivery.message().payload, "hello");
+//! delivery.ack().await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! The shortest way to a backend of your own is a [`driver::Driver`].
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -29,14 +51,10 @@ use std::time::Duration;
 macro_rules! with_clients {
     ($then:ident) => {
         $then! {
-            #[cfg(feature = "nats")]
-            Nats(crate::nats::Nats),
-            #[cfg(feature = "kafka")]
-            Kafka(crate::kafka::Kafka),
-            #[cfg(feature = "redis")]
-            Redis(crate::redis::Redis),
-            #[cfg(feature = "postgres")]
-            Postgres(crate::postgres::Postgres),
+            #[cfg(feature = "nats")] Nats(crate::nats::Nats),
+            #[cfg(feature = "kafka")] Kafka(crate::kafka::Kafka),
+            #[cfg(feature = "redis")] Redis(crate::redis::Redis),
+            #[cfg(feature = "postgres")] Postgres(crate::postgres::Postgres),
         }
     };
 }
@@ -48,10 +66,12 @@ pub mod composite;
 mod config;
 #[cfg(feature = "conformance")]
 pub mod conformance;
-#[cfg(any(feature = "nats", feature = "postgres", feature = "redis"))]
+mod connections;
 mod counters;
+pub mod driver;
 mod error;
-#[cfg(any(feature = "postgres", feature = "redis"))]
+#[cfg(feature = "wire")]
+#[allow(dead_code, reason = "each backend uses its part")]
 mod hand;
 #[cfg(feature = "kafka")]
 pub mod kafka;
@@ -59,7 +79,6 @@ pub mod memory;
 pub mod message;
 #[cfg(feature = "nats")]
 pub mod nats;
-#[cfg(any(feature = "postgres", feature = "redis"))]
 mod outbox;
 mod outcome;
 #[cfg(feature = "postgres")]
@@ -69,18 +88,20 @@ pub mod producer;
 pub mod redis;
 mod secret;
 mod statistics;
-#[cfg(any(feature = "postgres", feature = "redis"))]
+#[cfg(feature = "wire")]
+#[allow(dead_code, reason = "each backend uses its part")]
 mod wire;
 
 pub use any::{AnyQueue, SingleQueue};
-pub use client::{Client, Credentials};
+pub use client::{Client, ClientKind, Credentials};
 pub use composite::{Composite, CompositeConfig};
 pub use config::QueueConfig;
 pub use error::{AckError, PublishError, QueueError, SubscribeError};
 pub use memory::{Memory, MemoryConfig};
+pub use outbox::OutboxPublisher;
 pub use outcome::{Outcome, RejectReason, Submitted, Token, UnknownReason};
 pub use producer::{Acknowledgement, Producer};
-pub use statistics::{Depth, Statistics};
+pub use statistics::{Depth, Statistics, Storage};
 
 use crate::message::Message;
 
@@ -112,6 +133,17 @@ pub trait Queue: Send + Sync + 'static {
 
     /// Messages waiting and messages delivered but not yet acknowledged, as the backend itself counts them.
     fn depth(&self) -> impl Future<Output = Result<Depth, QueueError>> + Send;
+
+    /// Keeps messages for a group that subscribes later. Only a backend that routes each message to the groups that
+    /// exist at that moment needs to act.
+    fn declare_group(&self, _group: &str) -> impl Future<Output = Result<(), QueueError>> + Send {
+        async { Ok(()) }
+    }
+
+    /// The room that the queue takes at the server, where the backend reports it.
+    fn storage(&self) -> impl Future<Output = Result<Option<Storage>, QueueError>> + Send {
+        async { Ok(None) }
+    }
 
     /// Counters of this client since it was opened; for a composite also each child's.
     fn statistics(&self) -> Statistics;
@@ -252,6 +284,9 @@ pub enum Durability {
     ProcessCrash,
     /// The loss of power: the message was flushed to the disk before it was acknowledged.
     PowerLoss,
+    /// The death of any one node with its disk: another node had the message before it was acknowledged. This says
+    /// nothing about flushing, so the class does not include [`PowerLoss`](Self::PowerLoss).
+    NodeLoss,
 }
 
 /// What a queue, as configured, promises. A broken promise is a violation; anything else is a figure.

@@ -43,6 +43,7 @@ mod progress;
 mod publisher;
 mod settings;
 mod slots;
+mod stock;
 mod stream;
 mod subscriber;
 
@@ -51,6 +52,7 @@ pub use config::{NatsAuth, NatsConfig, NatsRetention, NatsStorage, NatsTls};
 pub use delivery::NatsDelivery;
 pub use login::{take_login, with_login};
 pub use publisher::NatsPublisher;
+pub use stock::StockNats;
 pub use subscriber::NatsSubscriber;
 
 use super::{
@@ -124,6 +126,7 @@ impl Nats {
     /// [`QueueError::Failed`].
     pub async fn open(mut config: NatsConfig) -> Result<Self, QueueError> {
         config.validate()?;
+        config.client.expect_tuned(BACKEND)?;
         let client = connect::connect(&config, "queuebench-control", 64, Arc::new(|_: &Event| ())).await?;
         settings::check_durability(&config).await?;
         let js = jetstream::new(client);

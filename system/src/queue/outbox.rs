@@ -1,6 +1,6 @@
 //! What publishers hand over and the task of a connection sends: in order, bounded, each with one outcome.
 //!
-//! For backends whose protocol we speak ourselves. Publishing needs no runtime of the caller, and allocates nothing
+//! Publishing needs no runtime of the caller, and allocates nothing
 //! once the buffer has grown to the bound.
 
 use std::collections::VecDeque;
@@ -12,10 +12,15 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 use crate::counters::Counters;
 use crate::message::Message;
-use crate::{Completions, Outcome, PublishError, RejectReason, Token};
+use crate::{Completions, Outcome, PublishError, Publisher, RejectReason, Submitted, Token};
+
+/// The longest pause between two attempts to reconnect.
+const LONGEST_PAUSE: Duration = Duration::from_millis(250);
 
 /// Messages on their way to one connection.
 pub(crate) struct Outbox {
@@ -181,11 +186,35 @@ impl Outbox {
         self.settle(waiting.into_iter().map(|(_, token)| (token, Outcome::Rejected(RejectReason::NotSent))));
     }
 
+    /// Calls `connect` until it succeeds; `None` when nothing is left to send. After `limit`, waiting messages are
+    /// rejected as not sent.
+    pub(crate) async fn reconnect<C, E, F: Future<Output = Result<C, E>>>(
+        &self,
+        stop: &CancellationToken,
+        limit: Duration,
+        connect: impl Fn() -> F,
+    ) -> Option<C> {
+        let begin = Instant::now();
+        let mut pause = Duration::from_millis(10);
+        while !stop.is_cancelled() && !self.is_drained() {
+            if let Some(Ok(Ok(connection))) = stop.run_until_cancelled(timeout(limit, connect())).await {
+                self.counters.reconnects.fetch_add(1, Ordering::Relaxed);
+                return Some(connection);
+            }
+            if begin.elapsed() > limit {
+                self.give_up();
+            }
+            stop.run_until_cancelled(sleep(pause)).await;
+            pause = (pause * 2).min(LONGEST_PAUSE);
+        }
+        None
+    }
+
     /// Waits until all messages have their outcome, at most `deadline`; returns how many have none.
     pub(crate) async fn flush(&self, deadline: Duration) -> usize {
         let sleep = {
             let _entered = self.runtime.enter();
-            tokio::time::sleep(deadline)
+            sleep(deadline)
         };
         tokio::pin!(sleep);
         loop {
@@ -208,11 +237,36 @@ impl fmt::Debug for Outbox {
     }
 }
 
-/// The publisher's end; no more messages come when the last clone is gone.
-#[derive(Debug)]
-pub(crate) struct Intake(pub(crate) Arc<Outbox>);
+/// Publishes through the task of one connection. Clones share the connection, the in-flight limit and the sink.
+#[derive(Clone, Debug)]
+pub struct OutboxPublisher(Arc<CloseOnDrop>);
 
-impl Drop for Intake {
+impl OutboxPublisher {
+    pub(crate) fn new(outbox: Arc<Outbox>) -> Self {
+        Self(Arc::new(CloseOnDrop(outbox)))
+    }
+}
+
+impl Publisher for OutboxPublisher {
+    async fn publish(&self, message: Message, token: Token) -> Result<Submitted, PublishError> {
+        self.0.0.put_one(message, token).await?;
+        Ok(Submitted::Pending)
+    }
+
+    async fn publish_batch(&self, batch: &mut VecDeque<(Message, Token)>) -> Result<usize, PublishError> {
+        self.0.0.put(batch).await
+    }
+
+    async fn flush(&self, deadline: Duration) -> usize {
+        self.0.0.flush(deadline).await
+    }
+}
+
+/// No more messages come when the publisher's last clone is gone.
+#[derive(Debug)]
+struct CloseOnDrop(Arc<Outbox>);
+
+impl Drop for CloseOnDrop {
     fn drop(&mut self) {
         self.0.close();
     }

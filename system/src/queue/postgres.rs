@@ -15,20 +15,18 @@
 //! | `on` | `on` | the loss of power |
 //!
 //! Deleted and updated rows stay until autovacuum removes them, and are passed over until then. So a table that is
-//! written faster than it is swept gets slower and larger; `effective_settings` tells its size and dead rows.
+//! written faster than it is swept gets slower and larger; `storage` tells its size and dead rows.
 //!
 //! Bounds: `max_in_flight` for each publisher, `prefetch` for each subscriber, `batch_messages` for each statement, a
 //! time limit for every answer.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout};
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+use tokio::time::timeout;
 
 mod client;
 mod config;
@@ -39,36 +37,34 @@ mod sql;
 
 pub use super::secret::Secret;
 pub use super::wire::Tls;
-pub use config::PostgresConfig;
-pub use publisher::PostgresPublisher;
+pub use config::{PostgresAck, PostgresConfig};
 
-use crate::counters::Counters;
+use crate::connections::Connections;
 use crate::hand::{Hand, InHand, Taker};
-use crate::outbox::{Intake, Outbox};
+use crate::outbox::OutboxPublisher;
 use crate::{
     Acknowledge, Completions, DeliveryPromise, Depth, Durability, Promise, Queue, QueueError, Statistics,
-    SubscribeOptions,
+    Storage, SubscribeOptions,
 };
 use keeper::Keeper;
 use publisher::Sender;
 
 const BACKEND: &str = "postgres";
 
-/// How often closing looks whether all is answered.
-const DRAIN_STEP: Duration = Duration::from_millis(2);
-
 /// Settings of the server that decide what an acknowledgement survives, and how dead rows are swept.
-const EVIDENCE: [&str; 7] = [
+const EVIDENCE: [&str; 8] = [
     "server_version",
     "fsync",
     "synchronous_commit",
+    "synchronous_standby_names",
     "full_page_writes",
     "wal_level",
     "shared_buffers",
     "autovacuum",
 ];
 
-/// What a server says of itself, before there is a queue on it: its version and the name of its cluster.
+/// What a server says of itself, before there is a queue on it: its version, the name of its cluster, and how
+/// many standbys stream from it.
 ///
 /// # Errors
 /// As [`Postgres::open`].
@@ -79,6 +75,9 @@ pub async fn inspect(config: &PostgresConfig) -> Result<BTreeMap<String, String>
         let row = client.query_one(&format!("SHOW {name}"), &[]).await;
         said.insert(name.to_owned(), row.map_err(|error| failed(&error.to_string()))?.get(0));
     }
+    let standbys = "SELECT count(*)::text FROM pg_stat_replication WHERE state = 'streaming'";
+    let row = client.query_one(standbys, &[]).await.map_err(|error| failed(&error.to_string()))?;
+    said.insert("standbys".to_owned(), row.get(0));
     Ok(said)
 }
 
@@ -95,21 +94,8 @@ pub struct Postgres {
     control: Box<tokio::sync::Mutex<tokio_postgres::Client>>,
     /// Whether the table was not there before.
     created: bool,
-    counters: Arc<Counters>,
-    outboxes: Mutex<Vec<Weak<Outbox>>>,
     group: Mutex<Option<String>>,
-    /// Ends the subscribers' intake.
-    closed: CancellationToken,
-    /// Ends the tasks.
-    stop: CancellationToken,
-    tasks: TaskTracker,
-}
-
-impl Drop for Postgres {
-    fn drop(&mut self) {
-        self.closed.cancel();
-        self.stop.cancel();
-    }
+    connections: Connections,
 }
 
 impl Postgres {
@@ -129,7 +115,17 @@ impl Postgres {
                 return Err(config::setting("durability", &reason));
             }
         }
-        let created = match control.batch_execute(&sql::create(&config.table)).await {
+        if config.durability == Durability::NodeLoss {
+            let standbys: String =
+                control.query_one("SHOW synchronous_standby_names", &[]).await.map_err(wrong)?.get(0);
+            if standbys.is_empty() {
+                return Err(config::setting(
+                    "durability",
+                    "node-loss needs `synchronous_standby_names` on the server",
+                ));
+            }
+        }
+        let created = match control.batch_execute(&sql::create(&config)).await {
             Ok(()) => true,
             Err(error) if error.code() == Some(&tokio_postgres::error::SqlState::DUPLICATE_TABLE) => false,
             // Two that create it at once can meet in the catalogue.
@@ -140,17 +136,10 @@ impl Postgres {
             config: Arc::new(config),
             control: Box::new(tokio::sync::Mutex::new(control)),
             created,
-            counters: Arc::default(),
-            outboxes: Mutex::default(),
-            group: Mutex::default(),
-            closed: CancellationToken::new(),
-            stop: CancellationToken::new(),
-            tasks: TaskTracker::new(),
-        })
-    }
 
-    fn refuse_when_closed(&self) -> Result<(), QueueError> {
-        if self.closed.is_cancelled() { Err(QueueError::Closed(BACKEND)) } else { Ok(()) }
+            group: Mutex::default(),
+            connections: Connections::new(BACKEND),
+        })
     }
 
     /// A connection for questions that lives.
@@ -175,7 +164,7 @@ impl Postgres {
 }
 
 impl Queue for Postgres {
-    type Publisher = PostgresPublisher;
+    type Publisher = OutboxPublisher;
     type Subscriber = PostgresSubscriber;
 
     fn backend(&self) -> &'static str {
@@ -191,30 +180,20 @@ impl Queue for Postgres {
         }
     }
 
-    async fn publisher(&self, completions: Arc<dyn Completions>) -> Result<PostgresPublisher, QueueError> {
-        self.refuse_when_closed()?;
+    async fn publisher(&self, completions: Arc<dyn Completions>) -> Result<OutboxPublisher, QueueError> {
+        self.connections.check_open()?;
         let client = link::open(&self.config, None).await?;
-        let (most, counters) = (self.config.max_in_flight, Arc::clone(&self.counters));
-        let outbox = Arc::new(Outbox::new(most, config::LONGEST_PAYLOAD, completions, counters));
-        let sender = Sender {
-            config: Arc::clone(&self.config),
-            outbox: Arc::clone(&outbox),
-            counters: Arc::clone(&self.counters),
-            stop: self.stop.clone(),
-        };
-        self.tasks.spawn(sender.run(client));
-        let mut outboxes = self.outboxes.lock();
-        outboxes.retain(|outbox| outbox.strong_count() > 0);
-        outboxes.push(Arc::downgrade(&outbox));
-        drop(outboxes);
-        let publisher = PostgresPublisher(Arc::new(Intake(outbox)));
-        // If the queue was closed meanwhile, dropping the publisher ends its task.
-        self.refuse_when_closed()?;
-        Ok(publisher)
+        let config = Arc::clone(&self.config);
+        self.connections.publisher(
+            config.max_in_flight,
+            config::LONGEST_PAYLOAD,
+            completions,
+            |outbox, stop| Sender { config, outbox, stop }.run(client),
+        )
     }
 
     async fn subscriber(&self, options: SubscribeOptions) -> Result<PostgresSubscriber, QueueError> {
-        self.refuse_when_closed()?;
+        self.connections.check_open()?;
         let SubscribeOptions { group, prefetch, acknowledge } = options;
         if prefetch == 0 {
             return Err(config::setting("prefetch", "must be at least 1"));
@@ -229,7 +208,7 @@ impl Queue for Postgres {
         }
         let heard = Arc::new(Notify::new());
         let client = link::open(&self.config, Some(Arc::clone(&heard))).await?;
-        let (hand, answers) = Hand::new(BACKEND, true, Arc::clone(&self.counters));
+        let (hand, answers) = Hand::new(BACKEND, true, Arc::clone(&self.connections.counters));
         let keeper = Keeper {
             config: Arc::clone(&self.config),
             hand: Arc::downgrade(&hand),
@@ -237,11 +216,11 @@ impl Queue for Postgres {
             prefetch,
             is_on_receipt: acknowledge == Acknowledge::OnReceive,
             heard,
-            closed: self.closed.clone(),
-            stop: self.stop.clone(),
+            closed: self.connections.closed.clone(),
+            stop: self.connections.stop.clone(),
         };
-        self.tasks.spawn(keeper.run(client));
-        Ok(Taker { hand, closed: self.closed.clone() })
+        self.connections.tasks.spawn(keeper.run(client));
+        Ok(Taker { hand, closed: self.connections.closed.clone(), is_shared: false })
     }
 
     async fn depth(&self) -> Result<Depth, QueueError> {
@@ -253,7 +232,7 @@ impl Queue for Postgres {
     }
 
     fn statistics(&self) -> Statistics {
-        self.counters.read(None)
+        self.connections.counters.read(None)
     }
 
     async fn effective_settings(&self) -> Result<BTreeMap<String, String>, QueueError> {
@@ -264,37 +243,18 @@ impl Queue for Postgres {
             let row = self.told(control.query_one(&question, &[])).await?;
             evidence.insert(name.to_owned(), row.get(0));
         }
-        let sizes = "SELECT pg_total_relation_size(relid)::text, n_dead_tup::text FROM pg_stat_user_tables \
-                     WHERE relname = $1";
-        let table = &self.config.table;
-        let row = self.told(control.query_opt(sizes, &[table])).await?;
-        if let Some(row) = row {
-            evidence.insert("table.bytes".to_owned(), row.get(0));
-            evidence.insert("table.dead_rows".to_owned(), row.get(1));
-        }
         Ok(evidence)
     }
 
+    async fn storage(&self) -> Result<Option<Storage>, QueueError> {
+        let control = self.control().await?;
+        let row = self.told(control.query_one(sql::STORAGE, &[&sql::name(&self.config.table)])).await?;
+        let column = |index: usize| row.get::<_, i64>(index).unsigned_abs();
+        Ok(Some(Storage { bytes: column(0), dead_rows: column(1) }))
+    }
+
     async fn close(&self, deadline: Duration) -> Result<(), QueueError> {
-        let until = Instant::now() + deadline;
-        self.closed.cancel();
-        for outbox in self.outboxes.lock().drain(..).filter_map(|outbox| outbox.upgrade()) {
-            outbox.close();
-        }
-        let open = || self.counters.in_flight() + self.counters.in_hand();
-        while open() > 0 && Instant::now() < until {
-            tokio::time::sleep(DRAIN_STEP).await;
-        }
-        let outstanding = open();
-        self.stop.cancel();
-        self.tasks.close();
-        let left = until.saturating_duration_since(Instant::now()).max(Duration::from_millis(500));
-        drop(timeout(left, self.tasks.wait()).await);
-        if outstanding == 0 {
-            Ok(())
-        } else {
-            Err(QueueError::CloseDeadline { backend: BACKEND, outstanding })
-        }
+        self.connections.close(deadline).await
     }
 
     async fn remove(&self) -> Result<(), QueueError> {

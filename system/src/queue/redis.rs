@@ -21,14 +21,13 @@
 //! itself has no bound but the server's `maxmemory`, at which messages are rejected as full.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 mod client;
 mod config;
@@ -44,12 +43,11 @@ pub use super::secret::Secret;
 pub use super::wire::Tls;
 pub use config::RedisConfig;
 pub use control::inspect;
-pub use publisher::RedisPublisher;
 pub use subscriber::RedisSubscriber;
 
-use crate::counters::Counters;
+use crate::connections::Connections;
 use crate::hand::{Hand, InHand};
-use crate::outbox::{Intake, Outbox};
+use crate::outbox::OutboxPublisher;
 use crate::{
     Acknowledge, Completions, DeliveryPromise, Depth, Promise, Queue, QueueError, Statistics,
     SubscribeOptions,
@@ -69,8 +67,6 @@ const HEADER: &[u8] = b"header:";
 
 /// How often processed messages are removed.
 const TRIM: Duration = Duration::from_secs(1);
-/// How often closing looks whether all is answered.
-const DRAIN_STEP: Duration = Duration::from_millis(2);
 
 /// A message in a consumer's hands. Dropped without an answer, it comes again at once.
 pub type RedisDelivery = InHand<entry::EntryId>;
@@ -82,22 +78,9 @@ pub struct Redis {
     control: Arc<Control>,
     /// Whether the stream was not there before.
     created: bool,
-    counters: Arc<Counters>,
-    outboxes: Mutex<Vec<Weak<Outbox>>>,
     groups: Mutex<BTreeSet<String>>,
     subscribers: AtomicUsize,
-    /// Ends the subscribers' intake.
-    closed: CancellationToken,
-    /// Ends the tasks.
-    stop: CancellationToken,
-    tasks: TaskTracker,
-}
-
-impl Drop for Redis {
-    fn drop(&mut self) {
-        self.closed.cancel();
-        self.stop.cancel();
-    }
+    connections: Connections,
 }
 
 impl Redis {
@@ -116,22 +99,15 @@ impl Redis {
             config,
             control,
             created,
-            counters: Arc::default(),
-            outboxes: Mutex::default(),
+
             groups: Mutex::default(),
             subscribers: AtomicUsize::new(0),
-            closed: CancellationToken::new(),
-            stop: CancellationToken::new(),
-            tasks: TaskTracker::new(),
+            connections: Connections::new(BACKEND),
         };
         if this.config.trim {
-            this.tasks.spawn(trim(Arc::clone(&this.control), this.stop.clone()));
+            this.connections.tasks.spawn(trim(Arc::clone(&this.control), this.connections.stop.clone()));
         }
         Ok(this)
-    }
-
-    fn refuse_when_closed(&self) -> Result<(), QueueError> {
-        if self.closed.is_cancelled() { Err(QueueError::Closed(BACKEND)) } else { Ok(()) }
     }
 }
 
@@ -146,7 +122,7 @@ async fn trim(control: Arc<Control>, stop: CancellationToken) {
 }
 
 impl Queue for Redis {
-    type Publisher = RedisPublisher;
+    type Publisher = OutboxPublisher;
     type Subscriber = RedisSubscriber;
 
     fn backend(&self) -> &'static str {
@@ -162,30 +138,20 @@ impl Queue for Redis {
         }
     }
 
-    async fn publisher(&self, completions: Arc<dyn Completions>) -> Result<RedisPublisher, QueueError> {
-        self.refuse_when_closed()?;
+    async fn publisher(&self, completions: Arc<dyn Completions>) -> Result<OutboxPublisher, QueueError> {
+        self.connections.check_open()?;
         let link = Link::open(&self.config).await?;
-        let (most, counters) = (self.config.max_in_flight, Arc::clone(&self.counters));
-        let outbox = Arc::new(Outbox::new(most, config::LONGEST_PAYLOAD, completions, counters));
-        let sender = Sender {
-            config: Arc::clone(&self.config),
-            outbox: Arc::clone(&outbox),
-            counters: Arc::clone(&self.counters),
-            stop: self.stop.clone(),
-        };
-        self.tasks.spawn(sender.run(link));
-        let mut outboxes = self.outboxes.lock();
-        outboxes.retain(|outbox| outbox.strong_count() > 0);
-        outboxes.push(Arc::downgrade(&outbox));
-        drop(outboxes);
-        let publisher = RedisPublisher(Arc::new(Intake(outbox)));
-        // If the queue was closed meanwhile, dropping the publisher ends its task.
-        self.refuse_when_closed()?;
-        Ok(publisher)
+        let config = Arc::clone(&self.config);
+        self.connections.publisher(
+            config.max_in_flight,
+            config::LONGEST_PAYLOAD,
+            completions,
+            |outbox, stop| Sender { config, outbox, stop }.run(link),
+        )
     }
 
     async fn subscriber(&self, options: SubscribeOptions) -> Result<RedisSubscriber, QueueError> {
-        self.refuse_when_closed()?;
+        self.connections.check_open()?;
         let SubscribeOptions { group, prefetch, acknowledge } = options;
         if group.is_empty() {
             return Err(config::setting("group", "must be a name"));
@@ -199,7 +165,7 @@ impl Queue for Redis {
         let consumer = format!("queuebench-{}-{number}", uuid::Uuid::new_v4().simple());
         let (link, telling) = tokio::try_join!(Link::open(&self.config), Link::open(&self.config))?;
         let is_answered = acknowledge == Acknowledge::Explicit;
-        let (hand, answers) = Hand::new(BACKEND, is_answered, Arc::clone(&self.counters));
+        let (hand, answers) = Hand::new(BACKEND, is_answered, Arc::clone(&self.connections.counters));
         let keeper = Keeper {
             config: Arc::clone(&self.config),
             group: group.clone(),
@@ -207,9 +173,9 @@ impl Queue for Redis {
             hand: Arc::downgrade(&hand),
             answers,
             prefetch,
-            stop: self.stop.clone(),
+            stop: self.connections.stop.clone(),
         };
-        self.tasks.spawn(keeper.run(telling));
+        self.connections.tasks.spawn(keeper.run(telling));
         let mut check = interval(Duration::from_millis(250));
         check.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Ok(RedisSubscriber {
@@ -223,7 +189,7 @@ impl Queue for Redis {
             prefetch,
             heard: Instant::now(),
             check,
-            closed: self.closed.clone(),
+            closed: self.connections.closed.clone(),
         })
     }
 
@@ -233,7 +199,7 @@ impl Queue for Redis {
     }
 
     fn statistics(&self) -> Statistics {
-        self.counters.read(None)
+        self.connections.counters.read(None)
     }
 
     async fn effective_settings(&self) -> Result<BTreeMap<String, String>, QueueError> {
@@ -241,25 +207,7 @@ impl Queue for Redis {
     }
 
     async fn close(&self, deadline: Duration) -> Result<(), QueueError> {
-        let until = Instant::now() + deadline;
-        self.closed.cancel();
-        for outbox in self.outboxes.lock().drain(..).filter_map(|outbox| outbox.upgrade()) {
-            outbox.close();
-        }
-        let open = || self.counters.in_flight() + self.counters.in_hand();
-        while open() > 0 && Instant::now() < until {
-            tokio::time::sleep(DRAIN_STEP).await;
-        }
-        let outstanding = open();
-        self.stop.cancel();
-        self.tasks.close();
-        let left = until.saturating_duration_since(Instant::now()).max(Duration::from_millis(500));
-        drop(tokio::time::timeout(left, self.tasks.wait()).await);
-        if outstanding == 0 {
-            Ok(())
-        } else {
-            Err(QueueError::CloseDeadline { backend: BACKEND, outstanding })
-        }
+        self.connections.close(deadline).await
     }
 
     async fn remove(&self) -> Result<(), QueueError> {

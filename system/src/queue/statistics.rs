@@ -53,3 +53,12 @@ impl Depth {
         Some(self.ready? + self.unacknowledged?)
     }
 }
+
+/// The room that a queue takes at its server.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Storage {
+    /// Data and indexes.
+    pub bytes: u64,
+    /// Rows that were deleted or replaced and still take room.
+    pub dead_rows: u64,
+}

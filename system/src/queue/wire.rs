@@ -38,13 +38,27 @@ pub(crate) async fn connect(address: &str) -> io::Result<TcpStream> {
 }
 
 impl Tls {
+    /// Sets `tls` in a backend's settings where the credentials ask for encryption.
+    pub(crate) fn admit(settings: &mut serde_json::Value, credentials: &crate::Credentials) {
+        let crate::Credentials { security_protocol, tls_ca, tls_certificate, tls_key, .. } = credentials;
+        if security_protocol.is_some() || tls_ca.is_some() || tls_certificate.is_some() {
+            settings["tls"] =
+                serde_json::json!({ "ca": tls_ca, "certificate": tls_certificate, "key": tls_key });
+        }
+    }
+
     /// Encrypts a connection to `host:port`, which must have a certificate for that host.
     pub(crate) async fn secure(&self, stream: TcpStream, address: &str) -> io::Result<Box<dyn Stream>> {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
         let name = ServerName::try_from(host).map_err(io::Error::other)?;
         let connector = TlsConnector::from(Arc::new(self.client()?));
-        Ok(Box::new(connector.connect(name, stream).await?))
+        // Callers try again after all but invalid input, and a certificate that was refused will be refused again.
+        let secured = connector.connect(name, stream).await.map_err(|error| match error.kind() {
+            io::ErrorKind::InvalidData => io::Error::new(io::ErrorKind::InvalidInput, error),
+            _ => error,
+        });
+        Ok(Box::new(secured?))
     }
 
     /// The same for a server that has to be asked first, and says with one byte that it will.

@@ -86,6 +86,9 @@ pub(crate) async fn request(
     }
     let mut binds =
         vec![bind(&workspace.config_dir, CONFIG_DIR, "ro,z"), bind(&workspace.data_dir, DATA_DIR, "z")];
+    if workspace.backend.recipe().looks_up_its_user() {
+        binds.push(bind(Path::new("/etc/passwd"), "/etc/passwd", "ro"));
+    }
     if let Some(program) = program {
         binds.extend(own::mounts(program.location()).await?);
     }

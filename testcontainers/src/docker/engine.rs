@@ -4,7 +4,7 @@ use std::env;
 use std::time::Duration;
 
 use bollard::Docker;
-use queuebench_system::queue::address::elsewhere;
+use queuebench_queue::address::elsewhere;
 use testcontainers::core::client::docker_client_instance;
 use tokio::time::timeout;
 

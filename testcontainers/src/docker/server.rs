@@ -19,9 +19,10 @@ use super::peers::Seat;
 use super::{container, image, sweep};
 use crate::error::{FaultError, StartError};
 use crate::external::Credentials;
+use crate::native::Link;
 use crate::options::StartOptions;
 use crate::orphans::descendants;
-use crate::ports::Port;
+use crate::ports::Ports;
 use crate::probe::{self, NotReady, Target};
 use crate::running::Facts;
 use crate::server::{Layout, Membership, Server};
@@ -46,9 +47,11 @@ pub(crate) struct DockerServer {
     /// The main process as this machine numbers it; 0 while it is down or cannot be seen from here.
     pid: AtomicI32,
     state: Mutex<State>,
-    _ports: (Port, Port),
+    _ports: Ports,
     /// Among the other members of its cluster. Given up last, as the network goes after its containers.
     seat: Option<Seat>,
+    /// To the other replicas, on the machine's own network.
+    link: Option<Link>,
 }
 
 #[derive(Debug, Default)]
@@ -67,25 +70,26 @@ impl DockerServer {
         engine: &Engine,
         backend: Server,
         options: &StartOptions,
-        ports: (Port, Port),
-        member: Option<(Membership, Seat)>,
+        ports: Ports,
+        member: Option<(Membership, Option<Seat>, Option<Link>)>,
     ) -> Result<(Self, Facts), StartError> {
         let image = image::obtain(engine, backend, options).await?;
         let workspace = Workspace::new(backend, Provisioner::Docker, options)?;
         // A member has a network of its own for its peers, and another one for clients.
         let network = match &member {
-            Some((_, seat)) => Network::Members(seat.clone()),
-            None => Network::Usual(engine.network(options.container_network)),
+            Some((_, Some(seat), _)) => Network::Members(seat.clone()),
+            _ => Network::Usual(engine.network(options.container_network)),
         };
-        let (port, side_port) = (ports.0.number(), ports.1.number());
-        let (membership, seat) = match member {
-            Some((membership, seat)) => (membership, Some(seat)),
-            None => (Membership::alone(workspace.identity.clone(), port, side_port), None),
+        let (port, side_port, peer_port) = (ports.0.number(), ports.1.number(), ports.2.number());
+        let (membership, seat, link) = match member {
+            Some(member) => member,
+            None => (Membership::alone(workspace.identity.clone(), port, side_port, peer_port), None, None),
         };
         let layout = Layout {
             bind: if network.is_host() { "127.0.0.1" } else { "0.0.0.0" },
             port,
             side_port,
+            peer_port,
             data_dir: container::DATA_DIR.to_owned(),
             durability: options.durability,
             membership,
@@ -93,7 +97,10 @@ impl DockerServer {
         };
         let configuration = workspace.configure(&layout)?;
         let started = Instant::now();
-        let contained = backend.recipe().contained(&layout, image.program.as_ref());
+        let mut contained = backend.recipe().contained(&layout, image.program.as_ref());
+        contained
+            .environment
+            .extend(backend.recipe().environment(&layout, Path::new(container::CONFIG_DIR))?);
         let command = contained.entrypoint.map(str::to_owned).into_iter();
         let command = command.chain(contained.arguments.iter().cloned()).collect();
         let request = container::request(
@@ -135,6 +142,7 @@ impl DockerServer {
             }),
             _ports: ports,
             seat,
+            link,
         };
         let left = options.time_limit.saturating_sub(started.elapsed());
         let served = match server.seat {
@@ -160,6 +168,11 @@ impl DockerServer {
             return Err(StartError::Engine { reason: "the container was removed".to_owned() });
         };
         let id = container.id().to_owned();
+        if let Some(link) = &self.link
+            && let pid @ 1.. = self.find_pid(&id).await
+        {
+            link.runs_as(pid);
+        }
         let log_start = workspace.log_length();
         let copy = LogCopy::start(self.engine.docker.clone(), id.clone(), self.log.clone(), state.printed);
         let address = self.layout.address();

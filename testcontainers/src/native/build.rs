@@ -19,6 +19,7 @@ use crate::options::StartOptions;
 const UNFINISHED: &str = ".build-";
 /// The last file of a package that is written.
 const WHOLE: &str = ".whole";
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
 /// How often a taken lock is tried again.
 const LOCK_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -84,7 +85,7 @@ pub(crate) async fn package(
         let process = Process::spawn(&invocation, &output)
             .await
             .map_err(StartError::io(format!("run {}", invocation.program.display())))?;
-        let status = process.exited().await;
+        let status = watch(&process, &step, options).await;
         if !status.success() || !program.exists() {
             return Err(StartError::Build {
                 command: invocation.command_line().join(" "),
@@ -151,7 +152,7 @@ pub(crate) async fn once(
         let process = Process::spawn(&invocation, &output)
             .await
             .map_err(StartError::io(format!("run {}", invocation.program.display())))?;
-        let status = process.exited().await;
+        let status = watch(&process, step, options).await;
         let made = directory.path().join(product);
         if !status.success() || !made.exists() {
             return Err(StartError::Build {
@@ -166,6 +167,19 @@ pub(crate) async fn once(
     tokio::time::timeout(waited, build)
         .await
         .unwrap_or_else(|_| Err(StartError::PrepareLimit { what: step.to_owned(), waited }))
+}
+
+/// Waits for a build, and says now and then for how long it has run.
+async fn watch(build: &Process, step: &str, options: &StartOptions) -> std::process::ExitStatus {
+    let begin = std::time::Instant::now();
+    loop {
+        match tokio::time::timeout(PROGRESS_INTERVAL, build.exited()).await {
+            Ok(status) => return status,
+            Err(_) => options
+                .progress
+                .say(&format!("{step}: {} s so far, usually under 2 minutes", begin.elapsed().as_secs())),
+        }
+    }
 }
 
 /// Waits for this process's turn; released when the file is closed, also by death.

@@ -10,20 +10,28 @@
 //! healed, connections from before are closed, and new ones pass. Bounds: 1,024 connections through a door at
 //! once; more are closed at once.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::ffi::OsStr;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::{fs, io};
 
+use futures_util::future::OptionFuture;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
+
+use super::link_fault::{LinkFault, Wire};
+use crate::orphans::descendants;
 
 /// Connections through a door at once.
 const CONNECTIONS_MAX: usize = 1024;
+/// Bytes that a degraded link holds back in one direction; then the sender has to wait.
+const DELAYED_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Bytes handed on at once.
 const BUFFER_BYTES: usize = 64 * 1024;
 
@@ -36,13 +44,20 @@ pub(crate) struct Links {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Members that are cut off from all others.
-    apart: watch::Sender<BTreeSet<usize>>,
+    faults: watch::Sender<Vec<Broken>>,
     /// The process of each member that runs.
     processes: Mutex<HashMap<usize, i32>>,
     connections: Mutex<Vec<Weak<Connection>>>,
     /// One look through `/proc` at a time: who waits for it is served by the next one.
     look: tokio::sync::Mutex<()>,
+}
+
+/// A fault on the links between one side's members and the rest.
+#[derive(Debug)]
+struct Broken {
+    side: BTreeSet<usize>,
+    fault: LinkFault,
+    was_met: AtomicBool,
 }
 
 /// A connection through a door.
@@ -65,6 +80,23 @@ enum Dialer {
 }
 
 impl Links {
+    pub(crate) async fn inject(&self, side: BTreeSet<usize>, fault: LinkFault) {
+        // All at once before the fault: under it, healthy links would wait for their turn.
+        self.state.identify().await;
+        self.state.faults.send_modify(|faults| faults.push(Broken { side, fault, was_met: false.into() }));
+    }
+
+    /// Returns whether any traffic met the fault.
+    pub(crate) fn heal(&self, side: &BTreeSet<usize>) -> bool {
+        let mut was_met = false;
+        self.state.faults.send_modify(|faults| {
+            for broken in faults.extract_if(.., |broken| broken.side == *side) {
+                was_met |= broken.was_met.into_inner();
+            }
+        });
+        was_met
+    }
+
     /// Opens a door to `member`'s `port`, for member `from` alone if there is one; returns where it is.
     pub(crate) async fn open(&self, from: Option<usize>, member: usize, port: u16) -> io::Result<SocketAddr> {
         let dialer = from.map_or_else(OnceLock::new, |from| OnceLock::from(Dialer::Member(from)));
@@ -111,10 +143,14 @@ impl State {
     /// By what each member's process holds now.
     fn look_for(&self, connections: &[Arc<Connection>]) {
         // Plain text and links: a parser of all of it takes longer than some servers wait for a connection.
-        let sockets = fs::read_to_string("/proc/net/tcp").unwrap_or_default();
+        let lists =
+            ["/proc/net/tcp", "/proc/net/tcp6"].map(|list| fs::read_to_string(list).unwrap_or_default());
+        // Java reaches IPv4 addresses through IPv6 sockets.
+        let sockets = lists.concat().replace(&format!(" {:024X}", u32::from_ne_bytes([0, 0, 255, 255])), " ");
         let mut members = HashMap::new();
         for (member, pid) in lock(&self.processes).clone() {
-            for file in fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten() {
+            let files = descendants(pid).into_iter().flat_map(|pid| fs::read_dir(format!("/proc/{pid}/fd")));
+            for file in files.flatten().flatten() {
                 if let Ok(target) = fs::read_link(file.path()) {
                     members.insert(target.into_os_string(), member);
                 }
@@ -147,14 +183,20 @@ fn socket(list: &str, local: SocketAddr, remote: SocketAddr) -> Option<&str> {
 }
 
 impl Connection {
-    fn is_cut(&self, apart: &BTreeSet<usize>) -> bool {
-        match self.dialer.get() {
-            Some(Dialer::Member(from)) => {
-                *from != self.to && (apart.contains(from) || apart.contains(&self.to))
-            }
-            Some(Dialer::Gone) => !apart.is_empty(),
-            Some(Dialer::Stranger) | None => false,
-        }
+    /// The fault that bytes meet on their way to the accepting member, or back from it.
+    fn fault(&self, faults: &[Broken], is_reply: bool) -> Option<LinkFault> {
+        let (from, to) = match *self.dialer.get()? {
+            Dialer::Member(dialer) if is_reply => (self.to, dialer),
+            Dialer::Member(dialer) => (dialer, self.to),
+            Dialer::Gone => return faults.first().map(|broken| broken.fault),
+            Dialer::Stranger => return None,
+        };
+        let broken = faults.iter().find(|Broken { side, fault, .. }| {
+            side.contains(&from) != side.contains(&to)
+                && (*fault != LinkFault::CutOneWay || side.contains(&from))
+        })?;
+        broken.was_met.store(true, Relaxed);
+        Some(broken.fault)
     }
 }
 
@@ -173,17 +215,11 @@ impl Link {
 
     /// Cuts the member off from all others.
     pub(crate) async fn cut(&self) {
-        // All at once before the cut: under it, healthy links would wait for their turn.
-        self.links.state.identify().await;
-        self.links.state.apart.send_modify(|apart| {
-            apart.insert(self.member);
-        });
+        self.links.inject([self.member].into(), LinkFault::Cut).await;
     }
 
     pub(crate) fn heal(&self) {
-        self.links.state.apart.send_modify(|apart| {
-            apart.remove(&self.member);
-        });
+        self.links.heal(&[self.member].into());
     }
 }
 
@@ -198,8 +234,8 @@ async fn carry(near: TcpStream, port: u16, connection: Arc<Connection>, state: A
     let ((near_in, near_out), (far_in, far_out)) = (near.into_split(), far.into_split());
     // An end may have said all it has to say and still wait for answers.
     let _ = tokio::try_join!(
-        pass(near_in, far_out, &connection, &state),
-        pass(far_in, near_out, &connection, &state),
+        pass(near_in, far_out, &connection, &state, false),
+        pass(far_in, near_out, &connection, &state, true),
     );
 }
 
@@ -209,24 +245,51 @@ async fn pass(
     mut to: impl AsyncWrite + Unpin,
     connection: &Arc<Connection>,
     state: &Arc<State>,
+    is_reply: bool,
 ) -> io::Result<()> {
-    let mut apart = state.apart.subscribe();
+    let mut faults = state.faults.subscribe();
     let mut buffer = vec![0; BUFFER_BYTES];
+    let mut wire = Wire::new(connection.to as u64 * 2 + u64::from(is_reply));
+    let (mut delayed, mut delayed_bytes, mut is_open) = (VecDeque::<(Instant, Vec<u8>)>::new(), 0, true);
     loop {
-        let read = from.read(&mut buffer).await?;
-        if !apart.borrow().is_empty() {
-            if connection.dialer.get().is_none() {
-                state.identify().await;
+        let due = delayed.front().map(|(due, _)| *due);
+        let read = tokio::select! {
+            read = from.read(&mut buffer), if is_open && delayed_bytes < DELAYED_BYTES_MAX => read?,
+            Some(()) = OptionFuture::from(due.map(sleep_until)) => {
+                while let Some((_, bytes)) = delayed.pop_front_if(|(due, _)| *due <= Instant::now()) {
+                    delayed_bytes -= bytes.len();
+                    to.write_all(&bytes).await?;
+                }
+                continue;
             }
-            if connection.is_cut(&apart.borrow()) {
-                let _ = apart.wait_for(|apart| !connection.is_cut(apart)).await;
+            Ok(()) = faults.changed(), if due.is_some() => {
+                // A healed link delivers its backlog at once.
+                if connection.fault(&faults.borrow(), is_reply).is_none() {
+                    delayed.iter_mut().for_each(|(due, _)| *due = Instant::now());
+                }
+                continue;
+            }
+            else => return to.shutdown().await,
+        };
+        is_open = read > 0;
+        if !faults.borrow().is_empty() && connection.dialer.get().is_none() {
+            state.identify().await;
+        }
+        let fault = connection.fault(&faults.borrow(), is_reply);
+        let due = match fault {
+            None if delayed.is_empty() => {
+                to.write_all(&buffer[..read]).await?;
+                continue;
+            }
+            None => Instant::now(),
+            Some(LinkFault::Degraded(link)) => wire.arrival(Instant::now(), read, link),
+            Some(LinkFault::Cut | LinkFault::CutOneWay) => {
+                let _ = faults.wait_for(|faults| connection.fault(faults, is_reply) != fault).await;
                 return Err(io::ErrorKind::ConnectionReset.into());
             }
-        }
-        if read == 0 {
-            return to.shutdown().await;
-        }
-        to.write_all(&buffer[..read]).await?;
+        };
+        delayed_bytes += read;
+        delayed.push_back((due, buffer[..read].to_vec()));
     }
 }
 
@@ -270,6 +333,36 @@ mod tests {
         link.heal();
         assert!(echo(&mut stream).await.is_err(), "what was sent into the cut is gone");
         echo(&mut TcpStream::connect(door).await.unwrap()).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_degraded_link_delays_both_directions_and_loses_nothing() {
+        let (link, door) = scene().await;
+        link.runs_as(i32::try_from(std::process::id()).unwrap());
+        let mut stream = TcpStream::connect(door).await.unwrap();
+        let latency = Duration::from_millis(40);
+        link.links
+            .inject([1].into(), LinkFault::Degraded(crate::Degradation { latency, ..Default::default() }))
+            .await;
+        let begin = Instant::now();
+        echo(&mut stream).await.unwrap();
+        assert!(begin.elapsed() >= 2 * latency);
+        assert!(link.links.heal(&[1].into()));
+        echo(&mut stream).await.unwrap();
+    }
+
+    #[test]
+    fn a_fault_parts_one_side_from_the_rest_in_the_stated_direction() {
+        let met = |fault, side: &[usize]| {
+            let at = SocketAddr::from(([127, 0, 0, 1], 1));
+            let connection = Connection { from: at, door: at, to: 1, dialer: Dialer::Member(0).into() };
+            let faults = [Broken { side: side.iter().copied().collect(), fault, was_met: false.into() }];
+            [false, true].map(|is_reply| connection.fault(&faults, is_reply).is_some())
+        };
+        assert_eq!(met(LinkFault::Cut, &[0]), [true, true]);
+        assert_eq!(met(LinkFault::Cut, &[0, 1]), [false, false]);
+        assert_eq!(met(LinkFault::CutOneWay, &[0]), [true, false]);
+        assert_eq!(met(LinkFault::CutOneWay, &[1]), [false, true]);
     }
 
     #[tokio::test]

@@ -14,10 +14,11 @@ use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, waitid};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, kill_process_group, waitid};
 use tokio::sync::{oneshot, watch};
 
 use super::program::Invocation;
+use crate::orphans::descendants;
 
 /// How long a drop waits for a killed child to be gone, so that its files can be removed after it.
 const DROP_LIMIT: Duration = Duration::from_secs(5);
@@ -77,7 +78,17 @@ impl Process {
     /// Sends `signal` to the whole group; nothing if it has ended.
     pub(crate) fn signal(&self, signal: Signal) -> io::Result<()> {
         let reaped = self.end.reaped.lock().unwrap_or_else(PoisonError::into_inner);
-        if *reaped { Ok(()) } else { Ok(kill_process_group(self.pid, signal)?) }
+        if *reaped {
+            return Ok(());
+        }
+        // Each child of PostgreSQL has a group of its own. A request to stop is for the parent to pass on.
+        let is_for_all = [Signal::KILL, Signal::STOP, Signal::CONT].contains(&signal);
+        let family = if is_for_all { descendants(self.pid()) } else { Vec::new() };
+        kill_process_group(self.pid, signal)?;
+        for child in family.into_iter().skip(1).filter_map(Pid::from_raw) {
+            let _ = kill_process(child, signal);
+        }
+        Ok(())
     }
 }
 

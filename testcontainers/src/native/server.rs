@@ -15,8 +15,8 @@ use super::program::{Invocation, Program};
 use crate::error::{FaultError, StartError};
 use crate::external::Credentials;
 use crate::options::StartOptions;
-use crate::orphans::{descendants, is_stopped};
-use crate::ports::Port;
+use crate::orphans::{ProcessId, descendants, is_stopped};
+use crate::ports::Ports;
 use crate::probe::{self, NotReady, Target};
 use crate::running::Facts;
 use crate::server::{Layout, Membership, Server};
@@ -40,8 +40,9 @@ pub(crate) struct NativeServer {
     log: std::path::PathBuf,
     /// To the other members of its cluster, where it can be cut.
     link: Option<Link>,
+    pub(crate) disk: Option<std::sync::Arc<crate::Disk>>,
     state: Mutex<State>,
-    _ports: (Port, Port),
+    _ports: Ports,
 }
 
 #[derive(Debug)]
@@ -58,17 +59,19 @@ impl NativeServer {
         server: Server,
         program: &Program,
         options: &StartOptions,
-        ports: (Port, Port),
+        ports: Ports,
         member: Option<(Membership, Option<Link>)>,
     ) -> Result<(Self, Facts), StartError> {
         let workspace = Workspace::new(server, Provisioner::Native, options)?;
-        let (port, side_port) = (ports.0.number(), ports.1.number());
-        let (membership, link) =
-            member.unwrap_or_else(|| (Membership::alone(workspace.identity.clone(), port, side_port), None));
+        let (port, side_port, peer_port) = (ports.0.number(), ports.1.number(), ports.2.number());
+        let (membership, link) = member.unwrap_or_else(|| {
+            (Membership::alone(workspace.identity.clone(), port, side_port, peer_port), None)
+        });
         let layout = Layout {
             bind: "127.0.0.1",
             port,
             side_port,
+            peer_port,
             data_dir: workspace.data_dir.display().to_string(),
             durability: options.durability,
             membership,
@@ -79,7 +82,9 @@ impl NativeServer {
         if let Some(invocation) = server.recipe().prepare(program, &workspace.config_dir, &layout) {
             prepare(&workspace, &invocation, &layout, options.time_limit).await?;
         }
-        let invocation = server.recipe().serve(program, &workspace.config_dir);
+        let mut invocation = server.recipe().serve(program, &workspace.config_dir);
+        let environment = server.recipe().environment(&layout, &workspace.config_dir)?;
+        invocation.env.extend(environment.into_iter().map(|(name, value)| (name.to_owned(), value)));
         let command = invocation.command_line();
         let mut started = Self {
             server,
@@ -88,6 +93,7 @@ impl NativeServer {
             time_limit: options.time_limit,
             log: workspace.log.clone(),
             link,
+            disk: workspace.mount.as_ref().map(|mount| mount.disk.clone()),
             state: Mutex::new(State { process: None, workspace: None }),
             _ports: ports,
         };
@@ -161,8 +167,15 @@ impl NativeServer {
     pub(crate) async fn kill(&self) -> Result<(), FaultError> {
         let state = self.state.lock().await;
         let process = self.living(&state)?;
+        let family: Vec<_> = descendants(process.pid()).into_iter().filter_map(ProcessId::of).collect();
         self.signal(process, Signal::KILL, "killed")?;
-        self.gone(process, "killed").await
+        let gone = async {
+            process.exited().await;
+            while family.iter().any(|process| process.is_alive()) {
+                sleep(STOPPED_INTERVAL).await;
+            }
+        };
+        timeout(KILL_LIMIT, gone).await.map_err(|_| self.late("killed", KILL_LIMIT))
     }
 
     pub(crate) async fn pause(&self) -> Result<(), FaultError> {
@@ -229,6 +242,10 @@ impl NativeServer {
     }
 
     async fn end(&self, process: &Process, deadline: Duration) -> Result<(), FaultError> {
+        // A process that waits for a stalled disk cannot end.
+        if let Some(disk) = &self.disk {
+            disk.heal();
+        }
         self.signal(process, self.server.recipe().stop_signal(), "stopped")?;
         // A paused process takes no notice of a polite request.
         self.signal(process, Signal::CONT, "stopped")?;

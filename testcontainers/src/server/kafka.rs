@@ -1,4 +1,4 @@
-//! Apache Kafka in KRaft mode: one node that is broker and controller.
+//! Apache Kafka in KRaft mode: each node is broker and controller.
 
 use std::env;
 use std::fmt::Write as _;
@@ -7,15 +7,16 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
-use queuebench_system::queue::Durability;
+use queuebench_queue::Durability;
 
-use super::{Contained, Layout, MAX_MESSAGE_BYTES, Recipe};
+use super::{Contained, Layout, MAX_MESSAGE_BYTES, Recipe, Replicas};
 use crate::docker::{CONFIG_DIR, DATA_DIR};
 use crate::error::StartError;
 use crate::external::{Credentials, External};
 use crate::native::{Invocation, Program, build, is_executable, on_path};
 use crate::options::StartOptions;
 use crate::probe::{NotReady, Ready, Target};
+use crate::running::Running;
 
 mod ready;
 mod version;
@@ -42,6 +43,33 @@ const JVM: &str = "-server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 \
 #[derive(Debug)]
 pub(super) struct Kafka;
 
+impl Replicas for Kafka {
+    fn in_sync<'a>(&'a self, replicas: &'a [Running]) -> LocalBoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let metadata = ready::metadata(replicas).await?;
+            let partitions = metadata.topics().iter().flat_map(|topic| topic.partitions());
+            match (
+                metadata.brokers().len(),
+                partitions.filter(|it| it.isr().len() < it.replicas().len()).count(),
+            ) {
+                (brokers, 0) if brokers == replicas.len() => Ok(()),
+                (brokers, behind) => {
+                    Err(format!("{brokers} brokers are there, {behind} partitions lack a replica"))
+                }
+            }
+        })
+    }
+
+    fn leader<'a>(&'a self, replicas: &'a [Running], queue: &'a str) -> LocalBoxFuture<'a, Option<usize>> {
+        Box::pin(async move {
+            let metadata = ready::metadata(replicas).await.ok()?;
+            let topic = metadata.topics().iter().find(|topic| topic.name() == queue)?;
+            usize::try_from(topic.partitions().iter().find(|partition| partition.id() == 0)?.leader() - 1)
+                .ok()
+        })
+    }
+}
+
 impl Recipe for Kafka {
     fn address_variable(&self) -> Option<&'static str> {
         Some("KAFKA_BROKERS")
@@ -60,6 +88,10 @@ impl Recipe for Kafka {
             ..Credentials::default()
         };
         External { address, credentials }
+    }
+
+    fn replicas(&self) -> Option<&dyn Replicas> {
+        Some(self)
     }
 
     fn version(&self) -> &'static str {
@@ -243,27 +275,42 @@ fn formatted_as(data_dir: &Path) -> Option<String> {
 
 /// `server.properties`. Internal topics get few partitions, as one node makes them all at first use.
 fn config(layout: &Layout) -> String {
-    let Layout { bind, port, side_port, data_dir, .. } = layout;
+    let Layout { bind, port, side_port, peer_port, data_dir, membership, .. } = layout;
+    let voters: Vec<_> =
+        membership.all().iter().map(|peer| format!("{}@{}", peer.number + 1, peer.side_address)).collect();
+    let (replicas, in_sync) = (voters.len().to_string(), (voters.len() / 2 + 1).to_string());
+    let mut listeners = format!("PLAINTEXT://{bind}:{port},CONTROLLER://127.0.0.1:{side_port}");
+    let mut advertised = format!("PLAINTEXT://127.0.0.1:{port}");
+    if voters.len() > 1 {
+        let _ = write!(listeners, ",REPLICATION://127.0.0.1:{peer_port}");
+        let _ = write!(
+            advertised,
+            ",CONTROLLER://{},REPLICATION://{}",
+            membership.own.side_address, membership.own.peer_address
+        );
+    }
     let mut text = String::new();
     for (key, value) in [
         ("process.roles", "broker,controller"),
-        ("node.id", "1"),
-        ("controller.quorum.voters", &format!("1@127.0.0.1:{side_port}")),
-        ("listeners", &format!("PLAINTEXT://{bind}:{port},CONTROLLER://127.0.0.1:{side_port}")),
-        ("advertised.listeners", &format!("PLAINTEXT://127.0.0.1:{port}")),
-        ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT"),
+        ("node.id", &(membership.own.number + 1).to_string()),
+        ("controller.quorum.voters", &voters.join(",")),
+        ("listeners", &listeners),
+        ("advertised.listeners", &advertised),
+        ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,REPLICATION:PLAINTEXT"),
         ("controller.listener.names", "CONTROLLER"),
-        ("inter.broker.listener.name", "PLAINTEXT"),
+        ("inter.broker.listener.name", if voters.len() > 1 { "REPLICATION" } else { "PLAINTEXT" }),
+        ("default.replication.factor", &replicas),
+        ("min.insync.replicas", &in_sync),
         ("log.dirs", &escape(data_dir)),
         ("auto.create.topics.enable", "false"),
         ("group.initial.rebalance.delay.ms", "0"),
-        ("offsets.topic.replication.factor", "1"),
+        ("offsets.topic.replication.factor", &replicas),
         ("offsets.topic.num.partitions", "8"),
-        ("transaction.state.log.replication.factor", "1"),
-        ("transaction.state.log.min.isr", "1"),
+        ("transaction.state.log.replication.factor", &replicas),
+        ("transaction.state.log.min.isr", &in_sync),
         ("transaction.state.log.num.partitions", "8"),
-        ("share.coordinator.state.topic.replication.factor", "1"),
-        ("share.coordinator.state.topic.min.isr", "1"),
+        ("share.coordinator.state.topic.replication.factor", &replicas),
+        ("share.coordinator.state.topic.min.isr", &in_sync),
         ("message.max.bytes", &MAX_MESSAGE_BYTES.to_string()),
     ] {
         let _ = writeln!(text, "{key}={value}");
@@ -307,7 +354,14 @@ mod tests {
     use crate::server::sample;
 
     fn layout(durability: Durability) -> Layout {
-        Layout { bind: "0.0.0.0", port: 9092, side_port: 9093, durability, ..sample() }
+        Layout {
+            bind: "0.0.0.0",
+            port: 9092,
+            side_port: 9093,
+            durability,
+            membership: crate::server::Membership::alone("a".to_owned(), 9092, 9093, 9094),
+            ..sample()
+        }
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! nats-server: one node with JetStream on file storage.
+//! nats-server: JetStream on file storage, alone or in a cluster.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -7,16 +7,17 @@ use std::time::Duration;
 use async_nats::rustls::crypto::ring;
 use async_nats::{ConnectErrorKind, ConnectOptions};
 use futures_util::future::LocalBoxFuture;
-use queuebench_system::queue::Durability;
-use queuebench_system::queue::nats::take_login;
+use queuebench_queue::Durability;
+use queuebench_queue::nats::take_login;
 
-use super::{Contained, Layout, MAX_MESSAGE_BYTES, Recipe};
+use super::{Contained, Layout, MAX_MESSAGE_BYTES, Recipe, Replicas};
 use crate::docker::CONFIG_DIR;
 use crate::error::StartError;
 use crate::external::{Credentials, External};
 use crate::native::{Invocation, Program, build};
 use crate::options::StartOptions;
 use crate::probe::{ATTEMPT, LOGIN_REFUSED, NotReady, Ready, Target, repeat};
+use crate::running::Running;
 
 /// The version that is built where none is installed.
 const VERSION: &str = "2.15.2";
@@ -34,6 +35,49 @@ const CONFIG_FILE: &str = "nats.conf";
 /// The server.
 #[derive(Debug)]
 pub(super) struct Nats;
+
+impl Replicas for Nats {
+    fn share_identity(&self) -> bool {
+        false
+    }
+
+    fn in_sync<'a>(&'a self, replicas: &'a [Running]) -> LocalBoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let mut followers = 0;
+            for replica in replicas {
+                // Fails while a stream or a consumer of this server is behind.
+                monitor(replica, "/healthz").await?;
+                // Only the leader lists the others.
+                let known = monitor(replica, "/jsz").await?;
+                let known = known["meta_cluster"]["replicas"].as_array().into_iter().flatten();
+                followers = followers
+                    .max(known.filter(|peer| peer["current"] == true && peer["offline"] != true).count());
+            }
+            if followers + 1 == replicas.len() {
+                Ok(())
+            } else {
+                Err(format!("{followers} servers follow the leader"))
+            }
+        })
+    }
+
+    fn leader<'a>(&'a self, replicas: &'a [Running], queue: &'a str) -> LocalBoxFuture<'a, Option<usize>> {
+        Box::pin(async move {
+            for (index, replica) in replicas.iter().enumerate() {
+                let Ok(said) = monitor(replica, "/jsz?streams=true&stream-leader-only=true").await else {
+                    continue;
+                };
+                let accounts = said["account_details"].as_array().into_iter().flatten();
+                let mut streams =
+                    accounts.filter_map(|account| account["stream_detail"].as_array()).flatten();
+                if streams.any(|stream| stream["name"] == queue && stream["cluster"]["leader"].is_string()) {
+                    return Some(index);
+                }
+            }
+            None
+        })
+    }
+}
 
 impl Recipe for Nats {
     fn address_variable(&self) -> Option<&'static str> {
@@ -61,6 +105,10 @@ impl Recipe for Nats {
             },
         };
         External { address: servers.join(","), credentials }
+    }
+
+    fn replicas(&self) -> Option<&dyn Replicas> {
+        Some(self)
     }
 
     fn version(&self) -> &'static str {
@@ -141,6 +189,11 @@ impl Recipe for Nats {
     }
 }
 
+async fn monitor(server: &Running, path: &str) -> Result<serde_json::Value, String> {
+    let url = server.monitoring_url().unwrap_or_default();
+    crate::http::ask(crate::probe::host(&url), "GET", path, &serde_json::Value::Null).await
+}
+
 fn cached(options: &StartOptions) -> PathBuf {
     options.cache_dir.join(format!("nats-server-{VERSION}"))
 }
@@ -163,6 +216,13 @@ fn config(layout: &Layout) -> String {
         text.push_str("  sync_interval: always\n");
     }
     let _ = writeln!(text, "}}");
+    let routes: Vec<_> =
+        layout.membership.others.iter().map(|peer| format!("nats://{}", peer.peer_address)).collect();
+    if !routes.is_empty() {
+        let (port, own) = (layout.peer_port, &layout.membership.own.peer_address);
+        let _ = writeln!(text, "cluster {{\n  name: queuebench\n  listen: \"127.0.0.1:{port}\"");
+        let _ = writeln!(text, "  advertise: {own:?}\n  routes: {routes:?}\n}}");
+    }
     text
 }
 

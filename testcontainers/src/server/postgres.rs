@@ -1,22 +1,23 @@
-//! PostgreSQL, one server.
+//! PostgreSQL: one server, or a primary with synchronous standbys. No standby is promoted when the primary dies.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
-use queuebench_system::queue::address::Url;
-use queuebench_system::queue::client::{Client as _, Place};
-use queuebench_system::queue::postgres::{Postgres as Queue, PostgresConfig, inspect};
-use queuebench_system::queue::{Credentials, Durability, QueueError};
+use queuebench_queue::address::Url;
+use queuebench_queue::client::{Client as _, Place};
+use queuebench_queue::postgres::{Postgres as Queue, PostgresConfig, inspect};
+use queuebench_queue::{Credentials, Durability};
 use rustix::process::Signal;
 
-use super::{Contained, Layout, Recipe};
+use super::{Contained, Layout, Recipe, Replicas};
 use crate::docker::{CONFIG_DIR, DATA_DIR};
 use crate::error::StartError;
 use crate::external::External;
 use crate::native::{Invocation, Program, build};
 use crate::options::StartOptions;
 use crate::probe::{NotReady, Ready, Target, repeat};
+use crate::running::Running;
 
 /// The package of conda-forge, and its version that is installed where there is no server.
 const PACKAGE: &str = "postgresql";
@@ -29,13 +30,28 @@ const IMAGE: &str = "postgres:18";
 const CONFIG_FILE: &str = "postgresql.conf";
 /// The port of an address that has none.
 const PORT: &str = "5432";
-/// Whoever comes over loopback is let in as this one.
-const INITDB: [&str; 6] =
-    ["--username=postgres", "--auth=trust", "--encoding=UTF8", "--locale=C", "--no-sync", "-D"];
 
 /// The server.
 #[derive(Debug)]
 pub(super) struct Postgres;
+
+impl Replicas for Postgres {
+    fn in_sync<'a>(&'a self, replicas: &'a [Running]) -> LocalBoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let primary = Queue::fresh(&Place::new("queuebench", replicas[0].address()));
+            let standbys = &inspect(&primary).await.map_err(|error| error.to_string())?["standbys"];
+            if standbys.parse() == Ok(replicas.len() - 1) {
+                Ok(())
+            } else {
+                Err(format!("{standbys} standbys stream"))
+            }
+        })
+    }
+
+    fn leader<'a>(&'a self, _: &'a [Running], _: &'a str) -> LocalBoxFuture<'a, Option<usize>> {
+        Box::pin(async move { Some(0) })
+    }
+}
 
 impl Recipe for Postgres {
     fn address_variable(&self) -> Option<&'static str> {
@@ -62,6 +78,10 @@ impl Recipe for Postgres {
             address: if database.is_empty() { host } else { format!("{host}/{database}") },
             credentials,
         }
+    }
+
+    fn replicas(&self) -> Option<&dyn Replicas> {
+        Some(self)
     }
 
     fn version(&self) -> &'static str {
@@ -112,9 +132,14 @@ impl Recipe for Postgres {
         }
         // Beside the server, which `PATH` may know by a link.
         let server = program.executable.canonicalize().unwrap_or_else(|_| program.executable.clone());
-        let initdb = Program::at(server.with_file_name("initdb"));
-        let words = INITDB.map(str::to_owned).into_iter().chain([layout.data_dir.clone()]);
-        Some(as_nobody_special(initdb.call(words)))
+        let directory = server.parent().unwrap_or(&server).display().to_string();
+        let script = format!("PATH=$0:$PATH; {}", initialise(layout));
+        let words = ["-c".to_owned(), script, directory, layout.data_dir.clone()];
+        Some(as_nobody_special(Program::at("/bin/sh".into()).call(words)))
+    }
+
+    fn looks_up_its_user(&self) -> bool {
+        true
     }
 
     fn serve(&self, program: &Program, config_dir: &Path) -> Invocation {
@@ -128,24 +153,35 @@ impl Recipe for Postgres {
     }
 
     fn images(&self) -> &'static [&'static str] {
-        &[IMAGE]
+        &[IMAGE, super::CONDA_IMAGE]
     }
 
     /// The image's own entrypoint wants a password and keeps its data elsewhere.
-    fn contained(&self, _: &Layout, _: Option<&Program>) -> Contained {
+    fn contained(&self, layout: &Layout, _: Option<&Program>) -> Contained {
         let script = format!(
-            "if [ \"$(id -u)\" = 0 ]; then chown postgres {DATA_DIR}; as='gosu postgres'; fi; \
-             if ! test -s {DATA_DIR}/PG_VERSION; then \
-             $as initdb {options} {DATA_DIR} && echo 'host all all all trust' >> {DATA_DIR}/pg_hba.conf || exit 1; \
+            "if [ \"$(id -u)\" = 0 ]; then chown 65534 $1; as='setpriv --reuid=65534 --regid=65534 --clear-groups'; fi; \
+             if ! test -s $1/PG_VERSION; then \
+             $as sh -c '{initialise}' sh $1 && echo 'host all all all trust' >> $1/pg_hba.conf || exit 1; \
              fi; exec $as postgres --config-file={CONFIG_DIR}/{CONFIG_FILE}",
-            options = INITDB.join(" "),
+            initialise = initialise(layout),
         );
-        Contained {
-            entrypoint: Some("/bin/sh"),
-            arguments: vec!["-c".to_owned(), script],
-            ..Contained::default()
-        }
+        let arguments = vec!["-c".to_owned(), script, "sh".to_owned(), DATA_DIR.to_owned()];
+        Contained { entrypoint: Some("/bin/sh"), arguments, ..Contained::default() }
     }
+}
+
+/// Shell commands that fill the data directory `$1`. A standby copies the primary's as soon as that one answers.
+fn initialise(layout: &Layout) -> String {
+    let primary = layout.membership.all()[0];
+    if *primary == layout.membership.own {
+        return "initdb --username=postgres --auth=trust --encoding=UTF8 --locale=C --no-sync -D \"$1\""
+            .to_owned();
+    }
+    let from = format!("-d postgres://postgres@{}", primary.address);
+    format!(
+        "until pg_isready -q {from}; do sleep 0.2; done; chmod 700 \"$1\"; \
+         pg_basebackup {from} --write-recovery-conf --checkpoint=fast --no-sync -D \"$1\""
+    )
 }
 
 /// PostgreSQL refuses to run as root. In a namespace of its own it sees another user, and files of root as that one's.
@@ -164,7 +200,8 @@ fn as_nobody_special(call: Invocation) -> Invocation {
 /// The configuration file. Without `fsync` a commit is in the operating system's hands before it is answered for, as
 /// with the other servers in that class.
 fn config(layout: &Layout) -> String {
-    let fsync = if layout.durability == Durability::PowerLoss { "on" } else { "off" };
+    let fsync = if layout.durability == Durability::ProcessCrash { "off" } else { "on" };
+    let standbys = if layout.membership.others.is_empty() { "" } else { "ANY 1 (*)" };
     let listen = if layout.bind == "0.0.0.0" { "*" } else { layout.bind };
     format!(
         "data_directory = '{data}'\n\
@@ -175,35 +212,23 @@ fn config(layout: &Layout) -> String {
          unix_socket_directories = ''\n\
          cluster_name = '{identity}'\n\
          fsync = {fsync}\n\
+         synchronous_standby_names = '{standbys}'\n\
+         wal_keep_size = {keep}\n\
+         wal_retrieve_retry_interval = 200ms\n\
          max_connections = 200\n\
          shared_buffers = 256MB\n\
          max_wal_size = 4GB\n",
         data = layout.data_dir.replace('\'', "''"),
         port = layout.port,
+        keep = if standbys.is_empty() { "0" } else { "1GB" },
         identity = layout.identity(),
     )
 }
 
 /// It answers a client, and has the name that it was given.
 async fn attempt(target: &Target<'_>) -> Result<Ready, NotReady> {
-    let place = Place {
-        name: "queuebench",
-        address: Some(target.address),
-        monitoring: None,
-        partitions: 1,
-        in_flight: 1,
-        durability: Durability::Volatile,
-    };
-    let never = |error: serde_json::Error| NotReady::Never(error.to_string());
-    let config = PostgresConfig { connect_timeout_ms: 1_500, ..Queue::fresh(&place) };
-    let mut settings = serde_json::to_value(config).map_err(never)?;
-    Queue::admit(&mut settings, target.credentials);
-    let said = match inspect(&serde_json::from_value(settings).map_err(never)?).await {
-        Ok(said) => said,
-        Err(QueueError::Unreachable { reason, .. }) => return Err(NotReady::Yet(reason)),
-        Err(QueueError::Failed { reason, .. }) => return Err(NotReady::Never(reason)),
-        Err(error) => return Err(NotReady::Never(error.to_string())),
-    };
+    let config = PostgresConfig { connect_timeout_ms: 1_500, ..target.settings::<Queue>()? };
+    let said = inspect(&config).await?;
     let name = said.get("cluster_name").map_or("", String::as_str);
     if target.identity.is_some_and(|identity| identity != name) {
         return Err(format!("another server answers, `{name}`").into());
@@ -217,7 +242,7 @@ mod tests {
     use crate::server::sample;
 
     #[test]
-    fn only_power_loss_flushes_each_commit() {
+    fn process_crash_does_without_flushes() {
         let mut layout = sample();
         assert!(config(&layout).contains("fsync = off\n"));
         layout.durability = Durability::PowerLoss;

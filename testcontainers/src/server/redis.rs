@@ -4,10 +4,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
-use queuebench_system::queue::address::Url;
-use queuebench_system::queue::client::Client as _;
-use queuebench_system::queue::redis::{Redis as Queue, RedisConfig, inspect};
-use queuebench_system::queue::{Credentials, Durability, QueueError};
+use queuebench_queue::address::Url;
+use queuebench_queue::redis::{Redis as Queue, RedisConfig, inspect};
+use queuebench_queue::{Credentials, Durability};
 
 use super::{Contained, Layout, Recipe};
 use crate::docker::CONFIG_DIR;
@@ -105,7 +104,7 @@ impl Recipe for Redis {
     }
 
     fn images(&self) -> &'static [&'static str] {
-        &[IMAGE]
+        &[IMAGE, super::CONDA_IMAGE]
     }
 
     fn contained(&self, _: &Layout, _: Option<&Program>) -> Contained {
@@ -115,10 +114,14 @@ impl Recipe for Redis {
     }
 }
 
-/// The configuration file. Everything is appended to a file before it is answered for; `everysec`, the usual, would
-/// not always do so.
+/// The configuration file. With `everysec`, the usual setting, the server may answer before it writes, so that is the
+/// class `volatile`.
 fn config(layout: &Layout) -> String {
-    let sync = if layout.durability == Durability::PowerLoss { "always" } else { "no" };
+    let sync = match layout.durability {
+        Durability::Volatile => "everysec",
+        Durability::ProcessCrash | Durability::NodeLoss => "no",
+        Durability::PowerLoss => "always",
+    };
     format!(
         "bind {bind}\n\
          port {port}\n\
@@ -138,22 +141,8 @@ fn config(layout: &Layout) -> String {
 
 /// It answers a client, and its process has the title that it was given.
 async fn attempt(target: &Target<'_>) -> Result<Ready, NotReady> {
-    let place = RedisConfig { connect_timeout_ms: 1_500, ..RedisConfig::default() };
-    let (address, database) = target.address.split_once('/').unwrap_or((target.address, ""));
-    let place = RedisConfig {
-        address: address.to_owned(),
-        database: database.parse().unwrap_or(place.database),
-        ..place
-    };
-    let never = |error: serde_json::Error| NotReady::Never(error.to_string());
-    let mut settings = serde_json::to_value(place).map_err(never)?;
-    Queue::admit(&mut settings, target.credentials);
-    let said = match inspect(serde_json::from_value(settings).map_err(never)?).await {
-        Ok(said) => said,
-        Err(QueueError::Unreachable { reason, .. }) => return Err(NotReady::Yet(reason)),
-        Err(QueueError::Failed { reason, .. }) => return Err(NotReady::Never(reason)),
-        Err(error) => return Err(NotReady::Never(error.to_string())),
-    };
+    let config = RedisConfig { connect_timeout_ms: 1_500, ..target.settings::<Queue>()? };
+    let said = inspect(config).await?;
     let title = said.get("proc-title-template").map_or("", String::as_str);
     if let Some(identity) = target.identity
         && !title.ends_with(identity)

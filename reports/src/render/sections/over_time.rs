@@ -44,6 +44,21 @@ const CORES: [(&str, Figure); 2] = [
     ("subject, cores", |window| window.subject_cpu_cores),
     ("harness, cores", |window| window.harness_cpu_cores),
 ];
+/// Id, heading, figure and explanation of each section on a queue's table.
+const STORAGE: [(&str, &str, (&str, Figure), &str); 2] = [
+    (
+        "stored",
+        "Table size",
+        ("MB", |window| Some(window.stored_bytes? as f64 / 1e6)),
+        "Megabytes of the queue's table with its indexes.",
+    ),
+    (
+        "dead-rows",
+        "Dead rows",
+        ("rows", |window| Some(window.dead_rows? as f64)),
+        "Deleted and replaced rows. Consumers pass over them until a vacuum removes them.",
+    ),
+];
 const WAITING: [(&str, Figure); 1] = [("waiting", waiting)];
 
 #[expect(clippy::cast_precision_loss, reason = "messages of one run")]
@@ -147,6 +162,28 @@ impl Sections<'_> {
             self.multiples(),
             charts,
         ))
+    }
+
+    pub(super) fn storage(&self) -> Result<Vec<Section>, RenderError> {
+        let mut shown = self.shown_trials();
+        shown.retain(|(_, trial)| trial.series.windows.iter().any(|window| window.stored_bytes.is_some()));
+        let mut sections = Vec::new();
+        for (id, heading, column, text) in STORAGE {
+            let what = format!("{} over time", heading.to_lowercase());
+            let theme = Theme {
+                id,
+                what: &what,
+                axis: |values| from_zero(values, 1.0),
+                tick: count_tick,
+                columns: &[column],
+                factor: 1.0,
+            };
+            let charts = self.panels(&theme, &shown, |subject, trial| {
+                vec![Line::of(trial, column.1, self.ink(subject), 1.8, 1.0)]
+            })?;
+            sections.extend(section(id, heading, text, self.multiples(), charts));
+        }
+        Ok(sections)
     }
 
     /// Of each subject the trial whose p95 in the headline phase is the middle one.

@@ -3,7 +3,8 @@
 use serde_json::{Value, json};
 
 use super::{BACKEND, Kafka, KafkaConfig};
-use crate::client::{Client, Credentials, Place};
+use crate::client::{Client, ClientKind, Credentials, Place, Visit};
+use crate::driver::Driven;
 use crate::{Durability, QueueError};
 
 impl Client for Kafka {
@@ -24,6 +25,7 @@ impl Client for Kafka {
             brokers: place.address.map_or(default.brokers, str::to_owned),
             topic: place.name.to_owned(),
             partitions: place.partitions.into(),
+            replication: place.replicas.into(),
             // Kafka's weakest promise is the page cache.
             durability: place.durability.max(Durability::ProcessCrash),
             max_in_flight: place.in_flight.max(1),
@@ -39,6 +41,13 @@ impl Client for Kafka {
 
     fn longest_payload(config: &KafkaConfig) -> Option<usize> {
         Some(config.longest_payload())
+    }
+
+    fn choose<V: Visit>(config: &KafkaConfig, visitor: V) -> V::Output {
+        match config.client {
+            ClientKind::Tuned => visitor.visit::<Self>(config),
+            ClientKind::Stock => visitor.visit::<Driven<super::StockKafka>>(config),
+        }
     }
 
     fn admit(settings: &mut Value, credentials: &Credentials) {

@@ -42,6 +42,8 @@ pub struct KafkaConfig {
     /// What an acknowledgement survives: `process-crash` (page cache, the default) or `power-loss`, which
     /// sets the topic's `flush.messages=1`: the log is flushed before each batch is acknowledged.
     pub durability: Durability,
+    /// Which client code carries the messages.
+    pub client: crate::ClientKind,
     /// Further settings of the topic (`retention.ms`, `min.insync.replicas`, …), applied when it is
     /// created and compared when it was there. Batches are kept below a `max.message.bytes`. Default none.
     pub topic_settings: BTreeMap<String, String>,
@@ -211,6 +213,7 @@ impl KafkaConfig {
             any_partitions: false,
             replication: 1,
             durability: Durability::ProcessCrash,
+            client: crate::ClientKind::Tuned,
             topic_settings: BTreeMap::new(),
             max_payload_bytes: 1024 * 1024,
             max_in_flight: 10_000,
@@ -260,6 +263,9 @@ impl KafkaConfig {
         let mut wanted = self.topic_settings.clone();
         if self.durability == Durability::PowerLoss {
             wanted.insert("flush.messages".to_owned(), "1".to_owned());
+        }
+        if self.durability == Durability::NodeLoss {
+            wanted.entry("min.insync.replicas".to_owned()).or_insert_with(|| "2".to_owned());
         }
         wanted
     }

@@ -4,7 +4,8 @@ use serde_json::{Value, json};
 
 use super::{BACKEND, Nats, NatsAuth, NatsConfig, NatsStorage, Secret};
 use crate::address::{split, split_scheme};
-use crate::client::{Client, Credentials, Place};
+use crate::client::{Client, ClientKind, Credentials, Place, Visit};
+use crate::driver::Driven;
 use crate::{Durability, QueueError};
 
 impl Client for Nats {
@@ -34,8 +35,9 @@ impl Client for Nats {
             subject: format!("{}.messages", place.name),
             storage: match place.durability {
                 Durability::Volatile => NatsStorage::Memory,
-                Durability::ProcessCrash | Durability::PowerLoss => NatsStorage::File,
+                Durability::ProcessCrash | Durability::PowerLoss | Durability::NodeLoss => NatsStorage::File,
             },
+            replicas: place.replicas.into(),
             durability: place.durability,
             max_in_flight: place.in_flight.max(1),
             monitor_url: place.monitoring.map(str::to_owned),
@@ -47,6 +49,13 @@ impl Client for Nats {
         if number > 0 {
             config.stream.push_str(&format!("-{number}"));
             config.subject.push_str(&format!("-{number}"));
+        }
+    }
+
+    fn choose<V: Visit>(config: &NatsConfig, visitor: V) -> V::Output {
+        match config.client {
+            ClientKind::Tuned => visitor.visit::<Self>(config),
+            ClientKind::Stock => visitor.visit::<Driven<super::StockNats>>(config),
         }
     }
 

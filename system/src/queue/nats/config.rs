@@ -47,6 +47,8 @@ pub struct NatsConfig {
     /// What an acknowledgement must survive. `power-loss` is checked against the server, which needs
     /// `monitor_url`.
     pub durability: Durability,
+    /// Which client code carries the messages.
+    pub client: crate::ClientKind,
     /// Most connections that publish; publishers take them in turn.
     pub connections: usize,
     /// Most messages without an outcome on one publishing connection; further ones wait.
@@ -121,6 +123,7 @@ impl Default for NatsConfig {
             duplicate_window_ms: 120_000,
             replicas: 1,
             durability: Durability::ProcessCrash,
+            client: crate::ClientKind::Tuned,
             connections: 1,
             max_in_flight: 4_096,
             ack_timeout_ms: 5_000,
@@ -228,6 +231,9 @@ impl NatsConfig {
                 "durability",
                 "memory storage survives nothing: set durability to volatile, or storage to file",
             )),
+            (_, Durability::NodeLoss) if self.replicas < 3 => {
+                Err(setting("durability", "node-loss needs 3 replicas or more"))
+            }
             (_, Durability::PowerLoss) if self.monitor_url.is_none() => Err(setting(
                 "monitor_url",
                 "is needed for durability power-loss: only the monitoring port tells whether the server \

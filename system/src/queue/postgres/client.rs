@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::config::LONGEST_PAYLOAD;
-use super::{BACKEND, Postgres, PostgresConfig};
+use super::{BACKEND, Postgres, PostgresConfig, Tls};
 use crate::QueueError;
 use crate::client::{Client, Credentials, Place};
 
@@ -25,7 +25,8 @@ impl Client for Postgres {
         let address = place.address.unwrap_or(&default.address);
         let (address, database) = address.split_once('/').unwrap_or((address, &default.database));
         PostgresConfig {
-            address: address.to_owned(),
+            // Of several servers the first is the primary, and PostgreSQL does not fail over by itself.
+            address: address.split(',').next().unwrap_or(address).to_owned(),
             database: database.to_owned(),
             table: place.name.to_owned(),
             durability: place.durability,
@@ -51,13 +52,6 @@ impl Client for Postgres {
         if let Some(password) = &credentials.password {
             settings["password"] = json!(password);
         }
-        let is_encrypted = credentials.security_protocol.is_some();
-        if is_encrypted || credentials.tls_ca.is_some() || credentials.tls_certificate.is_some() {
-            settings["tls"] = json!({
-                "ca": credentials.tls_ca,
-                "certificate": credentials.tls_certificate,
-                "key": credentials.tls_key,
-            });
-        }
+        Tls::admit(settings, credentials);
     }
 }

@@ -29,8 +29,12 @@ pub struct PostgresConfig {
     /// The table; created when it is not there.
     pub table: String,
     /// What an acknowledgement must survive. `volatile` commits with `synchronous_commit = off`; for `power-loss` the
-    /// server must have `fsync = on`.
+    /// server must have `fsync = on`, and for `node-loss` a synchronous standby.
     pub durability: Durability,
+    /// What happens to a processed row.
+    pub acknowledge: PostgresAck,
+    /// Hash partitions of the table, each vacuumed by itself; 1 for a plain table.
+    pub partitions: u16,
     /// Most messages without an outcome, for each publisher; further ones wait.
     pub max_in_flight: usize,
     /// Most messages that are inserted, taken or deleted by one statement.
@@ -43,6 +47,16 @@ pub struct PostgresConfig {
     pub ack_wait_ms: u64,
 }
 
+/// What happens to a processed row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum PostgresAck {
+    /// It is deleted.
+    Delete,
+    /// It stays, marked `done`. The table grows with every message.
+    Mark,
+}
+
 impl Default for PostgresConfig {
     fn default() -> Self {
         Self {
@@ -53,6 +67,8 @@ impl Default for PostgresConfig {
             tls: None,
             table: "queuebench".to_owned(),
             durability: Durability::ProcessCrash,
+            acknowledge: PostgresAck::Delete,
+            partitions: 1,
             max_in_flight: 4_096,
             batch_messages: 500,
             answer_timeout_ms: 10_000,
@@ -80,6 +96,7 @@ impl PostgresConfig {
         }
         for (name, value, most) in [
             ("max_in_flight", self.max_in_flight as u64, 1_000_000),
+            ("partitions", self.partitions.into(), 256),
             ("batch_messages", self.batch_messages as u64, 10_000),
             ("answer_timeout_ms", self.answer_timeout_ms, 3_600_000),
             ("connect_timeout_ms", self.connect_timeout_ms, 3_600_000),

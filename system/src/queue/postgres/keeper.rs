@@ -35,7 +35,7 @@ pub(super) struct Keeper {
 struct Statements {
     take: Statement,
     hold: Statement,
-    delete: Statement,
+    acknowledge: Statement,
 }
 
 impl Keeper {
@@ -63,11 +63,11 @@ impl Keeper {
     async fn serve(&mut self, client: &Client, told: &mut Vec<Answer<i64>>) -> Result<(), Failure> {
         let table = &self.config.table;
         client.batch_execute(&sql::listen(table)).await?;
-        let take = if self.is_on_receipt { sql::take_for_good(table) } else { sql::take(table) };
+        let take = if self.is_on_receipt { sql::take_for_good(&self.config) } else { sql::take(table) };
         let statements = Statements {
             take: client.prepare(&take).await?,
             hold: client.prepare(&sql::hold(table)).await?,
-            delete: client.prepare(&sql::delete(table)).await?,
+            acknowledge: client.prepare(&sql::acknowledge(&self.config)).await?,
         };
         let ack_wait = Duration::from_millis(self.config.ack_wait_ms);
         let mut look = interval((ack_wait / 4).clamp(Duration::from_millis(10), LONGEST_LOOK));
@@ -135,7 +135,7 @@ impl Keeper {
             }
         }
         if !done.is_empty() && !self.is_on_receipt {
-            client.execute(&statements.delete, &[&done]).await?;
+            client.execute(&statements.acknowledge, &[&done]).await?;
         }
         if !given_up.is_empty() {
             client.execute(&statements.hold, &[&given_up, &0_i64]).await?;

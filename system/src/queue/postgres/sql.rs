@@ -2,6 +2,7 @@
 
 use bytes::{Buf as _, Bytes};
 
+use super::{PostgresAck, PostgresConfig};
 use crate::message::Headers;
 
 /// A table's name as a word of SQL. It was checked to have no quotes.
@@ -11,20 +12,42 @@ pub(super) fn name(table: &str) -> String {
 
 /// The table. Payloads that do not compress are not tried, rows have room beside them for being taken, and what is dead
 /// is swept often, since a queue's rows all die.
-pub(super) fn create(table: &str) -> String {
-    format!(
-        "CREATE TABLE {table} (\
-           seq bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, \
-           taken_until timestamptz NOT NULL DEFAULT '-infinity', \
-           attempts integer NOT NULL DEFAULT 0, \
-           key bytea NOT NULL, \
-           id text NOT NULL, \
-           headers bytea NOT NULL, \
-           payload bytea NOT NULL\
-         ) WITH (fillfactor = 70, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0)",
-        table = name(table)
-    )
+pub(super) fn create(config: &PostgresConfig) -> String {
+    const COLUMNS: &str = "seq bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, \
+        taken_until timestamptz NOT NULL DEFAULT '-infinity', attempts integer NOT NULL DEFAULT 0, \
+        done boolean NOT NULL DEFAULT false, \
+        key bytea NOT NULL, id text NOT NULL, headers bytea NOT NULL, payload bytea NOT NULL";
+    const STORAGE: &str =
+        "WITH (fillfactor = 70, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0)";
+    let (table, count) = (name(&config.table), config.partitions);
+    let mut statements = Vec::new();
+    if count == 1 {
+        statements.push(format!("CREATE TABLE {table} ({COLUMNS}) {STORAGE}"));
+    } else {
+        statements.push(format!("CREATE TABLE {table} ({COLUMNS}) PARTITION BY HASH (seq)"));
+        statements.extend((0..count).map(|number| {
+            let part = name(&format!("{}_p{number}", config.table));
+            format!("CREATE TABLE {part} PARTITION OF {table} FOR VALUES WITH (MODULUS {count}, REMAINDER {number}) {STORAGE}")
+        }));
+    }
+    if config.acknowledge == PostgresAck::Mark {
+        statements.push(format!("CREATE INDEX ON {table} (seq) WHERE NOT done"));
+    }
+    statements.join(";")
 }
+
+/// The start of a statement that acknowledges rows.
+fn finish(config: &PostgresConfig) -> String {
+    match config.acknowledge {
+        PostgresAck::Delete => format!("DELETE FROM {}", name(&config.table)),
+        PostgresAck::Mark => format!("UPDATE {} SET done = true", name(&config.table)),
+    }
+}
+
+/// Bytes and dead rows of the table named in `$1`, with its partitions.
+pub(super) const STORAGE: &str = "SELECT coalesce(sum(pg_total_relation_size(relid)), 0)::bigint, \
+    coalesce(sum(n_dead_tup), 0)::bigint FROM pg_stat_user_tables \
+    WHERE coalesce(pg_partition_root(relid), relid) = to_regclass($1)";
 
 /// One row for each message, and a word to those who wait.
 pub(super) fn insert(table: &str) -> String {
@@ -47,7 +70,7 @@ pub(super) fn take(table: &str) -> String {
     format!(
         "UPDATE {table} SET taken_until = clock_timestamp() + $2::bigint * interval '1 millisecond', \
          attempts = attempts + 1 \
-         WHERE seq = ANY (ARRAY(SELECT seq FROM {table} WHERE taken_until < clock_timestamp() \
+         WHERE seq = ANY (ARRAY(SELECT seq FROM {table} WHERE NOT done AND taken_until < clock_timestamp() \
            ORDER BY seq LIMIT $1::bigint FOR UPDATE SKIP LOCKED)) \
          RETURNING seq, attempts, key, id, headers, payload",
         table = name(table)
@@ -55,13 +78,14 @@ pub(super) fn take(table: &str) -> String {
 }
 
 /// The same for good: whoever is handed a message will not answer.
-pub(super) fn take_for_good(table: &str) -> String {
+pub(super) fn take_for_good(config: &PostgresConfig) -> String {
     format!(
-        "DELETE FROM {table} \
-         WHERE seq = ANY (ARRAY(SELECT seq FROM {table} WHERE taken_until < clock_timestamp() \
+        "{finish} \
+         WHERE seq = ANY (ARRAY(SELECT seq FROM {table} WHERE NOT done AND taken_until < clock_timestamp() \
            ORDER BY seq LIMIT $1::bigint FOR UPDATE SKIP LOCKED)) AND $2::bigint > 0 \
          RETURNING seq, attempts + 1, key, id, headers, payload",
-        table = name(table)
+        table = name(&config.table),
+        finish = finish(config)
     )
 }
 
@@ -74,14 +98,16 @@ pub(super) fn hold(table: &str) -> String {
     )
 }
 
-pub(super) fn delete(table: &str) -> String {
-    format!("DELETE FROM {} WHERE seq = ANY ($1::bigint[])", name(table))
+pub(super) fn acknowledge(config: &PostgresConfig) -> String {
+    format!("{} WHERE seq = ANY ($1::bigint[])", finish(config))
 }
 
 /// All that is there, and what of it is in a consumer's hands.
 pub(super) fn depth(table: &str) -> String {
     let table = name(table);
-    format!("SELECT count(*), count(*) FILTER (WHERE taken_until >= clock_timestamp()) FROM {table}")
+    format!(
+        "SELECT count(*), count(*) FILTER (WHERE taken_until >= clock_timestamp()) FROM {table} WHERE NOT done"
+    )
 }
 
 /// Headers in one field: each word with its length before it.

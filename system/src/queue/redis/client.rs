@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::config::LONGEST_PAYLOAD;
-use super::{BACKEND, Redis, RedisConfig};
+use super::{BACKEND, Redis, RedisConfig, Tls};
 use crate::QueueError;
 use crate::client::{Client, Credentials, Place};
 
@@ -49,13 +49,6 @@ impl Client for Redis {
             settings["user"] = json!(credentials.user);
             settings["password"] = json!(password);
         }
-        let is_encrypted = credentials.security_protocol.is_some();
-        if is_encrypted || credentials.tls_ca.is_some() || credentials.tls_certificate.is_some() {
-            settings["tls"] = json!({
-                "ca": credentials.tls_ca,
-                "certificate": credentials.tls_certificate,
-                "key": credentials.tls_key,
-            });
-        }
+        Tls::admit(settings, credentials);
     }
 }

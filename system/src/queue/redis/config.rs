@@ -79,6 +79,12 @@ impl RedisConfig {
         if self.user.is_some() && self.password.is_none() {
             return Err(setting("password", "is needed where there is a user"));
         }
+        if self.durability == Durability::NodeLoss {
+            return Err(setting(
+                "durability",
+                "redis answers before it replicates; want another class than node-loss",
+            ));
+        }
         if self.stream.is_empty() {
             return Err(setting("stream", "must be a name"));
         }

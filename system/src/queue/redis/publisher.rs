@@ -7,49 +7,26 @@ use std::time::Duration;
 
 use bytes::{Buf as _, BytesMut};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::time::{Instant, interval, sleep};
+use tokio::time::{Instant, interval};
 use tokio_util::sync::CancellationToken;
 
 use super::RedisConfig;
 use super::link::Link;
 use super::resp;
-use crate::counters::Counters;
 use crate::message::Message;
-use crate::outbox::{Intake, Outbox};
-use crate::{Outcome, PublishError, Publisher, RejectReason, Submitted, Token, UnknownReason};
+use crate::outbox::Outbox;
+use crate::{Outcome, RejectReason, Token, UnknownReason};
 
 /// Messages that are written at a time.
 const BATCH: usize = 512;
 /// How often a silent server is noticed.
 const CHECK: Duration = Duration::from_millis(250);
-/// The longest pause between two attempts to connect anew.
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
-
-/// Adds to a stream; clones share connection, window and sink.
-#[derive(Clone, Debug)]
-pub struct RedisPublisher(pub(super) Arc<Intake>);
-
-impl Publisher for RedisPublisher {
-    async fn publish(&self, message: Message, token: Token) -> Result<Submitted, PublishError> {
-        self.0.0.put_one(message, token).await?;
-        Ok(Submitted::Pending)
-    }
-
-    async fn publish_batch(&self, batch: &mut VecDeque<(Message, Token)>) -> Result<usize, PublishError> {
-        self.0.0.put(batch).await
-    }
-
-    async fn flush(&self, deadline: Duration) -> usize {
-        self.0.0.flush(deadline).await
-    }
-}
 
 /// The task of one publishing connection. Ends when everything that was accepted has its outcome and no more comes, or
 /// at once when told to stop.
 pub(super) struct Sender {
     pub(super) config: Arc<RedisConfig>,
     pub(super) outbox: Arc<Outbox>,
-    pub(super) counters: Arc<Counters>,
     pub(super) stop: CancellationToken,
 }
 
@@ -70,31 +47,12 @@ impl Sender {
             self.outbox.settle(pending.into_iter().map(|token| (token, Outcome::Unknown(reason))));
             if let Err(error) = ended {
                 tracing::debug!(%error, "publishing connection broke");
-                next = self.reconnect().await;
+                next = self
+                    .outbox
+                    .reconnect(&self.stop, self.config.answer_timeout(), || Link::connect(&self.config))
+                    .await;
             }
         }
-        self.outbox.close();
-        self.outbox.give_up();
-    }
-
-    /// Connects anew; `None` when that is not wanted any more. What waits for longer than an answer may take is given
-    /// up meanwhile.
-    async fn reconnect(&self) -> Option<Link> {
-        let begin = Instant::now();
-        let mut pause = Duration::from_millis(10);
-        while !self.stop.is_cancelled() && !self.outbox.is_drained() {
-            let connecting = tokio::time::timeout(self.config.answer_timeout(), Link::connect(&self.config));
-            if let Some(Ok(Ok(link))) = self.stop.run_until_cancelled(connecting).await {
-                self.counters.reconnects.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-                return Some(link);
-            }
-            if begin.elapsed() > self.config.answer_timeout() {
-                self.outbox.give_up();
-            }
-            self.stop.run_until_cancelled(sleep(pause)).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
-        }
-        None
     }
 
     async fn serve(&self, link: Link, pending: &mut VecDeque<Token>) -> io::Result<()> {

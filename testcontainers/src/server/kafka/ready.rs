@@ -36,6 +36,20 @@ pub(super) async fn until_ready(target: &Target<'_>, limit: Duration) -> Result<
     Ok(Ready { version })
 }
 
+/// Brokers, topics and partitions, as any of `brokers` knows them.
+pub(super) async fn metadata(brokers: &[crate::Running]) -> Result<rdkafka::metadata::Metadata, String> {
+    let addresses: Vec<_> = brokers.iter().map(crate::Running::address).collect();
+    let mut config = config(&addresses.join(","), &Credentials::default());
+    // A client without a group has none to leave, which takes time.
+    config.remove("group.id");
+    let ask =
+        move || config.create_with_context::<_, Asking>(Listener::default())?.fetch_metadata(None, ATTEMPT);
+    tokio::task::spawn_blocking(ask)
+        .await
+        .map_err(|error| error.to_string())?
+        .map_err(|error| error.to_string())
+}
+
 type Asking = BaseConsumer<Listener>;
 
 /// Hears that the log-in was refused, and keeps to itself what librdkafka says each time that it tries again.

@@ -64,6 +64,13 @@ impl KafkaConfig {
         {
             return wrong("topic_settings", "durability power-loss needs flush.messages=1".to_owned());
         }
+        let one_in_sync = self.topic_settings.get("min.insync.replicas").is_some_and(|least| least == "1");
+        if self.durability == Durability::NodeLoss && (self.replication < 3 || one_in_sync) {
+            return wrong("durability", "node-loss needs 3 replicas or more, 2 of them in sync".to_owned());
+        }
+        if self.client == crate::ClientKind::Stock && self.transactions.is_some() {
+            return wrong("client", "`stock` has no transactions; want `tuned`".to_owned());
+        }
         // librdkafka's own bound on message.max.bytes is 1,000,000,000.
         if self.max_payload_bytes == 0 || self.max_payload_bytes > 900_000_000 {
             return wrong(

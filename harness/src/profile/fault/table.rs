@@ -1,0 +1,134 @@
+//! A `[[fault]]` as it is written: the figures of a slow link or disk stand beside its kind.
+
+use std::time::Duration;
+
+use queuebench_testcontainers::Degradation;
+use serde::{Deserialize, Serialize};
+
+use super::{Fault, FaultKind, FaultTarget};
+use crate::profile::any_case;
+use crate::units::{Size, Span};
+
+/// Anything slower is a cut or a stall.
+const LONGEST_DELAY: Duration = Duration::from_secs(10);
+const PPM_PER_PERCENT: f64 = 10_000.0;
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct FaultTable {
+    at: Span,
+    #[serde(deserialize_with = "any_case::word")]
+    kind: FaultKind,
+    #[serde(default, deserialize_with = "any_case::given", skip_serializing_if = "Option::is_none")]
+    target: Option<FaultTarget>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    duration: Option<Span>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    latency: Option<Span>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    jitter: Option<Span>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    loss: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    bandwidth: Option<String>,
+}
+
+impl TryFrom<FaultTable> for Fault {
+    type Error = String;
+
+    fn try_from(table: FaultTable) -> Result<Self, String> {
+        let FaultTable { at, kind, target, duration, latency, jitter, loss, bandwidth } = table;
+        let [latency, jitter] = [latency, jitter].map(|span| span.map_or(Duration::ZERO, |span| span.0));
+        if latency.max(jitter) > LONGEST_DELAY {
+            return Err(format!("`latency` and `jitter` may be at most {}", Span(LONGEST_DELAY)));
+        }
+        let loss_ppm = loss.as_deref().map_or(Ok(0), loss_ppm)?;
+        let link = Degradation {
+            latency,
+            jitter,
+            loss_ppm,
+            bandwidth: bandwidth.as_deref().map(bytes_per_s).transpose()?,
+        };
+        let none = Degradation::default();
+        let kind = match kind {
+            FaultKind::SlowLink(_) if link != none => Ok(FaultKind::SlowLink(link)),
+            FaultKind::SlowLink(_) => Err("a slow-link needs `latency`, `jitter`, `loss` or `bandwidth`"),
+            FaultKind::SlowDisk(_) if link != none && link == (Degradation { latency, ..none }) => {
+                Ok(FaultKind::SlowDisk(latency))
+            }
+            FaultKind::SlowDisk(_) => {
+                Err("a slow-disk takes a `latency`, for instance \"50ms\", and no other figure")
+            }
+            other if link == none => Ok(other),
+            _ => Err(
+                "`latency`, `jitter`, `loss` and `bandwidth` go with slow-link, `latency` also with slow-disk",
+            ),
+        }?;
+        Ok(Self { at, kind, target, duration })
+    }
+}
+
+#[expect(clippy::cast_possible_truncation, reason = "at most a million")]
+fn loss_ppm(text: &str) -> Result<u32, String> {
+    let percent = text.strip_suffix('%').and_then(|number| number.trim().parse::<f64>().ok());
+    let percent = percent.filter(|percent| (0.0..=100.0).contains(percent));
+    let percent =
+        percent.ok_or_else(|| format!("`loss` is {text:?}; want a share from \"0%\" to \"100%\""))?;
+    Ok((percent * PPM_PER_PERCENT).round() as u32)
+}
+
+fn bytes_per_s(text: &str) -> Result<u64, String> {
+    let size = text.strip_suffix("/s").and_then(|size| size.parse::<Size>().ok()).filter(|size| size.0 > 0);
+    size.map(|size| size.0)
+        .ok_or_else(|| format!("`bandwidth` is {text:?}; want bytes a second, like \"1MiB/s\""))
+}
+
+impl From<Fault> for FaultTable {
+    fn from(Fault { at, kind, target, duration }: Fault) -> Self {
+        let link = match kind {
+            FaultKind::SlowLink(link) => link,
+            FaultKind::SlowDisk(latency) => Degradation { latency, ..Degradation::default() },
+            _ => Degradation::default(),
+        };
+        let [latency, jitter] =
+            [link.latency, link.jitter].map(|time| (!time.is_zero()).then_some(Span(time)));
+        let loss = (link.loss_ppm > 0).then(|| format!("{}%", f64::from(link.loss_ppm) / PPM_PER_PERCENT));
+        let bandwidth = link.bandwidth.map(|bytes| format!("{}/s", Size(bytes)));
+        Self { at, kind, target, duration, latency, jitter, loss, bandwidth }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(keys: &str) -> Result<Fault, toml::de::Error> {
+        toml::from_str(&format!("at = '1s'\n{}", keys.replace("; ", "\n")))
+    }
+
+    #[test]
+    fn the_figures_of_a_slow_link_survive_the_way_to_a_shard() {
+        let fault =
+            read("kind = 'slow-link'; latency = '20ms'; loss = '0.5%'; bandwidth = '1MiB/s'").unwrap();
+        let latency = Duration::from_millis(20);
+        let wanted =
+            Degradation { latency, loss_ppm: 5_000, bandwidth: Some(1 << 20), ..Degradation::default() };
+        assert_eq!(fault.kind, FaultKind::SlowLink(wanted));
+        assert_eq!(serde_json::from_value::<Fault>(serde_json::json!(fault)).unwrap(), fault);
+    }
+
+    #[test]
+    fn a_figure_that_is_missing_or_out_of_place_is_named() {
+        for (keys, wanted) in [
+            ("kind = 'slow-link'", "needs `latency`"),
+            ("kind = 'slow-disk'; loss = '1%'", "takes a `latency`"),
+            ("kind = 'kill'; jitter = '1ms'", "go with slow-link"),
+            ("kind = 'slow-link'; loss = '101%'", "want a share"),
+            ("kind = 'slow-link'; bandwidth = '1MiB'", "want bytes a second"),
+            ("kind = 'slow-disk'; latency = '1h'", "at most 10s"),
+        ] {
+            let error = read(keys).unwrap_err().to_string();
+            assert!(error.contains(wanted), "{keys}: {error}");
+        }
+    }
+}

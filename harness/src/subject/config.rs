@@ -1,0 +1,89 @@
+//! A subject's settings as a trial's process reads them.
+
+use std::collections::BTreeMap;
+
+use queuebench_system::queue::kafka::KafkaConfig;
+use queuebench_system::queue::nats::NatsConfig;
+use queuebench_system::queue::{CompositeConfig, MemoryConfig, QueueConfig};
+use serde::de::{Deserializer, Error as _};
+use serde::{Deserialize, Serialize, Serializer};
+use serde_json::Value;
+
+use super::pipeline::PipelineConfig;
+
+const NULL: &str = "null";
+const PIPELINE: &str = "pipeline";
+
+/// A subject's settings, ready to open. As JSON one table named after the backend.
+///
+/// The backends of the first release keep their own variants; [`queue`](Self::queue) treats all alike.
+#[derive(Clone, Debug, PartialEq)]
+pub enum SubjectConfig {
+    /// The null subject.
+    Null,
+    /// The in-process queue.
+    Memory(MemoryConfig),
+    /// NATS JetStream.
+    Nats(Box<NatsConfig>),
+    /// Apache Kafka.
+    Kafka(Box<KafkaConfig>),
+    /// NATS and Kafka at once.
+    Composite(CompositeConfig<QueueConfig>),
+    /// A queue of any other backend.
+    Queue(QueueConfig),
+    /// The whole pipeline over a queue.
+    Pipeline(PipelineConfig),
+}
+
+impl SubjectConfig {
+    /// The settings of the queue, if the subject is one.
+    pub fn queue(&self) -> Option<QueueConfig> {
+        match self.clone() {
+            Self::Null | Self::Pipeline(_) => None,
+            Self::Memory(config) => Some(QueueConfig::Memory(config)),
+            Self::Nats(config) => Some(QueueConfig::Nats(config)),
+            Self::Kafka(config) => Some(QueueConfig::Kafka(config)),
+            Self::Composite(config) => Some(QueueConfig::Composite(config)),
+            Self::Queue(config) => Some(config),
+        }
+    }
+
+    /// Whether a message's id keeps a second copy of it away.
+    pub fn knows_ids(&self) -> bool {
+        self.queue().is_some_and(|queue| queue.knows_ids())
+    }
+}
+
+impl From<QueueConfig> for SubjectConfig {
+    fn from(queue: QueueConfig) -> Self {
+        match queue {
+            QueueConfig::Memory(config) => Self::Memory(config),
+            QueueConfig::Nats(config) => Self::Nats(config),
+            QueueConfig::Kafka(config) => Self::Kafka(config),
+            QueueConfig::Composite(config) => Self::Composite(config),
+            other => Self::Queue(other),
+        }
+    }
+}
+
+impl Serialize for SubjectConfig {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match (self, self.queue()) {
+            (_, Some(queue)) => queue.serialize(serializer),
+            (Self::Pipeline(pipeline), _) => BTreeMap::from([(PIPELINE, pipeline)]).serialize(serializer),
+            (_, None) => serializer.serialize_str(NULL),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for SubjectConfig {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let value = Value::deserialize(deserializer)?;
+        let read = match value.get(PIPELINE) {
+            _ if value == NULL => return Ok(Self::Null),
+            Some(pipeline) => PipelineConfig::deserialize(pipeline).map(Self::Pipeline),
+            None => QueueConfig::deserialize(&value).map(Self::from),
+        };
+        read.map_err(D::Error::custom)
+    }
+}

@@ -1,0 +1,56 @@
+//! Backends that a user's program adds through [`Harness::with`](crate::Harness::with).
+//!
+//! The list belongs to the process, because names are parsed where nothing can be passed in: in flags and profiles.
+//! A trial's process is the same program and so has the same list.
+
+use parking_lot::Mutex;
+use queuebench_system::queue::client::{Client, Place};
+use serde::Deserialize as _;
+use serde_json::Value;
+
+use super::overrides::Source;
+use super::{Opening, SettingsError};
+use crate::shard::{Pass, PassResult};
+
+static ADDED: Mutex<Vec<Custom>> = Mutex::new(Vec::new());
+
+/// A backend's own code, compiled for its own types.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Custom {
+    pub(crate) name: &'static str,
+    pub(crate) knows_ids: bool,
+    pub(super) configure: fn(Source<'_>, &Place<'_>) -> Result<Value, SettingsError>,
+    pub(crate) run: fn(&Value, Opening<'_, Pass<'_>>) -> anyhow::Result<PassResult>,
+}
+
+impl Custom {
+    pub(crate) fn of<C: Client>() -> Self {
+        Self {
+            name: C::NAME,
+            knows_ids: C::KNOWS_IDS,
+            configure: |source, place| {
+                let defaults = serde_json::to_value(C::fresh(place)).map_err(|error| source.refuse(error))?;
+                let (settings, config) = source.lay_over::<C::Config>(defaults)?;
+                C::check(&config).map(|()| settings).map_err(|error| source.refuse_setting(error))
+            },
+            run: |settings, opening| Ok(C::choose(&C::Config::deserialize(settings)?, opening)?),
+        }
+    }
+
+    pub(crate) fn register(self) {
+        ADDED.lock().push(self);
+    }
+}
+
+pub(crate) fn all() -> Vec<Custom> {
+    ADDED.lock().clone()
+}
+
+pub(crate) fn find(name: &str) -> Option<Custom> {
+    all().into_iter().find(|custom| custom.name == name)
+}
+
+/// The one whose settings `config` holds.
+pub(crate) fn of_config(config: &Value) -> Option<Custom> {
+    find(config.as_object()?.keys().next()?)
+}

@@ -1,0 +1,79 @@
+//! Which servers a subject gets: the keys of `[subjects.NAME]` that are not its client's.
+
+use std::path::PathBuf;
+
+use queuebench_system::queue::Durability;
+
+use super::overrides::Source;
+use super::{SettingsError, SubjectRequest};
+
+/// The fewest replicas that keep a majority when one dies.
+const REPLICAS_FOR_NODE_LOSS: u8 = 3;
+/// NATS allows no more.
+const REPLICAS_MAX: i64 = 5;
+
+/// Subjects with equal deployments share their servers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Deployment {
+    /// The address of a server that runs already.
+    pub(crate) at: Option<String>,
+    pub(crate) image: Option<String>,
+    pub(crate) program: Option<PathBuf>,
+    pub(crate) replicas: u8,
+    /// The class that the server is configured for.
+    pub(crate) durability: Durability,
+}
+
+impl Deployment {
+    pub(super) const KEYS: [&str; 4] = ["at", "image", "program", "replicas"];
+
+    /// Leaves out what [`check`](Self::check) refuses.
+    pub(crate) fn of(request: &SubjectRequest) -> Self {
+        let table = &request.overrides;
+        let text = |key| table.get(key)?.as_str().map(str::to_owned);
+        let class = |table: &toml::Table| table.get("durability")?.clone().try_into::<Durability>().ok();
+        let asked = class(table).or(request.durability);
+        let least = if asked == Some(Durability::NodeLoss) { REPLICAS_FOR_NODE_LOSS } else { 1 };
+        let replicas = table.get("replicas").and_then(|count| u8::try_from(count.as_integer()?).ok());
+        let mut this = Self {
+            at: text("at"),
+            image: text("image"),
+            program: text("program").map(PathBuf::from),
+            replicas: replicas.unwrap_or(if request.backend.has_replicas() { least } else { 1 }),
+            durability: Durability::PowerLoss,
+        };
+        // Stores always flush, and a composite's servers do if one child asks for it.
+        let mut children = table.values().filter_map(toml::Value::as_table).filter_map(class);
+        if !request.backend.is_store() && !children.any(|class| class == Durability::PowerLoss) {
+            this.durability = asked.unwrap_or(this.usual_durability());
+        }
+        this
+    }
+
+    /// The class where nobody asks for one.
+    pub(super) fn usual_durability(&self) -> Durability {
+        if self.replicas >= REPLICAS_FOR_NODE_LOSS { Durability::NodeLoss } else { Durability::ProcessCrash }
+    }
+
+    pub(super) fn check(source: Source<'_>) -> Result<Self, SettingsError> {
+        let SubjectRequest { backend, overrides, .. } = source.request;
+        for (key, value) in Self::KEYS.into_iter().filter_map(|key| Some((key, overrides.get(key)?))) {
+            let problem = match (key, value.as_integer()) {
+                ("replicas", Some(1)) => continue,
+                ("replicas", Some(2..=REPLICAS_MAX)) if backend.has_replicas() => continue,
+                ("replicas", Some(2..=REPLICAS_MAX)) => format!("{backend} cannot have replicas; want 1"),
+                ("replicas", _) => format!("must be from 1 to {REPLICAS_MAX}"),
+                _ if value.as_str().is_none_or(str::is_empty) => {
+                    "must be a text that is not empty".to_owned()
+                }
+                ("at", _) if backend.is_custom() => continue,
+                _ if backend.servers().len() != 1 => {
+                    format!("needs a subject with one kind of server, and {backend} is none")
+                }
+                _ => continue,
+            };
+            return Err(source.refuse_key(&[key], problem));
+        }
+        Ok(Self::of(source.request))
+    }
+}

@@ -1,0 +1,126 @@
+//! Replicas, broken links and broken disks, on NATS and our store. `just test-production` does the other servers.
+
+use queuebench_testcontainers::{Disk, require};
+use serde_json::Value;
+
+use super::servers::{nats_is_open, record};
+use super::{QUICK, queuebench, scene, text};
+
+/// One trial of 200 messages/s; `rest` goes on in the phase's table.
+fn run(faults: &str, seconds: u32, rest: &str) -> (Value, String) {
+    let dir = scene(&format!(
+        "name = 'faults'\ntrials = 1\ndrain_deadline = '90s'\nfault = [{faults}]\n[workload]\npayload = '128B'\n\
+         [[phase]]\nname = 'steady'\nmodel = 'open'\nrate = '200/s'\nduration = '{seconds}s'\n{rest}"
+    ));
+    let run = queuebench(dir.path(), &["run", "quick.toml", "--via", "native", "--require", "all"]);
+    assert_eq!(run.status.code(), Some(0), "{}", text(&run.stderr));
+    (record(dir.path()), text(&run.stdout))
+}
+
+fn fuse_is_open() -> bool {
+    Disk::check().inspect_err(|error| require::skip(&["fuse"], error)).is_ok()
+}
+
+#[test]
+fn a_power_cut_takes_what_nats_had_not_flushed_and_that_breaks_no_promise() {
+    if !nats_is_open() || !fuse_is_open() {
+        return;
+    }
+    let subjects = "consumers = 'absent'\n[subjects.nats]\n[subjects.flush]\nbackend = 'nats'\ndurability = 'power-loss'";
+    let (record, said) = run("{ at = '2s', kind = 'power-cut', duration = '200ms' }", 5, subjects);
+    let lost =
+        |subject: usize| record["subjects"][subject]["trials"][0]["delivery"]["lost"].as_u64().unwrap();
+    assert!(lost(0) > 100, "two seconds of messages were only in the page cache: {said}");
+    assert_eq!(lost(1), 0);
+    assert!(said.contains("In a power cut, nats lost acknowledged messages; flush lost none."), "{said}");
+}
+
+/// `QUEUEBENCH_POWER_CUTS` chooses another number than five.
+#[test]
+fn our_store_loses_nothing_when_all_members_lose_power() {
+    if !fuse_is_open() {
+        return;
+    }
+    let cuts: u32 = std::env::var("QUEUEBENCH_POWER_CUTS").map_or(5, |cuts| cuts.parse().unwrap());
+    let kinds = ["power-cut", "torn-power-cut"].into_iter().cycle();
+    let faults = (0..cuts)
+        .zip(kinds)
+        .map(|(cut, kind)| format!("{{ at = '{}s', kind = '{kind}', duration = '10ms' }},", 2 + 4 * cut));
+    let (record, _) = run(&faults.collect::<String>(), 4 * cuts + 4, "[subjects.kv]");
+    let trial = &record["subjects"][0]["trials"][0];
+    assert_eq!(trial["faults"].as_array().unwrap().len(), cuts as usize);
+    assert!(trial["delivery"]["acknowledged"].as_u64().unwrap() > 200);
+    assert_eq!(trial["delivery"]["lost"], 0);
+    assert_eq!(record["verdicts"]["consistency"], "linearizable");
+}
+
+#[test]
+fn three_replicas_feel_a_slow_link_and_outlive_their_leader() {
+    if !nats_is_open() {
+        return;
+    }
+    let faults = "{ at = '1s', kind = 'slow-link', latency = '100ms', duration = '2s' }, \
+                  { at = '4s', kind = 'kill', target = 'leader', duration = '1s' }";
+    let (record, _) = run(faults, 8, "[subjects.nats]\nreplicas = 3\nack_wait_ms = 3000");
+    assert_eq!(record["subjects"][0]["durability"], "node-loss");
+    let trial = &record["subjects"][0]["trials"][0];
+    let slowed = trial["series"]["windows"].as_array().unwrap()[3..7].iter();
+    assert!(
+        slowed.filter_map(|window| window["response_p50_us"].as_f64()).any(|us| us >= 200e3),
+        "there and back"
+    );
+    assert!(trial["faults"][1]["target"].as_str().unwrap().ends_with("(leader)"));
+    assert_eq!(trial["delivery"]["lost"], 0);
+}
+
+#[test]
+fn a_dry_run_prints_the_timeline_and_starts_nothing() {
+    let dir = scene(QUICK);
+    let command = "compare queues --backends kafka,redis --replicas 3 --faults cut-leader --dry-run";
+    let said = text(&queuebench(dir.path(), &command.split(' ').collect::<Vec<_>>()).stdout);
+    assert!(said.contains("kafka (3 replicas), redis:") && said.contains("fault: cut leader for "), "{said}");
+    assert!(!dir.path().join("reports").exists());
+}
+
+#[test]
+fn what_cannot_be_deployed_is_refused_by_name_and_shows_no_secret() {
+    for (subject, flags, wanted) in [
+        ("redis]\nreplicas = 3", "", "`subjects.redis.replicas`: redis cannot have replicas"),
+        ("nats]\nreplicas = 9", "", "must be from 1 to 5"),
+        ("memory]\nat = '127.0.0.1:1'", "", "needs a subject with one kind of server"),
+        ("memory]", "--replicas 3", "no subject of this run can have any"),
+        ("kafka]", "--replicas 2 --durability node-loss", "node-loss needs 3 replicas"),
+        ("nats]", "--faults power-cut --via docker", "use --via native"),
+        ("nats]", "--at nats://me:hunter2=@127.0.0.1:1", "like nats=host:4222"),
+        ("nats]\nauth = 'hunter2'", "", "`subjects.nats.auth`: cannot be read"),
+        ("\"a\\u001b[2J\"]\nbackend = 'memory'", "", "without control characters"),
+    ] {
+        let dir = scene(&format!("{QUICK}[subjects.{subject}"));
+        let command = format!("run quick.toml --dry-run {flags}");
+        let run = queuebench(dir.path(), &command.split_whitespace().collect::<Vec<_>>());
+        let said = text(&run.stderr);
+        assert_eq!(run.status.code(), Some(2), "{subject}: {said}");
+        assert!(said.contains(wanted) && !said.contains("hunter2") && !said.contains('\u{1b}'), "{said}");
+    }
+}
+
+#[test]
+fn a_subject_with_its_own_address_and_the_stock_client_stands_beside_ours() {
+    use queuebench_testcontainers::{Server, StartOptions, Via, start};
+    if !nats_is_open() {
+        return;
+    }
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let theirs = runtime
+        .block_on(start(Server::Nats, StartOptions { via: Via::Native, ..Default::default() }))
+        .unwrap();
+    let at = theirs.address();
+    let (record, said) = run(
+        "",
+        1,
+        &format!("[subjects.nats]\n[subjects.theirs]\nbackend = 'nats'\nclient = 'stock'\nat = '{at}'"),
+    );
+    assert_eq!([0, 1].map(|subject| &record["subjects"][subject]["provisioner"]), ["native", "external"]);
+    assert_eq!(record["subjects"][1]["trials"][0]["delivery"]["received"], 200);
+    assert!(said.contains("theirs used the stock client library: the load took"), "{said}");
+}

@@ -1,0 +1,29 @@
+//! Which subjects used a stock client library, and what our adapter gains beside it.
+
+use crate::{
+    figures::significant,
+    record::{Run, Subject},
+    statistics::median,
+};
+
+pub(super) fn sentences(run: &Run) -> Vec<String> {
+    let is_stock =
+        |subject: &&Subject| subject.settings.get("client").is_some_and(|client| client == "stock");
+    let sentence = |stock: &Subject| {
+        let tuned = run.subjects.iter().find(|other| other.backend == stock.backend && !is_stock(other));
+        let cost = || {
+            let (tuned, ours, theirs) = (&tuned?.name, client_cpu(tuned?)?, client_cpu(stock)?);
+            Some(format!(
+                ": the load took {theirs} µs of CPU a message, and {ours} µs with the tuned client of {tuned}"
+            ))
+        };
+        format!("{} used the stock client library{}.", stock.name, cost().unwrap_or_default())
+    };
+    run.subjects.iter().filter(is_stock).map(sentence).collect()
+}
+
+fn client_cpu(subject: &Subject) -> Option<String> {
+    let costs: Vec<f64> =
+        subject.trials.iter().map(|trial| trial.resources.harness.cpu_us_per_message).collect();
+    median(&costs).map(|cost| significant(cost, 2))
+}

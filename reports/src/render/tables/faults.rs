@@ -1,0 +1,128 @@
+//! What each fault did to each subject.
+
+use crate::{
+    answer::done_to,
+    figures::{count, significant},
+    record::{Fault, Run, Trial, Window},
+    render::page::Table,
+    statistics::{aftermath, median, phase_of},
+};
+
+/// A heading, the figure of one fault in one trial, and how it is written.
+type Column = (&'static str, fn(&Trial, &Fault) -> Option<f64>, fn(f64) -> String);
+
+const COLUMNS: [Column; 10] = [
+    ("Unavailable, s", |trial, fault| Some(aftermath(trial, fault)?.unavailable_s), seconds),
+    ("Rate back, s", |trial, fault| aftermath(trial, fault)?.rate_back_s, seconds),
+    ("p95 back, s", |trial, fault| aftermath(trial, fault)?.p95_back_s, seconds),
+    (
+        "p95 before, ms",
+        |trial, fault| median(&p95s(trial, fault, 0.0, fault.start_s - trial.series.window_s)),
+        millis,
+    ),
+    (
+        "Worst p95, ms",
+        |trial, fault| p95s(trial, fault, fault.start_s, f64::MAX).into_iter().reduce(f64::max),
+        millis,
+    ),
+    (
+        "p95 after, ms",
+        |trial, fault| median(&p95s(trial, fault, recovered_s(trial, fault)?, f64::MAX)),
+        millis,
+    ),
+    (
+        "Peak backlog",
+        |trial, fault| {
+            Some(windows(trial, fault, fault.start_s, f64::MAX).filter_map(|window| window.backlog).max()?
+                as f64)
+        },
+        whole,
+    ),
+    ("Rejected", |trial, _| Some(trial.delivery.rejected as f64), whole),
+    ("Unknown", |trial, _| Some(trial.delivery.unknown as f64), whole),
+    ("Lost", |trial, _| Some(trial.delivery.lost as f64), whole),
+];
+
+fn seconds(value: f64) -> String {
+    format!("{value:.1}")
+}
+
+fn millis(us: f64) -> String {
+    significant(us / 1e3, 3)
+}
+
+#[expect(clippy::cast_possible_truncation, reason = "a median of counts")]
+fn whole(value: f64) -> String {
+    count(value.ceil() as u64)
+}
+
+fn recovered_s(trial: &Trial, fault: &Fault) -> Option<f64> {
+    Some((fault.start_s + aftermath(trial, fault)?.recovery_s()?).max(fault.end_s?))
+}
+
+/// The windows of the fault's phase that begin between two times, and before the next fault.
+fn windows<'a>(trial: &'a Trial, fault: &Fault, from_s: f64, to_s: f64) -> impl Iterator<Item = &'a Window> {
+    let later = trial.faults.iter().map(|next| next.start_s).filter(|start_s| Some(*start_s) > fault.end_s);
+    let span = from_s..later.fold(to_s, f64::min);
+    let all = phase_of(trial, fault).into_iter().flat_map(|phase| trial.windows_within(phase));
+    all.filter(move |window| span.contains(&window.start_s))
+}
+
+fn p95s(trial: &Trial, fault: &Fault, from_s: f64, to_s: f64) -> Vec<f64> {
+    windows(trial, fault, from_s, to_s).filter_map(|window| window.response_p95_us).collect()
+}
+
+/// A row for each subject and fault; `None` for a run without faults.
+pub(in crate::render) fn faults(run: &Run) -> Option<Table> {
+    let mut rows = Vec::new();
+    for subject in &run.subjects {
+        for (index, first) in subject.trials.iter().take(1).flat_map(|trial| &trial.faults).enumerate() {
+            let cells = COLUMNS.map(|(_, figure, written)| {
+                let values: Vec<f64> = subject
+                    .trials
+                    .iter()
+                    .filter_map(|trial| figure(trial, trial.faults.get(index)?))
+                    .collect();
+                median(&values)
+                    .filter(|_| values.len() * 2 > subject.trials.len())
+                    .map_or("–".to_owned(), written)
+            });
+            rows.push(
+                [format!("{}: {}", subject.name, done_to(subject, first))].into_iter().chain(cells).collect(),
+            );
+        }
+    }
+    let head = ["Subject and fault"].into_iter().chain(COLUMNS.map(|(heading, ..)| heading));
+    let caption = "What each fault did".to_owned();
+    (!rows.is_empty()).then(|| Table { caption, head: head.map(str::to_owned).collect(), rows })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_row_tells_the_outage_and_the_latency_around_it() {
+        let (mut run, _) = crate::sample::raw(1);
+        assert!(faults(&run).is_none());
+        let trial = &mut run.subjects[1].trials[0];
+        trial.faults.push(Fault {
+            kind: "power-cut".into(),
+            target: "nats".into(),
+            start_s: 5.0,
+            end_s: Some(6.0),
+        });
+        trial.delivery.lost = 1_234;
+        for window in &mut trial.series.windows {
+            (window.acknowledged, window.response_p95_us) = match window.start_s {
+                ..5.0 => (1_000, Some(2e3)),
+                5.0..6.0 => (0, None),
+                6.0..6.5 => (3_000, Some(9e5)),
+                _ => (1_000, Some(1e3)),
+            };
+        }
+        let row = &faults(&run).unwrap().rows[0];
+        assert_eq!(row[..7], ["nats: power cut", "1.0", "1.0", "1.5", "2.00", "900", "1.00"]);
+        assert_eq!(row[10], "1,234");
+    }
+}

@@ -1,0 +1,103 @@
+//! The tasks and counters that one queue's publishers and subscribers share, and how they end.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::counters::Counters;
+use crate::outbox::{Outbox, OutboxPublisher};
+use crate::{Completions, QueueError};
+
+/// How often closing checks for unanswered messages.
+const DRAIN_STEP: Duration = Duration::from_millis(2);
+/// Tasks get this long to send their last acknowledgements, even past the deadline.
+const LAST_WRITES: Duration = Duration::from_millis(500);
+
+/// Owns a queue's connection tasks. Dropping it stops them.
+#[derive(Debug)]
+pub(crate) struct Connections {
+    backend: &'static str,
+    pub(crate) counters: Arc<Counters>,
+    outboxes: Mutex<Vec<Weak<Outbox>>>,
+    /// Subscribers hand out no more messages.
+    pub(crate) closed: CancellationToken,
+    /// The tasks end.
+    pub(crate) stop: CancellationToken,
+    pub(crate) tasks: TaskTracker,
+}
+
+impl Drop for Connections {
+    fn drop(&mut self) {
+        self.closed.cancel();
+        self.stop.cancel();
+    }
+}
+
+impl Connections {
+    pub(crate) fn new(backend: &'static str) -> Self {
+        Self {
+            backend,
+            counters: Arc::default(),
+            outboxes: Mutex::default(),
+            closed: CancellationToken::new(),
+            stop: CancellationToken::new(),
+            tasks: TaskTracker::new(),
+        }
+    }
+
+    pub(crate) fn check_open(&self) -> Result<(), QueueError> {
+        if self.closed.is_cancelled() { Err(QueueError::Closed(self.backend)) } else { Ok(()) }
+    }
+
+    /// A publisher whose messages the task `send` takes from an outbox. What the task leaves there is rejected.
+    pub(crate) fn publisher<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        max_in_flight: usize,
+        longest_payload: usize,
+        completions: Arc<dyn Completions>,
+        send: impl FnOnce(Arc<Outbox>, CancellationToken) -> F,
+    ) -> Result<OutboxPublisher, QueueError> {
+        let outbox =
+            Arc::new(Outbox::new(max_in_flight, longest_payload, completions, Arc::clone(&self.counters)));
+        let publisher = OutboxPublisher::new(Arc::clone(&outbox));
+        let mut outboxes = self.outboxes.lock();
+        outboxes.retain(|outbox| outbox.strong_count() > 0);
+        outboxes.push(Arc::downgrade(&outbox));
+        drop(outboxes);
+        let sending = send(Arc::clone(&outbox), self.stop.clone());
+        self.tasks.spawn(async move {
+            sending.await;
+            outbox.close();
+            outbox.give_up();
+        });
+        // If the queue was closed meanwhile, dropping the publisher ends its task.
+        self.check_open()?;
+        Ok(publisher)
+    }
+
+    /// See [`Queue::close`](crate::Queue::close).
+    pub(crate) async fn close(&self, deadline: Duration) -> Result<(), QueueError> {
+        let until = Instant::now() + deadline;
+        self.closed.cancel();
+        for outbox in self.outboxes.lock().drain(..).filter_map(|outbox| outbox.upgrade()) {
+            outbox.close();
+        }
+        let open = || self.counters.in_flight() + self.counters.in_hand();
+        while open() > 0 && Instant::now() < until {
+            sleep(DRAIN_STEP).await;
+        }
+        let outstanding = open();
+        self.stop.cancel();
+        self.tasks.close();
+        let left = until.saturating_duration_since(Instant::now()).max(LAST_WRITES);
+        drop(timeout(left, self.tasks.wait()).await);
+        match outstanding {
+            0 => Ok(()),
+            _ => Err(QueueError::CloseDeadline { backend: self.backend, outstanding }),
+        }
+    }
+}

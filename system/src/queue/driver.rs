@@ -1,0 +1,218 @@
+//! A backend from a client library: implement [`Driver`], and [`Driven`] supplies the queue traits.
+//!
+//! A driver only connects, sends, receives and acknowledges. `Driven` adds the in-flight limit, time limits, counters,
+//! reconnection, cancel-safe receiving and an orderly close. It costs one allocation a message, for the pending
+//! acknowledgement; a backend that cannot afford that implements [`Queue`] itself.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Debug};
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::time::timeout;
+
+use crate::client::{Client, Place};
+use crate::connections::Connections;
+use crate::message::Message;
+use crate::{
+    Completions, Depth, OutboxPublisher, Outcome, Promise, Queue, QueueError, Statistics, SubscribeOptions,
+};
+
+mod publisher;
+mod subscriber;
+
+pub use subscriber::{DrivenDelivery, DrivenSubscriber};
+
+/// The longest that a driver may take to connect or to have a message acknowledged.
+const TIME_LIMIT: Duration = Duration::from_secs(30);
+/// Messages without an outcome, for each publisher.
+const MAX_IN_FLIGHT: usize = 65_536;
+
+/// What a driver's methods return. Any error will do.
+pub type DriverResult<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+/// A message as a driver received it.
+#[derive(Debug)]
+pub struct Received<R> {
+    /// The harness needs the payload only.
+    pub message: Message,
+    /// Whether the server delivered it before, or may have.
+    pub redelivered: bool,
+    /// For [`Driver::ack`].
+    pub receipt: R,
+}
+
+/// One queue of a system, through that system's client library.
+///
+/// After an error of [`send`](Self::send) or [`receive`](Self::receive) the producer or consumer is dropped and
+/// opened again.
+pub trait Driver: Sized + Send + Sync + 'static {
+    /// The word for the backend in flags, profiles and records.
+    const NAME: &'static str;
+    /// Whether the server drops a second copy of a message by its id.
+    const KNOWS_IDS: bool = false;
+    /// The settings of a queue. A profile's `[subjects.NAME]` sets its fields.
+    type Config: Clone + Debug + Eq + Serialize + DeserializeOwned + Send + Sync + 'static;
+    /// A connection that sends.
+    type Producer: Send + 'static;
+    /// A connection that receives.
+    type Consumer: Send + 'static;
+    /// All that is needed to acknowledge one message.
+    type Receipt: Send + 'static;
+
+    /// The default settings of a queue at `place`.
+    fn fresh(place: &Place<'_>) -> Self::Config;
+
+    /// Makes the queue's name that of topic `number` among several.
+    fn among(config: &mut Self::Config, number: u16);
+
+    /// See [`Client::check`].
+    ///
+    /// # Errors
+    /// The first impossible setting.
+    fn check(_config: &Self::Config) -> Result<(), QueueError> {
+        Ok(())
+    }
+
+    /// Creates the queue at the server.
+    fn open(config: Self::Config) -> impl Future<Output = DriverResult<Self>> + Send;
+
+    /// What the ledger holds the queue to.
+    fn promise(&self) -> Promise;
+
+    /// Opens a connection that sends.
+    fn producer(&self) -> impl Future<Output = DriverResult<Self::Producer>> + Send;
+
+    /// Sends one message and returns the future of its outcome. The next call does not wait for that future.
+    fn send(
+        producer: &mut Self::Producer,
+        message: Message,
+    ) -> impl Future<Output = DriverResult<impl Future<Output = Outcome> + Send + use<Self>>> + Send;
+
+    /// Opens a connection that receives.
+    fn consumer(
+        &self,
+        options: &SubscribeOptions,
+    ) -> impl Future<Output = DriverResult<Self::Consumer>> + Send;
+
+    /// Waits for the next message. It need not be cancel-safe.
+    fn receive(
+        consumer: &mut Self::Consumer,
+    ) -> impl Future<Output = DriverResult<Received<Self::Receipt>>> + Send;
+
+    /// Tells the server that a message is processed.
+    fn ack(receipt: Self::Receipt) -> impl Future<Output = DriverResult<()>> + Send;
+
+    /// See [`Queue::depth`]. Without it, a trial with faults waits out its drain deadline.
+    fn depth(&self) -> impl Future<Output = Result<Depth, QueueError>> + Send {
+        async { Ok(Depth::default()) }
+    }
+
+    /// See [`Queue::effective_settings`].
+    fn effective_settings(
+        &self,
+    ) -> impl Future<Output = Result<BTreeMap<String, String>, QueueError>> + Send {
+        async { Ok(BTreeMap::new()) }
+    }
+
+    /// See [`Queue::remove`].
+    fn remove(&self) -> impl Future<Output = Result<(), QueueError>> + Send {
+        async { Ok(()) }
+    }
+}
+
+/// The [`Queue`] and [`Client`] of a [`Driver`].
+pub struct Driven<D> {
+    driver: Arc<D>,
+    connections: Connections,
+}
+
+impl<D: Driver> Debug for Driven<D> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Driven").field(&D::NAME).finish()
+    }
+}
+
+async fn in_time<T>(
+    backend: &'static str,
+    step: impl Future<Output = DriverResult<T>>,
+) -> Result<T, QueueError> {
+    let result = timeout(TIME_LIMIT, step).await;
+    let result = result.unwrap_or_else(|_| Err(format!("no answer within {TIME_LIMIT:?}").into()));
+    result.map_err(|error| match error.downcast::<QueueError>() {
+        Ok(error) => *error,
+        Err(error) => QueueError::Failed { backend, reason: error.to_string() },
+    })
+}
+
+impl<D: Driver> Client for Driven<D> {
+    const NAME: &'static str = D::NAME;
+    const KNOWS_IDS: bool = D::KNOWS_IDS;
+    type Config = D::Config;
+
+    async fn connect(config: D::Config) -> Result<Self, QueueError> {
+        let driver = Arc::new(in_time(D::NAME, D::open(config)).await?);
+        Ok(Self { driver, connections: Connections::new(D::NAME) })
+    }
+
+    fn check(config: &D::Config) -> Result<(), QueueError> {
+        D::check(config)
+    }
+
+    fn fresh(place: &Place<'_>) -> D::Config {
+        D::fresh(place)
+    }
+
+    fn among(config: &mut D::Config, number: u16) {
+        D::among(config, number);
+    }
+}
+
+impl<D: Driver> Queue for Driven<D> {
+    type Publisher = OutboxPublisher;
+    type Subscriber = DrivenSubscriber<D>;
+
+    fn backend(&self) -> &'static str {
+        D::NAME
+    }
+
+    fn promise(&self) -> Promise {
+        self.driver.promise()
+    }
+
+    async fn publisher(&self, completions: Arc<dyn Completions>) -> Result<OutboxPublisher, QueueError> {
+        self.connections.check_open()?;
+        let producer = in_time(D::NAME, self.driver.producer()).await?;
+        self.connections.publisher(MAX_IN_FLIGHT, usize::MAX, completions, |outbox, stop| {
+            publisher::run(Arc::clone(&self.driver), producer, outbox, stop)
+        })
+    }
+
+    async fn subscriber(&self, options: SubscribeOptions) -> Result<DrivenSubscriber<D>, QueueError> {
+        self.connections.check_open()?;
+        let consumer = in_time(D::NAME, self.driver.consumer(&options)).await?;
+        Ok(DrivenSubscriber::start(self, consumer, options))
+    }
+
+    async fn depth(&self) -> Result<Depth, QueueError> {
+        self.driver.depth().await
+    }
+
+    fn statistics(&self) -> Statistics {
+        self.connections.counters.read(None)
+    }
+
+    async fn effective_settings(&self) -> Result<BTreeMap<String, String>, QueueError> {
+        self.driver.effective_settings().await
+    }
+
+    async fn close(&self, deadline: Duration) -> Result<(), QueueError> {
+        self.connections.close(deadline).await
+    }
+
+    async fn remove(&self) -> Result<(), QueueError> {
+        self.driver.remove().await
+    }
+}

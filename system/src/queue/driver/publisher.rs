@@ -1,0 +1,75 @@
+//! The task that sends an outbox's messages through a driver and reports their outcomes.
+
+use std::sync::Arc;
+
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use super::{Driver, TIME_LIMIT};
+use crate::outbox::Outbox;
+use crate::{Outcome, Token, UnknownReason};
+
+/// Reports a message's outcome when dropped, so that a stopped task leaves none without.
+struct InFlight<'a> {
+    outbox: &'a Outbox,
+    token: Token,
+    outcome: Outcome,
+}
+
+impl InFlight<'_> {
+    async fn settle(mut self, answer: impl Future<Output = Outcome>) {
+        self.outcome = timeout(TIME_LIMIT, answer).await.unwrap_or(Outcome::Unknown(UnknownReason::TimedOut));
+    }
+}
+
+impl Drop for InFlight<'_> {
+    fn drop(&mut self) {
+        self.outbox.settle([(self.token, self.outcome)]);
+    }
+}
+
+pub(super) async fn run<D: Driver>(
+    driver: Arc<D>,
+    mut producer: D::Producer,
+    outbox: Arc<Outbox>,
+    stop: CancellationToken,
+) {
+    // The outbox bounds what is in this channel.
+    let (sent, mut to_settle) = mpsc::unbounded_channel();
+    let send = async {
+        let sent = sent;
+        let mut next = Vec::with_capacity(1);
+        loop {
+            outbox.arrived().await;
+            outbox.take(1, &mut next);
+            let Some((message, token)) = next.pop() else { break };
+            let in_flight =
+                InFlight { outbox: &outbox, token, outcome: Outcome::Unknown(UnknownReason::Disconnected) };
+            if let Ok(Ok(answer)) = timeout(TIME_LIMIT, D::send(&mut producer, message)).await {
+                drop(sent.send(in_flight.settle(answer)));
+                // A library that never waits would keep the outcomes from being read.
+                tokio::task::consume_budget().await;
+                continue;
+            }
+            drop(in_flight);
+            match outbox.reconnect(&stop, TIME_LIMIT, || driver.producer()).await {
+                Some(new) => producer = new,
+                None => break,
+            }
+        }
+    };
+    let settle = async {
+        let mut pending = FuturesUnordered::new();
+        loop {
+            tokio::select! {
+                Some(answer) = to_settle.recv() => pending.push(answer),
+                Some(()) = pending.next() => {}
+                else => break,
+            }
+        }
+    };
+    stop.run_until_cancelled(async { tokio::join!(send, settle) }).await;
+}

@@ -1,0 +1,142 @@
+//! `client = "stock"`: rdkafka's `FutureProducer` and `StreamConsumer` with librdkafka's defaults.
+//!
+//! Only the address, the log-in, the size limit, the reconnect delays and the profile's `properties` are set.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use rdkafka::Message as _;
+use rdkafka::consumer::{Consumer as _, StreamConsumer};
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::message::{Header, Headers as _, OwnedHeaders};
+use rdkafka::producer::{FutureProducer, FutureRecord};
+
+use super::{BACKEND, Kafka, KafkaConfig};
+use crate::client::{Client as _, ClientKind, Place};
+use crate::driver::{Driver, DriverResult, Received};
+use crate::message::{Message, MessageId};
+use crate::{Depth, Outcome, Promise, Queue as _, QueueError, RejectReason, SubscribeOptions, UnknownReason};
+
+const ID_HEADER: &str = "message_id";
+/// How long `FutureProducer::send` waits, too, when the library's queue is full.
+const QUEUE_FULL_PAUSE: Duration = Duration::from_millis(100);
+
+/// The tuned client only creates, inspects and removes the topic.
+#[derive(Debug)]
+pub struct StockKafka(Kafka);
+
+impl Driver for StockKafka {
+    const NAME: &'static str = BACKEND;
+    type Config = KafkaConfig;
+    type Producer = (FutureProducer, String);
+    type Consumer = Arc<(StreamConsumer, String)>;
+    /// With partition and offset.
+    type Receipt = (Self::Consumer, i32, i64);
+
+    fn fresh(place: &Place<'_>) -> KafkaConfig {
+        KafkaConfig { client: ClientKind::Stock, ..Kafka::fresh(place) }
+    }
+
+    fn among(config: &mut KafkaConfig, number: u16) {
+        Kafka::among(config, number);
+    }
+
+    fn check(config: &KafkaConfig) -> Result<(), QueueError> {
+        config.validate()
+    }
+
+    async fn open(config: KafkaConfig) -> DriverResult<Self> {
+        Ok(Self(Kafka::open(KafkaConfig { client: ClientKind::Tuned, ..config }).await?))
+    }
+
+    /// The default producer is not idempotent, and the consumer cannot tell a redelivery: no order can be proven.
+    fn promise(&self) -> Promise {
+        Promise { ordered_per_key: false, ..self.0.promise() }
+    }
+
+    async fn producer(&self) -> DriverResult<Self::Producer> {
+        Ok((self.0.config().admin().create()?, self.0.config().topic.clone()))
+    }
+
+    async fn send(
+        producer: &mut Self::Producer,
+        message: Message,
+    ) -> DriverResult<impl Future<Output = Outcome> + use<>> {
+        let mut record = FutureRecord::to(&producer.1).payload(&*message.payload);
+        record.key = Some(&*message.key).filter(|key| !key.is_empty());
+        let id = (!message.id.is_empty()).then(|| (ID_HEADER.into(), message.id.as_bytes()));
+        for (key, value) in
+            message.headers.iter().map(|(key, value)| (String::from_utf8_lossy(key), &**value)).chain(id)
+        {
+            let headers = record.headers.take().unwrap_or_else(OwnedHeaders::new);
+            record.headers = Some(headers.insert(Header { key: &key, value: Some(value) }));
+        }
+        let sent = loop {
+            match producer.0.send_result(record) {
+                Err((KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull), back)) => record = back,
+                sent => break sent.ok(),
+            }
+            tokio::time::sleep(QUEUE_FULL_PAUSE).await;
+        };
+        Ok(async move {
+            let Some(report) = sent else { return Outcome::Rejected(RejectReason::NotSent) };
+            match report.await {
+                Ok(Ok(_)) => Outcome::Acknowledged,
+                // This interface does not say whether an earlier attempt was stored.
+                _ => Outcome::Unknown(UnknownReason::Disconnected),
+            }
+        })
+    }
+
+    async fn consumer(&self, options: &SubscribeOptions) -> DriverResult<Self::Consumer> {
+        let config = self.0.config();
+        let consumer: StreamConsumer = config
+            .admin()
+            .set("group.id", &options.group)
+            .set("auto.offset.reset", "earliest")
+            .set("enable.auto.offset.store", "false")
+            .create()?;
+        consumer.subscribe(&[&config.topic])?;
+        self.0.0.groups.lock().insert(options.group.clone());
+        Ok(Arc::new((consumer, config.topic.clone())))
+    }
+
+    async fn receive(consumer: &mut Self::Consumer) -> DriverResult<Received<Self::Receipt>> {
+        let record = loop {
+            match consumer.0.recv().await {
+                // The library reconnects by itself.
+                Err(KafkaError::MessageConsumption(code)) => tracing::debug!(%code, "no message"),
+                record => break record?,
+            }
+        };
+        let copy = |bytes: Option<&[u8]>| Bytes::copy_from_slice(bytes.unwrap_or_default());
+        let mut message = Message::new(copy(record.payload())).with_key(copy(record.key()));
+        for Header { key, value } in record.headers().into_iter().flat_map(|headers| headers.iter()) {
+            match key {
+                ID_HEADER => message.id = MessageId::from_utf8(copy(value)).unwrap_or_default(),
+                _ => message.headers.push((copy(Some(key.as_bytes())), copy(value))),
+            }
+        }
+        let receipt = (Arc::clone(consumer), record.partition(), record.offset());
+        Ok(Received { message, redelivered: false, receipt })
+    }
+
+    /// Covers all earlier messages of the partition, so consumers must acknowledge in order.
+    async fn ack((consumer, partition, offset): Self::Receipt) -> DriverResult<()> {
+        Ok(consumer.0.store_offset(&consumer.1, partition, offset)?)
+    }
+
+    async fn depth(&self) -> Result<Depth, QueueError> {
+        self.0.depth().await
+    }
+
+    async fn effective_settings(&self) -> Result<BTreeMap<String, String>, QueueError> {
+        self.0.effective_settings().await
+    }
+
+    async fn remove(&self) -> Result<(), QueueError> {
+        self.0.remove().await
+    }
+}

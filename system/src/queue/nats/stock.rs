@@ -1,0 +1,128 @@
+//! `client = "stock"`: async-nats as a service would use it, with its acknowledgement futures and its message stream.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use async_nats::jetstream::consumer::{PullConsumer, pull};
+use async_nats::jetstream::context::PublishErrorKind;
+use async_nats::jetstream::message::Acker;
+use async_nats::jetstream::{self, Context};
+use async_nats::{Event, Subject};
+use futures_util::StreamExt as _;
+
+use super::{BACKEND, Nats, NatsConfig, connect, headers, stream};
+use crate::client::{Client as _, ClientKind, Place};
+use crate::driver::{Driver, DriverResult, Received};
+use crate::message::Message;
+use crate::{
+    Acknowledge, Depth, Outcome, Promise, Queue as _, QueueError, RejectReason, SubscribeOptions,
+    UnknownReason,
+};
+
+/// The library's default for the messages that a subscription buffers.
+const SUBSCRIPTION_CAPACITY: usize = 65_536;
+
+/// The tuned client only creates, inspects and removes the stream.
+#[derive(Debug)]
+pub struct StockNats(Nats);
+
+impl StockNats {
+    async fn connect(&self) -> Result<Context, QueueError> {
+        let ignore = Arc::new(|_: &Event| ());
+        connect::connect(&self.0.inner.config, "queuebench-stock", SUBSCRIPTION_CAPACITY, ignore)
+            .await
+            .map(jetstream::new)
+    }
+}
+
+impl Driver for StockNats {
+    const NAME: &'static str = BACKEND;
+    const KNOWS_IDS: bool = true;
+    type Config = NatsConfig;
+    type Producer = (Context, Subject);
+    type Consumer = pull::Stream;
+    type Receipt = Acker;
+
+    fn fresh(place: &Place<'_>) -> NatsConfig {
+        NatsConfig { client: ClientKind::Stock, ..Nats::fresh(place) }
+    }
+
+    fn among(config: &mut NatsConfig, number: u16) {
+        Nats::among(config, number);
+    }
+
+    fn check(config: &NatsConfig) -> Result<(), QueueError> {
+        config.validate()
+    }
+
+    async fn open(config: NatsConfig) -> DriverResult<Self> {
+        Ok(Self(Nats::open(NatsConfig { client: ClientKind::Tuned, ..config }).await?))
+    }
+
+    fn promise(&self) -> Promise {
+        self.0.promise()
+    }
+
+    async fn producer(&self) -> DriverResult<Self::Producer> {
+        Ok((self.connect().await?, Subject::from(self.0.inner.config.subject.as_str())))
+    }
+
+    async fn send(
+        producer: &mut Self::Producer,
+        message: Message,
+    ) -> DriverResult<impl Future<Output = Outcome> + use<>> {
+        let (context, subject) = (&producer.0, producer.1.clone());
+        let sent = match headers::check(&message).map(|_| headers::build(&message)) {
+            Ok(Some(headers)) => Some(context.publish_with_headers(subject, headers, message.payload).await?),
+            Ok(None) => Some(context.publish(subject, message.payload).await?),
+            Err(_) => None,
+        };
+        Ok(async move {
+            let Some(acknowledgement) = sent else { return Outcome::Rejected(RejectReason::NotSent) };
+            match acknowledgement.await.map_err(|error| error.kind()) {
+                Ok(_) => Outcome::Acknowledged,
+                Err(PublishErrorKind::StreamNotFound) => Outcome::Rejected(RejectReason::Refused),
+                Err(PublishErrorKind::TimedOut) => Outcome::Unknown(UnknownReason::TimedOut),
+                Err(_) => Outcome::Unknown(UnknownReason::Disconnected),
+            }
+        })
+    }
+
+    async fn consumer(&self, options: &SubscribeOptions) -> DriverResult<pull::Stream> {
+        let inner = &self.0.inner;
+        let group = inner.config.consumer.as_ref().unwrap_or(&options.group);
+        let (created, _) =
+            stream::ensure_consumer(&inner.js, &inner.config, group, Acknowledge::Explicit).await?;
+        inner.groups.lock().entry(group.clone()).or_default().created |= created;
+        let consumer: PullConsumer =
+            self.connect().await?.get_consumer_from_stream(group, &inner.config.stream).await?;
+        Ok(consumer.messages().await?)
+    }
+
+    async fn receive(messages: &mut pull::Stream) -> DriverResult<Received<Acker>> {
+        let delivered = messages.next().await.ok_or("the stream of messages ended")??;
+        let redelivered = delivered.info()?.delivered > 1;
+        let (message, receipt) = delivered.split();
+        Ok(Received {
+            message: headers::read(message.headers.as_ref(), message.payload),
+            redelivered,
+            receipt,
+        })
+    }
+
+    async fn ack(receipt: Acker) -> DriverResult<()> {
+        receipt.ack().await
+    }
+
+    async fn depth(&self) -> Result<Depth, QueueError> {
+        self.0.depth().await
+    }
+
+    async fn effective_settings(&self) -> Result<BTreeMap<String, String>, QueueError> {
+        self.0.effective_settings().await
+    }
+
+    async fn remove(&self) -> Result<(), QueueError> {
+        self.0.remove().await
+    }
+}

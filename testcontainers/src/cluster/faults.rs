@@ -1,0 +1,103 @@
+//! What a fault needs of a cluster: who leads, whether all have caught up, and the links between the members.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::future::LocalBoxFuture;
+use tokio::time::{sleep, timeout};
+
+use super::{Cluster, Ground};
+use crate::error::{FaultError, StartError};
+use crate::native::LinkFault;
+
+/// Between two questions whether the replicas are in sync.
+const INTERVAL: Duration = Duration::from_millis(100);
+
+impl Cluster {
+    /// The replica that leads `queue` or its first partition; of a store, the [`leader`](Self::leader).
+    pub fn leader_of<'a>(&'a self, queue: &'a str) -> LocalBoxFuture<'a, Option<usize>> {
+        match self.backend.recipe().replicas() {
+            Some(replicas) => replicas.leader(&self.members, queue),
+            None => self.leader(),
+        }
+    }
+
+    /// Waits until all replicas of a broker have joined and none is behind. A store's members serve only then anyway.
+    ///
+    /// # Errors
+    /// [`StartError::Unreachable`] after the start's time limit.
+    pub fn until_in_sync(&self) -> LocalBoxFuture<'_, Result<(), StartError>> {
+        Box::pin(async move {
+            let Some(replicas) = self.backend.recipe().replicas().filter(|_| self.members.len() > 1) else {
+                return Ok(());
+            };
+            let (mut last, waited) = ("no answer".to_owned(), self.options.time_limit);
+            let in_sync = async {
+                while let Err(reason) = replicas.in_sync(&self.members).await {
+                    last = reason;
+                    sleep(INTERVAL).await;
+                }
+            };
+            let ended = timeout(waited, in_sync).await;
+            ended.map_err(|_| StartError::Unreachable {
+                backend: self.backend,
+                address: self.addresses(),
+                waited,
+                last,
+            })
+        })
+    }
+
+    /// Breaks the links between `members` and the rest, or all links if there is no rest. Clients are not affected.
+    ///
+    /// # Errors
+    /// [`FaultError::NoLinks`] unless it was started [`cuttable`](crate::StartOptions::cuttable). Stores in containers
+    /// can only be cut, and each of `members` is then alone.
+    pub fn break_links<'a>(
+        &'a self,
+        members: &'a [usize],
+        fault: LinkFault,
+    ) -> LocalBoxFuture<'a, Result<(), FaultError>> {
+        Box::pin(async move {
+            match self.ground.as_ref().and_then(Ground::links) {
+                Some(links) => {
+                    for side in self.sides(members) {
+                        links.inject(side, fault).await;
+                    }
+                }
+                None if fault == LinkFault::Cut => {
+                    for member in members {
+                        self.members[*member].cut().await?;
+                    }
+                }
+                None => return Err(FaultError::NoLinks { backend: self.backend, verb: "degraded" }),
+            }
+            Ok(())
+        })
+    }
+
+    /// Ends [`break_links`](Self::break_links) for the same members; returns false if no traffic met the fault.
+    ///
+    /// # Errors
+    /// When the container engine refuses.
+    pub fn heal_links<'a>(&'a self, members: &'a [usize]) -> LocalBoxFuture<'a, Result<bool, FaultError>> {
+        Box::pin(async move {
+            if let Some(links) = self.ground.as_ref().and_then(Ground::links) {
+                return Ok(self.sides(members).iter().filter(|side| links.heal(side)).count() > 0);
+            }
+            for member in members {
+                self.members[*member].heal().await?;
+            }
+            Ok(true)
+        })
+    }
+
+    fn sides(&self, members: &[usize]) -> Vec<BTreeSet<usize>> {
+        let numbers = members.iter().map(|member| self.peers[*member].number);
+        if members.len() == self.members.len() {
+            numbers.map(|number| [number].into()).collect()
+        } else {
+            vec![numbers.collect()]
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! The content of one file, and how to take it back to its last flush.
+//!
+//! Appends need no memory. A sector that is overwritten or cut off is kept in memory until the next flush.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+use std::sync::Arc;
+
+use rand::RngExt as _;
+use rand_pcg::Pcg64Mcg;
+
+/// What a disk writes whole or not at all.
+const SECTOR: u64 = 512;
+
+#[derive(Debug)]
+pub(super) struct Content {
+    /// Has no name on the real disk, so it goes with this process.
+    backing: Arc<File>,
+    length: u64,
+    flushed_length: u64,
+    /// Sectors that changed since the last flush, as they were then, by their offset.
+    undo: BTreeMap<u64, Vec<u8>>,
+}
+
+impl Content {
+    pub(super) fn new(directory: &Path) -> io::Result<Self> {
+        let backing = Arc::new(tempfile::tempfile_in(directory)?);
+        Ok(Self { backing, length: 0, flushed_length: 0, undo: BTreeMap::new() })
+    }
+
+    pub(super) fn length(&self) -> u64 {
+        self.length
+    }
+
+    pub(super) fn read(&self, offset: u64, most: u64) -> io::Result<Vec<u8>> {
+        read(&self.backing, offset, most.min(self.length.saturating_sub(offset)))
+    }
+
+    pub(super) fn write(&mut self, offset: u64, data: &[u8]) -> io::Result<()> {
+        let end = offset + data.len() as u64;
+        self.save(offset, end)?;
+        self.backing.write_all_at(data, offset)?;
+        self.length = self.length.max(end);
+        Ok(())
+    }
+
+    pub(super) fn set_length(&mut self, length: u64) -> io::Result<()> {
+        self.save(length, self.length)?;
+        self.backing.set_len(length)?;
+        self.length = length;
+        Ok(())
+    }
+
+    fn save(&mut self, from: u64, to: u64) -> io::Result<()> {
+        for sector in from / SECTOR..to.min(self.flushed_length).div_ceil(SECTOR) {
+            let offset = sector * SECTOR;
+            if let Entry::Vacant(place) = self.undo.entry(offset) {
+                place.insert(read(&self.backing, offset, SECTOR.min(self.flushed_length - offset))?);
+            }
+        }
+        Ok(())
+    }
+
+    /// From now on the content survives. Returns the real file, so that the caller can pay for a real flush.
+    pub(super) fn flush(&mut self) -> Arc<File> {
+        self.undo.clear();
+        self.flushed_length = self.length;
+        Arc::clone(&self.backing)
+    }
+
+    /// Back to the last flush. If `torn`, half of the overwritten sectors and a part of what was appended stay.
+    pub(super) fn revert(&mut self, torn: Option<&mut Pcg64Mcg>) -> io::Result<()> {
+        let mut length = self.flushed_length;
+        if let Some(random) = torn.filter(|_| self.length >= length) {
+            self.undo.retain(|_, _| random.random());
+            length = length.max(random.random_range(length..=self.length) / SECTOR * SECTOR);
+        }
+        self.backing.set_len(length)?;
+        for (offset, sector) in &self.undo {
+            self.backing.write_all_at(sector, *offset)?;
+        }
+        self.length = length;
+        self.flush();
+        Ok(())
+    }
+}
+
+fn read(file: &File, offset: u64, length: u64) -> io::Result<Vec<u8>> {
+    let mut data = vec![0; usize::try_from(length).map_err(io::Error::other)?];
+    file.read_exact_at(&mut data, offset)?;
+    Ok(data)
+}

@@ -1,0 +1,114 @@
+//! What the tests of every backend do.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use queuebench_queue::client::{Client, Place};
+use queuebench_queue::conformance::{self, Capabilities, Factory, Wanted};
+use queuebench_queue::{Credentials, Durability, QueueError};
+use queuebench_testcontainers::{Running, StartOptions, Via, require, start};
+use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
+use tokio::net::{TcpListener, TcpStream};
+use tokio_rustls::{TlsAcceptor, rustls};
+
+pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+
+pub(crate) async fn server(name: &str, durability: Durability) -> Option<Running> {
+    let options = StartOptions { via: Via::Native, durability, ..StartOptions::default() };
+    match start(name.parse().unwrap(), options).await {
+        Ok(server) => Some(server),
+        Err(error) if error.is_unavailable() => {
+            require::skip(&[name, "native"], &error);
+            None
+        }
+        Err(error) => panic!("{error}"),
+    }
+}
+
+/// Opens a new queue with `settings` over the defaults.
+pub(crate) async fn open<C: Client>(address: &str, settings: &Value) -> Result<C, QueueError> {
+    static OPENED: AtomicUsize = AtomicUsize::new(0);
+    let name = format!("queue-{}", OPENED.fetch_add(1, Ordering::Relaxed));
+    let mut config =
+        json!(C::fresh(&Place { durability: Durability::ProcessCrash, ..Place::new(&name, address) }));
+    config.as_object_mut().unwrap().extend(settings.as_object().unwrap().clone());
+    C::connect(serde_json::from_value(config).unwrap()).await
+}
+
+pub(crate) struct Queues<C> {
+    address: String,
+    settings: Value,
+    pub(crate) can: Capabilities,
+    client: std::marker::PhantomData<C>,
+}
+
+impl<C: Client> Queues<C> {
+    pub(crate) fn new(address: &str, settings: Value) -> Self {
+        Self {
+            address: address.to_owned(),
+            settings,
+            can: Capabilities::plain(PATIENCE),
+            client: Default::default(),
+        }
+    }
+
+    /// The whole suite, whose last case kills the server.
+    pub(crate) async fn conform(&self, server: &Running) {
+        let restart = async || {
+            server.kill().await.map_err(|error| error.to_string())?;
+            server.restart().await.map_err(|error| error.to_string())
+        };
+        Box::pin(conformance::run_all_disturbed(self, restart)).await.assert_passed();
+    }
+}
+
+impl<C: Client> Factory for Queues<C> {
+    type Queue = C;
+
+    fn capabilities(&self) -> Capabilities {
+        self.can
+    }
+
+    async fn open(&self, _: Wanted) -> Result<C, QueueError> {
+        open(&self.address, &self.settings).await
+    }
+}
+
+/// Carries 1 MiB through a proxy that ends TLS, and refuses that proxy without its certificate. A client that
+/// `asks_first` gets PostgreSQL's yes.
+pub(crate) async fn speaks_tls<C: Client>(server: &Running, asks_first: bool) {
+    let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let authority = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&authority, own.cert.pem()).unwrap();
+    let config = rustls::ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(vec![own.cert.der().clone()], own.signing_key.serialize_der().try_into().unwrap());
+    let acceptor = TlsAcceptor::from(Arc::new(config.unwrap()));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (address, behind) = (listener.local_addr().unwrap().to_string(), server.address().to_owned());
+    tokio::spawn(async move {
+        while let Ok((mut near, _)) = listener.accept().await {
+            let (acceptor, behind) = (acceptor.clone(), behind.clone());
+            tokio::spawn(async move {
+                if asks_first {
+                    near.read_u64().await?;
+                    near.write_u8(b'S').await?;
+                }
+                copy_bidirectional(&mut acceptor.accept(near).await?, &mut TcpStream::connect(behind).await?)
+                    .await
+            });
+        }
+    });
+    let mut settings = json!({});
+    C::admit(
+        &mut settings,
+        &Credentials { tls_ca: Some(authority.path().to_owned()), ..Credentials::default() },
+    );
+    Box::pin(conformance::payload_limit(&Queues::<C>::new(&address, settings))).await.unwrap();
+    let refused = open::<C>(&address, &json!({ "tls": {} })).await.err().unwrap().to_string();
+    assert!(refused.contains("certificate"), "{refused}");
+}

@@ -1,0 +1,8 @@
+//! Backends against the conformance suite, on servers started as a run starts them. A server that cannot be had is left
+//! out with its reason; with `QUEUEBENCH_REQUIRE` that is a failure.
+#![expect(clippy::unwrap_used, reason = "tests")]
+
+mod common;
+mod postgres;
+mod redis;
+mod stock;

@@ -1,0 +1,73 @@
+//! Redis.
+
+use std::time::Duration;
+
+use queuebench_queue::message::Message;
+use queuebench_queue::redis::Redis;
+use queuebench_queue::{
+    Acknowledge, Delivery, Durability, Outcome, Producer, Queue, QueueError, SubscribeOptions, Subscriber,
+};
+use serde_json::json;
+
+use crate::common::{Queues, open, server, speaks_tls};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn redis_conforms_and_keeps_what_it_acknowledged_when_it_is_killed() {
+    let Some(server) = server("redis", Durability::ProcessCrash).await else { return };
+    Queues::<Redis>::new(server.address(), json!({ "ack_wait_ms": 2_000 })).conform(&server).await;
+    speaks_tls::<Redis>(&server, false).await;
+}
+
+/// The durability class is a setting of the server, and its own word is the proof.
+#[tokio::test]
+async fn the_server_itself_says_which_durability_it_keeps() {
+    for durability in [Durability::ProcessCrash, Durability::PowerLoss] {
+        let Some(server) = server("redis", durability).await else { return };
+
+        let promised = open::<Redis>(server.address(), &json!({ "durability": "power-loss" })).await;
+        let settings = match durability {
+            Durability::PowerLoss => promised.unwrap().effective_settings().await.unwrap(),
+            _ => {
+                let error = promised.unwrap_err();
+                assert!(matches!(error, QueueError::Setting { setting: "durability", .. }), "{error}");
+                open::<Redis>(server.address(), &json!({})).await.unwrap().effective_settings().await.unwrap()
+            }
+        };
+        let sync = if durability == Durability::PowerLoss { "always" } else { "no" };
+        assert_eq!((settings["appendonly"].as_str(), settings["appendfsync"].as_str()), ("yes", sync));
+        server.stop(Duration::from_secs(20)).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn what_all_groups_have_processed_does_not_fill_the_server() {
+    const COUNT: usize = 2_000;
+    let Some(server) = server("redis", Durability::ProcessCrash).await else { return };
+    let queue = open::<Redis>(server.address(), &json!({ "stream": "trimmed" })).await.unwrap();
+    let options =
+        SubscribeOptions { group: "g".to_owned(), prefetch: 500, acknowledge: Acknowledge::Explicit };
+    let mut subscriber = queue.subscriber(options).await.unwrap();
+    let producer = Producer::open(&queue, COUNT).await.unwrap();
+    let mut sent = Vec::new();
+    for number in 0..COUNT {
+        sent.push(producer.publish(Message::new(number.to_string())).await.unwrap());
+    }
+    for told in sent {
+        assert_eq!(told.await, Outcome::Acknowledged);
+    }
+    for number in 0..COUNT {
+        let delivery = subscriber.recv().await.unwrap();
+        assert_eq!(delivery.message().payload, number.to_string());
+        delivery.ack().await.unwrap();
+    }
+    // A queue without a group of its own tells the length of the stream.
+    let onlooker =
+        open::<Redis>(server.address(), &json!({ "stream": "trimmed", "trim": false })).await.unwrap();
+    let trimmed = async {
+        while onlooker.depth().await.unwrap().ready.unwrap() >= COUNT as u64 / 2 {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(20), trimmed).await.expect("the stream is trimmed");
+    server.stop(Duration::from_secs(20)).await.unwrap();
+}
