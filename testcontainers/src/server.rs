@@ -31,6 +31,7 @@ mod kv;
 mod nats;
 mod node;
 mod postgres;
+mod rabbitmq;
 mod redis;
 
 /// Every server, in the order in which they are listed to a user.
@@ -39,6 +40,7 @@ const RECIPES: &[(&str, &dyn Recipe)] = &[
     ("kafka", &kafka::Kafka),
     ("redis", &redis::Redis),
     ("postgres", &postgres::Postgres),
+    ("rabbitmq", &rabbitmq::Rabbitmq),
     ("etcd", &etcd::Etcd),
     ("kv", &kv::Kv),
     ("cluster", &clusternode::Clusternode),

@@ -55,6 +55,7 @@ macro_rules! with_clients {
             #[cfg(feature = "kafka")] Kafka(crate::kafka::Kafka),
             #[cfg(feature = "redis")] Redis(crate::redis::Redis),
             #[cfg(feature = "postgres")] Postgres(crate::postgres::Postgres),
+            #[cfg(feature = "rabbitmq")] Rabbitmq(crate::rabbitmq::Rabbitmq),
         }
     };
 }
@@ -84,6 +85,7 @@ mod outcome;
 #[cfg(feature = "postgres")]
 pub mod postgres;
 pub mod producer;
+pub mod rabbitmq;
 #[cfg(feature = "redis")]
 pub mod redis;
 mod secret;

@@ -4,5 +4,6 @@
 
 mod common;
 mod postgres;
+mod rabbitmq;
 mod redis;
 mod stock;

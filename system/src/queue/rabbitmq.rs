@@ -1,0 +1,245 @@
+//! RabbitMQ over AMQP 0-9-1: quorum queues or streams, with publisher confirms and manual acknowledgements.
+//!
+//! Publishers send to a fanout exchange. What is bound to it depends on the [`RabbitmqKind`]:
+//!
+//! | kind | at the server | a confirm means | an acknowledgement survives |
+//! |---|---|---|---|
+//! | `quorum` | a quorum queue for each group | a majority of the replicas flushed the message | the loss of power |
+//! | `stream` | one stream that all groups read | a majority wrote it, without a flush | the death of the server |
+//!
+//! Delivery is at least once, in the order of publication. A message whose connection breaks before its confirm is
+//! unknown and is not sent again. With quorum queues a group gets the messages from its first subscription or from
+//! [`Queue::declare_group`] on; a message that no group would get is rejected. The server keeps no position in a
+//! stream, so a group's consumers share a stream's messages within one process only.
+//!
+//! Bounds: `max_in_flight` for each publisher, `prefetch` for each subscriber, a time limit for every answer.
+#![cfg(feature = "rabbitmq")]
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+mod config;
+mod connection;
+mod consumer;
+mod content;
+mod frame;
+mod publisher;
+
+pub use super::secret::Secret;
+pub use super::wire::Tls;
+pub use config::{RabbitmqConfig, RabbitmqKind};
+
+use crate::connections::Connections;
+use crate::hand::{Hand, Taker};
+use crate::{
+    Acknowledge, Completions, DeliveryPromise, Depth, OutboxPublisher, Promise, Queue, QueueError,
+    Statistics, SubscribeOptions,
+};
+use connection::{Connection, Failure};
+use consumer::Consumer;
+
+const BACKEND: &str = "rabbitmq";
+
+/// What a server says of itself when a client connects: `version`, `cluster_name`, `platform`.
+///
+/// # Errors
+/// As [`Rabbitmq::open`].
+pub async fn inspect(config: &RabbitmqConfig) -> Result<BTreeMap<String, String>, QueueError> {
+    let connection = Connection::open(config).await?;
+    let properties = connection.properties.clone();
+    connection.close().await;
+    Ok(properties)
+}
+
+/// Receives from a quorum queue or a stream.
+pub type RabbitmqSubscriber = Taker<u64>;
+
+/// One exchange, the queues behind it, and our connections to the server.
+#[derive(Debug)]
+pub struct Rabbitmq {
+    config: Arc<RabbitmqConfig>,
+    /// Whether the exchange was not there before.
+    created: bool,
+    /// The queues that we use, and those of them that we created.
+    queues: Mutex<(BTreeSet<String>, BTreeSet<String>)>,
+    /// A stream has one reader for each group.
+    readers: Box<tokio::sync::Mutex<BTreeMap<String, Arc<Hand<u64>>>>>,
+    /// AMQP does not report unacknowledged messages, so the consumers count theirs here.
+    unacknowledged: Arc<AtomicU64>,
+    connections: Connections,
+}
+
+impl Rabbitmq {
+    /// Connects and creates the exchange unless it is there.
+    ///
+    /// # Errors
+    /// [`QueueError::Setting`] for an impossible setting, [`QueueError::Unreachable`] when no server answers in time,
+    /// else [`QueueError::Failed`] with the server's own words.
+    pub async fn open(config: RabbitmqConfig) -> Result<Self, QueueError> {
+        config.validate()?;
+        let mut connection = Connection::open(&config).await?;
+        let created = connection.ensure_exchange(&config.exchange).await?;
+        connection.close().await;
+        let this = Self {
+            config: Arc::new(config),
+            created,
+            queues: Mutex::default(),
+            readers: Box::default(),
+            unacknowledged: Arc::default(),
+            connections: Connections::new(BACKEND),
+        };
+        if this.config.kind == RabbitmqKind::Stream {
+            this.declare_group("").await?;
+        }
+        Ok(this)
+    }
+
+    /// Creates and binds the queue that `group` reads; returns its name.
+    async fn declare(&self, connection: &mut Connection, group: &str) -> Result<String, QueueError> {
+        let queue = self.config.queue_of(group)?;
+        if connection.ready_messages(&queue).await?.is_none() {
+            connection.declare_queue(&queue, &self.config).await?;
+            self.queues.lock().1.insert(queue.clone());
+        }
+        connection.bind(&queue, &self.config.exchange).await?;
+        self.queues.lock().0.insert(queue.clone());
+        Ok(queue)
+    }
+
+    async fn consume(&self, options: &SubscribeOptions) -> Result<Arc<Hand<u64>>, QueueError> {
+        let mut connection = Connection::open(&self.config).await?;
+        let queue = self.declare(&mut connection, &options.group).await?;
+        // Acknowledgements are the credit that bounds prefetching, so they are sent in either mode.
+        let (hand, answers) = Hand::new(BACKEND, true, Arc::clone(&self.connections.counters));
+        let consumer = Consumer {
+            config: Arc::clone(&self.config),
+            queue,
+            prefetch: u16::try_from(options.prefetch).unwrap_or(u16::MAX),
+            drops_redelivered: options.acknowledge == Acknowledge::OnReceive,
+            hand: Arc::downgrade(&hand),
+            answers,
+            unacknowledged: Arc::clone(&self.unacknowledged),
+            stop: self.connections.stop.clone(),
+            next_offset: 0,
+        };
+        consumer.subscribe(&mut connection).await?;
+        self.connections.tasks.spawn(consumer.run(connection));
+        Ok(hand)
+    }
+}
+
+impl Queue for Rabbitmq {
+    type Publisher = OutboxPublisher;
+    type Subscriber = RabbitmqSubscriber;
+
+    fn backend(&self) -> &'static str {
+        BACKEND
+    }
+
+    fn promise(&self) -> Promise {
+        Promise {
+            delivery: DeliveryPromise::AtLeastOnce,
+            ordered_per_key: true,
+            ordered_among_consumers: true,
+            durability: self.config.promised_durability(),
+        }
+    }
+
+    async fn publisher(&self, completions: Arc<dyn Completions>) -> Result<OutboxPublisher, QueueError> {
+        self.connections.check_open()?;
+        let mut connection = Connection::open(&self.config).await?;
+        connection.select_confirms().await?;
+        let config = Arc::clone(&self.config);
+        self.connections.publisher(
+            config.max_in_flight,
+            config.max_payload_bytes,
+            completions,
+            |outbox, stop| publisher::run(config, connection, outbox, stop),
+        )
+    }
+
+    async fn subscriber(&self, options: SubscribeOptions) -> Result<RabbitmqSubscriber, QueueError> {
+        self.connections.check_open()?;
+        if options.prefetch == 0 {
+            return Err(config::setting("prefetch", "must be at least 1"));
+        }
+        let is_shared = self.config.kind == RabbitmqKind::Stream;
+        // The lock also keeps two subscribers from declaring one queue at once.
+        let mut readers = self.readers.lock().await;
+        let hand = match readers.get(&options.group) {
+            Some(hand) => Arc::clone(hand),
+            None => self.consume(&options).await?,
+        };
+        if is_shared {
+            readers.insert(options.group, Arc::clone(&hand));
+        }
+        Ok(Taker { hand, closed: self.connections.closed.clone(), is_shared })
+    }
+
+    async fn declare_group(&self, group: &str) -> Result<(), QueueError> {
+        let _one_at_a_time = self.readers.lock().await;
+        let mut connection = Connection::open(&self.config).await?;
+        self.declare(&mut connection, group).await?;
+        connection.close().await;
+        Ok(())
+    }
+
+    /// Of a stream it is unknown: the server reports its length seconds late.
+    async fn depth(&self) -> Result<Depth, QueueError> {
+        if self.config.kind == RabbitmqKind::Stream {
+            return Ok(Depth::default());
+        }
+        let mut connection = Connection::open(&self.config).await?;
+        let queues = self.queues.lock().0.clone();
+        let mut ready = 0;
+        for queue in &queues {
+            ready = ready.max(connection.ready_messages(queue).await?.unwrap_or(0));
+        }
+        connection.close().await;
+        Ok(Depth { ready: Some(ready.into()), unacknowledged: Some(self.unacknowledged.load(Relaxed)) })
+    }
+
+    fn statistics(&self) -> Statistics {
+        self.connections.counters.read(None)
+    }
+
+    /// The server refuses to declare a queue that it has with another type, so a declaration proves the type.
+    async fn effective_settings(&self) -> Result<BTreeMap<String, String>, QueueError> {
+        let mut connection = Connection::open(&self.config).await?;
+        let mut settings = connection.properties.clone();
+        let queue = self.queues.lock().0.first().cloned();
+        if let Some(queue) = queue {
+            connection.declare_queue(&queue, &self.config).await?;
+            settings.insert("x-queue-type".to_owned(), self.config.kind.name().to_owned());
+        }
+        connection.close().await;
+        Ok(settings)
+    }
+
+    async fn close(&self, deadline: Duration) -> Result<(), QueueError> {
+        self.connections.close(deadline).await
+    }
+
+    async fn remove(&self) -> Result<(), QueueError> {
+        let mut connection = Connection::open(&self.config).await?;
+        let created = self.queues.lock().1.clone();
+        for queue in &created {
+            connection.delete(frame::QUEUE_DELETE, queue).await?;
+        }
+        if self.created {
+            connection.delete(frame::EXCHANGE_DELETE, &self.config.exchange).await?;
+        }
+        connection.close().await;
+        Ok(())
+    }
+}
+
+impl From<Failure> for QueueError {
+    fn from(failure: Failure) -> Self {
+        Self::Failed { backend: BACKEND, reason: failure.to_string() }
+    }
+}

@@ -1,0 +1,201 @@
+//! What a user sets on the RabbitMQ backend, and the defaults of a comparison.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::{BACKEND, Rabbitmq, Secret, Tls};
+use crate::client::{Client, Credentials, Place};
+use crate::{Durability, QueueError};
+
+/// One exchange of a RabbitMQ server and the queues behind it. Times are whole milliseconds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct RabbitmqConfig {
+    /// `host:port`, or several nodes of a cluster with commas between them. The first that answers is used.
+    pub address: String,
+    /// The virtual host.
+    pub vhost: String,
+    /// The user name.
+    pub user: String,
+    /// Its password; `guest` unless given.
+    pub password: Option<Secret>,
+    /// Encrypt the connection.
+    pub tls: Option<Tls>,
+    /// The exchange. The names of its queues begin with it.
+    pub exchange: String,
+    /// The type of the queues.
+    pub kind: RabbitmqKind,
+    /// How many nodes keep each queue.
+    pub replicas: u8,
+    /// The least that an acknowledgement must survive. Quorum queues always flush first, streams never.
+    pub durability: Durability,
+    /// Longer payloads are refused. Keep it within the server's `max_message_size`.
+    pub max_payload_bytes: usize,
+    /// Most messages without a confirm, for each publisher; further ones wait.
+    pub max_in_flight: usize,
+    /// After this long without an answer the connection is given up.
+    pub answer_timeout_ms: u64,
+    /// How long opening waits for a server.
+    pub connect_timeout_ms: u64,
+}
+
+/// RabbitMQ's `x-queue-type`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum RabbitmqKind {
+    /// A Raft log from which acknowledged messages are removed.
+    Quorum,
+    /// An append-only log that consumers read from an offset.
+    Stream,
+}
+
+impl RabbitmqKind {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Quorum => "quorum",
+            Self::Stream => "stream",
+        }
+    }
+}
+
+impl Default for RabbitmqConfig {
+    fn default() -> Self {
+        Self {
+            address: "127.0.0.1:5672".to_owned(),
+            vhost: "/".to_owned(),
+            user: "guest".to_owned(),
+            password: None,
+            tls: None,
+            exchange: "queuebench".to_owned(),
+            kind: RabbitmqKind::Quorum,
+            replicas: 1,
+            durability: Durability::ProcessCrash,
+            max_payload_bytes: 16 * 1024 * 1024,
+            max_in_flight: 4_096,
+            answer_timeout_ms: 15_000,
+            connect_timeout_ms: 10_000,
+        }
+    }
+}
+
+impl RabbitmqConfig {
+    /// Refuses what cannot work.
+    ///
+    /// # Errors
+    /// [`QueueError::Setting`] for the first impossible setting.
+    pub fn validate(&self) -> Result<(), QueueError> {
+        if self.address.contains('@') {
+            return Err(setting("address", "must not hold a password, which would be shown: set `password`"));
+        }
+        if self.nodes().any(|node| node.rsplit_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_err()))
+        {
+            return Err(setting("address", "must be host:port, or several with commas between them"));
+        }
+        for (name, text) in [("exchange", &self.exchange), ("vhost", &self.vhost)] {
+            if !(1..=200).contains(&text.len()) {
+                return Err(setting(name, "must be a name of at most 200 bytes"));
+            }
+        }
+        for (name, value, most) in [
+            ("replicas", self.replicas.into(), 9),
+            ("max_payload_bytes", self.max_payload_bytes as u64, super::content::LONGEST_BODY as u64),
+            ("max_in_flight", self.max_in_flight as u64, 1_000_000),
+            ("answer_timeout_ms", self.answer_timeout_ms, 3_600_000),
+            ("connect_timeout_ms", self.connect_timeout_ms, 3_600_000),
+        ] {
+            if !(1..=most).contains(&value) {
+                return Err(setting(name, &format!("must be from 1 to {most}")));
+            }
+        }
+        match (self.kind, self.durability) {
+            (RabbitmqKind::Stream, Durability::PowerLoss) => {
+                Err(setting("durability", "streams confirm without a flush: power-loss needs kind `quorum`"))
+            }
+            (_, Durability::NodeLoss) if self.replicas < 3 => {
+                Err(setting("durability", "node-loss needs 3 replicas or more"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn promised_durability(&self) -> Durability {
+        match (self.durability, self.kind) {
+            (Durability::NodeLoss, _) => Durability::NodeLoss,
+            (_, RabbitmqKind::Quorum) => Durability::PowerLoss,
+            (_, RabbitmqKind::Stream) => Durability::ProcessCrash,
+        }
+    }
+
+    pub(super) fn nodes(&self) -> impl Iterator<Item = &str> {
+        self.address.split(',').map(str::trim)
+    }
+
+    pub(super) fn queue_of(&self, group: &str) -> Result<String, QueueError> {
+        let queue = match self.kind {
+            RabbitmqKind::Quorum => format!("{}.{group}", self.exchange),
+            RabbitmqKind::Stream => format!("{}.stream", self.exchange),
+        };
+        if queue.len() > 255 {
+            return Err(setting("group", "and exchange together must be shorter than 255 bytes"));
+        }
+        Ok(queue)
+    }
+
+    pub(super) fn answer_timeout(&self) -> Duration {
+        Duration::from_millis(self.answer_timeout_ms)
+    }
+}
+
+pub(super) fn setting(setting: &'static str, reason: &str) -> QueueError {
+    QueueError::Setting { backend: BACKEND, setting, reason: reason.to_owned() }
+}
+
+impl Client for Rabbitmq {
+    const NAME: &'static str = BACKEND;
+    type Config = RabbitmqConfig;
+
+    async fn connect(config: RabbitmqConfig) -> Result<Self, QueueError> {
+        Self::open(config).await
+    }
+
+    fn check(config: &RabbitmqConfig) -> Result<(), QueueError> {
+        config.validate()
+    }
+
+    fn fresh(place: &Place<'_>) -> RabbitmqConfig {
+        let default = RabbitmqConfig::default();
+        // As in a URL, a path names the virtual host.
+        let address = place.address.unwrap_or(&default.address);
+        let (address, vhost) = address.split_once('/').unwrap_or((address, &default.vhost));
+        RabbitmqConfig {
+            address: address.to_owned(),
+            vhost: percent_encoding::percent_decode_str(vhost).decode_utf8_lossy().into_owned(),
+            exchange: place.name.to_owned(),
+            replicas: place.replicas,
+            durability: place.durability,
+            max_in_flight: place.in_flight.max(1),
+            ..default
+        }
+    }
+
+    fn among(config: &mut RabbitmqConfig, number: u16) {
+        if number > 0 {
+            config.exchange.push_str(&format!("-{number}"));
+        }
+    }
+
+    fn longest_payload(config: &RabbitmqConfig) -> Option<usize> {
+        Some(config.max_payload_bytes)
+    }
+
+    fn admit(settings: &mut Value, credentials: &Credentials) {
+        for (key, value) in [("user", &credentials.user), ("password", &credentials.password)] {
+            if let Some(value) = value {
+                settings[key] = json!(value);
+            }
+        }
+        Tls::admit(settings, credentials);
+    }
+}

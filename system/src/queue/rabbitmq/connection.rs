@@ -1,0 +1,296 @@
+//! One AMQP connection with one channel: the handshake, requests that wait for their reply, and heartbeats.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::time::Duration;
+
+use bytes::{Buf as _, Bytes, BytesMut};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep, timeout};
+
+use super::frame::{self, Frame, Method, Writer};
+use super::{BACKEND, RabbitmqConfig, RabbitmqKind, Secret};
+use crate::QueueError;
+use crate::wire::{self, Stream};
+
+/// Between two attempts to connect.
+pub(super) const PAUSE: Duration = Duration::from_millis(100);
+/// How often we send a heartbeat and check for silence.
+const TICK: Duration = Duration::from_secs(1);
+
+const ACCESS_REFUSED: u16 = 403;
+const NOT_FOUND: u16 = 404;
+const NOT_ALLOWED: u16 = 530;
+const PASSIVE: u8 = 1;
+const DURABLE: u8 = 2;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Failure {
+    #[error(transparent)]
+    Broken(#[from] io::Error),
+    /// The server closed the channel or the connection, with this reply code and text.
+    #[error("{1}")]
+    Closed(u16, String),
+}
+
+impl From<bytes::TryGetError> for Failure {
+    fn from(_: bytes::TryGetError) -> Self {
+        Self::Broken(frame::malformed())
+    }
+}
+
+pub(super) fn timed_out() -> Failure {
+    Failure::Broken(io::ErrorKind::TimedOut.into())
+}
+
+pub(super) struct Connection {
+    reader: ReadHalf<Box<dyn Stream>>,
+    writer: WriteHalf<Box<dyn Stream>>,
+    input: BytesMut,
+    pub(super) output: BytesMut,
+    is_flushed: bool,
+    pub(super) longest_frame: usize,
+    pub(super) properties: BTreeMap<String, String>,
+    limit: Duration,
+    heard: Instant,
+    tick: Interval,
+}
+
+impl Connection {
+    /// Connects, and tries again until the connect timeout.
+    pub(super) async fn open(config: &RabbitmqConfig) -> Result<Self, QueueError> {
+        let waited = Duration::from_millis(config.connect_timeout_ms);
+        let mut reason = "no answer".to_owned();
+        let attempts = async {
+            loop {
+                match Self::connect(config).await {
+                    Err(Failure::Closed(ACCESS_REFUSED, _)) => {
+                        return Err(Failure::Closed(
+                            ACCESS_REFUSED,
+                            "the server refused the log-in".to_owned(),
+                        ));
+                    }
+                    Err(Failure::Closed(code, text)) if code != NOT_ALLOWED => reason = text,
+                    Err(Failure::Broken(error)) if error.kind() != io::ErrorKind::InvalidInput => {
+                        reason = error.to_string()
+                    }
+                    ended => return ended,
+                }
+                sleep(PAUSE).await;
+            }
+        };
+        match timeout(waited, Box::pin(attempts)).await {
+            Ok(ended) => Ok(ended?),
+            Err(_) => Err(QueueError::Unreachable {
+                backend: BACKEND,
+                address: config.address.clone(),
+                waited,
+                reason,
+            }),
+        }
+    }
+
+    /// Tries each node once. A frozen node takes only its share of the connect timeout.
+    pub(super) async fn connect(config: &RabbitmqConfig) -> Result<Self, Failure> {
+        let share = Duration::from_millis(config.connect_timeout_ms / config.nodes().count() as u64);
+        let mut last = timed_out();
+        for node in config.nodes() {
+            match timeout(share, Self::handshake(node, config)).await {
+                Ok(Ok(connection)) => return Ok(connection),
+                Ok(Err(failure)) => last = failure,
+                Err(_) => {}
+            }
+        }
+        Err(last)
+    }
+
+    async fn handshake(node: &str, config: &RabbitmqConfig) -> Result<Self, Failure> {
+        let stream = wire::connect(node).await?;
+        let (reader, writer) = tokio::io::split(match &config.tls {
+            Some(tls) => tls.secure(stream, node).await?,
+            None => Box::new(stream),
+        });
+        let mut this = Self {
+            reader,
+            writer,
+            input: BytesMut::new(),
+            output: BytesMut::from(&b"AMQP\0\0\x09\x01"[..]),
+            is_flushed: true,
+            longest_frame: 0,
+            properties: BTreeMap::new(),
+            limit: config.answer_timeout(),
+            heard: Instant::now(),
+            tick: interval_at(Instant::now() + TICK, TICK),
+        };
+        this.tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut start = this.reply(frame::CONNECTION_START).await?;
+        start.try_get_u16()?;
+        frame::table(&mut start, |name, _, value| {
+            if let Some(name) =
+                ["version", "cluster_name", "platform"].into_iter().find(|known| name == *known)
+            {
+                this.properties.insert(name.to_owned(), String::from_utf8_lossy(&value).into_owned());
+            }
+        })?;
+        let login =
+            format!("\0{}\0{}", config.user, config.password.as_ref().map_or("guest", Secret::reveal));
+        let capabilities = ["authentication_failure_close", "consumer_cancel_notify", "basic.nack"];
+        this.send(frame::CONNECTION_START_OK, |to| {
+            let to = to.sized(|to| {
+                let to = to.text_field("product", b"queuebench").short("capabilities").u8(b'F');
+                to.sized(|to| capabilities.iter().fold(to, |to, name| to.short(name).u8(b't').u8(1)))
+            });
+            to.short("PLAIN").sized(|to| to.raw(login.as_bytes())).short("en_US")
+        });
+        let mut tune = this.reply(frame::CONNECTION_TUNE).await?;
+        tune.try_get_u16()?;
+        let longest = match tune.try_get_u32()? {
+            0 => frame::LONGEST,
+            offered => offered.clamp(4096, frame::LONGEST),
+        };
+        this.longest_frame = longest as usize;
+        let heartbeat_s = u16::try_from(this.limit.as_secs() / 2).unwrap_or(u16::MAX).max(1);
+        this.send(frame::CONNECTION_TUNE_OK, |to| to.u16(frame::CHANNEL).u32(longest).u16(heartbeat_s));
+        this.call(frame::CONNECTION_OPEN, |to| to.short(&config.vhost).short("").u8(0)).await?;
+        this.call(frame::CHANNEL_OPEN, |to| to.short("")).await?;
+        Ok(this)
+    }
+
+    /// Writes or reads once, or lets a tick pass. Cancel-safe.
+    pub(super) async fn transfer(&mut self) -> Result<(), Failure> {
+        let Self { reader, writer, input, output, is_flushed, .. } = self;
+        if input.capacity() - input.len() < 4096 {
+            input.reserve(64 * 1024);
+        }
+        let has_output = !output.is_empty() || !*is_flushed;
+        let write = async {
+            *is_flushed = false;
+            writer.write_all_buf(output).await?;
+            writer.flush().await.map(|()| *is_flushed = true)
+        };
+        tokio::select! {
+            biased;
+            written = write, if has_output => written?,
+            read = reader.read_buf(input) => match read? {
+                0 => return Err(Failure::Broken(io::ErrorKind::UnexpectedEof.into())),
+                _ => self.heard = Instant::now(),
+            },
+            _ = self.tick.tick() => {
+                if self.heard.elapsed() > self.limit + TICK {
+                    return Err(timed_out());
+                }
+                if self.longest_frame > 0 {
+                    Writer(output).frame(frame::HEARTBEAT, 0, |to| to);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// A frame that was read already. A close by the server is an error.
+    pub(super) fn next_frame(&mut self) -> Result<Option<Frame>, Failure> {
+        match frame::next(&mut self.input)? {
+            Some(Frame::Method(frame::CONNECTION_CLOSE | frame::CHANNEL_CLOSE, mut reason)) => {
+                let (code, text) = (reason.try_get_u16()?, frame::short_string(&mut reason)?);
+                Err(Failure::Closed(code, String::from_utf8_lossy(&text).into_owned()))
+            }
+            other => Ok(other),
+        }
+    }
+
+    pub(super) fn send(&mut self, method: Method, arguments: impl FnOnce(Writer<'_>) -> Writer<'_>) {
+        Writer(&mut self.output).method(method, arguments);
+    }
+
+    /// Sends a request; the future gives the arguments of its reply.
+    pub(super) fn call(
+        &mut self,
+        method: Method,
+        arguments: impl FnOnce(Writer<'_>) -> Writer<'_>,
+    ) -> impl Future<Output = Result<Bytes, Failure>> {
+        self.send(method, arguments);
+        self.reply((method.0, method.1 + 1))
+    }
+
+    async fn reply(&mut self, wanted: Method) -> Result<Bytes, Failure> {
+        let begin = Instant::now();
+        loop {
+            match self.next_frame()? {
+                Some(Frame::Method(method, arguments)) if method == wanted => return Ok(arguments),
+                Some(_) => {}
+                None if begin.elapsed() > self.limit => return Err(timed_out()),
+                None => self.transfer().await?,
+            }
+        }
+    }
+
+    /// `None` for "not found", which costs the channel: this opens it again.
+    async fn if_found(&mut self, reply: Result<Bytes, Failure>) -> Result<Option<Bytes>, Failure> {
+        let Err(Failure::Closed(NOT_FOUND, _)) = reply else { return reply.map(Some) };
+        self.send(frame::CHANNEL_CLOSE_OK, |to| to);
+        self.call(frame::CHANNEL_OPEN, |to| to.short("")).await.map(|_| None)
+    }
+
+    /// Returns whether it had to be created.
+    pub(super) async fn ensure_exchange(&mut self, name: &str) -> Result<bool, Failure> {
+        let reply = self.declare_exchange(name, PASSIVE).await;
+        let is_new = self.if_found(reply).await?.is_none();
+        self.declare_exchange(name, DURABLE).await?;
+        Ok(is_new)
+    }
+
+    async fn declare_exchange(&mut self, name: &str, flags: u8) -> Result<Bytes, Failure> {
+        self.call(frame::EXCHANGE_DECLARE, |to| to.u16(0).short(name).short("fanout").u8(flags).u32(0)).await
+    }
+
+    /// `None` where there is no such queue.
+    pub(super) async fn ready_messages(&mut self, queue: &str) -> Result<Option<u32>, Failure> {
+        let reply = self.call(frame::QUEUE_DECLARE, |to| to.u16(0).short(queue).u8(PASSIVE).u32(0)).await;
+        let Some(mut reply) = self.if_found(reply).await? else { return Ok(None) };
+        frame::short_string(&mut reply)?;
+        Ok(Some(reply.try_get_u32()?))
+    }
+
+    pub(super) async fn declare_queue(
+        &mut self,
+        queue: &str,
+        config: &RabbitmqConfig,
+    ) -> Result<(), Failure> {
+        let replicas = config.replicas.into();
+        let declared = self.call(frame::QUEUE_DECLARE, |to| {
+            to.u16(0).short(queue).u8(DURABLE).sized(|to| {
+                let to = to.text_field("x-queue-type", config.kind.name().as_bytes());
+                match config.kind {
+                    // By default the server drops a message after its 20th delivery.
+                    RabbitmqKind::Quorum => to
+                        .number_field("x-quorum-initial-group-size", replicas)
+                        .number_field("x-delivery-limit", i32::MAX.into()),
+                    RabbitmqKind::Stream => to.number_field("x-initial-cluster-size", replicas),
+                }
+            })
+        });
+        declared.await.map(drop)
+    }
+
+    pub(super) async fn bind(&mut self, queue: &str, exchange: &str) -> Result<(), Failure> {
+        self.call(frame::QUEUE_BIND, |to| to.u16(0).short(queue).short(exchange).short("").u8(0).u32(0))
+            .await
+            .map(drop)
+    }
+
+    /// Deletes a queue or an exchange.
+    pub(super) async fn delete(&mut self, method: Method, name: &str) -> Result<(), Failure> {
+        self.call(method, |to| to.u16(0).short(name).u8(0)).await.map(drop)
+    }
+
+    pub(super) async fn select_confirms(&mut self) -> Result<(), Failure> {
+        self.call(frame::CONFIRM_SELECT, |to| to.u8(0)).await.map(drop)
+    }
+
+    /// Closes the channel first, so that the server handles what was sent on it. A failure changes nothing.
+    pub(super) async fn close(mut self) {
+        for method in [frame::CHANNEL_CLOSE, frame::CONNECTION_CLOSE] {
+            drop(timeout(TICK, self.call(method, |to| to.u16(200).short("").u32(0))).await);
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! The task of a consuming connection: it hands deliveries to the subscriber and sends its acknowledgements in batches.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+
+use bytes::Buf as _;
+use tokio::sync::mpsc;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use super::connection::{Connection, Failure, PAUSE};
+use super::content::Incoming;
+use super::frame::{self, Frame};
+use super::{RabbitmqConfig, RabbitmqKind};
+use crate::hand::{Answer, Entry, Hand};
+
+const CONSUMER_TAG: &str = "qb";
+/// Answers that are sent together.
+const BATCH: usize = 1_024;
+const MULTIPLE: u8 = 1;
+const NO_WAIT: u8 = 1;
+const REQUEUE: u8 = 2;
+
+pub(super) struct Consumer {
+    pub(super) config: Arc<RabbitmqConfig>,
+    pub(super) queue: String,
+    pub(super) prefetch: u16,
+    /// For delivery at most once.
+    pub(super) drops_redelivered: bool,
+    pub(super) hand: Weak<Hand<u64>>,
+    pub(super) answers: mpsc::UnboundedReceiver<Answer<u64>>,
+    pub(super) unacknowledged: Arc<AtomicU64>,
+    pub(super) stop: CancellationToken,
+    /// Where a stream is read on after a reconnect.
+    pub(super) next_offset: i64,
+}
+
+/// The deliveries of one channel. An id is a delivery tag plus `base`, so ids of an earlier channel match nothing.
+#[derive(Default)]
+struct Deliveries {
+    base: u64,
+    last: u64,
+    /// Ids without an answer, ascending.
+    open: VecDeque<u64>,
+    is_cancelled: bool,
+}
+
+impl Consumer {
+    pub(super) async fn subscribe(&self, connection: &mut Connection) -> Result<(), Failure> {
+        connection.call(frame::BASIC_QOS, |to| to.u32(0).u16(self.prefetch).u8(0)).await?;
+        let consumed = connection.call(frame::BASIC_CONSUME, |to| {
+            to.u16(0).short(&self.queue).short(CONSUMER_TAG).u8(0).sized(|to| match self.config.kind {
+                RabbitmqKind::Quorum => to,
+                RabbitmqKind::Stream => to.number_field("x-stream-offset", self.next_offset),
+            })
+        });
+        consumed.await.map(drop)
+    }
+
+    /// Ends when nobody can answer any more, or when the queue is closed and all answers are sent.
+    pub(super) async fn run(mut self, mut connection: Connection) {
+        let mut base = 0;
+        loop {
+            let mut deliveries = Deliveries { base, last: base, ..Deliveries::default() };
+            let ended = self.receive(&mut connection, &mut deliveries).await;
+            self.unacknowledged.fetch_sub(deliveries.open.len() as u64, Ordering::Relaxed);
+            base = deliveries.last;
+            let Err(error) = ended else { return connection.close().await };
+            tracing::debug!(queue = self.queue, %error, "receiving connection broke");
+            drop(connection);
+            let Some(Some(new)) = self.stop.run_until_cancelled(self.reconnect()).await else { return };
+            connection = new;
+        }
+    }
+
+    async fn reconnect(&self) -> Option<Connection> {
+        while self.hand.strong_count() > 0 {
+            sleep(PAUSE).await;
+            if let Ok(mut connection) = Connection::connect(&self.config).await
+                && self.subscribe(&mut connection).await.is_ok()
+            {
+                self.hand.upgrade()?.counters.reconnects.fetch_add(1, Ordering::Relaxed);
+                return Some(connection);
+            }
+        }
+        None
+    }
+
+    async fn receive(
+        &mut self,
+        connection: &mut Connection,
+        deliveries: &mut Deliveries,
+    ) -> Result<(), Failure> {
+        let (mut answers, mut entries) = (Vec::with_capacity(BATCH), Vec::new());
+        let (mut incoming, mut redelivered, mut is_ending) = (None, false, false);
+        let mut stopped = std::pin::pin!(self.stop.clone().cancelled_owned());
+        loop {
+            let mut next_offset = self.next_offset;
+            while let Some(frame) = connection.next_frame()? {
+                match frame {
+                    Frame::Method(frame::BASIC_DELIVER, mut arguments) => {
+                        frame::short_string(&mut arguments)?;
+                        deliveries.last = deliveries.base.saturating_add(arguments.try_get_u64()?);
+                        redelivered = arguments.try_get_u8()? & 1 == 1;
+                    }
+                    Frame::Method(frame::BASIC_CANCEL, _) => {
+                        return Err(Failure::Closed(0, "the server cancelled the consumer".to_owned()));
+                    }
+                    Frame::Header(header) => incoming = Some(Incoming::new(header)?),
+                    Frame::Body(part) => incoming.as_mut().ok_or_else(frame::malformed)?.add(part),
+                    Frame::Method(..) | Frame::Heartbeat => {}
+                }
+                let Some(whole) = incoming.take_if(|incoming| incoming.is_whole()) else { continue };
+                let id = deliveries.last;
+                deliveries.open.push_back(id);
+                self.unacknowledged.fetch_add(1, Ordering::Relaxed);
+                next_offset = whole.offset.map_or(next_offset, |offset| offset.saturating_add(1));
+                if redelivered && self.drops_redelivered {
+                    answers.push(Answer::Done(id));
+                } else {
+                    entries.push(Entry { id, message: whole.message, attempt: (!redelivered).then_some(1) });
+                }
+            }
+            if !entries.is_empty()
+                && let Some(hand) = self.hand.upgrade()
+            {
+                hand.push(entries.drain(..));
+                self.next_offset = next_offset;
+            }
+            self.answer(connection, deliveries, answers.drain(..));
+            tokio::select! {
+                biased;
+                count = self.answers.recv_many(&mut answers, BATCH) => if count == 0 { return Ok(()) },
+                () = &mut stopped, if !is_ending => {
+                    self.answers.close();
+                    is_ending = true;
+                }
+                moved = connection.transfer() => moved?,
+            }
+        }
+    }
+
+    /// One frame acknowledges all deliveries that were processed in order.
+    fn answer(
+        &self,
+        connection: &mut Connection,
+        deliveries: &mut Deliveries,
+        answers: impl Iterator<Item = Answer<u64>>,
+    ) {
+        let before = deliveries.open.len();
+        let mut in_order = None;
+        for answer in answers {
+            let (Answer::Done(id) | Answer::GivenUp(id)) = answer;
+            let Ok(place) = deliveries.open.binary_search(&id) else { continue };
+            deliveries.open.remove(place);
+            let tag = id - deliveries.base;
+            match answer {
+                Answer::Done(_) if place == 0 => in_order = Some(tag),
+                Answer::Done(_) => connection.send(frame::BASIC_ACK, |to| to.u64(tag).u8(0)),
+                Answer::GivenUp(_) => {
+                    // The subscriber is gone, and the message must not come back to this channel.
+                    if !std::mem::replace(&mut deliveries.is_cancelled, true) {
+                        connection.send(frame::BASIC_CANCEL, |to| to.short(CONSUMER_TAG).u8(NO_WAIT));
+                    }
+                    connection.send(frame::BASIC_NACK, |to| to.u64(tag).u8(REQUEUE));
+                }
+            }
+        }
+        if let Some(tag) = in_order {
+            connection.send(frame::BASIC_ACK, |to| to.u64(tag).u8(MULTIPLE));
+        }
+        self.unacknowledged.fetch_sub((before - deliveries.open.len()) as u64, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,148 @@
+//! The task of a publishing connection: it sends without waiting and matches confirms by their number.
+
+use std::collections::VecDeque;
+use std::io;
+use std::sync::Arc;
+
+use bytes::Buf as _;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::connection::{Connection, Failure, timed_out};
+use super::frame::{self, Frame};
+use super::{RabbitmqConfig, content};
+use crate::outbox::Outbox;
+use crate::{Outcome, RejectReason, Token, UnknownReason};
+
+/// Messages that are written at a time.
+const BATCH: usize = 512;
+
+/// Ends when every accepted message has its outcome and no more come, or when told to stop.
+pub(super) async fn run(
+    config: Arc<RabbitmqConfig>,
+    connection: Connection,
+    outbox: Arc<Outbox>,
+    stop: CancellationToken,
+) {
+    let connect = || async {
+        let mut connection = Connection::connect(&config).await?;
+        connection.select_confirms().await.map(|()| connection)
+    };
+    let mut next = Some(connection);
+    while let Some(mut connection) = next {
+        let mut unconfirmed = Unconfirmed::default();
+        let ended = stop.run_until_cancelled(send(&config, &mut connection, &outbox, &mut unconfirmed)).await;
+        let reason = match &ended {
+            Some(Err(Failure::Broken(error))) if error.kind() == io::ErrorKind::TimedOut => {
+                UnknownReason::TimedOut
+            }
+            _ => UnknownReason::Disconnected,
+        };
+        outbox
+            .settle(unconfirmed.tokens.into_iter().flatten().map(|token| (token, Outcome::Unknown(reason))));
+        let Some(Err(error)) = ended else { return connection.close().await };
+        tracing::debug!(%error, "publishing connection broke");
+        drop(connection);
+        next = outbox.reconnect(&stop, config.answer_timeout(), connect).await;
+    }
+}
+
+async fn send(
+    config: &RabbitmqConfig,
+    connection: &mut Connection,
+    outbox: &Outbox,
+    unconfirmed: &mut Unconfirmed,
+) -> Result<(), Failure> {
+    let mut batch = Vec::with_capacity(BATCH);
+    let mut progress = Instant::now();
+    // The server returns a message that no queue takes, and then confirms it like any other.
+    let mut returned = 0_usize;
+    loop {
+        while let Some(frame) = connection.next_frame()? {
+            match frame {
+                Frame::Method(frame::BASIC_RETURN, _) => returned += 1,
+                Frame::Method(method @ (frame::BASIC_ACK | frame::BASIC_NACK), mut arguments) => {
+                    let (number, multiple) = (arguments.try_get_u64()?, arguments.try_get_u8()? & 1 == 1);
+                    outbox.settle(unconfirmed.take(number, multiple).map(|token| {
+                        let outcome = match (method, returned) {
+                            (frame::BASIC_ACK, 0) => Outcome::Acknowledged,
+                            // A queue that failed may have the message all the same, and so may the other groups'.
+                            (_, 0) => Outcome::Unknown(UnknownReason::Disconnected),
+                            _ => Outcome::Rejected(RejectReason::Refused),
+                        };
+                        returned = returned.saturating_sub(1);
+                        (token, outcome)
+                    }));
+                    unconfirmed.trim();
+                    progress = Instant::now();
+                }
+                _ => {}
+            }
+        }
+        if unconfirmed.tokens.is_empty() {
+            progress = Instant::now();
+        } else if progress.elapsed() > config.answer_timeout() {
+            return Err(timed_out());
+        }
+        if connection.output.is_empty() {
+            outbox.take(BATCH, &mut batch);
+        }
+        for (message, token) in batch.drain(..) {
+            if content::publish(&mut connection.output, &config.exchange, &message, connection.longest_frame)
+            {
+                unconfirmed.tokens.push_back(Some(token));
+            } else {
+                outbox.settle([(token, Outcome::Rejected(RejectReason::TooLarge))]);
+            }
+        }
+        let is_drained = outbox.is_drained();
+        if is_drained && unconfirmed.tokens.is_empty() {
+            return Ok(());
+        }
+        let wants_more = !is_drained && connection.output.is_empty();
+        tokio::select! {
+            biased;
+            moved = connection.transfer() => moved?,
+            () = outbox.arrived(), if wants_more => {}
+        }
+    }
+}
+
+/// Sent messages by their number on the channel, from 1. Confirms may come in any order.
+#[derive(Default)]
+struct Unconfirmed {
+    /// Messages before the first of `tokens`.
+    confirmed: u64,
+    tokens: VecDeque<Option<Token>>,
+}
+
+impl Unconfirmed {
+    fn take(&mut self, number: u64, multiple: bool) -> impl Iterator<Item = Token> {
+        let end = usize::try_from(number.saturating_sub(self.confirmed)).unwrap_or(usize::MAX);
+        let start = if multiple { 0 } else { end.saturating_sub(1) };
+        self.tokens.iter_mut().take(end).skip(start).filter_map(Option::take)
+    }
+
+    fn trim(&mut self) {
+        while self.tokens.pop_front_if(|token| token.is_none()).is_some() {
+            self.confirmed += 1;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_message_is_confirmed_once_whatever_the_order() {
+        let mut sent = Unconfirmed { confirmed: 0, tokens: (1..=5).map(|n| Some(Token(n))).collect() };
+        let confirms: [(u64, bool, &[u64]); 5] =
+            [(2, false, &[2]), (3, true, &[1, 3]), (3, false, &[]), (9, false, &[]), (5, true, &[4, 5])];
+        for (number, multiple, wanted) in confirms {
+            assert_eq!(sent.take(number, multiple).map(|token| token.0).collect::<Vec<_>>(), wanted);
+            sent.trim();
+        }
+        assert!(sent.tokens.is_empty());
+    }
+}

@@ -1,0 +1,305 @@
+//! RabbitMQ: one node, or several that find each other from a list.
+
+use std::fmt::Write as _;
+use std::io::{self, Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+use std::time::Duration;
+use std::{env, fs, thread};
+
+use futures_util::future::LocalBoxFuture;
+use queuebench_queue::address::Url;
+use queuebench_queue::client::{Client as _, Place};
+use queuebench_queue::message::Message;
+use queuebench_queue::rabbitmq::{Rabbitmq as Queue, RabbitmqConfig, inspect};
+use queuebench_queue::{Credentials, Outcome, Producer, Queue as _};
+
+use super::{Contained, Layout, Peer, Recipe, Replicas};
+use crate::error::StartError;
+use crate::external::External;
+use crate::native::{Invocation, Program, build, is_executable, on_path};
+use crate::options::StartOptions;
+use crate::probe::{NotReady, Ready, Target, repeat};
+use crate::running::Running;
+
+/// The version that is installed where there is none.
+const VERSION: &str = "4.2";
+/// The package of conda-forge, and the program in it.
+const PROGRAM: &str = "rabbitmq-server";
+/// The real program of a Linux distribution. The one on `PATH` there only starts the system's own node.
+const PACKAGED: &str = "/usr/lib/rabbitmq/bin/rabbitmq-server";
+/// The official image.
+const IMAGE: &str = "rabbitmq:4.2";
+const CONFIG_FILE: &str = "rabbitmq.conf";
+const PLUGINS_FILE: &str = "enabled_plugins";
+
+/// The server.
+#[derive(Debug)]
+pub(super) struct Rabbitmq;
+
+impl Recipe for Rabbitmq {
+    fn address_variable(&self) -> Option<&'static str> {
+        Some("AMQP_URL")
+    }
+
+    fn external(&self, address: String, lookup: &dyn Fn(&str) -> Option<String>) -> External {
+        let url = Url::read(&address);
+        let is_encrypted = url.scheme == "amqps";
+        let place = url.place.split('?').next().unwrap_or_default();
+        let (host, vhost) = place.split_once('/').unwrap_or((place, ""));
+        let port = if is_encrypted { 5671 } else { 5672 };
+        let host = if host.contains(':') { host.to_owned() } else { format!("{host}:{port}") };
+        let path_of = |name| lookup(name).map(PathBuf::from);
+        let credentials = Credentials {
+            user: url.user.or_else(|| lookup("AMQP_USER")),
+            password: url.password.map(|it| it.reveal().to_owned()).or_else(|| lookup("AMQP_PASSWORD")),
+            security_protocol: is_encrypted.then(|| "TLS".to_owned()),
+            tls_ca: path_of("AMQP_CA"),
+            tls_certificate: path_of("AMQP_CERT"),
+            tls_key: path_of("AMQP_KEY"),
+            ..Credentials::default()
+        };
+        External { address: if vhost.is_empty() { host } else { format!("{host}/{vhost}") }, credentials }
+    }
+
+    fn replicas(&self) -> Option<&dyn Replicas> {
+        Some(self)
+    }
+
+    fn version(&self) -> &'static str {
+        VERSION
+    }
+
+    fn configuration(&self, layout: &Layout) -> Vec<(&'static str, String)> {
+        let mut text = format!(
+            "listeners.tcp.default = {bind}:{port}\n\
+             distribution.listener.interface = 127.0.0.1\n\
+             cluster_name = {identity}\n\
+             loopback_users = none\n\
+             log.console.use_colors = false\n\
+             log.connection.level = warning\n",
+            bind = layout.bind,
+            port = layout.port,
+            identity = layout.identity(),
+        );
+        if !layout.membership.others.is_empty() {
+            for peer in layout.membership.all() {
+                let _ = writeln!(
+                    text,
+                    "cluster_formation.classic_config.nodes.{} = {}",
+                    peer.number,
+                    node_name(peer)
+                );
+            }
+        }
+        vec![(CONFIG_FILE, text), (PLUGINS_FILE, "[].\n".to_owned())]
+    }
+
+    fn environment(
+        &self,
+        layout: &Layout,
+        config_dir: &Path,
+    ) -> Result<Vec<(&'static str, String)>, StartError> {
+        // Whoever knows the cookie can run any code in a node.
+        static COOKIE: LazyLock<u128> = LazyLock::new(rand::random);
+        let file = |name| config_dir.join(name).display().to_string();
+        let mut variables = vec![
+            ("HOME", layout.data_dir.clone()),
+            ("ERL_CRASH_DUMP_SECONDS", "0".to_owned()),
+            ("RABBITMQ_NODENAME", node_name(&layout.membership.own)),
+            ("RABBITMQ_DIST_PORT", layout.peer_port.to_string()),
+            ("RABBITMQ_ERLANG_COOKIE", format!("{:032x}", *COOKIE)),
+            ("RABBITMQ_CONFIG_FILE", file(CONFIG_FILE)),
+            ("RABBITMQ_ENABLED_PLUGINS_FILE", file(PLUGINS_FILE)),
+            // These do not exist: the machine's own configuration must not count.
+            ("RABBITMQ_CONF_ENV_FILE", file("rabbitmq-env.conf")),
+            ("RABBITMQ_ADVANCED_CONFIG_FILE", file("advanced.config")),
+            ("RABBITMQ_CONFIG_FILES", file("conf.d")),
+            ("RABBITMQ_MNESIA_BASE", layout.data_dir.clone()),
+            ("RABBITMQ_LOG_BASE", layout.data_dir.clone()),
+            ("RABBITMQ_LOGS", "-".to_owned()),
+            // The start script then becomes the server instead of forking it, so that signals reach it.
+            ("RUNNING_UNDER_SYSTEMD", "true".to_owned()),
+        ];
+        // A container with a network of its own starts its own port mapper.
+        if layout.bind == "127.0.0.1" {
+            let port = port_mapper().map_err(StartError::io("start Erlang's port mapper"))?;
+            variables.push(("ERL_EPMD_PORT", port.to_string()));
+        }
+        Ok(variables)
+    }
+
+    fn until_ready<'a>(
+        &'a self,
+        target: &'a Target<'a>,
+        limit: Duration,
+    ) -> LocalBoxFuture<'a, Result<Ready, NotReady>> {
+        Box::pin(repeat(limit, async move || {
+            let mut said =
+                inspect(&RabbitmqConfig { connect_timeout_ms: 1_500, ..target.settings::<Queue>()? }).await?;
+            let name = said.remove("cluster_name").unwrap_or_default();
+            if target.identity.is_some_and(|identity| identity != name) {
+                return Err(format!("another server answers, `{name}`").into());
+            }
+            Ok(Ready { version: said.remove("version") })
+        }))
+    }
+
+    fn given(&self, program: &Path, _: &StartOptions) -> Result<Program, StartError> {
+        Program::given(program)
+    }
+
+    fn find<'a>(
+        &'a self,
+        options: &'a StartOptions,
+    ) -> LocalBoxFuture<'a, Result<Option<Program>, StartError>> {
+        let own = on_path(PROGRAM)
+            .filter(|path| !["/usr/sbin", "/usr/bin", "/sbin"].iter().any(|system| path.starts_with(system)));
+        let found = own
+            .or_else(|| build::installed(options, PROGRAM, VERSION, PROGRAM))
+            .or_else(|| is_executable(PACKAGED.as_ref()).then(|| PACKAGED.into()));
+        Box::pin(std::future::ready(Ok(found.map(Program::at))))
+    }
+
+    fn tool(&self, options: &StartOptions) -> Result<PathBuf, StartError> {
+        build::conda(PROGRAM, options)
+    }
+
+    fn build<'a>(&'a self, options: &'a StartOptions) -> LocalBoxFuture<'a, Result<Program, StartError>> {
+        Box::pin(async move { build::package(options, PROGRAM, VERSION, PROGRAM).await.map(Program::at) })
+    }
+
+    /// The program has no `--version`: it would start.
+    fn version_of<'a>(&'a self, _: &'a Program) -> LocalBoxFuture<'a, Option<String>> {
+        Box::pin(std::future::ready(None))
+    }
+
+    /// The start script looks for Erlang on `PATH`; conda puts it beside the script.
+    fn serve(&self, program: &Program, _: &Path) -> Invocation {
+        let beside = program.executable.with_file_name("");
+        let path = format!("{}:{}", beside.display(), env::var("PATH").unwrap_or_default());
+        Invocation { env: vec![("PATH".to_owned(), path)], ..program.call([]) }
+    }
+
+    fn images(&self) -> &'static [&'static str] {
+        &[IMAGE, super::CONDA_IMAGE]
+    }
+
+    fn contained(&self, _: &Layout, _: Option<&Program>) -> Contained {
+        Contained { entrypoint: Some(PROGRAM), ..Contained::default() }
+    }
+}
+
+impl Replicas for Rabbitmq {
+    /// AMQP cannot list nodes. They are one cluster if each of them routes a message to a queue of the first.
+    fn in_sync<'a>(&'a self, replicas: &'a [Running]) -> LocalBoxFuture<'a, Result<(), String>> {
+        let open =
+            |node: &Running| Queue::open(Queue::fresh(&Place::new("queuebench-probe", node.address())));
+        let attempt = async move {
+            let first = open(&replicas[0]).await?;
+            first.declare_group("probe").await?;
+            for node in &replicas[1..] {
+                let queue = open(node).await?;
+                let outcome = Producer::open(&queue, 1).await?.publish(Message::new("")).await?.await;
+                if outcome != Outcome::Acknowledged {
+                    return Err(format!("the node at {} has not joined", node.address()).into());
+                }
+            }
+            Ok::<_, Box<dyn std::error::Error>>(first.remove().await?)
+        };
+        Box::pin(async { attempt.await.map_err(|error| error.to_string()) })
+    }
+
+    /// AMQP does not name leaders either, but the node that becomes one logs it.
+    fn leader<'a>(&'a self, replicas: &'a [Running], queue: &'a str) -> LocalBoxFuture<'a, Option<usize>> {
+        let terms = replicas.iter().enumerate().filter_map(|(index, node)| {
+            let log = fs::read(node.log_path()?).ok()?;
+            Some((last_term_led(&String::from_utf8_lossy(&log), queue)?, index))
+        });
+        Box::pin(std::future::ready(terms.max().map(|(_, index)| index)))
+    }
+}
+
+/// The latest term in which the node led a quorum queue, or wrote a stream, behind this exchange.
+fn last_term_led(log: &str, exchange: &str) -> Option<u64> {
+    let (quorum, stream) = (format!("'{exchange}."), format!("{exchange}_stream"));
+    let terms = log.lines().filter_map(|line| match line {
+        _ if line.contains(&quorum) => line.split_once("-> leader in term: "),
+        _ if line.contains(&stream) && line.contains("started writer") => line.rsplit_once(" in "),
+        _ => None,
+    });
+    terms.filter_map(|(_, term)| term.split(' ').next()?.parse().ok()).max()
+}
+
+/// A node is named after the port at which the others reach it.
+fn node_name(peer: &Peer) -> String {
+    format!("qb-{}@localhost", peer.peer_address.rsplit(':').next().unwrap_or_default())
+}
+
+/// Stands in for `epmd`, which would outlive the run as a daemon and lead nodes past our proxies. One thread serves all
+/// nodes until this process ends; returns its port.
+fn port_mapper() -> io::Result<u16> {
+    static PORT: parking_lot::Mutex<Option<u16>> = parking_lot::Mutex::new(None);
+    let mut port = PORT.lock();
+    if let Some(port) = *port {
+        return Ok(port);
+    }
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let number = listener.local_addr()?.port();
+    thread::Builder::new().name("port-mapper".to_owned()).spawn(move || {
+        // A node counts as registered for as long as its connection stays open.
+        let mut registered = Vec::<TcpStream>::new();
+        for stream in listener.incoming().flatten() {
+            registered.retain(|node| {
+                node.peek(&mut [0]).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+            });
+            registered.extend(map_port(stream).ok().flatten());
+        }
+    })?;
+    Ok(*port.insert(number))
+}
+
+/// Answers one request of the EPMD protocol; returns the connection of a node that registered.
+fn map_port(mut stream: TcpStream) -> io::Result<Option<TcpStream>> {
+    const REGISTER: u8 = 120;
+    const REGISTERED: [u8; 2] = [118, 0];
+    const FIND: u8 = 122;
+    const FOUND: [u8; 2] = [119, 0];
+    const NORMAL_NODE_OF_VERSION_6: [u8; 6] = [77, 0, 0, 6, 0, 5];
+    stream.set_read_timeout(Some(Duration::from_secs(2)))?;
+    let mut length = [0; 2];
+    stream.read_exact(&mut length)?;
+    let mut request = vec![0; u16::from_be_bytes(length).into()];
+    stream.read_exact(&mut request)?;
+    match &request[..] {
+        [REGISTER, ..] => {
+            let incarnation: u32 = rand::random_range(4..u32::MAX);
+            stream.write_all(&[&REGISTERED[..], &incarnation.to_be_bytes()].concat())?;
+            stream.set_nonblocking(true)?;
+            return Ok(Some(stream));
+        }
+        [FIND, b'q', b'b', b'-', port @ ..] => {
+            let port: u16 = String::from_utf8_lossy(port).parse().map_err(io::Error::other)?;
+            stream
+                .write_all(&[&FOUND[..], &port.to_be_bytes(), &NORMAL_NODE_OF_VERSION_6, &[0; 4]].concat())?;
+        }
+        [FIND, ..] => stream.write_all(&[FOUND[0], 1])?,
+        // The list of names: none.
+        _ => stream.write_all(&u32::from(stream.local_addr()?.port()).to_be_bytes())?,
+    }
+    Ok(None)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_url_names_the_server_and_the_way_in() {
+        let external = Rabbitmq.external("amqps://me:s%40cret@host/%2f?heartbeat=5".to_owned(), &|_| None);
+        let config = Queue::fresh(&Place::new("q", &external.address));
+        assert_eq!((config.address.as_str(), config.vhost.as_str()), ("host:5671", "/"));
+        assert_eq!(external.credentials.password.as_deref(), Some("s@cret"));
+    }
+}

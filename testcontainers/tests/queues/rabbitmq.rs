@@ -1,0 +1,32 @@
+//! RabbitMQ.
+
+use queuebench_queue::message::Message;
+use queuebench_queue::rabbitmq::Rabbitmq;
+use queuebench_queue::{Durability, Outcome, Producer, Queue, RejectReason};
+use serde_json::json;
+
+use crate::common::{Queues, open, server, speaks_tls};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn quorum_queues_and_streams_conform_and_keep_what_they_confirmed() {
+    let Some(server) = server("rabbitmq", Durability::ProcessCrash).await else { return };
+    for kind in ["quorum", "stream"] {
+        let mut queues =
+            Queues::<Rabbitmq>::new(server.address(), json!({ "kind": kind, "max_payload_bytes": 1 << 20 }));
+        (queues.can.depth, queues.can.max_payload_bytes) = (kind == "quorum", Some(1 << 20));
+        queues.conform(&server).await;
+    }
+    speaks_tls::<Rabbitmq>(&server, false).await;
+
+    let refused = open::<Rabbitmq>(server.address(), &json!({ "password": "wrong" })).await;
+    assert_eq!(refused.unwrap_err().to_string(), "rabbitmq: the server refused the log-in");
+
+    // The server confirms a message that it routes nowhere.
+    let queue = open::<Rabbitmq>(server.address(), &json!({})).await.unwrap();
+    let producer = Producer::open(&queue, 1).await.unwrap();
+    let publish = async || producer.publish(Message::new("x")).await.unwrap().await;
+    assert_eq!(publish().await, Outcome::Rejected(RejectReason::Refused));
+    queue.declare_group("later").await.unwrap();
+    assert_eq!(publish().await, Outcome::Acknowledged);
+    assert_eq!(queue.effective_settings().await.unwrap()["x-queue-type"], "quorum");
+}
