@@ -20,7 +20,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
+use criterion::{BenchmarkId, Criterion, Throughput, criterion_group};
 use openraft::{
     EntryPayload, LogId,
     impls::leader_id_adv::LeaderId,
@@ -188,4 +188,10 @@ fn group_commit(c: &mut Criterion) {
 }
 
 criterion_group!(benches, append, group_commit);
-criterion_main!(benches);
+
+/// `cargo bench` runs this bench last.
+fn main() {
+    benches();
+    Criterion::default().configure_from_args().final_summary();
+    queuebench_benches::print_page();
+}

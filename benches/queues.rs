@@ -1,0 +1,133 @@
+//! Every backend of the registry on its real server: publishing, consuming, and the round trip of one message.
+//!
+//! ```text
+//! cargo bench --bench queues -- --save-baseline before
+//! cargo bench --bench queues -- --baseline before nats
+//! ```
+//!
+//! Servers are started as containers or child processes, never taken from the environment. These loops are closed:
+//! for latency at a given rate, use `cargo compare-queues`.
+
+#![expect(clippy::print_stdout, reason = "a bench names what it leaves out")]
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use criterion::{Criterion, SamplingMode, Throughput};
+use queuebench::queue::client::Place;
+use queuebench::queue::message::Message;
+use queuebench::queue::{
+    Acknowledge, AnyQueue, Delivery as _, Durability, Outcome, Producer, Queue, QueueConfig,
+    SubscribeOptions, Subscriber as _,
+};
+use queuebench_testcontainers::{Running, StartOptions, start};
+use tokio::time::timeout;
+
+type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
+
+/// Far more than a subscriber prefetches, so that consuming asks the server.
+const BATCH: usize = 5_000;
+const PREFETCH: usize = 500;
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// Name, messages of an iteration, and what counts of its two times: publishing and consuming.
+type Case = (&'static str, usize, fn([Duration; 2]) -> Duration);
+
+const CASES: [Case; 3] = [
+    ("publish", BATCH, |[publish, _]| publish),
+    ("consume", BATCH, |[_, consume]| consume),
+    ("round-trip", 1, |[publish, consume]| publish + consume),
+];
+
+struct Subject {
+    producer: Producer<<AnyQueue as Queue>::Publisher>,
+    subscriber: <AnyQueue as Queue>::Subscriber,
+    queue: AnyQueue,
+    server: Option<Running>,
+}
+
+impl Subject {
+    async fn start(backend: &str) -> Result<Self> {
+        let server = match backend.parse() {
+            Ok(server) => {
+                Some(start(server, StartOptions { external: None, ..StartOptions::from_env(server) }).await?)
+            }
+            Err(_) => None,
+        };
+        let place = Place::new("bench", server.as_ref().map_or("", Running::address));
+        let place = Place { in_flight: BATCH, durability: Durability::ProcessCrash, ..place };
+        let queue = Box::pin(QueueConfig::fresh(backend, &place).ok_or("no such backend")?.open()).await?;
+        let options = SubscribeOptions {
+            group: "bench".to_owned(),
+            prefetch: PREFETCH,
+            acknowledge: Acknowledge::Explicit,
+        };
+        Ok(Self {
+            subscriber: queue.subscriber(options).await?,
+            producer: Producer::open(&queue, BATCH).await?,
+            queue,
+            server,
+        })
+    }
+
+    /// Publishes `count` messages of 256 B until all are acknowledged, then consumes and acknowledges them.
+    async fn cycle(&mut self, count: usize) -> Result<[Duration; 2]> {
+        let (mut sent, mut deliveries) = (Vec::with_capacity(count), Vec::with_capacity(count.min(PREFETCH)));
+        let begin = Instant::now();
+        for _ in 0..count {
+            sent.push(self.producer.publish(Message::new(Bytes::from_static(&[7; 256]))).await?);
+        }
+        for outcome in sent {
+            assert_eq!(outcome.await, Outcome::Acknowledged);
+        }
+        let (published, mut left) = (Instant::now(), count);
+        while left > 0 {
+            left -= self.subscriber.recv_batch(left.min(PREFETCH), &mut deliveries).await?;
+            for delivery in deliveries.drain(..) {
+                delivery.ack().await?;
+            }
+        }
+        Ok([published - begin, published.elapsed()])
+    }
+}
+
+fn main() -> Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let criterion =
+        Criterion::default().sample_size(10).nresamples(10_000).warm_up_time(Duration::from_secs(2));
+    let mut criterion = criterion.measurement_time(Duration::from_secs(3)).configure_from_args();
+    let mut subjects = Vec::new();
+    for backend in QueueConfig::SINGLE {
+        match runtime.block_on(Subject::start(backend)) {
+            Ok(subject) => subjects.push(subject),
+            Err(error) => println!("{backend} is left out: {error}"),
+        }
+    }
+    for (name, count, counted) in CASES {
+        let mut group = criterion.benchmark_group(format!("queues-{name}"));
+        group.sampling_mode(SamplingMode::Flat).throughput(Throughput::Elements(count as u64));
+        for subject in &mut subjects {
+            group.bench_function(subject.queue.backend(), |bencher| {
+                bencher.iter_custom(|iterations| {
+                    let sample = async {
+                        let mut sum = Duration::ZERO;
+                        for _ in 0..iterations {
+                            sum += counted(timeout(LIMIT, subject.cycle(count)).await??);
+                        }
+                        Result::Ok(sum)
+                    };
+                    runtime.block_on(sample).expect("the queue carries every message")
+                });
+            });
+        }
+    }
+    for subject in subjects {
+        runtime.block_on(subject.queue.close(LIMIT))?;
+        if let Some(server) = &subject.server {
+            runtime.block_on(server.stop(LIMIT))?;
+        }
+    }
+    criterion.final_summary();
+    queuebench_benches::print_page();
+    Ok(())
+}
