@@ -13,9 +13,9 @@ mod callbacks;
 pub mod change;
 mod clock;
 pub mod consensus;
-mod driver;
 mod join;
 pub mod query;
+mod reconciler;
 #[cfg(test)]
 mod tests;
 mod watcher;
@@ -238,8 +238,8 @@ impl ClusterKit {
         kit.spawn(http::serve_raft(kit.clone(), raft_listener, kit.0.stop.clone()));
         front.open(kit.clone());
         kit.spawn(clock::run(kit.clone()));
-        kit.spawn(driver::run(kit.clone()));
-        kit.spawn(driver::export(kit.clone()));
+        kit.spawn(reconciler::run(kit.clone()));
+        kit.spawn(reconciler::export(kit.clone()));
         kit.spawn(join::run(kit.clone()));
         kit.spawn(watcher::run(kit.clone()));
         kit.spawn(whereabouts::run(kit.clone()));
@@ -269,7 +269,7 @@ impl ClusterKit {
         if tokio::time::timeout(HOOKS_TIMEOUT, self.0.tasks.wait()).await.is_err() {
             self.abandon_hooks().await;
         }
-        driver::write_export(self).await;
+        reconciler::write_export(self).await;
     }
 
     /// Waits for hooks no longer, and notes what they are to be told after the next start.

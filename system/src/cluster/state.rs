@@ -6,9 +6,9 @@
 //! [`MAX_DEPARTED`] remembered former members, and those of [`CustomData`] and [`Leases`].
 
 mod data;
-mod held;
 mod leases;
 mod members;
+mod partition_bitmap;
 mod partitions;
 
 use std::{
@@ -56,7 +56,7 @@ pub struct Departed {
     /// Why: only a node that was removed for its silence comes back by itself.
     pub reason: LeaveReason,
     /// What it was in charge of.
-    #[serde(with = "held")]
+    #[serde(with = "partition_bitmap")]
     pub partitions: Vec<PartitionId>,
 }
 

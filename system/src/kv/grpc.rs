@@ -18,8 +18,8 @@ use tower::ServiceExt as _;
 
 use super::{
     access::{Access, Caller, audit},
+    admission::{BODY_TIMEOUT, Taken},
     http::Api,
-    room::{BODY_TIMEOUT, Taken},
     service::{Kv, REQUEST_BYTES_MAX},
 };
 use queuebench_raft::{

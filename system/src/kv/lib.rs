@@ -3,7 +3,7 @@
 //! Keys have revisions as in etcd: one counter for the whole store, a creation and a modification revision
 //! and a version per key, and history until it is compacted. Read in this order: [`command`] (what is
 //! replicated), [`store`] (what it does to the state, a plain data structure), [`machine`],
-//! `snapshot` (its form on disk), [`service`] (writes and reads with their limits), `integrity` (whether all
+//! `snapshot` (its form on disk), [`service`] (writes and reads with their limits), `consistency_check` (whether all
 //! members have the same state), `forward` (writes at a member that does not lead), `http` and [`grpc`] (the
 //! APIs), [`server`], [`client`].
 //!
@@ -30,16 +30,16 @@
 //! ```
 
 mod access;
+mod admission;
 pub mod client;
 pub mod command;
+mod consistency_check;
 mod forward;
 pub mod grpc;
 mod http;
-mod integrity;
 pub mod machine;
 mod members;
 pub mod program;
-mod room;
 pub mod server;
 pub mod service;
 mod snapshot;

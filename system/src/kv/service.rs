@@ -12,10 +12,10 @@ use prost::Message;
 use tokio::task::JoinSet;
 
 use super::{
+    admission::Room,
     command::{Action, Alarm, Answer, Command, Refusal},
-    integrity,
+    consistency_check,
     machine::KvMachine,
-    room::Room,
     store::{KeyValue, RevisionError, Store},
     traces::Traces,
 };
@@ -127,7 +127,7 @@ impl Kv {
             unknown: proposals("unknown"),
             duties: parking_lot::Mutex::default(),
         });
-        kv.duties.lock().spawn(integrity::run(Arc::downgrade(&kv)));
+        kv.duties.lock().spawn(consistency_check::run(Arc::downgrade(&kv)));
         if limits.history_revisions > 0 {
             kv.duties.lock().spawn(compaction::run(Arc::downgrade(&kv)));
         }

@@ -26,17 +26,17 @@ use super::http::{cannot_listen, service_metrics, tls};
 use super::upstream::Upstream;
 use queuebench_service::telemetry::metrics::Registry;
 
+mod admin_port;
 mod counters;
 mod guard;
 mod headers;
-mod inside;
 mod relay;
 mod route;
 mod status;
 mod sum;
 
+use admin_port::Inside;
 use counters::Counters;
-use inside::Inside;
 use route::Route;
 use status::Questions;
 
@@ -113,7 +113,7 @@ pub async fn start(config: GatewayConfig) -> io::Result<Gateway> {
         };
         let metrics_address = match inner.config.metrics_port {
             Some(port) => {
-                let server = inside::server(port, &inner.config.server);
+                let server = admin_port::server(port, &inner.config.server);
                 let (service, lifecycle) = (Arc::new(Inside(Arc::clone(&inner))), inner.lifecycle.clone());
                 // Its connections are not those of clients, whose number the gateway's own metrics tell.
                 let registry = Registry::default();

@@ -33,7 +33,7 @@ use queuebench_service::listen::listen;
 use queuebench_service::telemetry::metrics::Registry;
 
 mod arriving;
-mod door;
+mod auth;
 mod incoming;
 mod metrics;
 mod service;
@@ -53,7 +53,7 @@ pub mod proto {
     pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!("generated/diplom.v1.bin");
 }
 
-use door::Door;
+use auth::Authenticator;
 use metrics::CallMetrics;
 use proto::ingest_service_server::IngestServiceServer;
 use service::Calls;
@@ -133,7 +133,7 @@ pub async fn start(config: GrpcConfig) -> Result<GrpcServer, StartError> {
     let (health, health_service) = tonic_health::server::health_reporter();
     let guard = Arc::new(Guard::new(&config.guard()));
     let asks_for_token = guard.asks_for_token();
-    let door = Door::new(&guard, &inner.registry);
+    let door = Authenticator::new(&guard, &inner.registry);
     let admission = Admission::new(config.http.max_in_flight, config.http.max_in_flight_bytes);
     admission.show(&inner.registry);
     let bounded = arriving::bounded(Arc::clone(&guard), Arc::clone(&admission), config.http.body_timeout());

@@ -15,9 +15,9 @@ use base64::engine::general_purpose::STANDARD;
 use serde::de::{self, Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-mod mend;
+mod surrogates;
 
-use mend::mended;
+use surrogates::mended;
 
 /// Free labels, sorted by name; of two equal names the later one counts.
 pub type Metadata<'a> = BTreeMap<Cow<'a, str>, Cow<'a, str>>;

@@ -1,7 +1,7 @@
 //! Messages in the hands of a subscriber's consumers, and the answers to them: for backends whose protocol we speak
 //! ourselves, where `I` names a message at the server.
 //!
-//! Answers go to a task of the subscriber, its keeper, which tells the server many at once.
+//! Answers go to the subscriber's task, which tells the server many at once.
 
 use std::collections::{HashMap, VecDeque};
 use std::fmt::Debug;
@@ -33,7 +33,7 @@ pub(crate) struct Entry<I> {
     pub(crate) attempt: Option<u32>,
 }
 
-/// What the keeper of a subscriber's messages tells the server.
+/// What a subscriber's task tells the server.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Answer<I> {
     /// Processed.
@@ -144,7 +144,7 @@ impl<I: Name> Hand<I> {
 
     fn give_up(&self, id: I) {
         self.held.lock().remove(&id);
-        // The keeper is there for as long as the queue is; after that the server gives it to others in time.
+        // The task is there for as long as the queue is; after that the server gives it to others in time.
         let _ = self.answers.send(Answer::GivenUp(id));
     }
 
@@ -244,16 +244,16 @@ impl<I: Name> Drop for InHand<I> {
     }
 }
 
-/// A subscriber to whom everything is handed over by its keeper.
+/// A subscriber whose task prefetches all its messages.
 #[derive(Debug)]
-pub struct Taker<I: Name> {
+pub struct PrefetchSubscriber<I: Name> {
     pub(crate) hand: Arc<Hand<I>>,
     pub(crate) closed: CancellationToken,
     /// Whether other subscribers take from the same hand, which then outlives this one.
     pub(crate) is_shared: bool,
 }
 
-impl<I: Name> Subscriber for Taker<I> {
+impl<I: Name> Subscriber for PrefetchSubscriber<I> {
     type Delivery = InHand<I>;
 
     async fn recv_batch(&mut self, max: usize, into: &mut Vec<InHand<I>>) -> Result<usize, SubscribeError> {
@@ -279,7 +279,7 @@ impl<I: Name> Subscriber for Taker<I> {
     }
 }
 
-impl<I: Name> Drop for Taker<I> {
+impl<I: Name> Drop for PrefetchSubscriber<I> {
     fn drop(&mut self) {
         if self.is_shared {
             self.hand.changed.notify_one();

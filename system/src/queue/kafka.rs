@@ -28,6 +28,7 @@ mod blocking;
 mod client;
 mod config;
 mod counters;
+mod in_flight_limit;
 mod membership;
 #[cfg(test)]
 mod mock;
@@ -41,7 +42,6 @@ mod stock;
 mod subscriber;
 mod tracker;
 mod transaction;
-mod window;
 
 pub use super::secret::Secret;
 pub use config::{Compression, KafkaConfig, Sasl, SaslMechanism, Tls, Transactions};

@@ -30,8 +30,8 @@ use tokio::time::timeout;
 
 mod client;
 mod config;
-mod keeper;
-mod link;
+mod connection;
+mod consumer;
 mod publisher;
 mod sql;
 
@@ -40,13 +40,13 @@ pub use super::wire::Tls;
 pub use config::{PostgresAck, PostgresConfig};
 
 use crate::connections::Connections;
-use crate::hand::{Hand, InHand, Taker};
+use crate::hand::{Hand, InHand, PrefetchSubscriber};
 use crate::outbox::OutboxPublisher;
 use crate::{
     Acknowledge, Completions, DeliveryPromise, Depth, Durability, Promise, Queue, QueueError, Statistics,
     Storage, SubscribeOptions,
 };
-use keeper::Keeper;
+use consumer::Consumer;
 use publisher::Sender;
 
 const BACKEND: &str = "postgres";
@@ -69,7 +69,7 @@ const EVIDENCE: [&str; 8] = [
 /// # Errors
 /// As [`Postgres::open`].
 pub async fn inspect(config: &PostgresConfig) -> Result<BTreeMap<String, String>, QueueError> {
-    let client = link::open(config, None).await?;
+    let client = connection::open(config, None).await?;
     let mut said = BTreeMap::new();
     for name in ["server_version", "cluster_name"] {
         let row = client.query_one(&format!("SHOW {name}"), &[]).await;
@@ -82,7 +82,7 @@ pub async fn inspect(config: &PostgresConfig) -> Result<BTreeMap<String, String>
 }
 
 /// Receives from a table.
-pub type PostgresSubscriber = Taker<i64>;
+pub type PostgresSubscriber = PrefetchSubscriber<i64>;
 /// A message in a consumer's hands. Dropped without an answer, it comes again at once.
 pub type PostgresDelivery = InHand<i64>;
 
@@ -106,8 +106,8 @@ impl Postgres {
     /// [`QueueError::Unreachable`] when it does not answer in time, else [`QueueError::Failed`].
     pub async fn open(config: PostgresConfig) -> Result<Self, QueueError> {
         config.validate()?;
-        let control = link::open(&config, None).await?;
-        let wrong = |error: tokio_postgres::Error| failed(&link::Failure::from(error).to_string());
+        let control = connection::open(&config, None).await?;
+        let wrong = |error: tokio_postgres::Error| failed(&connection::Failure::from(error).to_string());
         if config.durability == Durability::PowerLoss {
             let fsync: String = control.query_one("SHOW fsync", &[]).await.map_err(wrong)?.get(0);
             if fsync != "on" {
@@ -146,7 +146,7 @@ impl Postgres {
     async fn control(&self) -> Result<tokio::sync::MutexGuard<'_, tokio_postgres::Client>, QueueError> {
         let mut control = self.control.lock().await;
         if control.is_closed() {
-            *control = link::open(&self.config, None).await?;
+            *control = connection::open(&self.config, None).await?;
         }
         Ok(control)
     }
@@ -157,8 +157,8 @@ impl Postgres {
         answer: impl Future<Output = Result<T, tokio_postgres::Error>>,
     ) -> Result<T, QueueError> {
         match timeout(self.config.answer_timeout(), answer).await {
-            Ok(answer) => answer.map_err(|error| failed(&link::Failure::from(error).to_string())),
-            Err(_) => Err(failed(&link::Failure::Late(self.config.answer_timeout()).to_string())),
+            Ok(answer) => answer.map_err(|error| failed(&connection::Failure::from(error).to_string())),
+            Err(_) => Err(failed(&connection::Failure::Late(self.config.answer_timeout()).to_string())),
         }
     }
 }
@@ -182,7 +182,7 @@ impl Queue for Postgres {
 
     async fn publisher(&self, completions: Arc<dyn Completions>) -> Result<OutboxPublisher, QueueError> {
         self.connections.check_open()?;
-        let client = link::open(&self.config, None).await?;
+        let client = connection::open(&self.config, None).await?;
         let config = Arc::clone(&self.config);
         self.connections.publisher(
             config.max_in_flight,
@@ -207,9 +207,9 @@ impl Queue for Postgres {
             }
         }
         let heard = Arc::new(Notify::new());
-        let client = link::open(&self.config, Some(Arc::clone(&heard))).await?;
+        let client = connection::open(&self.config, Some(Arc::clone(&heard))).await?;
         let (hand, answers) = Hand::new(BACKEND, true, Arc::clone(&self.connections.counters));
-        let keeper = Keeper {
+        let consumer = Consumer {
             config: Arc::clone(&self.config),
             hand: Arc::downgrade(&hand),
             answers,
@@ -219,8 +219,8 @@ impl Queue for Postgres {
             closed: self.connections.closed.clone(),
             stop: self.connections.stop.clone(),
         };
-        self.connections.tasks.spawn(keeper.run(client));
-        Ok(Taker { hand, closed: self.connections.closed.clone(), is_shared: false })
+        self.connections.tasks.spawn(consumer.run(client));
+        Ok(PrefetchSubscriber { hand, closed: self.connections.closed.clone(), is_shared: false })
     }
 
     async fn depth(&self) -> Result<Depth, QueueError> {

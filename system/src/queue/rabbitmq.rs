@@ -21,6 +21,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::time::{Instant, sleep_until};
 
 mod config;
 mod connection;
@@ -34,7 +35,7 @@ pub use super::wire::Tls;
 pub use config::{RabbitmqConfig, RabbitmqKind};
 
 use crate::connections::Connections;
-use crate::hand::{Hand, Taker};
+use crate::hand::{Hand, PrefetchSubscriber};
 use crate::{
     Acknowledge, Completions, DeliveryPromise, Depth, OutboxPublisher, Promise, Queue, QueueError,
     Statistics, SubscribeOptions,
@@ -43,6 +44,17 @@ use connection::{Connection, Failure};
 use consumer::Consumer;
 
 const BACKEND: &str = "rabbitmq";
+
+/// RabbitMQ 4.2 saves the name of a new quorum queue late. Killed before that, a single node comes back without the
+/// queue's log ("name_not_registered") and never serves it again. So publishers wait until a queue is this old.
+const REGISTERED_AFTER: Duration = Duration::from_millis(1_500);
+
+#[derive(Debug, Default)]
+struct Queues {
+    used: BTreeSet<String>,
+    /// Those that were not there before, and when we created them.
+    created: BTreeMap<String, Instant>,
+}
 
 /// What a server says of itself when a client connects: `version`, `cluster_name`, `platform`.
 ///
@@ -56,7 +68,7 @@ pub async fn inspect(config: &RabbitmqConfig) -> Result<BTreeMap<String, String>
 }
 
 /// Receives from a quorum queue or a stream.
-pub type RabbitmqSubscriber = Taker<u64>;
+pub type RabbitmqSubscriber = PrefetchSubscriber<u64>;
 
 /// One exchange, the queues behind it, and our connections to the server.
 #[derive(Debug)]
@@ -64,8 +76,7 @@ pub struct Rabbitmq {
     config: Arc<RabbitmqConfig>,
     /// Whether the exchange was not there before.
     created: bool,
-    /// The queues that we use, and those of them that we created.
-    queues: Mutex<(BTreeSet<String>, BTreeSet<String>)>,
+    queues: Mutex<Queues>,
     /// A stream has one reader for each group.
     readers: Box<tokio::sync::Mutex<BTreeMap<String, Arc<Hand<u64>>>>>,
     /// AMQP does not report unacknowledged messages, so the consumers count theirs here.
@@ -103,10 +114,10 @@ impl Rabbitmq {
         let queue = self.config.queue_of(group)?;
         if connection.ready_messages(&queue).await?.is_none() {
             connection.declare_queue(&queue, &self.config).await?;
-            self.queues.lock().1.insert(queue.clone());
+            self.queues.lock().created.insert(queue.clone(), Instant::now());
         }
         connection.bind(&queue, &self.config.exchange).await?;
-        self.queues.lock().0.insert(queue.clone());
+        self.queues.lock().used.insert(queue.clone());
         Ok(queue)
     }
 
@@ -151,6 +162,10 @@ impl Queue for Rabbitmq {
 
     async fn publisher(&self, completions: Arc<dyn Completions>) -> Result<OutboxPublisher, QueueError> {
         self.connections.check_open()?;
+        let newest = self.queues.lock().created.values().max().copied();
+        if let Some(created) = newest.filter(|_| self.config.kind == RabbitmqKind::Quorum) {
+            sleep_until(created + REGISTERED_AFTER).await;
+        }
         let mut connection = Connection::open(&self.config).await?;
         connection.select_confirms().await?;
         let config = Arc::clone(&self.config);
@@ -177,7 +192,7 @@ impl Queue for Rabbitmq {
         if is_shared {
             readers.insert(options.group, Arc::clone(&hand));
         }
-        Ok(Taker { hand, closed: self.connections.closed.clone(), is_shared })
+        Ok(PrefetchSubscriber { hand, closed: self.connections.closed.clone(), is_shared })
     }
 
     async fn declare_group(&self, group: &str) -> Result<(), QueueError> {
@@ -194,7 +209,7 @@ impl Queue for Rabbitmq {
             return Ok(Depth::default());
         }
         let mut connection = Connection::open(&self.config).await?;
-        let queues = self.queues.lock().0.clone();
+        let queues = self.queues.lock().used.clone();
         let mut ready = 0;
         for queue in &queues {
             ready = ready.max(connection.ready_messages(queue).await?.unwrap_or(0));
@@ -211,7 +226,7 @@ impl Queue for Rabbitmq {
     async fn effective_settings(&self) -> Result<BTreeMap<String, String>, QueueError> {
         let mut connection = Connection::open(&self.config).await?;
         let mut settings = connection.properties.clone();
-        let queue = self.queues.lock().0.first().cloned();
+        let queue = self.queues.lock().used.first().cloned();
         if let Some(queue) = queue {
             connection.declare_queue(&queue, &self.config).await?;
             settings.insert("x-queue-type".to_owned(), self.config.kind.name().to_owned());
@@ -226,8 +241,8 @@ impl Queue for Rabbitmq {
 
     async fn remove(&self) -> Result<(), QueueError> {
         let mut connection = Connection::open(&self.config).await?;
-        let created = self.queues.lock().1.clone();
-        for queue in &created {
+        let created = self.queues.lock().created.clone();
+        for queue in created.keys() {
             connection.delete(frame::QUEUE_DELETE, queue).await?;
         }
         if self.created {

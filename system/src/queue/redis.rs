@@ -29,12 +29,12 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
+mod acknowledger;
 mod client;
 mod config;
+mod connection;
 mod control;
 mod entry;
-mod keeper;
-mod link;
 mod publisher;
 mod resp;
 mod subscriber;
@@ -52,9 +52,9 @@ use crate::{
     Acknowledge, Completions, DeliveryPromise, Depth, Promise, Queue, QueueError, Statistics,
     SubscribeOptions,
 };
+use acknowledger::Acknowledger;
+use connection::Connection;
 use control::Control;
-use keeper::Keeper;
-use link::Link;
 use publisher::Sender;
 
 const BACKEND: &str = "redis";
@@ -140,13 +140,13 @@ impl Queue for Redis {
 
     async fn publisher(&self, completions: Arc<dyn Completions>) -> Result<OutboxPublisher, QueueError> {
         self.connections.check_open()?;
-        let link = Link::open(&self.config).await?;
+        let connection = Connection::open(&self.config).await?;
         let config = Arc::clone(&self.config);
         self.connections.publisher(
             config.max_in_flight,
             config::LONGEST_PAYLOAD,
             completions,
-            |outbox, stop| Sender { config, outbox, stop }.run(link),
+            |outbox, stop| Sender { config, outbox, stop }.run(connection),
         )
     }
 
@@ -163,10 +163,11 @@ impl Queue for Redis {
         self.groups.lock().insert(group.clone());
         let number = self.subscribers.fetch_add(1, Ordering::Relaxed);
         let consumer = format!("queuebench-{}-{number}", uuid::Uuid::new_v4().simple());
-        let (link, telling) = tokio::try_join!(Link::open(&self.config), Link::open(&self.config))?;
+        let (connection, telling) =
+            tokio::try_join!(Connection::open(&self.config), Connection::open(&self.config))?;
         let is_answered = acknowledge == Acknowledge::Explicit;
         let (hand, answers) = Hand::new(BACKEND, is_answered, Arc::clone(&self.connections.counters));
-        let keeper = Keeper {
+        let acknowledger = Acknowledger {
             config: Arc::clone(&self.config),
             group: group.clone(),
             consumer: consumer.clone(),
@@ -175,7 +176,7 @@ impl Queue for Redis {
             prefetch,
             stop: self.connections.stop.clone(),
         };
-        self.connections.tasks.spawn(keeper.run(telling));
+        self.connections.tasks.spawn(acknowledger.run(telling));
         let mut check = interval(Duration::from_millis(250));
         check.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Ok(RedisSubscriber {
@@ -183,7 +184,7 @@ impl Queue for Redis {
             group,
             consumer,
             hand,
-            link: Some(link),
+            connection: Some(connection),
             is_asked: false,
             fetched: VecDeque::new(),
             prefetch,

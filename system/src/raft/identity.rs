@@ -87,7 +87,7 @@ pub enum Membership {
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-struct Met {
+struct KnownPeer {
     incarnation: u64,
     name: String,
     /// Its newest start that this node knows of.
@@ -98,7 +98,7 @@ struct Met {
     set_back: bool,
 }
 
-impl Met {
+impl KnownPeer {
     /// Why a peer must not be talked to that now says this of itself.
     fn refuse(&self, node: NodeId, incarnation: u64) -> Result<(), WireError> {
         let what = if self.incarnation != incarnation {
@@ -122,7 +122,7 @@ struct Meta {
     name: String,
     incarnation: u64,
     cluster: Option<u64>,
-    met: BTreeMap<NodeId, Met>,
+    met: BTreeMap<NodeId, KnownPeer>,
     /// Whether there was a log, which must then be found again.
     #[serde(default)]
     begun: bool,
@@ -168,7 +168,7 @@ pub struct Identity {
 }
 
 #[derive(Default)]
-struct Evidence(OnceLock<Acknowledged>);
+struct Evidence(OnceLock<(Acknowledged, Box<dyn Fn() -> bool + Send + Sync>)>);
 
 impl fmt::Debug for Evidence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -347,7 +347,7 @@ impl Identity {
     }
 
     pub(crate) fn greet<T>(&self, who: T) -> Greeting<T> {
-        Greeting { who, starts: Some(self.starts.clone()), place: *self.place.lock() }
+        Greeting { who, starts: Some(self.starts.clone()), place: self.place_now() }
     }
 
     /// What a peer said of its place when it was met last.
@@ -355,12 +355,21 @@ impl Identity {
         self.places.lock().get(&peer).copied().unwrap_or_default()
     }
 
-    /// By what this node knows how far its followers were when they ended.
+    /// By what this node knows how far its followers were when they ended, and whether it has a cluster.
     pub(crate) fn know_acknowledged(
         &self,
         acknowledged: impl Fn(NodeId) -> Option<u64> + Send + Sync + 'static,
+        has_members: impl Fn() -> bool + Send + Sync + 'static,
     ) {
-        let _ = self.acknowledged.0.set(Box::new(acknowledged));
+        let _ = self.acknowledged.0.set((Box::new(acknowledged), Box::new(has_members)));
+    }
+
+    /// Asks Raft at this moment: a cluster can acknowledge writes within milliseconds of its founding.
+    fn place_now(&self) -> Place {
+        let founded = self.acknowledged.0.get().is_some_and(|(_, has_members)| has_members());
+        let mut place = self.place.lock();
+        place.founded |= founded;
+        *place
     }
 
     pub(crate) fn is_introduced(&self) -> bool {
@@ -386,7 +395,7 @@ impl Identity {
     /// Whether a peer, as this node remembers it, has lost what it once acknowledged.
     pub(crate) fn has_lost(&self, peer: &Hello) -> bool {
         let meta = self.meta.lock();
-        let lost = |met: &Met| met.set_back || met.incarnation != peer.incarnation;
+        let lost = |met: &KnownPeer| met.set_back || met.incarnation != peer.incarnation;
         self.place.lock().founded && meta.met.get(&peer.from).is_some_and(lost)
     }
 
@@ -454,7 +463,8 @@ impl Identity {
     pub(crate) fn meet(&self, greeting: &Greeting<Hello>) -> Result<(), WireError> {
         let Greeting { who, starts, place } = greeting;
         // In this order: whoever greets at the same time may have been met meanwhile, and have acknowledged more.
-        let acknowledged = self.acknowledged.0.get().and_then(|acknowledged| acknowledged(who.from));
+        let acknowledged = self.acknowledged.0.get().and_then(|(acknowledged, _)| acknowledged(who.from));
+        let founded = self.place_now().founded;
         let mut meta = self.meta.lock();
         if !self.namesakes && who.name == meta.name {
             let reason = format!(
@@ -465,7 +475,7 @@ impl Identity {
         }
         let start = starts.as_ref().and_then(Starts::newest);
         // Where nothing has begun yet, nothing was lost with a directory.
-        let is_same = |met: &&Met| met.incarnation == who.incarnation || self.place.lock().founded;
+        let is_same = |met: &&KnownPeer| met.incarnation == who.incarnation || founded;
         let before = meta.met.get(&who.from).filter(is_same).cloned();
         let is_new = before.as_ref().is_some_and(|before| before.start != start);
         let mut met = match &before {
@@ -473,7 +483,9 @@ impl Identity {
                 met.refuse(who.from, who.incarnation)?;
                 met.clone()
             }
-            None => Met { incarnation: who.incarnation, name: who.name.clone(), start, set_back: false },
+            None => {
+                KnownPeer { incarnation: who.incarnation, name: who.name.clone(), start, set_back: false }
+            }
         };
         // Releases that do not count their starts leave no trace of one, so there is nothing to compare with later.
         met.set_back = met.start.zip(starts.as_ref()).is_some_and(|(known, starts)| !starts.include(known));

@@ -39,13 +39,13 @@ use queue::{Queue, Waiter};
 use record::Kind;
 use writer::Writer;
 
-mod company;
+mod commit_delay;
 mod index;
+mod inline_flush;
 mod queue;
 mod record;
 mod recovery;
 mod segment;
-mod solitude;
 mod writer;
 
 pub use recovery::OpenError;

@@ -35,15 +35,15 @@ use super::{
     snapshot::SnapshotFile,
     types::{NodeId, Peer, Types, Vote},
 };
+use commit_notify::CommitNotify;
 use followed::{Followed, Moment};
-use link::Link;
-use news::News;
+use link::PeerLink;
 use wire::{Connection, FrameKind, WireError};
 
+mod commit_notify;
 pub mod dial;
 pub(crate) mod followed;
 pub mod link;
-mod news;
 pub mod server;
 pub(crate) mod transfer;
 pub mod wire;
@@ -51,17 +51,17 @@ pub mod wire;
 /// Where peers knock.
 pub const PATH: &str = "/raft/stream";
 
-/// The ways to all peers: one [`Link`] each, shared by all that ask it something.
+/// The ways to all peers: one [`PeerLink`] each, shared by all that ask it something.
 #[derive(Debug, Clone)]
 pub(crate) struct Network {
     identity: Arc<Identity>,
     dial: dial::Dial,
     /// A peer that answers nothing for this long is treated as unreachable.
     progress_timeout: Duration,
-    links: Arc<Mutex<BTreeMap<NodeId, Arc<Link>>>>,
+    links: Arc<Mutex<BTreeMap<NodeId, Arc<PeerLink>>>>,
     /// Peers that said where they are: the URL that the cluster knew then, and the one that leads to them.
     moved: Arc<Mutex<BTreeMap<NodeId, (String, String)>>>,
-    news: Arc<News>,
+    commit_notify: Arc<CommitNotify>,
     followed: Arc<Followed>,
 }
 
@@ -73,7 +73,7 @@ impl Network {
             progress_timeout,
             links: Arc::default(),
             moved: Arc::default(),
-            news: Arc::default(),
+            commit_notify: Arc::default(),
             followed: Arc::default(),
         }
     }
@@ -89,8 +89,8 @@ impl Network {
     }
 
     /// Lets followers know soon that entries up to `index` are committed: a read there waits for them.
-    pub(crate) fn hurry_news(&self, index: u64) {
-        self.news.want(index);
+    pub(crate) fn notify_commit(&self, index: u64) {
+        self.commit_notify.want(index);
     }
 
     /// Reaches a peer at `now` for as long as others name it by the URL that is `known`.
@@ -100,7 +100,7 @@ impl Network {
     }
 
     /// The link to a peer; one that is held already leads to `url` too from now on.
-    pub(crate) fn link(&self, target: NodeId, url: &str) -> Arc<Link> {
+    pub(crate) fn link(&self, target: NodeId, url: &str) -> Arc<PeerLink> {
         let moved =
             self.moved.lock().get(&target).filter(|(known, _)| known == url).map(|(_, now)| now.clone());
         let url = moved.as_deref().unwrap_or(url);
@@ -110,8 +110,8 @@ impl Network {
         link.clone()
     }
 
-    fn new_link(&self, target: NodeId, url: &str) -> Link {
-        Link::new(self.identity.clone(), self.dial.clone(), target, url.to_owned())
+    fn new_link(&self, target: NodeId, url: &str) -> PeerLink {
+        PeerLink::new(self.identity.clone(), self.dial.clone(), target, url.to_owned())
     }
 
     /// Makes sure that a peer answers at `url` as who it is, and talks to it there from now on.
@@ -126,9 +126,9 @@ impl Network {
 #[derive(Debug)]
 pub(crate) struct PeerClient {
     target: NodeId,
-    link: Arc<Link>,
+    link: Arc<PeerLink>,
     progress_timeout: Duration,
-    news: Arc<News>,
+    commit_notify: Arc<CommitNotify>,
     followed: Arc<Followed>,
 }
 
@@ -140,7 +140,7 @@ impl RaftNetworkFactory<Types> for Network {
             target,
             link: self.link(target, &node.url),
             progress_timeout: self.progress_timeout,
-            news: self.news.clone(),
+            commit_notify: self.commit_notify.clone(),
             followed: self.followed.clone(),
         }
     }
@@ -214,7 +214,7 @@ impl RaftNetworkV2<Types> for PeerClient {
                 input,
                 writer,
                 sent.clone(),
-                self.news.clone(),
+                self.commit_notify.clone(),
             )));
             let answers = Answers { reader, sender, sent, silence };
             let (target, followed) = (self.target, &*self.followed);
@@ -283,7 +283,7 @@ async fn send_appends<S>(
     mut input: S,
     mut writer: wire::Sender,
     sent: Sent,
-    news: Arc<News>,
+    commit_notify: Arc<CommitNotify>,
 ) -> Result<(), WireError>
 where
     S: Stream<Item = AppendEntriesRequest<Types>> + Unpin,
@@ -299,7 +299,7 @@ where
             newer = tokio::select! {
                 biased;
                 newer = input.next() => Some(newer),
-                () = news.due(told) => None,
+                () = commit_notify.due(told) => None,
             };
             if let Some(Some(newer)) = newer {
                 next = Some(newer);

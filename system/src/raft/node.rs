@@ -40,18 +40,18 @@ use super::{
     types::{Command, NodeId, Peer, Types},
 };
 use forward::Forwarded;
-use pulse::Pulse;
+use leader_liveness::LeaderLiveness;
 use reads::{ReadError, ReadIndexes};
 
-mod acquaintance;
 mod config;
 pub(crate) mod exclusion;
 pub mod forward;
 mod founding;
+pub(crate) mod leader_liveness;
+mod member_names;
 mod membership;
 mod moves;
 mod new_cluster;
-pub(crate) mod pulse;
 pub mod reads;
 mod status;
 mod term;
@@ -130,7 +130,7 @@ pub struct Node<M: Machine> {
     /// To ask the leader to write.
     forwards: Network,
     /// Of the leader, while another node leads.
-    pulse: Pulse,
+    liveness: LeaderLiveness,
     peers: PeerServer<M>,
     log: parking_lot::Mutex<Option<LogHandle>>,
     applied: watch::Receiver<u64>,
@@ -227,13 +227,13 @@ impl<M: Machine> Node<M> {
             lease,
             stop.child_token(),
         );
-        let pulse = Pulse::default();
+        let liveness = LeaderLiveness::default();
         let peers = PeerServer {
             raft: raft.clone(),
             identity: identity.clone(),
             snapshots,
             reads: reads.clone(),
-            pulse: pulse.clone(),
+            liveness: liveness.clone(),
             instruments: instruments.clone(),
             stop: stop.child_token(),
         };
@@ -245,7 +245,7 @@ impl<M: Machine> Node<M> {
             reads,
             network: network.clone(),
             forwards: network.apart(),
-            pulse,
+            liveness,
             peers,
             log: parking_lot::Mutex::new(Some(log_handle)),
             applied,
@@ -264,7 +264,7 @@ impl<M: Machine> Node<M> {
         node.prepare_greeting(began_at).await;
         status::show(&node, &config.registry);
         let watchdog = watchdog::run(Arc::downgrade(&node), config.registry, fatal_out);
-        let acquaintance = acquaintance::run(Arc::downgrade(&node), network);
+        let acquaintance = member_names::run(Arc::downgrade(&node), network);
         let introduction = exclusion::introduce(Arc::downgrade(&node));
         let spawned = [tokio::spawn(introduction), tokio::spawn(watchdog), tokio::spawn(acquaintance)];
         let spawned = spawned.map(AbortOnDropHandle::new);
@@ -498,7 +498,7 @@ impl<M: Machine> Node<M> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         if metrics.state != ServerState::Leader {
-            return self.pulse.silence().is_none_or(|silence| silence > patience);
+            return self.liveness.silence().is_none_or(|silence| silence > patience);
         }
         let alone = metrics.membership_config.membership().voter_ids().count() <= 1;
         let answered = metrics.last_quorum_acked.as_ref().map(|at| at.elapsed());

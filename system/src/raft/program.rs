@@ -9,6 +9,9 @@ use std::time::Duration;
 
 use queuebench_service::open_files;
 use queuebench_service::telemetry::logging::filter::Asked;
+use queuebench_service::telemetry::throttle;
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
+use tracing_subscriber::util::SubscriberInitExt as _;
 
 /// How long what still runs when the node has ended may take: a hook or a disk that hangs must not keep the
 /// process.
@@ -34,6 +37,8 @@ pub fn run(
         .with_env_filter(filter)
         .with_ansi(std::io::stderr().is_terminal())
         .with_writer(std::io::stderr)
+        .finish()
+        .with(QuietRetries)
         .try_init();
     if let Some(complaint) = complaint {
         tracing::warn!("{complaint}");
@@ -64,6 +69,18 @@ pub fn run(
             tracing::error!(error = reason(&*error), "this node ends");
             ExitCode::FAILURE
         }
+    }
+}
+
+/// openraft warns of a peer that it cannot reach with every heartbeat. Each of its warnings passes once a minute.
+struct QuietRetries;
+
+impl<S: tracing::Subscriber> Layer<S> for QuietRetries {
+    fn event_enabled(&self, event: &tracing::Event<'_>, _: Context<'_, S>) -> bool {
+        let about = event.metadata();
+        *about.level() != tracing::Level::WARN
+            || !about.target().starts_with("openraft")
+            || throttle::allows(about.callsite())
     }
 }
 

@@ -85,7 +85,7 @@ struct Silent {
 }
 
 /// The place of one connection, until that ends.
-struct Seat {
+struct ConnectionSlot {
     number: u64,
     silent: Arc<Mutex<Silent>>,
     /// Once there was a request.
@@ -94,7 +94,7 @@ struct Seat {
     lost: CancellationToken,
 }
 
-impl Seat {
+impl ConnectionSlot {
     /// Nobody else gets the place from now on.
     fn keep(&self) {
         let own = self.silent.lock().places.remove(&self.number);
@@ -104,7 +104,7 @@ impl Seat {
     }
 }
 
-impl Drop for Seat {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         self.silent.lock().places.remove(&self.number);
     }
@@ -129,7 +129,7 @@ impl Places {
     }
 
     /// A place, and whether it is one beyond the bound.
-    fn take(&self) -> Option<(Seat, bool)> {
+    fn take(&self) -> Option<(ConnectionSlot, bool)> {
         let regular = self.regular.clone().try_acquire_owned().map(|place| (place, false));
         let free = regular.or_else(|_| self.crowded.clone().try_acquire_owned().map(|place| (place, true)));
         let mut silent = self.silent.lock();
@@ -142,7 +142,7 @@ impl Places {
         silent.next += 1;
         silent.places.insert(number, (place, lost.clone()));
         drop(silent);
-        Some((Seat { number, silent: self.silent.clone(), kept: Mutex::default(), lost }, crowded))
+        Some((ConnectionSlot { number, silent: self.silent.clone(), kept: Mutex::default(), lost }, crowded))
     }
 }
 
@@ -175,14 +175,14 @@ pub async fn serve(
             Some(_) = connections.join_next() => continue,
             accepted = listener.accept() => accepted,
         };
-        let Some((seat, crowded)) = places.take() else {
+        let Some((slot, crowded)) = places.take() else {
             tracing::debug!(address = %remote.address, "too many connections, this one is closed");
             continue;
         };
         let (service, stop) = (service.clone(), stop.clone());
         connections.spawn(async move {
-            let lost = seat.lost.clone();
-            let requests = Requests { seat, begun: AtomicU64::new(0), in_work: AtomicUsize::new(0) };
+            let lost = slot.lost.clone();
+            let requests = Requests { slot, begun: AtomicU64::new(0), in_work: AtomicUsize::new(0) };
             tokio::select! {
                 () = lost.cancelled() => tracing::debug!(address = %remote.address, "a silent connection made room"),
                 () = converse(io, Guest { remote, crowded }, service, patience, requests.into(), stop) => {}
@@ -196,7 +196,7 @@ pub async fn serve(
 
 /// Requests on one connection.
 struct Requests {
-    seat: Seat,
+    slot: ConnectionSlot,
     begun: AtomicU64,
     in_work: AtomicUsize,
 }
@@ -206,7 +206,7 @@ struct InWork(Arc<Requests>);
 impl InWork {
     fn new(requests: &Arc<Requests>) -> Self {
         if requests.begun.fetch_add(1, Ordering::Relaxed) == 0 {
-            requests.seat.keep();
+            requests.slot.keep();
         }
         requests.in_work.fetch_add(1, Ordering::Relaxed);
         Self(requests.clone())

@@ -122,5 +122,6 @@ async fn certificates_are_renewed_in_place_and_a_foreign_one_is_explained_once_o
     for _ in 0..200 {
         cluster.write_at(&[leader, (leader + 2) % 3], Method::PUT, "/kv/k", "v").await;
     }
+    assert!(cluster.log_of(leader).matches("failed to send a heartbeat").count() <= 1);
     assert_eq!(lines(&cluster, leader, &member), 1, "{}", cluster.log_of(leader));
 }

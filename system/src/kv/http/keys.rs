@@ -18,9 +18,9 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Api, answer::Failure};
 use crate::{
+    admission::BODY_TIMEOUT,
     client::FORWARD,
     command::{Answer, Command, Compare},
-    room::BODY_TIMEOUT,
     service::{Consistency, List, PAIRS_MAX, REQUEST_BYTES_MAX, REQUEST_ID_MAX},
     store::{KeyValue, prefix_end},
 };

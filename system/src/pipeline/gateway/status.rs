@@ -48,12 +48,12 @@ impl Questions {
 #[derive(Serialize)]
 struct Status {
     services: [&'static str; 2],
-    ingest: Backend,
-    processor: Backend,
+    ingest: Dependency,
+    processor: Dependency,
 }
 
 #[derive(Serialize)]
-struct Backend {
+struct Dependency {
     healthy: bool,
     stats: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -72,7 +72,7 @@ impl Inner {
     }
 }
 
-async fn ask(upstream: &Upstream) -> Backend {
+async fn ask(upstream: &Upstream) -> Dependency {
     let (health, stats) = tokio::join!(upstream.get_all("/health", LIMIT), upstream.get_all("/stats", LIMIT));
     let healthy = health.iter().any(|answer| matches!(answer, Ok((StatusCode::OK, _))));
     let (mut total, mut error): (Option<Value>, _) = (None, None);
@@ -85,7 +85,7 @@ async fn ask(upstream: &Upstream) -> Backend {
             Err(reason) => error = Some(reason),
         }
     }
-    Backend { healthy, stats: total, error }
+    Dependency { healthy, stats: total, error }
 }
 
 fn read(answer: Result<(StatusCode, Bytes), CallError>) -> Result<Value, String> {

@@ -48,7 +48,7 @@ struct Places {
 
 /// What is to be told once the lock is open.
 #[derive(Default)]
-struct News {
+struct Notifications {
     outcome: Option<(Token, Outcome)>,
     partial: Option<(Token, MessageId, Answers)>,
     freed: bool,
@@ -131,16 +131,16 @@ impl Table {
         if matches!(outcome, Outcome::Acknowledged | Outcome::Rejected(RejectReason::Full)) {
             self.health.up(child);
         }
-        let news =
+        let notifications =
             self.change(place, |message, _| message.answers.take(child, outcome).then_some(message.returns));
-        let Some((waited_since, news)) = news else { return };
+        let Some((waited_since, notifications)) = notifications else { return };
         // Before the outcome is told: the next message must not be tried on a child that is down.
         if let Outcome::Unknown(UnknownReason::TimedOut | UnknownReason::Disconnected) = outcome
             && let Some(returns) = waited_since
         {
             self.health.silent(child, returns);
         }
-        self.tell(news);
+        self.tell(notifications);
     }
 
     /// All children were handed the message, and `refusal` is the first error if every one refused it.
@@ -159,13 +159,13 @@ impl Table {
             message.handing = false;
             message.turn = turn;
         });
-        let Some(((), mut news)) = handed else { return Ok(Submitted::Pending) };
-        let at_once = matches!(news.outcome, Some((_, Outcome::Acknowledged)));
+        let Some(((), mut notifications)) = handed else { return Ok(Submitted::Pending) };
+        let at_once = matches!(notifications.outcome, Some((_, Outcome::Acknowledged)));
         if at_once {
-            news.outcome = None;
+            notifications.outcome = None;
             self.counters.acknowledged.add();
         }
-        self.tell(news);
+        self.tell(notifications);
         Ok(if at_once { Submitted::Acknowledged } else { Submitted::Pending })
     }
 
@@ -190,42 +190,46 @@ impl Table {
     }
 
     /// Changes the message at `place`, if it is still there, and decides anew. `change` is told the turn.
-    fn change<R>(&self, place: Token, change: impl FnOnce(&mut Waiting, u64) -> R) -> Option<(R, News)> {
+    fn change<R>(
+        &self,
+        place: Token,
+        change: impl FnOnce(&mut Waiting, u64) -> R,
+    ) -> Option<(R, Notifications)> {
         let (index, generation) = split(place);
         let mut places = self.places.lock();
         let places = &mut *places;
         let entry = places.entries.get_mut(index).filter(|entry| entry.generation == generation)?;
         let message = entry.message.as_mut()?;
         let result = change(message, places.turn);
-        let mut news = News::default();
+        let mut notifications = Notifications::default();
         if message.handing {
-            return Some((result, news));
+            return Some((result, notifications));
         }
         if !message.decided
             && let Some(outcome) = message.answers.decide(self.strategy)
         {
             message.decided = true;
             places.undecided -= 1;
-            news.settled = places.undecided == 0;
-            news.outcome = Some((message.token, outcome));
+            notifications.settled = places.undecided == 0;
+            notifications.outcome = Some((message.token, outcome));
         }
         if message.answers.pending.is_empty() {
             if let Some(message) = entry.message.take()
                 && message.answers.is_partial()
             {
-                news.partial = Some((message.token, message.id, message.answers));
+                notifications.partial = Some((message.token, message.id, message.answers));
             }
             places.free.push(index_of(place));
-            news.freed = true;
+            notifications.freed = true;
         }
-        Some((result, news))
+        Some((result, notifications))
     }
 
-    fn tell(&self, news: News) {
-        if news.freed {
+    fn tell(&self, notifications: Notifications) {
+        if notifications.freed {
             self.permits.add_permits(1);
         }
-        if let Some((token, outcome)) = news.outcome {
+        if let Some((token, outcome)) = notifications.outcome {
             match outcome {
                 Outcome::Acknowledged => self.counters.acknowledged.add(),
                 Outcome::Rejected(_) => self.counters.rejected.add(),
@@ -233,13 +237,13 @@ impl Table {
             }
             self.completions.complete(token, outcome);
         }
-        if let Some((token, id, answers)) = news.partial {
+        if let Some((token, id, answers)) = notifications.partial {
             self.counters.partial.add();
             if let Some(partials) = self.partials.get() {
                 partials.partial(&Partial { token, id, answers });
             }
         }
-        if news.settled {
+        if notifications.settled {
             self.settled.notify_waiters();
         }
     }

@@ -58,7 +58,7 @@ pub struct KafkaConfig {
     pub max_in_flight: usize,
     /// The most bytes waiting in librdkafka, per publisher. Default 256 MiB.
     pub max_in_flight_bytes: usize,
-    /// How long a batch waits for company. Default 1: from some 5,000 messages/s on it has the same p50
+    /// How long a batch waits for more messages. Default 1: from some 5,000 messages/s on it has the same p50
     /// and p95 as 0 at a third of the CPU. For fewer messages 0 answers sooner; for the highest rate
     /// take 5.
     pub linger_ms: u32,

@@ -16,11 +16,11 @@ use rdkafka::producer::{Producer, PurgeConfig, ThreadedProducer};
 use rdkafka::types::RDKafkaErrorCode;
 
 use super::counters::Counters;
+use super::in_flight_limit::{Closed, Window};
 use super::native::{self, TopicHandle};
 use super::reports::Reports;
 use super::stats::ClientNotes;
 use super::transaction::Transaction;
-use super::window::{Closed, Window};
 use super::{BACKEND, KafkaConfig, blocking};
 use crate::message::Message;
 use crate::{Completions, PublishError, QueueError, Submitted, Token};

@@ -9,10 +9,10 @@ use rdkafka::types::RDKafkaErrorCode;
 use rdkafka::{ClientContext, Statistics};
 
 use super::counters::Counters;
+use super::in_flight_limit::Window;
 use super::native::{self, Persisted};
 use super::stats::ClientNotes;
 use super::transaction::Transaction;
-use super::window::Window;
 use crate::{Completions, Outcome, RejectReason, Token, UnknownReason};
 
 /// Receives delivery reports on librdkafka's thread.

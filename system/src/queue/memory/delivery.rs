@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::BACKEND;
 use super::envelope::Envelope;
-use super::subscriber::Link;
+use super::subscriber::Subscription;
 use crate::message::Message;
 use crate::{AckError, Delivery};
 
@@ -17,7 +17,7 @@ use crate::{AckError, Delivery};
 pub struct MemoryDelivery<T: Clone> {
     /// None once it is answered.
     envelope: Option<Box<Envelope<T>>>,
-    link: Arc<Link<T>>,
+    link: Arc<Subscription<T>>,
 }
 
 /// Why the item is there.
@@ -31,7 +31,7 @@ impl<T: Clone> fmt::Debug for MemoryDelivery<T> {
 
 impl<T: Clone> MemoryDelivery<T> {
     #[inline]
-    pub(super) fn new(link: &Arc<Link<T>>, envelope: Box<Envelope<T>>) -> Self {
+    pub(super) fn new(link: &Arc<Subscription<T>>, envelope: Box<Envelope<T>>) -> Self {
         Self { envelope: Some(envelope), link: Arc::clone(link) }
     }
 

@@ -1,9 +1,7 @@
-//! The queue's locks. They are held for some tens of nanoseconds at a time, which shapes them in two ways.
+//! The queue's spin locks, which are held for some tens of nanoseconds.
 //!
-//! Letting go of one is a plain store, where a lock that can put threads to sleep has to ask whether one
-//! sleeps: that question was a tenth of a message's way through the queue. And who finds one taken asks again
-//! only a few times before it gives its processor away: the lock is mostly in the hands of one that does the
-//! same work, and a publisher that waits for a publisher keeps a consumer from running
+//! Unlocking is a plain store. A lock that parks threads has to check for sleepers, which costs a tenth of a message's way
+//! through the queue. A waiter spins only a few times and then yields, so that a preempted holder or a consumer can run
 //! (`benches/examples/memory_throughput.rs`).
 
 use std::hint::spin_loop;

@@ -11,8 +11,8 @@ use tokio::sync::Notify;
 use super::counters::Counters;
 use super::envelope::Envelope;
 use super::group::Group;
-use super::intake::Intake;
 use super::lock::Lock;
+use super::publisher_buffer::PublisherBuffer;
 use super::state::{Found, Phase, Place, Refusal, State, Wakes};
 use super::{BACKEND, FullPolicy, MemoryConfig};
 use crate::{Acknowledge, Depth, QueueError, Statistics, SubscribeOptions};
@@ -24,7 +24,7 @@ mod tests;
 pub(super) struct Shared<T> {
     state: CachePadded<Lock<State<T>>>,
     /// Where both locks are needed, this one is taken second.
-    intake: CachePadded<Lock<Intake<T>>>,
+    intake: CachePadded<Lock<PublisherBuffer<T>>>,
     /// Written under the lock of the state; who does not hold that may see it late.
     intake_open: AtomicBool,
     counters: Counters,
@@ -60,7 +60,7 @@ impl<T: Clone> Shared<T> {
     pub(super) fn new(config: MemoryConfig) -> Self {
         Self {
             state: CachePadded::new(Lock::new(State::new(config.capacity))),
-            intake: CachePadded::new(Lock::new(Intake::new())),
+            intake: CachePadded::new(Lock::new(PublisherBuffer::new())),
             intake_open: AtomicBool::new(false),
             counters: Counters::default(),
             drained: Notify::new(),
@@ -92,14 +92,14 @@ impl<T: Clone> Shared<T> {
     }
 
     #[inline]
-    fn collect(&self, turn: &mut Turn<'_, T>) -> SpinMutexGuard<'_, Intake<T>> {
+    fn collect(&self, turn: &mut Turn<'_, T>) -> SpinMutexGuard<'_, PublisherBuffer<T>> {
         let mut intake = self.intake.lock();
         turn.state.collect(&mut intake);
         intake
     }
 
     #[inline]
-    fn supply(&self, turn: &mut Turn<'_, T>, mut intake: SpinMutexGuard<'_, Intake<T>>) {
+    fn supply(&self, turn: &mut Turn<'_, T>, mut intake: SpinMutexGuard<'_, PublisherBuffer<T>>) {
         let open = turn.state.supply(&mut intake);
         if open != self.intake_open.load(Ordering::Relaxed) {
             self.intake_open.store(open, Ordering::Relaxed);

@@ -10,7 +10,7 @@ use super::PREALLOCATED;
 use super::counters::Counters;
 use super::envelope::Envelope;
 use super::group::Group;
-use super::intake::Intake;
+use super::publisher_buffer::PublisherBuffer;
 use crate::PublishError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -146,7 +146,7 @@ impl<T: Clone> State<T> {
 
     /// Takes over what the intake took, and the envelopes for more.
     #[inline]
-    pub(super) fn collect(&mut self, intake: &mut Intake<T>) {
+    pub(super) fn collect(&mut self, intake: &mut PublisherBuffer<T>) {
         if let [only] = &mut self.groups[..] {
             only.append(&mut intake.fresh);
         }
@@ -161,7 +161,7 @@ impl<T: Clone> State<T> {
     /// Tells the intake, which is empty, how much it may take, and gives it the envelopes to do so. False: it is shut,
     /// since the next message concerns somebody who waits, a second group, or the end of the queue.
     #[inline]
-    pub(super) fn supply(&mut self, intake: &mut Intake<T>) -> bool {
+    pub(super) fn supply(&mut self, intake: &mut PublisherBuffer<T>) -> bool {
         let [only] = &self.groups[..] else {
             intake.room = 0;
             return false;

@@ -16,14 +16,14 @@ use crate::{SubscribeError, SubscribeOptions, Subscriber};
 
 /// What a subscriber and its deliveries share. One per subscriber, so that the count of references is
 /// touched by one consumer only.
-pub(super) struct Link<T> {
+pub(super) struct Subscription<T> {
     pub(super) shared: Arc<Shared<T>>,
     pub(super) place: Place,
 }
 
 /// Receives from a [`Memory`](super::Memory) queue.
 pub struct MemorySubscriber<T: Clone> {
-    link: Arc<Link<T>>,
+    link: Arc<Subscription<T>>,
     /// Watches the clock while the next message is a delayed one; made when first needed.
     timer: Option<Pin<Box<Sleep>>>,
 }
@@ -37,7 +37,7 @@ impl<T: Clone> fmt::Debug for MemorySubscriber<T> {
 impl<T: Clone> MemorySubscriber<T> {
     pub(super) fn open(shared: Arc<Shared<T>>, options: &SubscribeOptions) -> Option<Self> {
         let place = shared.sit_down(options)?;
-        Some(Self { link: Arc::new(Link { shared, place }), timer: None })
+        Some(Self { link: Arc::new(Subscription { shared, place }), timer: None })
     }
 
     /// The next message; waits for one. Dropping the future loses nothing.

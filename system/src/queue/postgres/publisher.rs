@@ -7,7 +7,7 @@ use tokio_postgres::error::{DbError, Severity};
 use tokio_postgres::{Client, Statement};
 use tokio_util::sync::CancellationToken;
 
-use super::link::{self, Failure};
+use super::connection::{self, Failure};
 use super::{PostgresConfig, sql};
 use crate::message::Message;
 use crate::outbox::Outbox;
@@ -29,7 +29,9 @@ impl Sender {
                 tracing::debug!(%error, "publishing connection broke");
                 next = self
                     .outbox
-                    .reconnect(&self.stop, self.config.answer_timeout(), || link::connect(&self.config, None))
+                    .reconnect(&self.stop, self.config.answer_timeout(), || {
+                        connection::connect(&self.config, None)
+                    })
                     .await;
             }
         }

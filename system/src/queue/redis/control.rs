@@ -6,8 +6,8 @@ use std::sync::Arc;
 use tokio::sync::Mutex;
 
 use super::config::setting;
+use super::connection::{Connection, Failure};
 use super::entry::EntryId;
-use super::link::{Failure, Link};
 use super::resp::{Item, Malformed, Reply};
 use super::{BACKEND, RedisConfig, failed};
 use crate::{Depth, Durability, QueueError};
@@ -32,7 +32,7 @@ pub async fn inspect(config: RedisConfig) -> Result<BTreeMap<String, String>, Qu
 #[derive(Debug)]
 pub(super) struct Control {
     config: Arc<RedisConfig>,
-    link: Mutex<Option<Link>>,
+    connection: Mutex<Option<Connection>>,
 }
 
 /// What the server says of one group.
@@ -47,26 +47,26 @@ struct Group {
 
 impl Control {
     pub(super) async fn open(config: Arc<RedisConfig>) -> Result<Self, QueueError> {
-        let link = Link::open(&config).await?;
-        Ok(Self { config, link: Mutex::new(Some(link)) })
+        let connection = Connection::open(&config).await?;
+        Ok(Self { config, connection: Mutex::new(Some(connection)) })
     }
 
     async fn ask(&self, words: &[&[u8]]) -> Result<Reply, Failure> {
-        let mut place = self.link.lock().await;
+        let mut place = self.connection.lock().await;
         // Out of its place meanwhile: a question that was given up leaves a connection with an answer too many.
-        let mut link = match place.take() {
-            Some(link) => link,
-            None => Link::connect(&self.config).await?,
+        let mut connection = match place.take() {
+            Some(connection) => connection,
+            None => Connection::connect(&self.config).await?,
         };
-        let asking = tokio::time::timeout(self.config.answer_timeout(), link.ask(words));
+        let asking = tokio::time::timeout(self.config.answer_timeout(), connection.ask(words));
         let mut answer =
             asking.await.unwrap_or_else(|_| Err(Failure::Broken(std::io::ErrorKind::TimedOut.into())));
         if matches!(answer, Err(Failure::Broken(_))) {
-            link = Link::connect(&self.config).await?;
-            answer = link.ask(words).await;
+            connection = Connection::connect(&self.config).await?;
+            answer = connection.ask(words).await;
         }
         if !matches!(answer, Err(Failure::Broken(_))) {
-            *place = Some(link);
+            *place = Some(connection);
         }
         answer
     }

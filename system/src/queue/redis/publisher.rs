@@ -11,7 +11,7 @@ use tokio::time::{Instant, interval};
 use tokio_util::sync::CancellationToken;
 
 use super::RedisConfig;
-use super::link::Link;
+use super::connection::Connection;
 use super::resp;
 use crate::message::Message;
 use crate::outbox::Outbox;
@@ -31,11 +31,11 @@ pub(super) struct Sender {
 }
 
 impl Sender {
-    pub(super) async fn run(self, link: Link) {
-        let mut next = Some(link);
-        while let Some(link) = next.take() {
+    pub(super) async fn run(self, connection: Connection) {
+        let mut next = Some(connection);
+        while let Some(connection) = next.take() {
             let mut pending = VecDeque::new();
-            let ended = match self.stop.run_until_cancelled(self.serve(link, &mut pending)).await {
+            let ended = match self.stop.run_until_cancelled(self.serve(connection, &mut pending)).await {
                 None => Ok(()),
                 Some(ended) => ended,
             };
@@ -49,14 +49,14 @@ impl Sender {
                 tracing::debug!(%error, "publishing connection broke");
                 next = self
                     .outbox
-                    .reconnect(&self.stop, self.config.answer_timeout(), || Link::connect(&self.config))
+                    .reconnect(&self.stop, self.config.answer_timeout(), || Connection::connect(&self.config))
                     .await;
             }
         }
     }
 
-    async fn serve(&self, link: Link, pending: &mut VecDeque<Token>) -> io::Result<()> {
-        let Link { stream, mut input, mut output } = link;
+    async fn serve(&self, connection: Connection, pending: &mut VecDeque<Token>) -> io::Result<()> {
+        let Connection { stream, mut input, mut output } = connection;
         let (mut reader, mut writer) = tokio::io::split(stream);
         let mut taken = Vec::with_capacity(BATCH);
         let mut fates = Vec::with_capacity(BATCH);

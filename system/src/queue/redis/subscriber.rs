@@ -13,8 +13,8 @@ use std::time::Duration;
 use tokio::time::{Instant, Interval};
 use tokio_util::sync::CancellationToken;
 
+use super::connection::{Connection, Failure};
 use super::entry::{self, EntryId};
-use super::link::{Failure, Link};
 use super::resp::{self, Item, Malformed, Reply};
 use super::{BACKEND, RedisConfig, RedisDelivery};
 use crate::hand::{Entry, Hand};
@@ -32,7 +32,7 @@ pub struct RedisSubscriber {
     pub(super) group: String,
     pub(super) consumer: String,
     pub(super) hand: Arc<Hand<EntryId>>,
-    pub(super) link: Option<Link>,
+    pub(super) connection: Option<Connection>,
     /// Whether a request stands.
     pub(super) is_asked: bool,
     /// Came with the last answer and was not handed out.
@@ -54,13 +54,15 @@ impl RedisSubscriber {
     /// Gets on with asking and reading, or waits for something to change.
     async fn go_on(&mut self) -> Result<(), SubscribeError> {
         let hand = Arc::clone(&self.hand);
-        if self.link.is_none() {
-            let link = tokio::select! {
+        if self.connection.is_none() {
+            let connection = tokio::select! {
                 () = self.closed.cancelled() => return Ok(()),
-                link = Link::connect(&self.config) => link,
+                connection = Connection::connect(&self.config) => connection,
             };
-            match link {
-                Ok(link) => (self.link, self.is_asked, self.heard) = (Some(link), false, Instant::now()),
+            match connection {
+                Ok(connection) => {
+                    (self.connection, self.is_asked, self.heard) = (Some(connection), false, Instant::now())
+                }
                 Err(Failure::Refused(reason)) if !reason.starts_with("LOADING") => {
                     return Err(broken(&reason));
                 }
@@ -71,7 +73,7 @@ impl RedisSubscriber {
             }
             return Ok(());
         }
-        let Some(link) = &mut self.link else { return Ok(()) };
+        let Some(connection) = &mut self.connection else { return Ok(()) };
         if !self.is_asked {
             let room = self.prefetch.saturating_sub(hand.count.load(Ordering::Acquire)).min(BATCH);
             if room == 0 {
@@ -89,13 +91,13 @@ impl RedisSubscriber {
                 words.push(b"NOACK");
             }
             words.extend([&b"STREAMS"[..], self.config.stream.as_bytes(), b">"]);
-            resp::command(&mut link.output, &words);
+            resp::command(&mut connection.output, &words);
             self.is_asked = true;
             self.heard = Instant::now();
         }
         let answer = tokio::select! {
             biased;
-            answer = link.answer() => answer,
+            answer = connection.answer() => answer,
             () = self.closed.cancelled() => return Ok(()),
             () = hand.changed.notified() => return Ok(()),
             _ = self.check.tick() => {
@@ -113,7 +115,7 @@ impl RedisSubscriber {
             Err(Failure::Broken(error)) => {
                 tracing::debug!(group = self.group, %error, "receiving connection broke");
                 hand.counters.reconnects.fetch_add(1, Ordering::Relaxed);
-                self.link = None;
+                self.connection = None;
                 Ok(())
             }
         }

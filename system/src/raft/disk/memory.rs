@@ -51,7 +51,7 @@ struct Content {
 
 #[derive(Debug, Clone)]
 enum NameChange {
-    Link(PathBuf, FileId),
+    PeerLink(PathBuf, FileId),
     Unlink(PathBuf),
     Rename(PathBuf, PathBuf),
 }
@@ -121,7 +121,7 @@ impl Inner {
 
 fn apply(names: &mut BTreeMap<PathBuf, FileId>, change: &NameChange) {
     match change {
-        NameChange::Link(path, id) => {
+        NameChange::PeerLink(path, id) => {
             names.insert(path.clone(), *id);
         }
         NameChange::Unlink(path) => {
@@ -321,7 +321,7 @@ impl Disk for MemoryDisk {
         let id = inner.next_file;
         inner.files.insert(id, Content::default());
         inner.names.insert(path.into(), id);
-        inner.unsynced_names.push(NameChange::Link(path.into(), id));
+        inner.unsynced_names.push(NameChange::PeerLink(path.into(), id));
         drop(inner);
         Ok(self.file(id))
     }

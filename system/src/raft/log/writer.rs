@@ -17,12 +17,12 @@ use parking_lot::Mutex;
 
 use super::{
     LogConfig, Shared,
-    company::Company,
+    commit_delay::CommitDelay,
     index::Marks,
+    inline_flush::SingleWriterDetector,
     queue::{Queue, Waiter},
     recovery::Segments,
     segment::{self, HEADER_BYTES, Header, Segment},
-    solitude::Solitude,
 };
 use crate::{
     disk::{Disk, DiskFile},
@@ -47,8 +47,8 @@ pub(super) struct Writer {
     written: (Marks, u64),
     unflushed: bool,
     spare: Option<Spare>,
-    company: Company,
-    solitude: Solitude,
+    commit_delay: CommitDelay,
+    single_writer: SingleWriterDetector,
 }
 
 /// The next segment, being made.
@@ -101,8 +101,8 @@ impl Writer {
             written,
             unflushed: false,
             spare: None,
-            company: Company::default(),
-            solitude: Solitude::default(),
+            commit_delay: CommitDelay::default(),
+            single_writer: SingleWriterDetector::default(),
         }
     }
 
@@ -125,19 +125,19 @@ impl Writer {
         // A new segment and the removal of old ones take longer.
         let is_plain =
             queue.purged.is_none() && self.end + queue.bytes.len() as u64 <= self.config.segment_bytes;
-        self.solitude.is_likely(reads) && is_plain
+        self.single_writer.is_likely(reads) && is_plain
     }
 
-    /// Writes all that is queued, and flushes it if need be; with `company`, lets others join first.
-    pub(super) fn write_queue(&mut self, company: bool) {
+    /// Writes all that is queued, and flushes it if need be; with `delay`, lets other writers join first.
+    pub(super) fn write_queue(&mut self, delay: bool) {
         let (batch, after) = {
             let mut state = self.shared.state.lock();
             if state.queue.bytes.is_empty() || state.failed.is_some() {
                 // Someone else wrote it.
                 return;
             }
-            if company {
-                self.company.wait(&self.shared.wake, &mut state);
+            if delay {
+                self.commit_delay.wait(&self.shared.wake, &mut state);
             }
             state.busy_since = Some(Instant::now());
             let batch = std::mem::take(&mut state.queue);
@@ -183,8 +183,8 @@ impl Writer {
             let mut state = self.shared.state.lock();
             state.durable_seq = after.1;
             let queued = state.queue.entries.len();
-            self.company.queued(queued);
-            self.solitude.flushed(began.elapsed(), queued);
+            self.commit_delay.queued(queued);
+            self.single_writer.flushed(began.elapsed(), queued);
         }
         // The newest first: it answers for all before it, which Raft then need not look at one by one.
         for waiter in waiters.into_iter().rev() {
@@ -230,7 +230,7 @@ impl Writer {
             segment.file.sync()?;
             self.unflushed = false;
             let (took, instruments) = (began.elapsed(), &self.shared.instruments);
-            self.company.flushed(batch.entries.len(), took);
+            self.commit_delay.flushed(batch.entries.len(), took);
             instruments.flush_seconds.observe(took);
             instruments.flushed_entries.add(batch.entries.len() as u64);
             instruments.flushed_bytes.add(batch.bytes.len() as u64);

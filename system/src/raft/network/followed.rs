@@ -44,7 +44,7 @@ pub(crate) enum Since {
 #[derive(Debug, Default)]
 pub(crate) struct Followed {
     peers: Mutex<BTreeMap<NodeId, (u64, Moment)>>,
-    news: Notify,
+    changed: Notify,
 }
 
 impl Followed {
@@ -54,19 +54,19 @@ impl Followed {
         let newest = peers.entry(peer).or_insert((term, sent));
         *newest = (*newest).max((term, sent));
         drop(peers);
-        self.news.notify_waiters();
+        self.changed.notify_waiters();
     }
 
     /// Returns once a majority of `members` has followed `own` in this term since then.
     pub(crate) async fn by_majority(&self, own: NodeId, term: u64, members: &Membership, since: Since) {
         loop {
-            let mut news = pin!(self.news.notified());
+            let mut changed = pin!(self.changed.notified());
             // Heard from now on, so that what comes after the look below is not missed.
-            news.as_mut().enable();
+            changed.as_mut().enable();
             if self.has_majority(own, term, members, since) {
                 return;
             }
-            news.await;
+            changed.await;
         }
     }
 

@@ -56,7 +56,7 @@ struct Multiplexed {
 }
 
 /// A peer by number and address.
-pub(crate) struct Link {
+pub(crate) struct PeerLink {
     identity: Arc<Identity>,
     dial: Dial,
     target: NodeId,
@@ -65,16 +65,16 @@ pub(crate) struct Link {
     next_id: AtomicU64,
 }
 
-impl fmt::Debug for Link {
+impl fmt::Debug for PeerLink {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Link")
+        f.debug_struct("PeerLink")
             .field("target", &self.target)
             .field("url", &*self.url.lock())
             .finish_non_exhaustive()
     }
 }
 
-impl Link {
+impl PeerLink {
     pub(crate) fn new(identity: Arc<Identity>, dial: Dial, target: NodeId, url: String) -> Self {
         let (url, multiplexed) = (Mutex::new(url), tokio::sync::Mutex::new(None));
         Self { identity, dial, target, url, multiplexed, next_id: AtomicU64::new(1) }
@@ -295,7 +295,7 @@ mod tests {
         let own = "http://127.0.0.1:1";
         let founders = Membership::Founder(vec![own.to_owned(), peer.clone()]);
         let identity = Arc::new(Identity::open(dir.path(), "own", own, &founders).unwrap());
-        let link = Link::new(identity, Dial::default(), founder_id(&peer), peer);
+        let link = PeerLink::new(identity, Dial::default(), founder_id(&peer), peer);
         let ask = async |payload: &'static [u8], millis| {
             link.call(FrameKind::Heartbeat, Bytes::from_static(payload), Duration::from_millis(millis)).await
         };

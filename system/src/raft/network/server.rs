@@ -27,7 +27,7 @@ use crate::{
     machine::{Machine, Replica},
     node::{
         forward::{self, Forwarded},
-        pulse::Pulse,
+        leader_liveness::LeaderLiveness,
         reads::ReadIndexes,
     },
     snapshot::{PartialSnapshot, SnapshotStore},
@@ -48,7 +48,7 @@ pub(crate) struct PeerServer<M: Machine> {
     pub(crate) identity: Arc<Identity>,
     pub(crate) snapshots: SnapshotStore,
     pub(crate) reads: ReadIndexes,
-    pub(crate) pulse: Pulse,
+    pub(crate) liveness: LeaderLiveness,
     pub(crate) instruments: Arc<Instruments>,
     pub(crate) stop: CancellationToken,
 }
@@ -60,7 +60,7 @@ impl<M: Machine> Clone for PeerServer<M> {
             identity: self.identity.clone(),
             snapshots: self.snapshots.clone(),
             reads: self.reads.clone(),
-            pulse: self.pulse.clone(),
+            liveness: self.liveness.clone(),
             instruments: self.instruments.clone(),
             stop: self.stop.clone(),
         }
@@ -206,12 +206,12 @@ impl<M: Machine> Conversation<M> {
         let appends = self.appends.get_or_insert_with(|| {
             let (requests, taken) = mpsc::channel(APPENDS_MAX);
             let results = self.server.raft.stream_append(ReceiverStream::new(taken));
-            let (answers, pulse) = (self.answers.clone(), self.server.pulse.clone());
+            let (answers, liveness) = (self.answers.clone(), self.server.liveness.clone());
             let task = AbortOnDropHandle::new(tokio::spawn(async move {
                 let mut results = std::pin::pin!(results);
                 while let Some(result) = results.next().await {
                     if let Ok(Ok(_)) = &result {
-                        pulse.beat();
+                        liveness.beat();
                     }
                     let Ok(Ok(answer)) = result.map(|answer| encode_append_answer(&answer)) else { return };
                     if answers.send((FrameKind::Answer, 0, answer.into())).await.is_err() {
@@ -278,7 +278,7 @@ impl<M: Machine> PeerServer<M> {
                 let request = codec::get_append(frame.payload.clone()).map_err(std::io::Error::from)?;
                 let answer = self.raft.append_entries(request).await.map_err(|e| refused(&e))?;
                 if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
-                    self.pulse.beat();
+                    self.liveness.beat();
                 }
                 encode_heartbeat_answer(&answer)
             }

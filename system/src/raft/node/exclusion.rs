@@ -50,11 +50,15 @@ impl<M: Machine> Node<M> {
     pub(super) async fn prepare_greeting(&self, began_at: u64) {
         let founded = !self.known_members().await.is_empty();
         *self.identity.place.lock() = Place { founded, began_at: Some(began_at) };
-        let metrics = self.raft.metrics();
-        self.identity.know_acknowledged(move |peer| {
+        let (metrics, members) = (self.raft.metrics(), self.raft.metrics());
+        let has_members = move || {
+            openraft::rt::WatchReceiver::borrow_watched(&members).membership_config.nodes().next().is_some()
+        };
+        let acknowledged = move |peer| {
             let metrics = openraft::rt::WatchReceiver::borrow_watched(&metrics);
             metrics.replication.as_ref()?.get(&peer)?.as_ref().map(|last| last.index)
-        });
+        };
+        self.identity.know_acknowledged(acknowledged, has_members);
     }
 
     /// Lets this node vote, lead and serve, unless it has lost something.
@@ -70,9 +74,8 @@ impl<M: Machine> Node<M> {
         self.barred.load(Ordering::Acquire)
     }
 
-    /// Keeps up what peers are told of this node, and decides on what they tell it.
+    /// Decides on what peers say that this node has lost.
     pub(super) fn judge_losses(&self) {
-        self.identity.place.lock().founded |= !self.members().is_empty();
         let led = self.leader().is_some();
         let loss = self.identity.loss.lock().clone();
         let decided = match loss {

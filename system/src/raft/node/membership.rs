@@ -236,7 +236,7 @@ impl<M: Machine> Node<M> {
         let wait = self.raft.wait(Some(self.election_timeout * 4));
         wait.current_leader(to, "leadership transfer").await.map_err(|e| unknown(&e))?;
         // Known from its first entry, which this node may still be writing down.
-        self.pulse.beat();
+        self.liveness.beat();
         Ok(())
     }
 }

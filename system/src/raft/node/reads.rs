@@ -177,7 +177,7 @@ impl<M: Machine> Rounds<M> {
             if let Ok(read) = &local
                 && batch.iter().any(|read| read.here && read.policy == ReadPolicy::ReadIndex)
             {
-                self.network.hurry_news(read.index);
+                self.network.notify_commit(read.index);
             }
             for read in batch.drain(..) {
                 let result = match &remote {

@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::FutureExt as _;
 use openraft::rt::WatchReceiver;
 use tokio::sync::watch;
 
@@ -67,7 +68,14 @@ fn failure<M: Machine>(node: &Node<M>) -> Option<String> {
     // The core fails after its log, and says less about it.
     let log = node.log.lock().as_ref().and_then(LogHandle::failure).map(|reason| format!("log: {reason}"));
     let core = || node.raft.metrics().borrow_watched().running_state.as_ref().err().map(ToString::to_string);
-    log.or_else(core).or_else(|| hang(node))
+    // A core that panicked has not said so in its metrics; it has only dropped their sender.
+    let panic = || {
+        let mut metrics = node.raft.metrics();
+        (0..2)
+            .any(|_| matches!(metrics.changed().now_or_never(), Some(Err(_))))
+            .then(|| "Raft has panicked".to_owned())
+    };
+    log.or_else(core).or_else(panic).or_else(|| hang(node))
 }
 
 fn hang<M: Machine>(node: &Node<M>) -> Option<String> {

@@ -43,7 +43,7 @@ impl Assignors {
 /// `commit_interval_ms = 0` in milliseconds: librdkafka would take it for never.
 const AT_ONCE_MS: u32 = 10;
 
-/// Up to here a batch is full before its company is worth waiting for.
+/// Up to here a batch is full before lingering pays.
 const SMALL_BATCH_BYTES: usize = 64 * 1024;
 
 impl SaslMechanism {

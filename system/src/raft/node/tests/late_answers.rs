@@ -12,13 +12,13 @@ use super::{
 };
 
 /// The way from one member to another. What is held up arrives later, in order, on the same connection.
-struct Link {
+struct PeerLink {
     url: String,
     there: watch::Sender<bool>,
     back: watch::Sender<bool>,
 }
 
-impl Link {
+impl PeerLink {
     async fn open(target: &str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
@@ -53,7 +53,7 @@ async fn pass(
 }
 
 /// Three founders with a link for each way between two of them: `links[from][to]`.
-async fn found(dir: &Path) -> (Vec<Arc<Node<Echo>>>, Vec<Vec<Link>>) {
+async fn found(dir: &Path) -> (Vec<Arc<Node<Echo>>>, Vec<Vec<PeerLink>>) {
     let (mut listeners, mut urls) = (Vec::new(), Vec::new());
     for _ in 0..3 {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -64,7 +64,7 @@ async fn found(dir: &Path) -> (Vec<Arc<Node<Echo>>>, Vec<Vec<Link>>) {
     for (index, listener) in listeners.into_iter().enumerate() {
         let mut ways = Vec::new();
         for url in &urls {
-            ways.push(Link::open(url).await);
+            ways.push(PeerLink::open(url).await);
         }
         let (url, membership) = (&urls[index], Membership::Founder(urls.clone()));
         let config = NodeConfig {

@@ -33,26 +33,26 @@ impl From<resp::Malformed> for Failure {
 }
 
 /// Every method can be given up and called again: what was read or is to be written stays here.
-pub(super) struct Link {
+pub(super) struct Connection {
     pub(super) stream: Box<dyn Stream>,
     pub(super) input: BytesMut,
     pub(super) output: BytesMut,
 }
 
-impl std::fmt::Debug for Link {
+impl std::fmt::Debug for Connection {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Link").finish_non_exhaustive()
+        f.debug_struct("Connection").finish_non_exhaustive()
     }
 }
 
-impl Link {
+impl Connection {
     /// Connects for as long as that may take.
     pub(super) async fn open(config: &RedisConfig) -> Result<Self, QueueError> {
         let deadline = Instant::now() + config.connect_timeout();
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let reason = match timeout(left, Self::connect(config)).await {
-                Ok(Ok(link)) => return Ok(link),
+                Ok(Ok(connection)) => return Ok(connection),
                 Ok(Err(Failure::Refused(reason))) if !reason.starts_with("LOADING") => {
                     return Err(failed(&match reason.split(' ').next() {
                         Some("WRONGPASS" | "NOAUTH") => "the server refused the log-in".to_owned(),
@@ -84,14 +84,15 @@ impl Link {
             Some(tls) => tls.secure(stream, &config.address).await?,
             None => Box::new(stream) as Box<dyn Stream>,
         };
-        let mut link = Self { stream, input: BytesMut::with_capacity(64 * 1024), output: BytesMut::new() };
+        let mut connection =
+            Self { stream, input: BytesMut::with_capacity(64 * 1024), output: BytesMut::new() };
         if let Some(password) = &config.password {
             let user = config.user.as_deref().unwrap_or("default");
-            link.ask(&[b"AUTH", user.as_bytes(), password.reveal().as_bytes()]).await?;
+            connection.ask(&[b"AUTH", user.as_bytes(), password.reveal().as_bytes()]).await?;
         }
         // Without a log-in where one is wanted, this is what is refused.
-        link.ask(&[b"SELECT", config.database.to_string().as_bytes()]).await?;
-        Ok(link)
+        connection.ask(&[b"SELECT", config.database.to_string().as_bytes()]).await?;
+        Ok(connection)
     }
 
     /// Asks one thing and waits for the answer.

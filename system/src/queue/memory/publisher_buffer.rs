@@ -1,4 +1,4 @@
-//! The publishers' own way into the queue, for when they would meet others at the state's lock.
+//! A buffer in front of the queue. Publishers write to it when the state's lock is contended.
 
 use std::collections::VecDeque;
 
@@ -8,7 +8,7 @@ use super::envelope::Envelope;
 /// Takes messages without a look at the groups, as many as it was told that there is room for. While it is shut it is
 /// empty, and publishers put their messages into the groups themselves.
 #[derive(Debug)]
-pub(super) struct Intake<T> {
+pub(super) struct PublisherBuffer<T> {
     /// How many more messages it takes; zero while it is shut.
     pub(super) room: usize,
     /// What no group has seen yet.
@@ -17,7 +17,7 @@ pub(super) struct Intake<T> {
     pub(super) spare: VecDeque<Box<Envelope<T>>>,
 }
 
-impl<T> Intake<T> {
+impl<T> PublisherBuffer<T> {
     pub(super) fn new() -> Self {
         Self { room: 0, fresh: VecDeque::new(), spare: VecDeque::new() }
     }

@@ -12,8 +12,8 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::RedisConfig;
+use super::connection::{Connection, Failure};
 use super::entry::{self, EntryId};
-use super::link::{Failure, Link};
 use crate::hand::{Answer, Hand};
 
 /// Answers that are told together.
@@ -23,7 +23,7 @@ const LONGEST_LOOK: Duration = Duration::from_secs(1);
 /// Idle for longer than any ack wait, so that whoever looks next takes it.
 const FOR_OTHERS_MS: &[u8] = b"1000000000";
 
-pub(super) struct Keeper {
+pub(super) struct Acknowledger {
     pub(super) config: Arc<RedisConfig>,
     pub(super) group: String,
     pub(super) consumer: String,
@@ -33,8 +33,8 @@ pub(super) struct Keeper {
     pub(super) stop: CancellationToken,
 }
 
-impl Keeper {
-    pub(super) async fn run(mut self, mut link: Link) {
+impl Acknowledger {
+    pub(super) async fn run(mut self, mut connection: Connection) {
         let ack_wait = Duration::from_millis(self.config.ack_wait_ms);
         let mut look = interval((ack_wait / 4).clamp(Duration::from_millis(10), LONGEST_LOOK));
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -55,14 +55,14 @@ impl Keeper {
                 }
             }
             // Each step may be repeated.
-            while let Err(error) = self.tell(&mut link, &answers).await {
+            while let Err(error) = self.tell(&mut connection, &answers).await {
                 tracing::debug!(group = self.group, %error, "answers are not told yet");
                 if is_ending || self.stop.is_cancelled() {
                     return;
                 }
                 sleep(LONGEST_LOOK / 10).await;
-                if let Ok(anew) = Link::connect(&self.config).await {
-                    link = anew;
+                if let Ok(anew) = Connection::connect(&self.config).await {
+                    connection = anew;
                 }
             }
             answers.clear();
@@ -70,7 +70,7 @@ impl Keeper {
     }
 
     /// Tells these answers; where there are none, looks after messages that take long.
-    async fn tell(&self, link: &mut Link, answers: &[Answer<EntryId>]) -> Result<(), Failure> {
+    async fn tell(&self, connection: &mut Connection, answers: &[Answer<EntryId>]) -> Result<(), Failure> {
         let (mut done, mut given_up) = (Vec::new(), Vec::new());
         for answer in answers {
             match answer {
@@ -79,31 +79,31 @@ impl Keeper {
             }
         }
         if !done.is_empty() {
-            self.ask(link, b"XACK", &[], &done, &[]).await?;
+            self.ask(connection, b"XACK", &[], &done, &[]).await?;
         }
         if !given_up.is_empty() {
-            self.claim(link, &given_up, &[b"IDLE", FOR_OTHERS_MS, b"JUSTID"]).await?;
+            self.claim(connection, &given_up, &[b"IDLE", FOR_OTHERS_MS, b"JUSTID"]).await?;
         }
         match self.hand.upgrade() {
             Some(hand) if answers.is_empty() && hand.is_answered => {
-                self.report(link, &hand).await?;
-                self.take_over(link, &hand).await
+                self.report(connection, &hand).await?;
+                self.take_over(connection, &hand).await
             }
             _ => Ok(()),
         }
     }
 
     /// Keeps others from taking what is still being worked on.
-    async fn report(&self, link: &mut Link, hand: &Hand<EntryId>) -> Result<(), Failure> {
+    async fn report(&self, connection: &mut Connection, hand: &Hand<EntryId>) -> Result<(), Failure> {
         let in_work: Vec<String> = hand.in_work().iter().map(EntryId::to_string).collect();
         for ids in in_work.chunks(BATCH) {
-            self.claim(link, ids, &[b"JUSTID"]).await?;
+            self.claim(connection, ids, &[b"JUSTID"]).await?;
         }
         Ok(())
     }
 
     /// Takes what was pending for longer than the ack wait, as much as the subscriber has room for.
-    async fn take_over(&self, link: &mut Link, hand: &Hand<EntryId>) -> Result<(), Failure> {
+    async fn take_over(&self, connection: &mut Connection, hand: &Hand<EntryId>) -> Result<(), Failure> {
         let room = hand.room(self.prefetch).min(BATCH);
         if room == 0 || hand.is_over.load(Ordering::Acquire) {
             return Ok(());
@@ -111,7 +111,7 @@ impl Keeper {
         let (room, ack_wait) = (room.to_string(), self.config.ack_wait_ms.to_string());
         let (stream, group) = (self.config.stream.as_bytes(), self.group.as_bytes());
         let words: &[&[u8]] = &[b"XAUTOCLAIM", stream, group, self.consumer.as_bytes(), ack_wait.as_bytes()];
-        let mut reply = match link.ask(&[words, &[b"0", b"COUNT", room.as_bytes()]].concat()).await {
+        let mut reply = match connection.ask(&[words, &[b"0", b"COUNT", room.as_bytes()]].concat()).await {
             Err(Failure::Refused(reason)) if reason.starts_with("NOGROUP") => return Ok(()),
             reply => reply?,
         };
@@ -126,13 +126,18 @@ impl Keeper {
     }
 
     /// Has the server take these messages as delivered to this consumer just now.
-    async fn claim(&self, link: &mut Link, ids: &[String], options: &[&[u8]]) -> Result<(), Failure> {
-        self.ask(link, b"XCLAIM", &[self.consumer.as_bytes(), b"0"], ids, options).await
+    async fn claim(
+        &self,
+        connection: &mut Connection,
+        ids: &[String],
+        options: &[&[u8]],
+    ) -> Result<(), Failure> {
+        self.ask(connection, b"XCLAIM", &[self.consumer.as_bytes(), b"0"], ids, options).await
     }
 
     async fn ask(
         &self,
-        link: &mut Link,
+        connection: &mut Connection,
         command: &[u8],
         consumer: &[&[u8]],
         ids: &[String],
@@ -140,7 +145,7 @@ impl Keeper {
     ) -> Result<(), Failure> {
         let place: &[&[u8]] = &[command, self.config.stream.as_bytes(), self.group.as_bytes()];
         let ids: Vec<&[u8]> = ids.iter().map(String::as_bytes).collect();
-        match link.ask(&[place, consumer, &ids, options].concat()).await {
+        match connection.ask(&[place, consumer, &ids, options].concat()).await {
             // The stream or the group is gone, and with it what there was to say.
             Err(Failure::Refused(reason)) if reason.starts_with("NOGROUP") => Ok(()),
             answer => answer.map(drop),

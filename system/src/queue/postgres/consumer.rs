@@ -10,7 +10,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tokio_postgres::{Client, Row, Statement};
 use tokio_util::sync::CancellationToken;
 
-use super::link::{self, Failure};
+use super::connection::{self, Failure};
 use super::{PostgresConfig, sql};
 use crate::hand::{Answer, Entry, Hand};
 use crate::message::{Message, MessageId};
@@ -18,7 +18,7 @@ use crate::message::{Message, MessageId};
 /// The longest pause between two looks at what nobody was told of: the messages of lost consumers.
 const LONGEST_LOOK: Duration = Duration::from_secs(1);
 
-pub(super) struct Keeper {
+pub(super) struct Consumer {
     pub(super) config: Arc<PostgresConfig>,
     pub(super) hand: Weak<Hand<i64>>,
     pub(super) answers: mpsc::UnboundedReceiver<Answer<i64>>,
@@ -38,7 +38,7 @@ struct Statements {
     acknowledge: Statement,
 }
 
-impl Keeper {
+impl Consumer {
     pub(super) async fn run(mut self, client: Client) {
         let mut told = Vec::new();
         let mut next = Some(client);
@@ -53,7 +53,7 @@ impl Keeper {
                 return;
             }
             sleep(LONGEST_LOOK / 10).await;
-            let connecting = link::connect(&self.config, Some(Arc::clone(&self.heard)));
+            let connecting = connection::connect(&self.config, Some(Arc::clone(&self.heard)));
             next = timeout(self.config.answer_timeout(), connecting).await.ok().and_then(Result::ok);
         }
     }

@@ -10,9 +10,9 @@ use parking_lot::Mutex;
 
 /// Shared by those who hear the leader and those who want to know of it.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Pulse(Arc<Mutex<Option<Instant>>>);
+pub(crate) struct LeaderLiveness(Arc<Mutex<Option<Instant>>>);
 
-impl Pulse {
+impl LeaderLiveness {
     /// The leader has said something that this node accepts.
     pub(crate) fn beat(&self) {
         *self.0.lock() = Some(Instant::now());

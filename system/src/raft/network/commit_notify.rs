@@ -1,8 +1,7 @@
-//! When followers are told what is committed.
+//! Decides when followers learn the commit index.
 //!
-//! The news travels with the next entries. Only where none follow soon, or a read at a follower waits for it, does it
-//! travel alone: a message for each commit would cost leader and follower more than the entry did, and stand in
-//! the way of the client's answer.
+//! The index normally travels with the next entries. The leader sends it alone only if no entries follow soon, or if a
+//! read at a follower waits for it. A message for each commit would cost more than the entry and delay the client's answer.
 
 use std::{
     pin::pin,
@@ -17,13 +16,13 @@ const PATIENCE: Duration = Duration::from_millis(1);
 
 /// What followers are asked for by reads, shared by the connections to all of them.
 #[derive(Debug, Default)]
-pub(super) struct News {
+pub(super) struct CommitNotify {
     /// One above the highest index that a read waits for.
     wanted: AtomicU64,
     bell: Notify,
 }
 
-impl News {
+impl CommitNotify {
     /// A read at a follower must see what is committed up to `index`.
     pub(super) fn want(&self, index: u64) {
         self.wanted.fetch_max(index + 1, Ordering::SeqCst);
@@ -48,18 +47,18 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn news_waits_for_its_time_unless_a_read_wants_it() {
-        let news = News::default();
+    async fn a_notification_is_delayed_unless_a_read_needs_it() {
+        let commit_notify = CommitNotify::default();
         let began = tokio::time::Instant::now();
-        news.due(5).await;
+        commit_notify.due(5).await;
         assert!(began.elapsed() >= PATIENCE);
 
-        let mut due = pin!(news.due(5));
+        let mut due = pin!(commit_notify.due(5));
         assert_eq!(due.as_mut().now_or_never(), None);
-        news.want(5);
+        commit_notify.want(5);
         assert_eq!(due.now_or_never(), Some(()));
 
-        assert_eq!(news.due(5).now_or_never(), Some(()), "it was wanted before");
-        assert_eq!(news.due(6).now_or_never(), None, "the follower knows it by now");
+        assert_eq!(commit_notify.due(5).now_or_never(), Some(()), "it was wanted before");
+        assert_eq!(commit_notify.due(6).now_or_never(), None, "the follower knows it by now");
     }
 }

@@ -9,12 +9,12 @@ use crate::guard::Guard;
 use queuebench_service::telemetry::metrics::{Counter, Registry};
 
 #[derive(Clone, Debug)]
-pub(super) struct Door {
+pub(super) struct Authenticator {
     guard: Arc<Guard>,
     refused: Counter,
 }
 
-impl Door {
+impl Authenticator {
     pub(super) fn new(guard: &Arc<Guard>, registry: &Registry) -> Self {
         let labels = [("reason", "unauthorized")];
         let refused = registry.counter("grpc_refused_total", "Calls refused at the door.", &labels);
@@ -22,7 +22,7 @@ impl Door {
     }
 }
 
-impl Interceptor for Door {
+impl Interceptor for Authenticator {
     fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
         if self.guard.is_authorized(request.metadata().as_ref()) {
             return Ok(request);

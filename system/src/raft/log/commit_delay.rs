@@ -1,8 +1,7 @@
-//! Lets writers that have just been answered join the next flush.
+//! Group commit: delays a flush so that more writers can join it, as `PostgreSQL`'s `commit_delay` does.
 //!
-//! Clients that wait for an answer before they write again come back a moment after a flush. If the next one has
-//! begun by then, two halves of them take turns, and every flush carries half of what it could. So the writer waits
-//! a moment for them, as `PostgreSQL` does with `commit_delay`; where they do not come, it soon stops asking.
+//! Closed-loop clients write again just after a flush. Without a delay they split into two halves that take turns, and
+//! each flush carries half of what it could. The log backs off when a delay brings no more entries.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +16,7 @@ const LONGEST_BREAK: u32 = 256;
 
 /// Who may join the next flush.
 #[derive(Debug, Default)]
-pub(super) struct Company {
+pub(super) struct CommitDelay {
     /// Entries of the last flush and of the queue behind it: as many writers are there.
     expected: usize,
     /// When these are no longer waited for.
@@ -27,7 +26,7 @@ pub(super) struct Company {
     pause: u32,
 }
 
-impl Company {
+impl CommitDelay {
     /// A flush has made `entries` durable.
     pub(super) fn flushed(&mut self, entries: usize, took: Duration) {
         self.expected = entries;
@@ -81,40 +80,40 @@ mod tests {
 
     #[test]
     fn the_next_flush_waits_for_those_of_the_last_one_and_of_the_queue() {
-        let mut company = Company::default();
-        assert_eq!(company.worth_waiting_for(1), None, "nothing is known yet");
-        company.flushed(30, FLUSH);
-        company.queued(34);
-        assert_eq!(company.worth_waiting_for(34).map(|(wanted, _)| wanted), Some(64));
-        company.waited(34, 64);
-        company.flushed(64, FLUSH);
-        company.queued(0);
-        assert_eq!(company.worth_waiting_for(1).map(|(wanted, _)| wanted), Some(64));
-        assert_eq!(company.worth_waiting_for(1), None, "once for each flush");
+        let mut commit_delay = CommitDelay::default();
+        assert_eq!(commit_delay.worth_waiting_for(1), None, "nothing is known yet");
+        commit_delay.flushed(30, FLUSH);
+        commit_delay.queued(34);
+        assert_eq!(commit_delay.worth_waiting_for(34).map(|(wanted, _)| wanted), Some(64));
+        commit_delay.waited(34, 64);
+        commit_delay.flushed(64, FLUSH);
+        commit_delay.queued(0);
+        assert_eq!(commit_delay.worth_waiting_for(1).map(|(wanted, _)| wanted), Some(64));
+        assert_eq!(commit_delay.worth_waiting_for(1), None, "once for each flush");
     }
 
     #[test]
     fn nobody_waits_alone_or_late() {
-        let mut company = Company::default();
-        company.flushed(1, FLUSH);
-        company.queued(0);
-        assert_eq!(company.worth_waiting_for(1), None);
-        company.flushed(9, Duration::ZERO);
-        company.queued(0);
-        assert_eq!(company.worth_waiting_for(1), None);
+        let mut commit_delay = CommitDelay::default();
+        commit_delay.flushed(1, FLUSH);
+        commit_delay.queued(0);
+        assert_eq!(commit_delay.worth_waiting_for(1), None);
+        commit_delay.flushed(9, Duration::ZERO);
+        commit_delay.queued(0);
+        assert_eq!(commit_delay.worth_waiting_for(1), None);
     }
 
     #[test]
     fn waits_in_vain_become_rare_until_one_pays() {
-        let mut company = Company::default();
+        let mut commit_delay = CommitDelay::default();
         let mut waits = |came: usize, flushes: u32| {
             (0..flushes)
                 .filter(|_| {
-                    company.flushed(10, FLUSH);
-                    company.queued(0);
-                    let waits = company.worth_waiting_for(2).is_some();
+                    commit_delay.flushed(10, FLUSH);
+                    commit_delay.queued(0);
+                    let waits = commit_delay.worth_waiting_for(2).is_some();
                     if waits {
-                        company.waited(2, 2 + came);
+                        commit_delay.waited(2, 2 + came);
                     }
                     waits
                 })

@@ -1,0 +1,97 @@
+//! Detects a single writer, which may then flush on its own thread.
+//!
+//! The hand-over to the flush thread costs a seventh of a single client's write (three members, two cores). An inline
+//! flush blocks the serving thread, so it is used only while no other reader or writer is active.
+
+use std::time::{Duration, Instant};
+
+/// So many flushes in a row without a sign of others show that a writer is alone.
+const ALONE_AFTER: u32 = 8;
+/// A write that arrives within this fraction of a flush time after the flush was already waiting.
+const AT_ONCE: u32 = 8;
+/// A longer flush gains nothing that would be worth the wait of somebody who comes after all.
+const SHORT_FLUSH: Duration = Duration::from_millis(1);
+
+/// What the last flushes say about others.
+#[derive(Debug, Default)]
+pub(super) struct SingleWriterDetector {
+    /// Flushes in a row without a sign of them.
+    flushes: u32,
+    /// Whether the last one took long.
+    slow: bool,
+    /// A write that arrives before this moment was already waiting.
+    at_once: Option<Instant>,
+    /// Reads of the state so far, when it was last asked for.
+    reads: u64,
+}
+
+impl SingleWriterDetector {
+    /// A flush has ended, and so many entries had queued up behind it.
+    pub(super) fn flushed(&mut self, took: Duration, queued: usize) {
+        self.flushes = if queued == 0 { self.flushes.saturating_add(1) } else { 0 };
+        self.slow = took >= SHORT_FLUSH;
+        self.at_once = Instant::now().checked_add(took / AT_ONCE);
+    }
+
+    /// Whether the current writer is most likely the only client. `reads` counts the reads of the state so far.
+    pub(super) fn is_likely(&mut self, reads: u64) -> bool {
+        let read = std::mem::replace(&mut self.reads, reads) != reads;
+        if read || self.at_once.is_some_and(|end| Instant::now() < end) {
+            self.flushes = 0;
+        }
+        self.flushes >= ALONE_AFTER && !self.slow
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether a writer counts as alone after so many more flushes with nobody near.
+    fn after(single_writer: &mut SingleWriterDetector, flushes: u32) -> bool {
+        for _ in 0..flushes {
+            single_writer.flushed(Duration::ZERO, 0);
+        }
+        single_writer.is_likely(single_writer.reads)
+    }
+
+    #[test]
+    fn a_writer_is_alone_after_some_flushes_without_others() {
+        let mut single_writer = SingleWriterDetector::default();
+        assert!(!after(&mut single_writer, ALONE_AFTER - 1));
+        assert!(after(&mut single_writer, 1));
+    }
+
+    #[test]
+    fn every_sign_of_others_counts() {
+        type Sign = fn(&mut SingleWriterDetector) -> bool;
+        let signs: [(&str, Sign); 3] = [
+            ("a read", |single_writer| single_writer.is_likely(1)),
+            ("a writer during the flush", |single_writer| {
+                single_writer.flushed(Duration::ZERO, 1);
+                single_writer.is_likely(0)
+            }),
+            ("a writer right after it", |single_writer| {
+                single_writer.flushed(Duration::from_secs(60), 0);
+                single_writer.is_likely(0)
+            }),
+        ];
+        for (sign, of_others) in signs {
+            let mut single_writer = SingleWriterDetector::default();
+            assert!(after(&mut single_writer, ALONE_AFTER));
+            assert!(!of_others(&mut single_writer), "{sign}");
+            assert!(!after(&mut single_writer, ALONE_AFTER - 1), "{sign}, and they may come again");
+            assert!(after(&mut single_writer, 1), "{sign} long ago");
+        }
+    }
+
+    #[test]
+    fn a_slow_disk_is_left_to_the_other_thread_as_long_as_it_is_slow() {
+        let mut single_writer = SingleWriterDetector::default();
+        assert!(after(&mut single_writer, ALONE_AFTER));
+        single_writer.flushed(SHORT_FLUSH, 0);
+        single_writer.at_once = None;
+        assert!(!single_writer.is_likely(0));
+        assert!(after(&mut single_writer, 1));
+    }
+}
