@@ -9,9 +9,13 @@ use std::time::Duration;
 use rustix::thread::ClockId;
 use rustix::time::Timespec;
 
-mod precedence;
+mod priority;
 
-pub use precedence::Precedence;
+pub use priority::RealtimePriority;
+
+/// The former name of [`RealtimePriority`].
+#[deprecated(note = "renamed to `RealtimePriority`")]
+pub type Precedence = RealtimePriority;
 
 /// A point on the system's monotonic clock, in nanoseconds.
 pub type Nanos = u64;

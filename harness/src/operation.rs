@@ -23,9 +23,9 @@ use crate::event::Event;
 use crate::plan::Plan;
 use crate::trial::{TrialError, TrialOutcome, TrialSpec};
 
-mod alarm;
 mod coordinator;
 mod lanes;
+mod precise_timer;
 mod worker;
 
 #[cfg(test)]

@@ -25,10 +25,8 @@ use crate::ui::Ui;
 
 mod calibrate;
 mod capacity;
-mod conductor;
-mod deaths;
-mod ensemble;
 pub mod environment;
+mod failover;
 mod gates;
 mod growth;
 mod nemesis;
@@ -40,15 +38,17 @@ mod sampler;
 mod secrets;
 mod servers;
 mod services;
+mod shard_coordinator;
+mod shards;
 mod timeline;
 mod warm_up;
 
 pub use capacity::CapacityTask;
-use ensemble::Finished;
-pub use ensemble::ShardFailure;
 use environment::CpuTicks;
 pub use gates::Gates;
 use servers::Servers;
+use shards::Finished;
+pub use shards::ShardFailure;
 pub use timeline::TimelineError;
 
 /// What is done with the subjects.

@@ -119,7 +119,7 @@ pub const HISTOGRAMS_FILE: &str = "histograms.hlog";
 const CLOSE_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Runs a shard in this process: events to standard output, results to `out`. With `orders`, phases begin and
-/// the trial ends when a conductor says so; without, the shard goes by its own counts.
+/// the trial ends when a shard coordinator says so; without, the shard goes by its own counts.
 ///
 /// # Errors
 /// When the subject cannot be used or the folder cannot be written.
@@ -132,7 +132,7 @@ pub fn run(
 ) -> anyhow::Result<()> {
     let profile = Arc::new(spec.profile);
     let plan = Arc::new(Plan::new(&profile, spec.seed, shard)?);
-    // What shards share needs a conductor. Without one each has topics of its own, and can go by its own counts.
+    // What shards share needs a shard coordinator. Without one each has topics of its own, and can go by its own counts.
     let share = if orders.is_some() { 0 } else { shard.index };
     let topics = profile.workload.topics;
     let first_topic = share.saturating_mul(topics);

@@ -20,19 +20,19 @@ use crate::profile::{MessageIds, Profile};
 
 mod arrival;
 mod assemble;
-mod baton;
+mod barrier;
+mod block_on;
 mod blocks;
 mod consumer;
 mod coordinator;
-mod crew;
 mod in_flight;
 mod outcome;
-mod park;
 mod phase;
 mod producer;
 mod sender;
 mod usage;
 mod users;
+mod workers;
 
 pub(crate) use arrival::Arrival;
 pub use outcome::{ShardRecord, TrialOutcome};
@@ -135,7 +135,7 @@ pub fn run<Q: Queue>(
     run_topics(std::slice::from_ref(queue), plan, spec, stop, None, events)
 }
 
-/// The same over several topics, each a queue of its own, and by the orders of a conductor where several
+/// The same over several topics, each a queue of its own, and by the orders of a coordinator where several
 /// shards make one trial.
 ///
 /// # Errors

@@ -4,7 +4,7 @@
 //! wakes waits for the end of somebody's time slice, up to 4 ms. A real-time thread does not wait. Measured with
 //! both cores compiling, 10,000 wake-ups a second: p99 55 to 185 µs instead of 1.6 to 3.2 ms.
 //!
-//! The precedence covers being on time, not being busy: a pacer that falls behind competes like everybody until
+//! The priority covers being on time, not being busy: a pacer that falls behind competes like everybody until
 //! it has caught up, so that an offered load beyond the machine does not starve the subject. Where the
 //! system does not allow it (it takes `CAP_SYS_NICE` or a limit `RLIMIT_RTPRIO` above zero) nothing changes, and
 //! the schedule lag shows what it cost.
@@ -16,29 +16,35 @@ const BEHIND_NS: u64 = 5_000_000;
 /// Below this it has caught up.
 const CAUGHT_UP_NS: u64 = 1_000_000;
 
-/// The calling thread's precedence; it ends with the thread.
+/// The calling thread's priority; it ends with the thread.
 #[derive(Debug)]
-pub struct Precedence {
+pub struct RealtimePriority {
     allowed: bool,
     has_it: bool,
 }
 
-impl Precedence {
+impl RealtimePriority {
     /// Takes it, if the system allows. A pacer that spins does not get it: it would keep its core for itself.
     pub fn new(pacing: Pacing) -> Self {
-        let mut precedence = Self { allowed: pacing == Pacing::Sleep, has_it: false };
-        precedence.set(true);
-        precedence
+        let mut priority = Self { allowed: pacing == Pacing::Sleep, has_it: false };
+        priority.set(true);
+        priority
     }
 
-    /// To be told when a message that was due at `due` can be sent: gives precedence up or takes it back.
-    pub fn deserve(&mut self, due: Nanos, now: Nanos) {
+    /// Call before each send. Drops the priority while the pacer is behind, and takes it back afterwards.
+    pub fn update(&mut self, due: Nanos, now: Nanos) {
         let late = now.saturating_sub(due);
         if self.has_it && late > BEHIND_NS {
             self.set(false);
         } else if !self.has_it && self.allowed && late < CAUGHT_UP_NS {
             self.set(true);
         }
+    }
+
+    /// The former name of [`update`](Self::update).
+    #[deprecated(note = "renamed to `update`")]
+    pub fn deserve(&mut self, due: Nanos, now: Nanos) {
+        self.update(due, now);
     }
 
     fn set(&mut self, wanted: bool) {
@@ -48,7 +54,7 @@ impl Precedence {
         match schedule_this_thread(wanted) {
             Ok(()) => self.has_it = wanted,
             Err(error) => {
-                tracing::debug!(%error, "pacing threads have no precedence");
+                tracing::debug!(%error, "pacing threads have no priority");
                 self.allowed = false;
             }
         }
@@ -80,16 +86,16 @@ mod tests {
 
     #[test]
     fn a_pacer_that_is_behind_gives_precedence_up_until_it_has_caught_up() {
-        let mut precedence = Precedence::new(Pacing::Sleep);
+        let mut priority = RealtimePriority::new(Pacing::Sleep);
         // Without permission it never has it.
-        let granted = precedence.has_it;
+        let granted = priority.has_it;
         let mut after = |late| {
-            precedence.deserve(1_000, 1_000 + late);
-            precedence.has_it
+            priority.update(1_000, 1_000 + late);
+            priority.has_it
         };
         assert_eq!([after(BEHIND_NS), after(BEHIND_NS + 1)], [granted, false]);
         assert_eq!([after(CAUGHT_UP_NS), after(CAUGHT_UP_NS - 1)], [false, granted]);
-        assert!(!Precedence::new(Pacing::Spin).has_it);
+        assert!(!RealtimePriority::new(Pacing::Spin).has_it);
     }
 
     /// A pacer wakes in the middle of what another thread does to the queue, and takes its processor away.
@@ -117,7 +123,7 @@ mod tests {
         let (tell, told) = mpsc::channel();
         std::thread::spawn(move || {
             share_one_processor();
-            let _precedence = Precedence::new(Pacing::Sleep);
+            let _precedence = RealtimePriority::new(Pacing::Sleep);
             let send = || {
                 std::thread::sleep(Duration::from_micros(100));
                 let began = Instant::now();

@@ -317,7 +317,7 @@ proptest! {
         ops in proptest::collection::vec((any_op(), proptest::option::of(0..6_i64)), 1..9)
     ) {
         let ops: Vec<Op> = ops.into_iter().map(|(op, revision)| Op { revision, ..op }).collect();
-        if witness::proves(&ops) {
+        if revision_order::proves(&ops) {
             prop_assert_eq!(search::linearizable(&ops, 1_000_000), Some(true));
         }
     }

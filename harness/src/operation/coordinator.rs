@@ -17,12 +17,12 @@ use crate::trial::parts::{
 };
 use crate::trial::{TrialError, TrialSpec};
 
-struct Crew<L> {
+struct WorkerPool<L> {
     workers: Vec<WorkerHandle<L>>,
     halt: Halt,
 }
 
-impl<L> Crew<L> {
+impl<L> WorkerPool<L> {
     /// Where the trial stands; the rate is for whoever knows the time between.
     fn totals(&self, origin: Nanos) -> Snapshot {
         Snapshot {
@@ -69,7 +69,7 @@ async fn conduct<O: Operate>(
     let profile = &spec.profile;
     let window_ns = profile.window_ns();
     let windows = WindowClock::new(window_ns);
-    let crew = muster(subject, plan, spec, &windows).await?;
+    let pool = spawn(subject, plan, spec, &windows).await?;
     let before = OwnUsage::now().with_network();
     let origin = clock::now() + LEAD_NS;
     windows.start(origin);
@@ -81,7 +81,7 @@ async fn conduct<O: Operate>(
         if stop.is_cancelled() {
             break;
         }
-        match phase(&crew, index, origin, plan, spec, stop, events).await {
+        match phase(&pool, index, origin, plan, spec, stop, events).await {
             Ok(mark) => marks.push(mark),
             Err(error) => {
                 failure = Some(error);
@@ -91,7 +91,7 @@ async fn conduct<O: Operate>(
     }
     let after = OwnUsage::now().with_network();
     let (mut producers, mut leaves, mut attempted) = (Vec::new(), Vec::new(), 0);
-    for WorkerHandle { orders, thread, .. } in crew.workers {
+    for WorkerHandle { orders, thread, .. } in pool.workers {
         drop(orders);
         // It has answered its last order, so it ends as soon as it has disconnected.
         let ended = tokio::task::spawn_blocking(move || thread.join()).await;
@@ -122,30 +122,30 @@ async fn conduct<O: Operate>(
     Ok(OperationOutcome { trial, leaves })
 }
 
-async fn muster<O: Operate>(
+async fn spawn<O: Operate>(
     subject: &Arc<O>,
     plan: &Arc<Plan>,
     spec: &TrialSpec,
     windows: &WindowClock,
-) -> Result<Crew<Leaves<O>>, TrialError> {
+) -> Result<WorkerPool<Leaves<O>>, TrialError> {
     let of = spec.profile.workload.producers;
     let lanes = plan.phases.iter().map(|phase| phase.in_flight_each(of)).max().unwrap_or(1);
-    let mut crew = Crew { workers: Vec::new(), halt: Halt::new() };
+    let mut pool = WorkerPool { workers: Vec::new(), halt: Halt::new() };
     let mut ready = Vec::new();
     for index in 0..of {
         let (answer, answered) = oneshot::channel();
         let id = spec.shard.index * of + index;
         let worker = WorkerSpec { id, index, of, lanes, windows: windows.clone() };
-        crew.workers.push(worker::start(Arc::clone(subject), Arc::clone(plan), worker, answer)?);
+        pool.workers.push(worker::start(Arc::clone(subject), Arc::clone(plan), worker, answer)?);
         ready.push(answered);
     }
     // Each worker bounds its own connecting.
     all_answered(ready, "worker").await?;
-    Ok(crew)
+    Ok(pool)
 }
 
 async fn phase<L>(
-    crew: &Crew<L>,
+    pool: &WorkerPool<L>,
     index: usize,
     origin: Nanos,
     plan: &Plan,
@@ -157,13 +157,13 @@ async fn phase<L>(
     events(Event::Phase { name: phase.name.clone(), measured: phase.measured });
     let start = if index == 0 { origin } else { clock::now() + LEAD_NS };
     let usage = OwnUsage::now();
-    let order = PhaseOrder::new(index, start, spec.profile.workload.producers, plan, spec, &crew.halt);
-    let answers = order.give(crew.workers.iter().map(|w| &w.orders)).await;
+    let order = PhaseOrder::new(index, start, spec.profile.workload.producers, plan, spec, &pool.halt);
+    let answers = order.give(pool.workers.iter().map(|w| &w.orders)).await;
     let working = order.carried_out(answers, "worker");
-    with_progress(working, || crew.totals(origin), &crew.halt, stop, events).await?;
+    with_progress(working, || pool.totals(origin), &pool.halt, stop, events).await?;
     Ok(PhaseMark {
         start,
-        planned_end: order.planned_end.min(crew.halt.called_at()),
+        planned_end: order.planned_end.min(pool.halt.called_at()),
         sent_by: clock::now(),
         received_while: 0,
         own_cpu_s: OwnUsage::now().cpu_s - usage.cpu_s,

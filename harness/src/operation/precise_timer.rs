@@ -12,12 +12,12 @@ use crate::clock::{self, Nanos, Pacing, SLICE_NS, timespec};
 
 /// One worker's timer.
 #[derive(Debug)]
-pub(super) struct Alarm {
+pub(super) struct PreciseTimer {
     timer: AsyncFd<OwnedFd>,
     pacing: Pacing,
 }
 
-impl Alarm {
+impl PreciseTimer {
     #[expect(deprecated, reason = "its successor is unsafe; what it asks for, an owned descriptor, is given")]
     pub(super) fn new(pacing: Pacing) -> io::Result<Self> {
         let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;

@@ -10,8 +10,8 @@ use tokio::sync::mpsc;
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::timeout;
 
-use super::alarm::Alarm;
 use super::lanes::Lanes;
+use super::precise_timer::PreciseTimer;
 use super::{Operate, Operation, Outcome, SETTLE_DEADLINE, Worker};
 use crate::clock::{self, Nanos};
 use crate::ledger::ProducerLedger;
@@ -215,7 +215,7 @@ async fn open_phase<W: Worker>(
 ) -> std::io::Result<()> {
     let phase = &plan.phases[usize::from(order.index)];
     let Some(schedule) = &phase.schedule else { return Ok(()) };
-    let alarm = Alarm::new(order.pacing)?;
+    let alarm = PreciseTimer::new(order.pacing)?;
     let lanes = Rc::new(Lanes::new(order.in_flight));
     let stopped = || order.halt.is_called();
     loop {

@@ -5,7 +5,7 @@ use std::path::Path;
 use queuebench_reports::record::Calibration;
 use tokio_util::sync::CancellationToken;
 
-use super::ensemble::{Around, perform};
+use super::shards::{Around, perform};
 use super::timeline::Timeline;
 use crate::profile::{MessageIds, Profile};
 use crate::shard::ShardSpec;

@@ -9,8 +9,8 @@ use queuebench_reports::record::{
 use queuebench_reports::statistics::Metric;
 use tokio_util::sync::CancellationToken;
 
-use super::ensemble::Finished;
 use super::pass::Pass;
+use super::shards::Finished;
 use super::{Servers, Work};
 use crate::capacity::{Bounds, Search, Verdict};
 use crate::profile::{Consumers, Model, Phase, Profile, RateShape};

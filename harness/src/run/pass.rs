@@ -2,9 +2,9 @@
 
 use anyhow::Context as _;
 
-use super::ensemble::{Around, Finished, perform};
 use super::nodes::{NodeOptions, Nodes};
 use super::services::{Services, TaskWatch};
+use super::shards::{Around, Finished, perform};
 use super::timeline::Timeline;
 use super::{Servers, Work};
 use crate::cluster::ClusterConfig;

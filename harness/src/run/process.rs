@@ -9,13 +9,13 @@ use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-use super::ensemble::ShardFailure;
+use super::shards::ShardFailure;
 use crate::event::{Event, Order};
 use crate::plan::Shard;
 use crate::shard::ShardSpec;
 
 /// What a shard said; none when it has said its last.
-pub(super) type News = (usize, Option<Event>);
+pub(super) type ShardEvent = (usize, Option<Event>);
 
 /// The last words of a failed process that are kept.
 const LAST_WORDS_BYTES: usize = 4_096;
@@ -37,7 +37,7 @@ impl ShardProcess {
         spec: &ShardSpec,
         shard: Shard,
         out: &Path,
-        news: mpsc::Sender<News>,
+        events: mpsc::Sender<ShardEvent>,
     ) -> anyhow::Result<Self> {
         let out = if shard.of == 1 { out.to_owned() } else { out.join(shard.index.to_string()) };
         std::fs::create_dir_all(&out).with_context(|| format!("cannot create {}", out.display()))?;
@@ -70,7 +70,7 @@ impl ShardProcess {
             orders: child.stdin.take(),
             child,
             out,
-            listener: tokio::spawn(listen(stdout, usize::from(shard.index), news)),
+            listener: tokio::spawn(listen(stdout, usize::from(shard.index), events)),
             last_words: tokio::spawn(last_words(stderr)),
         })
     }
@@ -125,19 +125,19 @@ impl ShardProcess {
 }
 
 /// Passes on what a shard says, until it has said its last or nobody listens.
-async fn listen(stdout: ChildStdout, index: usize, news: mpsc::Sender<News>) {
+async fn listen(stdout: ChildStdout, index: usize, events: mpsc::Sender<ShardEvent>) {
     let mut lines = BufReader::new(stdout).lines();
     while let Ok(Some(line)) = lines.next_line().await {
         match serde_json::from_str(&line) {
             Ok(event) => {
-                if news.send((index, Some(event))).await.is_err() {
+                if events.send((index, Some(event))).await.is_err() {
                     return;
                 }
             }
             Err(error) => tracing::debug!(%error, line, "not an event"),
         }
     }
-    let _ = news.send((index, None)).await;
+    let _ = events.send((index, None)).await;
 }
 
 async fn last_words(mut stderr: ChildStderr) -> String {

@@ -15,8 +15,8 @@ const LEAD_NS: u64 = 30_000_000;
 /// Between phases, consumers may catch up this long.
 const CATCH_UP: Duration = Duration::from_secs(10);
 
-/// The conductor of one trial.
-pub(super) struct Conductor {
+/// The coordinator of one trial.
+pub(super) struct ShardCoordinator {
     phases: usize,
     groups: u64,
     /// Whether something is broken meanwhile, so that messages may arrive twice.
@@ -39,7 +39,7 @@ struct Shard {
     totals: Snapshot,
 }
 
-impl Conductor {
+impl ShardCoordinator {
     pub(super) fn new(profile: &Profile, shards: u16, now: Instant) -> Self {
         Self {
             phases: profile.phases.len(),
@@ -161,58 +161,58 @@ duration = "1s"
         Event::Waiting { phase, totals: totals(acknowledged, received, 0) }
     }
 
-    fn conductor() -> (Conductor, Instant) {
+    fn coordinator() -> (ShardCoordinator, Instant) {
         let now = Instant::now();
-        (Conductor::new(&Profile::parse(PROFILE, "test").unwrap(), 2, now), now)
+        (ShardCoordinator::new(&Profile::parse(PROFILE, "test").unwrap(), 2, now), now)
     }
 
     #[test]
     fn a_phase_begins_for_all_at_once_and_only_when_all_wait() {
-        let (mut conductor, now) = conductor();
-        conductor.hear(0, &waiting(0, 0, 0), now);
-        assert_eq!(conductor.decide(now, 5), None);
-        conductor.hear(1, &waiting(0, 0, 0), now);
-        assert_eq!(conductor.decide(now, 5), Some(Order::Begin { phase: 0, at_ns: 5 + LEAD_NS }));
-        assert_eq!(conductor.decide(now, 5), None, "once");
+        let (mut coordinator, now) = coordinator();
+        coordinator.hear(0, &waiting(0, 0, 0), now);
+        assert_eq!(coordinator.decide(now, 5), None);
+        coordinator.hear(1, &waiting(0, 0, 0), now);
+        assert_eq!(coordinator.decide(now, 5), Some(Order::Begin { phase: 0, at_ns: 5 + LEAD_NS }));
+        assert_eq!(coordinator.decide(now, 5), None, "once");
     }
 
     #[test]
     fn what_one_shard_sent_and_the_other_received_adds_up() {
-        let (mut conductor, now) = conductor();
+        let (mut coordinator, now) = coordinator();
         for phase in 0..2 {
-            conductor.hear(0, &waiting(phase, 100, 0), now);
-            conductor.hear(1, &waiting(phase, 0, 60), now);
+            coordinator.hear(0, &waiting(phase, 100, 0), now);
+            coordinator.hear(1, &waiting(phase, 0, 60), now);
             if phase == 1 {
-                assert_eq!(conductor.decide(now, 0), None, "40 are on their way");
-                conductor.hear(1, &Event::Progress(totals(0, 100, 0)), now);
+                assert_eq!(coordinator.decide(now, 0), None, "40 are on their way");
+                coordinator.hear(1, &Event::Progress(totals(0, 100, 0)), now);
             }
-            assert!(matches!(conductor.decide(now, 0), Some(Order::Begin { .. })));
+            assert!(matches!(coordinator.decide(now, 0), Some(Order::Begin { .. })));
         }
-        conductor.hear(0, &waiting(2, 150, 0), now);
-        conductor.hear(1, &waiting(2, 0, 149), now);
-        assert_eq!(conductor.decide(now, 0), None);
-        conductor.hear(1, &Event::Progress(totals(0, 150, 0)), now);
-        assert_eq!(conductor.decide(now, 0), None, "a second copy may follow");
+        coordinator.hear(0, &waiting(2, 150, 0), now);
+        coordinator.hear(1, &waiting(2, 0, 149), now);
+        assert_eq!(coordinator.decide(now, 0), None);
+        coordinator.hear(1, &Event::Progress(totals(0, 150, 0)), now);
+        assert_eq!(coordinator.decide(now, 0), None, "a second copy may follow");
         let settled = now + Duration::from_millis(300);
-        assert_eq!(conductor.decide(settled, 0), Some(Order::End { deadline_passed: false }));
+        assert_eq!(coordinator.decide(settled, 0), Some(Order::End { deadline_passed: false }));
     }
 
     #[test]
     fn silence_of_an_empty_queue_and_the_deadline_end_the_wait() {
         let drained = |receipts_until: u64, emptied: bool| {
-            let (mut conductor, now) = conductor();
+            let (mut coordinator, now) = coordinator();
             for phase in 0..2 {
-                (0..2).for_each(|shard| conductor.hear(shard, &waiting(phase, 0, 0), now));
-                conductor.decide(now, 0).unwrap();
+                (0..2).for_each(|shard| coordinator.hear(shard, &waiting(phase, 0, 0), now));
+                coordinator.decide(now, 0).unwrap();
             }
-            (0..2).for_each(|shard| conductor.hear(shard, &waiting(2, 1_000, 0), now));
-            assert_eq!(conductor.decide(now, 0), None);
+            (0..2).for_each(|shard| coordinator.hear(shard, &waiting(2, 1_000, 0), now));
+            assert_eq!(coordinator.decide(now, 0), None);
             for second in 1..=30 {
                 let at = Duration::from_secs(second);
                 let received = second.min(receipts_until);
                 let stand = Snapshot { emptied: emptied && second > received, ..totals(1_000, received, 0) };
-                conductor.hear(0, &Event::Progress(stand), now + at);
-                if let Some(order) = conductor.decide(now + at, 0) {
+                coordinator.hear(0, &Event::Progress(stand), now + at);
+                if let Some(order) = coordinator.decide(now + at, 0) {
                     return Some((second, order));
                 }
             }

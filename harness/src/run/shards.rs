@@ -10,9 +10,9 @@ use queuebench_reports::record;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use super::conductor::Conductor;
-use super::process::{News, ShardProcess};
+use super::process::{ShardEvent, ShardProcess};
 use super::sampler::{Sampler, TrialUsage};
+use super::shard_coordinator::ShardCoordinator;
 use super::timeline::Timeline;
 use crate::clock;
 use crate::event::{Event, Order};
@@ -59,7 +59,7 @@ const STOP_LIMIT: Duration = Duration::from_secs(45);
 /// How often cues are considered beside when a shard says something.
 const CUE_INTERVAL: Duration = Duration::from_millis(20);
 /// Events that wait to be heard; a shard that says more waits.
-const NEWS_MAX: usize = 256;
+const EVENTS_MAX: usize = 256;
 
 /// Runs the trial in `of` shards, whose folders are below `out`.
 pub(super) async fn perform(
@@ -69,12 +69,12 @@ pub(super) async fn perform(
     around: &Around<'_>,
 ) -> anyhow::Result<Finished> {
     let &Around { bar, pids, ref tasks, timeline, stop } = around;
-    let (tell, mut news) = mpsc::channel::<News>(NEWS_MAX);
+    let (tell, mut events) = mpsc::channel::<ShardEvent>(EVENTS_MAX);
     let shard = |index| ShardProcess::start(spec, Shard { index, of }, out, tell.clone());
     // The first one creates what the trial needs on the servers; the others find it there.
     let mut shards = vec![shard(0)?];
     let mut speaking = 1_usize;
-    let mut conductor = (of > 1).then(|| Conductor::new(&spec.profile, of, Instant::now()));
+    let mut coordinator = (of > 1).then(|| ShardCoordinator::new(&spec.profile, of, Instant::now()));
 
     let mut sampler = Sampler::new(&pids()).with_tasks(tasks.clone());
     sampler.watch_harness(shards[0].pid());
@@ -101,7 +101,7 @@ pub(super) async fn perform(
     let mut cue = tokio::time::interval(CUE_INTERVAL);
     while speaking > 0 {
         tokio::select! {
-            Some((index, said)) = news.recv() => {
+            Some((index, said)) = events.recv() => {
                 let Some(event) = said else {
                     speaking -= 1;
                     if speaking == 1
@@ -109,15 +109,15 @@ pub(super) async fn perform(
                     {
                         shards[0].order(&order).await;
                     }
-                    if conductor.as_ref().is_some_and(|conductor| !conductor.has_ended()) && !stopping {
+                    if coordinator.as_ref().is_some_and(|coordinator| !coordinator.has_ended()) && !stopping {
                         // The others would wait for it for ever.
                         stopping = true;
                         shards.iter().for_each(ShardProcess::terminate);
                     }
                     continue;
                 };
-                if let Some(conductor) = &mut conductor {
-                    conductor.hear(index, &event, Instant::now());
+                if let Some(coordinator) = &mut coordinator {
+                    coordinator.hear(index, &event, Instant::now());
                     if shards.len() == 1 && matches!(event, Event::Waiting { .. }) {
                         for index in 1..of {
                             let more = shard(index)?;
@@ -143,16 +143,16 @@ pub(super) async fn perform(
                         sampler.sample();
                         bar.event(&event);
                     }
-                    Event::Progress(_) | Event::Waiting { .. } => match &conductor {
-                        Some(conductor) => bar.event(&Event::Progress(conductor.totals())),
+                    Event::Progress(_) | Event::Waiting { .. } => match &coordinator {
+                        Some(coordinator) => bar.event(&Event::Progress(coordinator.totals())),
                         None => bar.event(&event),
                     },
                     event if index == 0 => bar.event(&event),
                     _ => {}
                 }
             },
-            _ = cue.tick(), if conductor.is_some() => {
-                let order = conductor.as_mut().and_then(|c| c.decide(Instant::now(), clock::now()));
+            _ = cue.tick(), if coordinator.is_some() => {
+                let order = coordinator.as_mut().and_then(|c| c.decide(Instant::now(), clock::now()));
                 match order {
                     Some(order @ Order::End { .. }) => {
                         give(&mut shards[1..], &order).await;

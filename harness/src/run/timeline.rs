@@ -13,7 +13,7 @@ use queuebench_reports::record::{self, Durability};
 use queuebench_testcontainers::{Disk, FaultError, Running, Server, StartError};
 use tokio_util::sync::CancellationToken;
 
-use super::deaths::death;
+use super::failover::death;
 use super::nemesis::{LEADER_LIMIT, ServerSet};
 use super::nodes::Nodes;
 use crate::clock::{self, Nanos};

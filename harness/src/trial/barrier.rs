@@ -1,6 +1,6 @@
-//! A shard's ear for its conductor: where several shards make one trial, phases begin and end on a cue.
+//! Makes the shards of one trial begin and end their phases together, on the order of the runner's coordinator.
 //!
-//! Without a conductor every wait answers at once, and the shard goes by its own counts.
+//! A shard without a shard coordinator never waits here and goes by its own counts.
 
 use std::time::Duration;
 
@@ -13,24 +13,24 @@ use crate::event::{Event, Order, Snapshot};
 
 /// How often a waiting shard says where it stands.
 const TICK: Duration = Duration::from_millis(25);
-/// A conductor that gives no cue for so long is gone; the shard then goes by its own counts.
+/// A coordinator that gives no cue for so long is gone; the shard then goes by its own counts.
 const PATIENCE: Duration = Duration::from_secs(300);
 
-/// Orders to come, if there is a conductor.
-pub(super) struct Baton {
+/// Orders to come, if there is a shard coordinator.
+pub(super) struct Barrier {
     orders: Option<mpsc::Receiver<Order>>,
 }
 
-impl Baton {
+impl Barrier {
     pub(super) fn new(orders: Option<mpsc::Receiver<Order>>) -> Self {
         Self { orders }
     }
 
-    pub(super) fn has_conductor(&self) -> bool {
+    pub(super) fn is_coordinated(&self) -> bool {
         self.orders.is_some()
     }
 
-    /// When `phase` begins, if that is for a conductor to say.
+    /// When `phase` begins, if that is for a shard coordinator to say.
     pub(super) async fn begin(
         &mut self,
         phase: usize,
@@ -48,7 +48,7 @@ impl Baton {
         }
     }
 
-    /// Whether the deadline for draining passed with messages outstanding, if that is for a conductor to say.
+    /// Whether the deadline for draining passed with messages outstanding, if that is for a shard coordinator to say.
     pub(super) async fn end(
         &mut self,
         phases: usize,

@@ -11,10 +11,10 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::assemble::{self, Collected, PhaseMark};
-use super::baton::Baton;
-use super::crew::{Crew, LOOK};
+use super::barrier::Barrier;
 use super::phase::{LEAD_NS, PhaseOrder, with_progress};
 use super::usage::OwnUsage;
+use super::workers::{LOOK, WorkerPool};
 use super::{TrialError, TrialOutcome, TrialSpec};
 use crate::clock::{self, Nanos};
 use crate::event::{Event, Order, Snapshot};
@@ -56,7 +56,7 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
         let mut samples = Vec::new();
         let mut outcome = self.runtime.block_on(async {
             tokio::select! {
-                outcome = self.conduct(Baton::new(orders), events) => outcome,
+                outcome = self.conduct(Barrier::new(orders), events) => outcome,
                 never = self.sample_storage(&mut samples) => never,
             }
         })?;
@@ -87,15 +87,15 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
 
     async fn conduct(
         &self,
-        mut baton: Baton,
+        mut barrier: Barrier,
         events: &mut dyn FnMut(Event),
     ) -> Result<TrialOutcome, TrialError> {
         let profile = &self.spec.profile;
         let window_ns = profile.window_ns();
         let windows = WindowClock::new(window_ns);
-        let crew = Crew::muster(self.topics, self.plan, self.spec, &windows).await?;
+        let pool = WorkerPool::spawn(self.topics, self.plan, self.spec, &windows).await?;
 
-        let cue = baton.begin(0, || crew.totals(clock::now()), self.stop, events).await;
+        let cue = barrier.begin(0, || pool.totals(clock::now()), self.stop, events).await;
         let before = OwnUsage::now().with_network();
         let origin = cue.unwrap_or_else(|| clock::now() + LEAD_NS);
         windows.start(origin);
@@ -111,18 +111,18 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
             let start = match index {
                 0 => origin,
                 _ => {
-                    let cue = baton.begin(index, || crew.totals(origin), self.stop, events).await;
+                    let cue = barrier.begin(index, || pool.totals(origin), self.stop, events).await;
                     cue.unwrap_or_else(|| clock::now() + LEAD_NS)
                 }
             };
-            match self.phase(&crew, index, (origin, start), &mut backlog, events).await {
+            match self.phase(&pool, index, (origin, start), &mut backlog, events).await {
                 Ok(mark) => {
                     marks.push(mark);
                     let phase = &profile.phases[index];
                     let last = index + 1 == profile.phases.len();
-                    // With a conductor, only the conductor knows what is outstanding.
-                    if phase.consumers == Consumers::Running && !last && !baton.has_conductor() {
-                        let _ = timeout(CATCH_UP, crew.until_received()).await;
+                    // Of several shards, only their coordinator knows what is outstanding.
+                    if phase.consumers == Consumers::Running && !last && !barrier.is_coordinated() {
+                        let _ = timeout(CATCH_UP, pool.until_received()).await;
                     }
                 }
                 Err(error) => {
@@ -132,8 +132,8 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
             }
         }
         // Whatever was built up is drained, also after an interruption or a failure.
-        crew.paused.send_replace(false);
-        events(Event::Draining { outstanding: crew.outstanding() });
+        pool.paused.send_replace(false);
+        events(Event::Draining { outstanding: pool.outstanding() });
         let drain = match (&failure, self.stop.is_cancelled()) {
             (None, false) => profile.drain_deadline.0,
             _ => Duration::from_secs(2).min(profile.drain_deadline.0),
@@ -142,20 +142,20 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
         let deadline_passed = match &failure {
             None => {
                 let emptied = AtomicBool::new(false);
-                let totals = || Snapshot { emptied: emptied.load(Ordering::Relaxed), ..crew.totals(origin) };
+                let totals = || Snapshot { emptied: emptied.load(Ordering::Relaxed), ..pool.totals(origin) };
                 tokio::select! {
-                    passed = baton.end(phases, totals, self.stop, events) => passed,
-                    never = self.watch_queue(&crew, &emptied) => never,
+                    passed = barrier.end(phases, totals, self.stop, events) => passed,
+                    never = self.watch_queue(&pool, &emptied) => never,
                 }
             }
             Some(_) => None,
         };
         let deadline_passed = match deadline_passed {
             Some(passed) => passed,
-            None => !self.drain(&crew, drain).await,
+            None => !self.drain(&pool, drain).await,
         };
         let usage = OwnUsage::now().with_network();
-        let (producers, consumers) = crew.dismiss().await?;
+        let (producers, consumers) = pool.join().await?;
         if let Some(error) = failure {
             return Err(error);
         }
@@ -179,7 +179,7 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
 
     async fn phase(
         &self,
-        crew: &Crew,
+        pool: &WorkerPool,
         index: usize,
         (origin, start): (Nanos, Nanos),
         backlog: &mut Option<Backlog>,
@@ -190,15 +190,15 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
         let plan = &self.plan.phases[index];
         events(Event::Phase { name: phase.name.clone(), measured: phase.measured });
 
-        let was_paused = *crew.paused.borrow();
+        let was_paused = *pool.paused.borrow();
         // Looked at before the consumers come back: they may drain all of it before the phase starts.
-        let received_before = crew.received();
+        let received_before = pool.received();
         let resumed = clock::now();
-        crew.paused.send_replace(phase.consumers != Consumers::Running);
+        pool.paused.send_replace(phase.consumers != Consumers::Running);
         let usage = OwnUsage::now();
         let producers = profile.workload.all_producers();
-        let order = PhaseOrder::new(index, start, producers, self.plan, self.spec, &crew.halt);
-        let answers = crew.open(&order).await;
+        let order = PhaseOrder::new(index, start, producers, self.plan, self.spec, &pool.halt);
+        let answers = pool.open(&order).await;
 
         let watch_parity = (was_paused && phase.consumers == Consumers::Running).then_some(received_before);
         let live_per_s = phase.rate.as_ref().map_or(0.0, |_| plan.mean_rate_per_s());
@@ -206,7 +206,7 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
         let parity_deadline = phase.duration.0 + profile.drain_deadline.0;
         let parity = async {
             let before = watch_parity?;
-            timeout(parity_deadline, crew.until_parity(before, live_per_s, self.stop)).await.ok()
+            timeout(parity_deadline, pool.until_parity(before, live_per_s, self.stop)).await.ok()
         };
         let mut sent_by = 0;
         let mut received_while = 0;
@@ -215,23 +215,23 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
             let mut producing = std::pin::pin!(order.carried_out(answers, "producer"));
             let result = tokio::select! {
                 result = &mut producing => result,
-                () = crew.until_stuck(order.end), if phase.consumers != Consumers::Running => {
+                () = pool.until_stuck(order.end), if phase.consumers != Consumers::Running => {
                     was_full = true;
-                    crew.paused.send_replace(false);
+                    pool.paused.send_replace(false);
                     let result = producing.await;
-                    crew.paused.send_replace(true);
+                    pool.paused.send_replace(true);
                     result
                 }
             };
             sent_by = clock::now();
-            received_while = crew.received() - received_before;
+            received_while = pool.received() - received_before;
             result
         };
         let work = async {
             let (produced, parity) = tokio::join!(produced, parity);
             produced.map(|()| parity)
         };
-        let parity = with_progress(work, || crew.totals(origin), &crew.halt, self.stop, events).await?;
+        let parity = with_progress(work, || pool.totals(origin), &pool.halt, self.stop, events).await?;
         if was_full {
             let name = &phase.name;
             let text = format!(
@@ -242,7 +242,7 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
         }
         if phase.consumers != Consumers::Running {
             let build_s = clock::seconds(sent_by.saturating_sub(start));
-            *backlog = Some(Backlog { messages: crew.outstanding(), build_s, ..Backlog::default() });
+            *backlog = Some(Backlog { messages: pool.outstanding(), build_s, ..Backlog::default() });
         }
         if let (Some((messages, at)), Some(backlog)) = (parity, backlog.as_mut()) {
             backlog.time_to_parity_s = clock::seconds(at.saturating_sub(resumed));
@@ -252,7 +252,7 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
         }
         Ok(PhaseMark {
             start,
-            planned_end: order.planned_end.min(crew.halt.called_at()),
+            planned_end: order.planned_end.min(pool.halt.called_at()),
             sent_by,
             received_while,
             own_cpu_s: OwnUsage::now().cpu_s - usage.cpu_s,
@@ -260,24 +260,24 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
     }
 
     /// Waits until consumers have what was acknowledged; false when they do not have it by the deadline.
-    async fn drain(&self, crew: &Crew, deadline: Duration) -> bool {
+    async fn drain(&self, pool: &WorkerPool, deadline: Duration) -> bool {
         let troubled = !self.spec.profile.faults.is_empty();
         let arrived = async {
             loop {
-                let arrival = crew.arrival(troubled);
+                let arrival = pool.arrival(troubled);
                 if arrival.is_complete() || (arrival.is_silent() && self.is_empty().await) {
                     return;
                 }
                 tokio::time::sleep(if arrival.is_silent() { ASK } else { LOOK }).await;
             }
         };
-        timeout(deadline, arrived).await.is_ok() || crew.outstanding() == 0
+        timeout(deadline, arrived).await.is_ok() || pool.outstanding() == 0
     }
 
     /// Keeps noting whether the queue has anything left while nothing is received.
-    async fn watch_queue(&self, crew: &Crew, emptied: &AtomicBool) -> ! {
+    async fn watch_queue(&self, pool: &WorkerPool, emptied: &AtomicBool) -> ! {
         loop {
-            let empty = crew.arrival(false).is_silent() && self.is_empty().await;
+            let empty = pool.arrival(false).is_silent() && self.is_empty().await;
             emptied.store(empty, Ordering::Relaxed);
             tokio::time::sleep(ASK).await;
         }

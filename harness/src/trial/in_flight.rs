@@ -158,7 +158,8 @@ mod tests {
             let table = std::sync::Arc::new(InFlight::new(bound));
             let slots: Vec<u32> = (0..bound).map(|_| table.try_take().unwrap()).collect();
             let other = std::sync::Arc::clone(&table);
-            let waiter = std::thread::spawn(move || super::super::park::Parker::new().block_on(other.take()));
+            let waiter =
+                std::thread::spawn(move || super::super::block_on::Parker::new().block_on(other.take()));
             slots[..freed].iter().for_each(|slot| table.free(*slot));
             assert!(slots[..freed].contains(&waiter.join().unwrap()));
         }

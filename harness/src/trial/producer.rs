@@ -9,11 +9,11 @@ use std::time::Duration;
 use queuebench_system::queue::{Publisher, Queue};
 use tokio::sync::{mpsc, oneshot};
 
-use super::park::Parker;
+use super::block_on::Parker;
 use super::phase::{Answer, Inbox, Orders, PhaseOrder};
 use super::sender::{Due, MOST_AT_ONCE, Sender, Settlement};
 use super::{SETTLE_DEADLINE, TrialError, TrialSpec, users};
-use crate::clock::{self, Precedence};
+use crate::clock::{self, RealtimePriority};
 use crate::ledger::ProducerLedger;
 use crate::plan::Plan;
 use crate::recorder::{AckRecorder, Progress, SendRecorder, WindowClock, Windows};
@@ -202,7 +202,7 @@ async fn open_phase<P: Publisher>(
 
 fn pace<P: Publisher>(sender: &mut Sender<P>, plan: &Plan, order: &PhaseOrder) -> Result<(), TrialError> {
     clock::sharpen_this_thread();
-    let mut precedence = Precedence::new(order.pacing);
+    let mut priority = RealtimePriority::new(order.pacing);
     let parker = Parker::new();
     let settlement = Arc::clone(&sender.settlement);
     let schedule =
@@ -215,7 +215,7 @@ fn pace<P: Publisher>(sender: &mut Sender<P>, plan: &Plan, order: &PhaseOrder) -
         }
         let due = order.start + schedule.due_ns(slot);
         let now = clock::sleep_until(due, order.pacing, stopped);
-        precedence.deserve(due, now);
+        priority.update(due, now);
         if stopped() || now >= order.end {
             // This slot and all later ones stay unsent, which the phase reports.
             return Ok(());

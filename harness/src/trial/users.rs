@@ -1,10 +1,10 @@
 //! Phases that users make, in place of the plan's slots; they need the feature `journeys`.
 
 #[cfg(feature = "journeys")]
-mod attack;
+mod user_phase;
 
 #[cfg(feature = "journeys")]
-pub(super) use attack::phase;
+pub(super) use user_phase::phase;
 
 /// Refuses: this program was built without them.
 #[cfg(not(feature = "journeys"))]

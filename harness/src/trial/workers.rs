@@ -28,7 +28,7 @@ pub(super) const LOOK: Duration = Duration::from_millis(2);
 const STUCK: Duration = Duration::from_secs(1);
 
 /// Threads and signals of a trial under way.
-pub(super) struct Crew {
+pub(super) struct WorkerPool {
     producers: Vec<ProducerHandle>,
     consumers: Vec<ConsumerHandle>,
     /// True while consumers are to leave messages where they are.
@@ -40,9 +40,9 @@ pub(super) struct Crew {
     groups: u64,
 }
 
-impl Crew {
+impl WorkerPool {
     /// Starts consumers, then producers, and waits until all are connected.
-    pub(super) async fn muster<Q: Queue>(
+    pub(super) async fn spawn<Q: Queue>(
         topics: &[Arc<Q>],
         plan: &Arc<Plan>,
         trial: &TrialSpec,
@@ -57,7 +57,7 @@ impl Crew {
         // Consumers that are to leave the first phase alone must not ask for its messages before it begins.
         let at_first = trial.profile.phases.first().map(|first| first.consumers).unwrap_or_default();
         let (paused, _) = watch::channel(at_first != Consumers::Running);
-        let mut crew = Self {
+        let mut pool = Self {
             producers: Vec::new(),
             consumers: Vec::new(),
             paused,
@@ -78,16 +78,16 @@ impl Crew {
                     index,
                     ledger: ConsumerLedger::of_topic(topic, group, all_producers, keys, sends),
                     recorder: ReceiveRecorder::new(phases, Windows::new(windows.clone())),
-                    paused: crew.paused.subscribe(),
+                    paused: pool.paused.subscribe(),
                     absent: at_first == Consumers::Absent,
-                    stop: crew.consumer_stop.clone(),
-                    last_received: Arc::clone(&crew.last_received),
+                    stop: pool.consumer_stop.clone(),
+                    last_received: Arc::clone(&pool.last_received),
                 };
-                crew.consumers.push(consumer::start(Arc::clone(queue), trial.clone(), spec, answer)?);
+                pool.consumers.push(consumer::start(Arc::clone(queue), trial.clone(), spec, answer)?);
                 ready.push(answered);
             }
         }
-        crew.await_ready(std::mem::take(&mut ready), "subscribe").await?;
+        pool.await_ready(std::mem::take(&mut ready), "subscribe").await?;
         let share = |total: u32| total.div_ceil(u32::from(here)).max(1);
         let capacity = plan.phases.iter().map(|p| share(p.in_flight)).max().unwrap_or(1);
         for index in 0..here {
@@ -100,11 +100,11 @@ impl Crew {
                 windows: windows.clone(),
             };
             let queue = Arc::clone(&topics[usize::from(index / workload.producers)]);
-            crew.producers.push(producer::start(queue, Arc::clone(plan), trial.clone(), spec, answer)?);
+            pool.producers.push(producer::start(queue, Arc::clone(plan), trial.clone(), spec, answer)?);
             ready.push(answered);
         }
-        crew.await_ready(ready, "connect its publishers").await?;
-        Ok(crew)
+        pool.await_ready(ready, "connect its publishers").await?;
+        Ok(pool)
     }
 
     async fn await_ready(&self, ready: Vec<Answered>, what: &str) -> Result<(), TrialError> {
@@ -226,7 +226,7 @@ impl Crew {
     }
 
     /// Ends all threads and collects what they recorded.
-    pub(super) async fn dismiss(self) -> Result<(Vec<ProducerResult>, Vec<ConsumerResult>), TrialError> {
+    pub(super) async fn join(self) -> Result<(Vec<ProducerResult>, Vec<ConsumerResult>), TrialError> {
         self.halt.call();
         self.consumer_stop.cancel();
         let mut producers = Vec::new();

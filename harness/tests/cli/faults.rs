@@ -64,10 +64,11 @@ fn three_replicas_feel_a_slow_link_and_outlive_their_leader() {
     let (record, _) = run(faults, 8, "[subjects.nats]\nreplicas = 3\nack_wait_ms = 3000");
     assert_eq!(record["subjects"][0]["durability"], "node-loss");
     let trial = &record["subjects"][0]["trials"][0];
-    let slowed = trial["series"]["windows"].as_array().unwrap()[3..7].iter();
+    let slowed = trial["series"]["windows"].as_array().unwrap().iter();
+    let slowed = slowed.filter(|window| window["start_s"].as_f64() < trial["faults"][1]["start_s"].as_f64());
     assert!(
         slowed.filter_map(|window| window["response_p50_us"].as_f64()).any(|us| us >= 200e3),
-        "there and back"
+        "there and back: {trial}"
     );
     assert!(trial["faults"][1]["target"].as_str().unwrap().ends_with("(leader)"));
     assert_eq!(trial["delivery"]["lost"], 0);

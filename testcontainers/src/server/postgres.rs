@@ -233,7 +233,9 @@ async fn attempt(target: &Target<'_>) -> Result<Ready, NotReady> {
     if target.identity.is_some_and(|identity| identity != name) {
         return Err(format!("another server answers, `{name}`").into());
     }
-    Ok(Ready { version: said.get("server_version").cloned() })
+    Ok(Ready {
+        version: said.get("server_version").and_then(|version| version.split(' ').next()).map(str::to_owned),
+    })
 }
 
 #[cfg(test)]

@@ -77,7 +77,7 @@ impl Recipe for Rabbitmq {
              distribution.listener.interface = 127.0.0.1\n\
              cluster_name = {identity}\n\
              loopback_users = none\n\
-             log.console.use_colors = false\n\
+             log.console.use_colors = off\n\
              log.connection.level = warning\n",
             bind = layout.bind,
             port = layout.port,
