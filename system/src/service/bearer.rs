@@ -9,11 +9,11 @@ pub fn carries(headers: &HeaderMap, secret: &str) -> bool {
     given.is_some_and(|given| same(given, secret.as_bytes()))
 }
 
-/// Compares in a time that does not depend on where the first difference lies.
+/// Compares in a time that does not depend on where the first difference lies. Nothing matches an empty secret.
 pub fn same(given: &[u8], wanted: &[u8]) -> bool {
     let pairs = given.iter().zip(wanted.iter().cycle());
     let difference = pairs.fold(0, |difference, (a, b)| std::hint::black_box(difference | (a ^ b)));
-    (difference == 0) & (given.len() == wanted.len())
+    (difference == 0) & (given.len() == wanted.len()) & !wanted.is_empty()
 }
 
 /// A secret from a setting, without the line end that files add.
