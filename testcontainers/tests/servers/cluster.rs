@@ -214,9 +214,10 @@ async fn our_coordination_library_in_containers_keeps_its_data_whatever_happens_
 }
 
 #[tokio::test]
-async fn a_queue_is_no_cluster() {
-    let error = start_cluster(Server::Nats, 3, &common::options(Via::Native)).await.unwrap_err();
-    assert!(matches!(error, StartError::Option { option: "backend", .. }), "{error}");
+async fn a_queue_has_replicas_too() {
+    let Some(cluster) = open(Server::Nats, &common::options(Via::Native)).await else { return };
+    assert_eq!(cluster.members().len(), 3);
+    cluster.stop(common::STOP).await.unwrap();
 }
 
 #[tokio::test]
