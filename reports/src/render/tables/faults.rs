@@ -3,7 +3,7 @@
 use crate::{
     answer::done_to,
     figures::{count, significant},
-    record::{Fault, Run, Trial, Window},
+    record::{Delivery, Fault, Run, Trial, Window},
     render::page::Table,
     statistics::{aftermath, median, phase_of},
 };
@@ -11,8 +11,8 @@ use crate::{
 /// A heading, the figure of one fault in one trial, and how it is written.
 type Column = (&'static str, fn(&Trial, &Fault) -> Option<f64>, fn(f64) -> String);
 
-const COLUMNS: [Column; 10] = [
-    ("Unavailable, s", |trial, fault| Some(aftermath(trial, fault)?.unavailable_s), seconds),
+const COLUMNS: [Column; 7] = [
+    ("Down, s", |trial, fault| Some(aftermath(trial, fault)?.unavailable_s), seconds),
     ("Rate back, s", |trial, fault| aftermath(trial, fault)?.rate_back_s, seconds),
     ("p95 back, s", |trial, fault| aftermath(trial, fault)?.p95_back_s, seconds),
     (
@@ -38,10 +38,18 @@ const COLUMNS: [Column; 10] = [
         },
         whole,
     ),
-    ("Rejected", |trial, _| Some(trial.delivery.rejected as f64), whole),
-    ("Unknown", |trial, _| Some(trial.delivery.unknown as f64), whole),
-    ("Lost", |trial, _| Some(trial.delivery.lost as f64), whole),
 ];
+
+/// Summed over all trials: a median would hide a loss.
+const COUNTS: [(&str, Count); 5] = [
+    ("Lost", |delivery| delivery.lost),
+    ("Duplicated", |delivery| delivery.duplicated),
+    ("Reordered", |delivery| delivery.reordered),
+    ("Rejected", |delivery| delivery.rejected),
+    ("Unknown", |delivery| delivery.unknown),
+];
+
+type Count = fn(&Delivery) -> u64;
 
 fn seconds(value: f64) -> String {
     format!("{value:.1}")
@@ -87,12 +95,23 @@ pub(in crate::render) fn faults(run: &Run) -> Option<Table> {
                     .filter(|_| values.len() * 2 > subject.trials.len())
                     .map_or("–".to_owned(), written)
             });
+            let counts = COUNTS.map(|(_, of)| match index {
+                0 => count(subject.trials.iter().map(|trial| of(&trial.delivery)).sum()),
+                _ => String::new(),
+            });
             rows.push(
-                [format!("{}: {}", subject.name, done_to(subject, first))].into_iter().chain(cells).collect(),
+                [format!("{}: {}", subject.name, done_to(subject, first))]
+                    .into_iter()
+                    .chain(counts)
+                    .chain(cells)
+                    .collect(),
             );
         }
     }
-    let head = ["Subject and fault"].into_iter().chain(COLUMNS.map(|(heading, ..)| heading));
+    let head = ["Subject and fault"]
+        .into_iter()
+        .chain(COUNTS.map(|(heading, _)| heading))
+        .chain(COLUMNS.map(|(heading, ..)| heading));
     let caption = "What each fault did".to_owned();
     (!rows.is_empty()).then(|| Table { caption, head: head.map(str::to_owned).collect(), rows })
 }
@@ -122,7 +141,7 @@ mod tests {
             };
         }
         let row = &faults(&run).unwrap().rows[0];
-        assert_eq!(row[..7], ["nats: power cut", "1.0", "1.0", "1.5", "2.00", "900", "1.00"]);
-        assert_eq!(row[10], "1,234");
+        assert_eq!(row[6..12], ["1.0", "1.0", "1.5", "2.00", "900", "1.00"]);
+        assert_eq!(row[..2], ["nats: power cut", "1,234"]);
     }
 }
