@@ -5,6 +5,7 @@
 //! queuebench up nats           # prints the address; also `up kafka`
 //! cargo run --release -p queuebench-benches --example against_tools -- nats nats://127.0.0.1:4222 [rounds]
 //! cargo run --release -p queuebench-benches --example against_tools -- kafka 127.0.0.1:9092 'libs/*' [rounds]
+//! cargo run --release -p queuebench-benches --example against_tools -- redis 127.0.0.1:6379 [rounds]   # or postgres
 //! ```
 //!
 //! `nats` wants the `nats` program on the path, `kafka` wants `java` and the class path of a distribution; both
@@ -31,13 +32,15 @@ use std::process::Command;
 
 use queuebench_reports::record::{Run, Trial};
 
+mod databases;
+
 type Failure = Box<dyn std::error::Error>;
 
 /// What a tool is left to send; three to ten seconds of it.
 const NATS_MESSAGES: &str = "200000";
 
 fn main() -> Result<(), Failure> {
-    let usage = "want `nats URL [rounds]` or `kafka ADDRESS CLASSPATH [rounds]`";
+    let usage = "want `nats|redis|postgres ADDRESS [rounds]` or `kafka ADDRESS CLASSPATH [rounds]`";
     let mut arguments = std::env::args().skip(1);
     let system = arguments.next().ok_or(usage)?;
     let address = arguments.next().ok_or(usage)?;
@@ -48,6 +51,8 @@ fn main() -> Result<(), Failure> {
     let result = match system.as_str() {
         "nats" => [100, 1_024].into_iter().try_for_each(|size| bench.nats(size)),
         "kafka" => [100, 1_024].into_iter().try_for_each(|size| bench.kafka(size)),
+        "redis" => bench.beside("redis", Bench::redis),
+        "postgres" => bench.beside("postgres", Bench::postgres),
         _ => Err(usage.into()),
     };
     std::fs::remove_dir_all(&bench.scratch)?;
@@ -75,6 +80,7 @@ struct Row(Vec<[f64; 2]>);
 struct Ours {
     publish_per_s: f64,
     drain_per_s: f64,
+    cpu_us_per_message: f64,
     one_at_a_time_p90_us: f64,
 }
 
@@ -237,15 +243,20 @@ impl Bench {
         let file = self.scratch.join("profile.toml");
         std::fs::write(&file, profile)?;
         let out = self.scratch.join("runs");
-        let variable = if system == "nats" { "NATS_URL" } else { "KAFKA_BROKERS" };
         let mut run = Command::new(beside("queuebench")?);
-        told(run.env(variable, &self.address).arg("run").arg(&file).arg("--out").arg(&out))?;
+        told(
+            run.args(["run", "--at", &format!("{system}={}", self.address)])
+                .arg(&file)
+                .arg("--out")
+                .arg(&out),
+        )?;
         let trial = trial(&out)?;
         std::fs::remove_dir_all(&out)?;
         let phase = |name: &str| trial.phases.iter().find(|phase| phase.name == name);
         let publish = phase("publish").ok_or("no phase `publish`")?;
         Ok(Ours {
             publish_per_s: publish.achieved_per_s,
+            cpu_us_per_message: trial.resources.harness.cpu_us_per_message,
             drain_per_s: trial.backlog.as_ref().ok_or("no backlog")?.drain_per_s,
             one_at_a_time_p90_us: phase("single").ok_or("no phase `single`")?.service_us.p90,
         })
