@@ -239,7 +239,7 @@ impl<'r> Yardstick<'r> {
         let mut equal = Vec::new();
         let mut beaten = Vec::new();
         let mut unknown = false;
-        for other in rest {
+        for other in &rest {
             match self.held_against(best, other) {
                 Some((ratio, ComparisonVerdict::Better)) => beaten.push((other.name(), ratio)),
                 Some((_, ComparisonVerdict::NotEnoughData)) | None => unknown = true,
@@ -248,9 +248,11 @@ impl<'r> Yardstick<'r> {
         }
         let noun = noun(self.metric);
         if unknown {
+            // A subject outside this group may have a better figure, so the sentence says whom the best one leads.
             let said = format!(
-                "{load} {} comes first in {noun}, but there are too few trials to tell.",
-                best.name()
+                "{load} {} is ahead of {} in {noun}, but there are too few trials to tell.",
+                best.name(),
+                and(&rest.iter().map(|other| other.name()).collect::<Vec<_>>())
             );
             return (said, None);
         }

@@ -85,6 +85,14 @@ fn what_the_same_fault_hit_is_ranked_by_its_recovery() {
 }
 
 #[test]
+fn an_uncertain_lead_names_whom_it_is_over() {
+    let mut run = pair(1);
+    summarize(&mut run);
+    let headline = answer(&run).headline;
+    assert!(headline.contains("nats is ahead of kafka in p95"), "{headline}");
+}
+
+#[test]
 fn a_disturbed_trial_is_left_out_and_not_its_subject() {
     let mut run = pair(4);
     for phase in &mut run.subjects[0].trials[1].phases {
