@@ -62,7 +62,10 @@ pub struct Responsibility {
 /// Has it confirmed that the node is up to date, whoever asks for it or not: a node that is cut off later goes on
 /// answering from what it has.
 pub(super) async fn confirm(kit: ClusterKit) {
-    while !kit.was_current().await {}
+    while !kit.was_current().await {
+        // A node that stops refuses at once. Without a pause this task would never yield to its stop signal.
+        tokio::time::sleep(super::RETRY_PAUSE).await;
+    }
 }
 
 impl ClusterKit {

@@ -65,7 +65,13 @@ async fn a_node_that_is_set_up_for_another_cluster_is_not_taken_in() {
     assert!(first.read(|state| state.members().contains_key(open.node_id())));
     let older = r#"{"node":{"id":"n","ip":":1"},"raft_addr":"127.0.0.1:1"}"#;
     assert_eq!(serde_json::from_str::<JoinRequest>(older).unwrap().cluster_name, None);
-    for kit in [stray, other, open, first] {
+    for kit in [stray.clone(), other, open, first] {
         kit.stop().await;
     }
+    // Nobody ever confirmed the stray node. Its waiting must yield, so it runs on a thread that may be left behind.
+    let runtime = tokio::runtime::Handle::current();
+    let waiting = tokio::time::timeout(std::time::Duration::ZERO, crate::kit::query::confirm(stray));
+    let thread = std::thread::spawn(move || runtime.block_on(waiting));
+    until("a stopped node that yields", || thread.is_finished()).await;
+    assert!(thread.join().unwrap().is_err());
 }
