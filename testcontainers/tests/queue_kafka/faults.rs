@@ -6,7 +6,8 @@ use std::time::Duration;
 use queuebench_system::queue::{Delivery, Outcome, Publisher, Queue, Token, UnknownReason};
 
 use super::common::{
-    Outcomes, PATIENCE, eventually, fresh, number_of, numbered, open, options, own_broker, receive,
+    Outcomes, PATIENCE, eventually, fresh, number_of, numbered, open, options, options_as, own_broker,
+    receive,
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -53,16 +54,21 @@ async fn a_broker_that_restarts_or_freezes_loses_nothing_that_was_acknowledged()
     assert_eq!(outcomes.len(), sent);
     assert_eq!(outcomes.count(Outcome::Acknowledged), sent, "each was tried again until it was there");
 
-    // The producer is idempotent, so none is there twice; what came before a restart and was answered
-    // after it may come again.
+    // This subscriber gets all. Its session may end after it has fetched some, and then those come again.
     let mut seen = BTreeSet::new();
-    let mut twice = 0;
     while seen.len() < sent {
         let delivery = receive(&mut subscriber).await;
-        twice += usize::from(!seen.insert(number_of(&delivery)));
+        seen.insert(number_of(&delivery));
         let _ = delivery.ack().await;
     }
-    assert_eq!(twice, 0, "nothing was delivered before the end, so nothing came again");
+    // The producer is idempotent, so a group that begins after the faults finds each message once.
+    let mut later = queue.subscriber(options_as("later", queue.config())).await.unwrap();
+    while !seen.is_empty() {
+        let delivery = receive(&mut later).await;
+        assert!(seen.remove(&number_of(&delivery)), "a message is in the log twice");
+        let _ = delivery.ack().await;
+    }
+    drop(later);
     assert!(queue.statistics().reconnects > 0, "{:?}", queue.statistics());
 
     // Frozen for longer than the delivery time-out: nobody can say what became of what was sent.
