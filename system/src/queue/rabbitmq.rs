@@ -45,8 +45,9 @@ use consumer::Consumer;
 
 const BACKEND: &str = "rabbitmq";
 
-/// RabbitMQ 4.2 saves the name of a new quorum queue late. Killed before that, a single node comes back without the
-/// queue's log ("name_not_registered") and never serves it again. So publishers wait until a queue is this old.
+/// RabbitMQ 4.2 saves the name of a new Raft group late. Each quorum queue is such a group, and so is the coordinator
+/// that the first stream starts. Killed before that, a single node comes back without the group's log and never serves
+/// the queue again ("name_not_registered", "Stream not found"). So publishers wait until a queue is this old.
 const REGISTERED_AFTER: Duration = Duration::from_millis(1_500);
 
 #[derive(Debug, Default)]
@@ -163,7 +164,7 @@ impl Queue for Rabbitmq {
     async fn publisher(&self, completions: Arc<dyn Completions>) -> Result<OutboxPublisher, QueueError> {
         self.connections.check_open()?;
         let newest = self.queues.lock().created.values().max().copied();
-        if let Some(created) = newest.filter(|_| self.config.kind == RabbitmqKind::Quorum) {
+        if let Some(created) = newest {
             sleep_until(created + REGISTERED_AFTER).await;
         }
         let mut connection = Connection::open(&self.config).await?;
