@@ -86,6 +86,7 @@ async fn an_aborted_group_is_rejected_and_never_seen() {
     config.transactions.as_mut().unwrap().interval_ms = 20_000;
     // The broker takes nothing without a key for a compacted topic, so it refuses the whole group.
     config.topic_settings.insert("cleanup.policy".to_owned(), "compact".to_owned());
+    config.partitions = 1;
     let queue = open(config).await;
     let mut reader = queue.subscriber(options(queue.config())).await.unwrap();
     let outcomes = Outcomes::new();
@@ -96,13 +97,18 @@ async fn an_aborted_group_is_rejected_and_never_seen() {
     let _ = publisher.publish(numbered(10).with_key(""), Token(10)).await.unwrap();
     assert_eq!(publisher.flush(PATIENCE).await, 0);
     assert_eq!(outcomes.count(Outcome::Rejected(RejectReason::NotSent)), 11);
-    // The next group is not affected.
-    let _ = publisher.publish(numbered(11), Token(11)).await.unwrap();
-    assert_eq!(publisher.flush(PATIENCE).await, 0);
-    assert_eq!(outcomes.of(11), Some(Outcome::Acknowledged));
-    let delivery = receive(&mut reader).await;
-    assert_eq!(number_of(&delivery), 11, "something of the aborted group was seen");
-    delivery.ack().await.unwrap();
+    // The refused batch leaves a gap in the partition's sequence numbers, which may cost one more group.
+    for number in [11, 12] {
+        let _ = publisher.publish(numbered(number), Token(number as u64)).await.unwrap();
+        assert_eq!(publisher.flush(PATIENCE).await, 0);
+    }
+    let first = if outcomes.of(11) == Some(Outcome::Rejected(RejectReason::NotSent)) { 12 } else { 11 };
+    for number in first..=12 {
+        assert_eq!(outcomes.of(number as u64), Some(Outcome::Acknowledged));
+        let delivery = receive(&mut reader).await;
+        assert_eq!(number_of(&delivery), number, "something of an aborted group was seen");
+        delivery.ack().await.unwrap();
+    }
     assert!(stays_silent(&mut reader).await);
     queue.close(PATIENCE).await.unwrap();
     queue.remove().await.unwrap();
