@@ -51,9 +51,9 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-struct Nobody;
+struct IgnoreOutcomes;
 
-impl Completions for Nobody {
+impl Completions for IgnoreOutcomes {
     fn complete(&self, _: Token, _: Outcome) {}
 }
 
@@ -68,7 +68,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
 async fn show(what: &str, message: impl Fn() -> Message) -> Result<(), Box<dyn std::error::Error>> {
     let queue = Memory::<Message>::open(MemoryConfig::default())?;
-    let publisher = queue.publisher(Arc::new(Nobody)).await?;
+    let publisher = queue.publisher(Arc::new(IgnoreOutcomes)).await?;
     let options =
         SubscribeOptions { group: "bench".to_owned(), prefetch: 100, acknowledge: Acknowledge::Explicit };
     let mut subscriber = queue.subscriber(options).await?;

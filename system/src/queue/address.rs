@@ -41,14 +41,14 @@ pub fn split_scheme(address: &str) -> (&str, &str) {
     address.split_at(address.find("://").map_or(0, |scheme| scheme + 3))
 }
 
-/// An address taken apart: who we are according to it, and where the server is.
+/// An address taken apart: the credentials in it, and the server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Url {
     /// Without `://`; empty where there is none.
     pub scheme: String,
     /// What follows the log-in.
     pub place: String,
-    /// Who we are.
+    /// The user name.
     pub user: Option<String>,
     /// What proves it.
     pub password: Option<Secret>,

@@ -190,6 +190,10 @@ macro_rules! family {
                 match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.redelivered()),+ }
             }
 
+            fn position(&self) -> Option<crate::Position> {
+                match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.position()),+ }
+            }
+
             #[inline]
             async fn ack(self) -> Result<(), AckError> {
                 match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.ack().await),+ }

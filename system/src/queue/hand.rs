@@ -38,13 +38,13 @@ pub(crate) struct Entry<I> {
 pub(crate) enum Answer<I> {
     /// Processed.
     Done(I),
-    /// For whoever of the group asks next.
+    /// For the group's next receiving subscriber.
     GivenUp(I),
 }
 
 /// What the deliveries of one subscriber share with it.
 #[derive(Debug)]
-pub(crate) struct Hand<I> {
+pub(crate) struct DeliveryContext<I> {
     pub(crate) backend: &'static str,
     pub(crate) counters: Arc<Counters>,
     pub(crate) answers: mpsc::UnboundedSender<Answer<I>>,
@@ -65,7 +65,7 @@ pub(crate) struct Hand<I> {
     pub(crate) runtime: Handle,
 }
 
-impl<I: Name> Hand<I> {
+impl<I: Name> DeliveryContext<I> {
     /// For one subscriber, on whose runtime this is called; what its consumers answer comes out at the other end.
     pub(crate) fn new(
         backend: &'static str,
@@ -163,11 +163,11 @@ impl<I: Name> Hand<I> {
 #[derive(Debug)]
 pub struct InHand<I: Name> {
     entry: Option<Entry<I>>,
-    hand: Arc<Hand<I>>,
+    hand: Arc<DeliveryContext<I>>,
 }
 
 impl<I: Name> InHand<I> {
-    pub(crate) fn new(entry: Entry<I>, hand: &Arc<Hand<I>>) -> Self {
+    pub(crate) fn new(entry: Entry<I>, hand: &Arc<DeliveryContext<I>>) -> Self {
         hand.counters.delivered.fetch_add(1, Relaxed);
         if entry.attempt != Some(1) {
             hand.counters.redelivered.fetch_add(1, Relaxed);
@@ -247,7 +247,7 @@ impl<I: Name> Drop for InHand<I> {
 /// A subscriber whose task prefetches all its messages.
 #[derive(Debug)]
 pub struct PrefetchSubscriber<I: Name> {
-    pub(crate) hand: Arc<Hand<I>>,
+    pub(crate) hand: Arc<DeliveryContext<I>>,
     pub(crate) closed: CancellationToken,
     /// Whether other subscribers take from the same hand, which then outlives this one.
     pub(crate) is_shared: bool,

@@ -243,11 +243,25 @@ pub trait Delivery: Send + 'static {
         self.attempt().is_some_and(|attempt| attempt > 1)
     }
 
+    /// Where the message lies, if the backend is a log.
+    fn position(&self) -> Option<Position> {
+        None
+    }
+
     /// Processed: do not deliver again.
     fn ack(self) -> impl Future<Output = Result<(), AckError>> + Send;
 
     /// Not processed: deliver again, not before `delay` where the backend can wait.
     fn nack(self, delay: Duration) -> impl Future<Output = Result<(), AckError>> + Send;
+}
+
+/// A place in a log. Every reader must find the same message there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Position {
+    /// From 0; a log without partitions has only that one.
+    pub partition: u32,
+    /// Rises with each message of the partition, possibly with gaps.
+    pub offset: u64,
 }
 
 /// Receives the fate of published messages, on the thread that learned of it. Must not block.

@@ -61,9 +61,9 @@ use super::{
 };
 use crate::counters::Counters;
 use connect::{OnEvent, chain, failed};
-use delivery::{Hand, History};
+use delivery::{DeliveryContext, History};
 use inbox::Inbox;
-use link::Link;
+use link::PublishConnection;
 use progress::InWork;
 use subscriber::Allowed;
 
@@ -82,7 +82,7 @@ pub(crate) struct Inner {
     /// For questions, not for messages.
     js: Context,
     stream_created: bool,
-    links: tokio::sync::Mutex<Vec<Arc<Link>>>,
+    links: tokio::sync::Mutex<Vec<Arc<PublishConnection>>>,
     next_link: AtomicUsize,
     consuming: tokio::sync::Mutex<Vec<Consuming>>,
     groups: Mutex<BTreeMap<String, Group>>,
@@ -155,7 +155,7 @@ impl Inner {
         if self.closing.load(Relaxed) { Err(QueueError::Closed(BACKEND)) } else { Ok(()) }
     }
 
-    /// Gives up connecting when the queue is closed: closing waits for whoever holds the list of connections,
+    /// Gives up connecting when the queue is closed: closing waits for the task that holds the list of connections,
     /// and nobody would end one that came later.
     async fn unless_closed<T>(
         &self,
@@ -165,13 +165,13 @@ impl Inner {
     }
 
     /// The next publishing connection in turn; new ones are opened up to `connections`.
-    async fn link(&self) -> Result<Arc<Link>, QueueError> {
+    async fn link(&self) -> Result<Arc<PublishConnection>, QueueError> {
         let mut links = self.links.lock().await;
         self.refuse_when_closed()?;
         links.retain(|link| link.is_alive());
         if links.len() < self.config.connections {
             let name = format!("queuebench-publish-{}", links.len());
-            let link = Link::open(
+            let link = PublishConnection::open(
                 Arc::clone(&self.config),
                 name,
                 Arc::clone(&self.counters),
@@ -280,7 +280,7 @@ impl Queue for Nats {
             Ok(pending) if pending > 0 => options.prefetch.min(pending),
             _ => options.prefetch,
         };
-        let hand = Arc::new(Hand {
+        let hand = Arc::new(DeliveryContext {
             client,
             counters: Arc::clone(&inner.counters),
             held: AtomicUsize::new(0),

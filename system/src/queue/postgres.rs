@@ -2,7 +2,7 @@
 //!
 //! What publishers hand over while one statement is under way goes with the next one, as one commit. A consumer takes
 //! the oldest rows with `FOR UPDATE SKIP LOCKED` and marks them as its own for a while; an acknowledgement deletes the
-//! row. Who waits for messages is woken by `NOTIFY`.
+//! row. A consumer that waits for messages is woken by `NOTIFY`.
 //!
 //! Promises: at least once, in the order of publication, to one group: its consumers share the rows. A message whose
 //! connection breaks before the commit is confirmed has no clear fate and is not sent again. What an acknowledgement
@@ -40,7 +40,7 @@ pub use super::wire::Tls;
 pub use config::{PostgresAck, PostgresConfig};
 
 use crate::connections::Connections;
-use crate::hand::{Hand, InHand, PrefetchSubscriber};
+use crate::hand::{DeliveryContext, InHand, PrefetchSubscriber};
 use crate::outbox::OutboxPublisher;
 use crate::{
     Acknowledge, Completions, DeliveryPromise, Depth, Durability, Promise, Queue, QueueError, Statistics,
@@ -208,7 +208,7 @@ impl Queue for Postgres {
         }
         let heard = Arc::new(Notify::new());
         let client = connection::open(&self.config, Some(Arc::clone(&heard))).await?;
-        let (hand, answers) = Hand::new(BACKEND, true, Arc::clone(&self.connections.counters));
+        let (hand, answers) = DeliveryContext::new(BACKEND, true, Arc::clone(&self.connections.counters));
         let consumer = Consumer {
             config: Arc::clone(&self.config),
             hand: Arc::downgrade(&hand),

@@ -35,7 +35,7 @@ pub use super::wire::Tls;
 pub use config::{RabbitmqConfig, RabbitmqKind};
 
 use crate::connections::Connections;
-use crate::hand::{Hand, PrefetchSubscriber};
+use crate::hand::{DeliveryContext, PrefetchSubscriber};
 use crate::{
     Acknowledge, Completions, DeliveryPromise, Depth, OutboxPublisher, Promise, Queue, QueueError,
     Statistics, SubscribeOptions,
@@ -79,7 +79,7 @@ pub struct Rabbitmq {
     created: bool,
     queues: Mutex<Queues>,
     /// A stream has one reader for each group.
-    readers: Box<tokio::sync::Mutex<BTreeMap<String, Arc<Hand<u64>>>>>,
+    readers: Box<tokio::sync::Mutex<BTreeMap<String, Arc<DeliveryContext<u64>>>>>,
     /// AMQP does not report unacknowledged messages, so the consumers count theirs here.
     unacknowledged: Arc<AtomicU64>,
     connections: Connections,
@@ -122,11 +122,11 @@ impl Rabbitmq {
         Ok(queue)
     }
 
-    async fn consume(&self, options: &SubscribeOptions) -> Result<Arc<Hand<u64>>, QueueError> {
+    async fn consume(&self, options: &SubscribeOptions) -> Result<Arc<DeliveryContext<u64>>, QueueError> {
         let mut connection = Connection::open(&self.config).await?;
         let queue = self.declare(&mut connection, &options.group).await?;
         // Acknowledgements are the credit that bounds prefetching, so they are sent in either mode.
-        let (hand, answers) = Hand::new(BACKEND, true, Arc::clone(&self.connections.counters));
+        let (hand, answers) = DeliveryContext::new(BACKEND, true, Arc::clone(&self.connections.counters));
         let consumer = Consumer {
             config: Arc::clone(&self.config),
             queue,

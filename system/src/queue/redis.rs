@@ -46,7 +46,7 @@ pub use control::inspect;
 pub use subscriber::RedisSubscriber;
 
 use crate::connections::Connections;
-use crate::hand::{Hand, InHand};
+use crate::hand::{DeliveryContext, InHand};
 use crate::outbox::OutboxPublisher;
 use crate::{
     Acknowledge, Completions, DeliveryPromise, Depth, Promise, Queue, QueueError, Statistics,
@@ -166,7 +166,8 @@ impl Queue for Redis {
         let (connection, telling) =
             tokio::try_join!(Connection::open(&self.config), Connection::open(&self.config))?;
         let is_answered = acknowledge == Acknowledge::Explicit;
-        let (hand, answers) = Hand::new(BACKEND, is_answered, Arc::clone(&self.connections.counters));
+        let (hand, answers) =
+            DeliveryContext::new(BACKEND, is_answered, Arc::clone(&self.connections.counters));
         let acknowledger = Acknowledger {
             config: Arc::clone(&self.config),
             group: group.clone(),

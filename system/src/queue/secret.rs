@@ -13,7 +13,7 @@ impl Secret {
         Self(text.into())
     }
 
-    /// The text, for whoever logs in with it.
+    /// The text, for the log-in.
     pub fn reveal(&self) -> &str {
         &self.0
     }

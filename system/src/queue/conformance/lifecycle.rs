@@ -192,9 +192,9 @@ pub async fn receive_after_close<F: Factory>(factory: &F) -> CaseResult {
 
 /// A sink for a publisher that is never to be opened.
 fn nobody() -> std::sync::Arc<dyn crate::Completions> {
-    struct Nobody;
-    impl crate::Completions for Nobody {
+    struct IgnoreOutcomes;
+    impl crate::Completions for IgnoreOutcomes {
         fn complete(&self, _: crate::Token, _: Outcome) {}
     }
-    std::sync::Arc::new(Nobody)
+    std::sync::Arc::new(IgnoreOutcomes)
 }

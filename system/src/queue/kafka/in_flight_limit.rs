@@ -51,7 +51,7 @@ impl Window {
     pub(super) fn try_enter(&self) -> Result<bool, Closed> {
         let entered =
             self.in_flight.fetch_update(SeqCst, SeqCst, |now| (now < self.most).then_some(now + 1)).is_ok();
-        // Looked at after entering, so that whoever closes either sees this message in flight or is seen.
+        // Looked at after entering, so that the closing thread either sees this message in flight or is seen.
         if self.closed.load(SeqCst) {
             if entered {
                 self.leave();

@@ -21,14 +21,15 @@ use super::counters::Counters;
 use super::native::Route;
 use super::stats::ClientNotes;
 use super::tracker::{Ticket, Tracker};
-use crate::SubscribeError;
 use crate::message::Message;
+use crate::{Position, SubscribeError};
 
 /// A received message on its way to the consumer.
 #[derive(Debug)]
 pub(super) struct Record {
     pub(super) message: Message,
     pub(super) ticket: Ticket,
+    pub(super) position: Position,
     /// Deliveries so far by this subscriber.
     pub(super) attempts: u32,
 }

@@ -204,7 +204,7 @@ impl Poller {
             return;
         };
         if let Some(joining) = self.joining.take() {
-            // Whoever asked may have stopped waiting; dropping the subscriber stops this thread.
+            // The caller may have stopped waiting; dropping the subscriber stops this thread.
             let _ = joining.joined.send(result);
         }
     }
@@ -223,7 +223,8 @@ impl Poller {
             match (fetched.record, u32::try_from(fetched.partition)) {
                 (Ok(message), Ok(partition)) => {
                     if let Some(ticket) = tracker.arrived(partition, fetched.offset) {
-                        records.push(Record { message, ticket, attempts: 0 });
+                        let position = crate::Position { partition, offset: fetched.offset.cast_unsigned() };
+                        records.push(Record { message, ticket, position, attempts: 0 });
                     }
                 }
                 (Err(error), _) => tracing::debug!(%error, partition = fetched.partition, "fetch"),
@@ -268,7 +269,7 @@ impl Poller {
     }
 
     /// Serves events with fetched messages in hand. Those of partitions that leave belong to another member,
-    /// or come again: whoever has the partition next reads it from the committed position.
+    /// or come again: the partition's next owner reads it from the committed position.
     fn serve_rebalance(&mut self) {
         let shared = Arc::clone(&self.shared);
         let assignment = |tracker: &Tracker, fetched: &Fetched| {

@@ -17,7 +17,7 @@ use super::BACKEND;
 use super::membership::{Membership, Phase, Record};
 use super::tracker::{Revoked, Ticket};
 use crate::message::Message;
-use crate::{AckError, SubscribeError};
+use crate::{AckError, Position, SubscribeError};
 
 /// One member of a consumer group. Dropping it leaves the group.
 #[derive(Debug)]
@@ -68,7 +68,7 @@ impl KafkaSubscriber {
     }
 
     fn deliver(&self, record: Record) -> KafkaDelivery {
-        let Record { message, ticket, attempts } = record;
+        let Record { message, ticket, position, attempts } = record;
         if attempts > 0 {
             self.shared.counters.redelivered();
         }
@@ -78,7 +78,7 @@ impl KafkaSubscriber {
             self.shared.counters.acked();
             open = None;
         }
-        KafkaDelivery { shared: Arc::clone(&self.shared), message, open, attempts: attempts + 1 }
+        KafkaDelivery { shared: Arc::clone(&self.shared), message, open, position, attempts: attempts + 1 }
     }
 }
 
@@ -136,6 +136,7 @@ pub struct KafkaDelivery {
     message: Message,
     /// The answer that is owed.
     open: Option<Ticket>,
+    position: Position,
     attempts: u32,
 }
 
@@ -145,7 +146,12 @@ impl KafkaDelivery {
         if !self.shared.tracker.lock().is_current(ticket) {
             return false;
         }
-        let record = Record { message: std::mem::take(&mut self.message), ticket, attempts: self.attempts };
+        let record = Record {
+            message: std::mem::take(&mut self.message),
+            ticket,
+            position: self.position,
+            attempts: self.attempts,
+        };
         self.shared.give_back(record, delay);
         true
     }
@@ -172,6 +178,10 @@ impl crate::Delivery for KafkaDelivery {
     /// Kafka does not count deliveries: known from the second one by the same subscriber on.
     fn attempt(&self) -> Option<u32> {
         (self.attempts > 1).then_some(self.attempts)
+    }
+
+    fn position(&self) -> Option<Position> {
+        Some(self.position)
     }
 
     async fn ack(mut self) -> Result<(), AckError> {

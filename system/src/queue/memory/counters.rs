@@ -29,7 +29,7 @@ impl Counter {
 pub(super) struct Counters {
     /// Also the number of the next message. Apart, since publishers write it while consumers write the others.
     pub(super) accepted: CachePadded<Counter>,
-    /// Counted by whoever is refused, with no lock in hand.
+    /// Counted by the refused publisher, with no lock in hand.
     pub(super) refused: AtomicU64,
     pub(super) delivered: Counter,
     pub(super) redelivered: Counter,

@@ -54,7 +54,7 @@ impl<T: Clone> MemoryPublisher<T> {
     #[inline(always)]
     pub fn try_send(&self, item: &mut Option<T>) -> Result<(), PublishError> {
         let Err(refusal) = self.shared.offer(item) else { return Ok(()) };
-        // Whoever is set to wait was not refused.
+        // A publisher that is set to wait was not refused.
         if refusal == Refusal::Closed || !self.shared.waits_when_full() {
             self.shared.refuse();
         }

@@ -25,7 +25,7 @@ pub(super) struct Shared<T> {
     state: CachePadded<Lock<State<T>>>,
     /// Where both locks are needed, this one is taken second.
     intake: CachePadded<Lock<PublisherBuffer<T>>>,
-    /// Written under the lock of the state; who does not hold that may see it late.
+    /// Written under the lock of the state; a reader that does not hold that may see it late.
     intake_open: AtomicBool,
     counters: Counters,
     /// Told when a draining queue has nothing left to wait for, and when it is closed.

@@ -79,7 +79,7 @@ pub struct NatsConfig {
     /// Whether an acknowledgement by a consumer waits for the server's confirmation. Only then is it sure
     /// that the message does not come again; it costs a round trip.
     pub confirm_acks: bool,
-    /// Who we are.
+    /// The credentials.
     pub auth: Option<NatsAuth>,
     /// How the connection is protected. `None` with a `tls://` address: the system's authorities.
     pub tls: Option<NatsTls>,

@@ -14,14 +14,14 @@ use super::connect::chain;
 use super::progress::InWork;
 use crate::counters::Counters;
 use crate::message::Message;
-use crate::{AckError, Delivery};
+use crate::{AckError, Delivery, Position};
 
 const ACK: Bytes = Bytes::from_static(b"+ACK");
 const NAK: Bytes = Bytes::from_static(b"-NAK");
 
 /// What the deliveries of one subscriber share.
 #[derive(Debug)]
-pub(super) struct Hand {
+pub(super) struct DeliveryContext {
     pub(super) client: Client,
     pub(super) counters: Arc<Counters>,
     /// Handed out and not yet answered.
@@ -79,14 +79,14 @@ pub struct NatsDelivery {
     /// Where the answer goes; `None` if the server wants none.
     reply: Option<Subject>,
     attempt: Option<u32>,
-    hand: Arc<Hand>,
+    hand: Arc<DeliveryContext>,
     /// Where it stands among the messages in work.
     entry: Option<usize>,
     open: bool,
 }
 
 impl NatsDelivery {
-    pub(super) fn new(message: Message, reply: Option<Subject>, hand: &Arc<Hand>) -> Self {
+    pub(super) fn new(message: Message, reply: Option<Subject>, hand: &Arc<DeliveryContext>) -> Self {
         hand.held.fetch_add(1, Ordering::AcqRel);
         hand.counters.delivered.fetch_add(1, Relaxed);
         let place = reply.as_deref().and_then(Place::read);
@@ -157,6 +157,11 @@ impl Delivery for NatsDelivery {
     /// Also where the server has forgotten what it delivered.
     fn redelivered(&self) -> bool {
         self.attempt != Some(1)
+    }
+
+    /// Parsed on demand: only trials with faults ask.
+    fn position(&self) -> Option<Position> {
+        Place::read(self.reply.as_deref()?).map(|place| Position { partition: 0, offset: place.sequence })
     }
 
     async fn ack(mut self) -> Result<(), AckError> {

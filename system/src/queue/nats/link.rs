@@ -39,7 +39,7 @@ use supervisor::SettleRest;
 const TICKS_PER_ACK_TIMEOUT: u32 = 10;
 
 #[derive(Debug)]
-pub(super) struct Link {
+pub(super) struct PublishConnection {
     config: Arc<NatsConfig>,
     name: String,
     counters: Arc<Counters>,
@@ -64,7 +64,7 @@ enum State {
     Over,
 }
 
-impl Link {
+impl PublishConnection {
     /// Connects, and starts the task that reads acknowledgements on the current runtime.
     pub(super) async fn open(
         config: Arc<NatsConfig>,
@@ -268,7 +268,7 @@ fn last_word(entry: &Entry, doubt: UnknownReason) -> Outcome {
 
 /// Takes a message back whose sender gave up (dropped the future) before the session took it.
 struct Handed<'a> {
-    link: &'a Link,
+    link: &'a PublishConnection,
     slot: u32,
     order: u64,
     session: u64,

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
-use super::delivery::{Hand, Place};
+use super::delivery::{DeliveryContext, Place};
 use super::inbox::Inbox;
 
 const PROGRESS: Bytes = Bytes::from_static(b"+WPI");
@@ -24,7 +24,7 @@ const LOOKS: u32 = 4;
 
 /// The messages in a consumer's hands, by their place in the stream.
 ///
-/// The subscriber enters them, whoever answers one strikes it out. Neither waits, locks or allocates.
+/// The subscriber enters them, and the task that answers one removes it. Neither waits, locks or allocates.
 #[derive(Debug)]
 pub(super) struct InWork {
     /// Sequences in the stream; 0 where there is room.
@@ -78,7 +78,7 @@ impl InWork {
 
 /// Reports what `hand` holds and what waits in `inbox` until `gone`.
 pub(super) async fn report(
-    hand: Weak<Hand>,
+    hand: Weak<DeliveryContext>,
     inbox: Weak<Mutex<Inbox>>,
     ack_wait: Duration,
     gone: CancellationToken,

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use super::Inner;
-use super::link::Link;
+use super::link::PublishConnection;
 use crate::message::Message;
 use crate::{Completions, Outcome, PublishError, Publisher, Submitted, Token};
 
@@ -20,14 +20,18 @@ use crate::{Completions, Outcome, PublishError, Publisher, Submitted, Token};
 /// The publish waits when `max_in_flight` messages of its connection are without an outcome.
 #[derive(Clone, Debug)]
 pub struct NatsPublisher {
-    link: Arc<Link>,
+    link: Arc<PublishConnection>,
     owner: Arc<Owner>,
     /// Keeps the connection up while there is a publisher, even if the queue itself is gone.
     _queue: Arc<Inner>,
 }
 
 impl NatsPublisher {
-    pub(super) fn new(queue: Arc<Inner>, link: Arc<Link>, completions: Arc<dyn Completions>) -> Self {
+    pub(super) fn new(
+        queue: Arc<Inner>,
+        link: Arc<PublishConnection>,
+        completions: Arc<dyn Completions>,
+    ) -> Self {
         Self { link, owner: Arc::new(Owner::new(completions)), _queue: queue }
     }
 }

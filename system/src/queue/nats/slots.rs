@@ -1,7 +1,7 @@
 //! The messages of one publishing connection that have no outcome yet.
 //!
 //! A slot is taken before a message is sent and given back when its fate is known; the reply subject of a
-//! message ends with its slot's number. Bounded by `max_in_flight`: who finds no free slot waits. Each slot
+//! message ends with its slot's number. Bounded by `max_in_flight`: publishers block when no slot is free. Each slot
 //! has a lock of its own, which only its holder and the one reader of acknowledgements ever take.
 
 use std::sync::Arc;

@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::connect::chain;
-use super::delivery::{Hand, NatsDelivery, give_back};
+use super::delivery::{DeliveryContext, NatsDelivery, give_back};
 use super::inbox::Inbox;
 use super::{BACKEND, NatsConfig, headers, stream};
 use crate::{SubscribeError, Subscriber};
@@ -76,7 +76,7 @@ pub struct NatsSubscriber {
     pub(super) config: Arc<NatsConfig>,
     pub(super) js: Context,
     pub(super) group: String,
-    pub(super) hand: Arc<Hand>,
+    pub(super) hand: Arc<DeliveryContext>,
     pub(super) inbox: Arc<Mutex<Inbox>>,
     /// What the inbox takes from, while it is being ended.
     pub(super) ending: Option<async_nats::Subscriber>,

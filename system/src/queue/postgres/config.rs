@@ -20,7 +20,7 @@ pub struct PostgresConfig {
     pub address: String,
     /// Which database.
     pub database: String,
-    /// Who we are.
+    /// The user name.
     pub user: String,
     /// What proves it.
     pub password: Option<Secret>,

@@ -113,7 +113,7 @@ pub(super) async fn connect(config: &PostgresConfig, heard: Option<Arc<Notify>>)
                 }
             }
         }
-        // Whoever waits for a notification has to look what became of the connection.
+        // A consumer that waits for a notification has to look what became of the connection.
         if let Some(heard) = &heard {
             heard.notify_one();
         }

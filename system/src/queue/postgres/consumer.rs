@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::connection::{self, Failure};
 use super::{PostgresConfig, sql};
-use crate::hand::{Answer, Entry, Hand};
+use crate::hand::{Answer, DeliveryContext, Entry};
 use crate::message::{Message, MessageId};
 
 /// The longest pause between two looks at what nobody was told of: the messages of lost consumers.
@@ -20,7 +20,7 @@ const LONGEST_LOOK: Duration = Duration::from_secs(1);
 
 pub(super) struct Consumer {
     pub(super) config: Arc<PostgresConfig>,
-    pub(super) hand: Weak<Hand<i64>>,
+    pub(super) hand: Weak<DeliveryContext<i64>>,
     pub(super) answers: mpsc::UnboundedReceiver<Answer<i64>>,
     pub(super) prefetch: usize,
     /// Whether handing out counts as processed.

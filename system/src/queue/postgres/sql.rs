@@ -77,7 +77,7 @@ pub(super) fn take(table: &str) -> String {
     )
 }
 
-/// The same for good: whoever is handed a message will not answer.
+/// The same for good: a consumer that is handed a message will not answer.
 pub(super) fn take_for_good(config: &PostgresConfig) -> String {
     format!(
         "{finish} \

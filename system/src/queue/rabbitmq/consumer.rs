@@ -13,7 +13,7 @@ use super::connection::{Connection, Failure, PAUSE};
 use super::content::Incoming;
 use super::frame::{self, Frame};
 use super::{RabbitmqConfig, RabbitmqKind};
-use crate::hand::{Answer, Entry, Hand};
+use crate::hand::{Answer, DeliveryContext, Entry};
 
 const CONSUMER_TAG: &str = "qb";
 /// Answers that are sent together.
@@ -28,7 +28,7 @@ pub(super) struct Consumer {
     pub(super) prefetch: u16,
     /// For delivery at most once.
     pub(super) drops_redelivered: bool,
-    pub(super) hand: Weak<Hand<u64>>,
+    pub(super) hand: Weak<DeliveryContext<u64>>,
     pub(super) answers: mpsc::UnboundedReceiver<Answer<u64>>,
     pub(super) unacknowledged: Arc<AtomicU64>,
     pub(super) stop: CancellationToken,

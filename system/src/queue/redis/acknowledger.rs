@@ -14,20 +14,20 @@ use tokio_util::sync::CancellationToken;
 use super::RedisConfig;
 use super::connection::{Connection, Failure};
 use super::entry::{self, EntryId};
-use crate::hand::{Answer, Hand};
+use crate::hand::{Answer, DeliveryContext};
 
 /// Answers that are told together.
 const BATCH: usize = 1_000;
 /// The longest pause between two looks at what lost consumers left.
 const LONGEST_LOOK: Duration = Duration::from_secs(1);
-/// Idle for longer than any ack wait, so that whoever looks next takes it.
+/// Idle for longer than any ack wait, so that the consumer that looks next takes it.
 const FOR_OTHERS_MS: &[u8] = b"1000000000";
 
 pub(super) struct Acknowledger {
     pub(super) config: Arc<RedisConfig>,
     pub(super) group: String,
     pub(super) consumer: String,
-    pub(super) hand: Weak<Hand<EntryId>>,
+    pub(super) hand: Weak<DeliveryContext<EntryId>>,
     pub(super) answers: mpsc::UnboundedReceiver<Answer<EntryId>>,
     pub(super) prefetch: usize,
     pub(super) stop: CancellationToken,
@@ -94,7 +94,11 @@ impl Acknowledger {
     }
 
     /// Keeps others from taking what is still being worked on.
-    async fn report(&self, connection: &mut Connection, hand: &Hand<EntryId>) -> Result<(), Failure> {
+    async fn report(
+        &self,
+        connection: &mut Connection,
+        hand: &DeliveryContext<EntryId>,
+    ) -> Result<(), Failure> {
         let in_work: Vec<String> = hand.in_work().iter().map(EntryId::to_string).collect();
         for ids in in_work.chunks(BATCH) {
             self.claim(connection, ids, &[b"JUSTID"]).await?;
@@ -103,7 +107,11 @@ impl Acknowledger {
     }
 
     /// Takes what was pending for longer than the ack wait, as much as the subscriber has room for.
-    async fn take_over(&self, connection: &mut Connection, hand: &Hand<EntryId>) -> Result<(), Failure> {
+    async fn take_over(
+        &self,
+        connection: &mut Connection,
+        hand: &DeliveryContext<EntryId>,
+    ) -> Result<(), Failure> {
         let room = hand.room(self.prefetch).min(BATCH);
         if room == 0 || hand.is_over.load(Ordering::Acquire) {
             return Ok(());

@@ -20,7 +20,7 @@ pub struct RedisConfig {
     pub address: String,
     /// The number of the database.
     pub database: u32,
-    /// Who we are; needs `password`. Unset: the default user.
+    /// The user name; needs `password`. Unset: the default user.
     pub user: Option<String>,
     /// What proves it.
     pub password: Option<Secret>,

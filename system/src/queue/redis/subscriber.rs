@@ -17,7 +17,7 @@ use super::connection::{Connection, Failure};
 use super::entry::{self, EntryId};
 use super::resp::{self, Item, Malformed, Reply};
 use super::{BACKEND, RedisConfig, RedisDelivery};
-use crate::hand::{Entry, Hand};
+use crate::hand::{DeliveryContext, Entry};
 use crate::{SubscribeError, Subscriber};
 
 /// How long a request waits at the server for a first message.
@@ -31,7 +31,7 @@ pub struct RedisSubscriber {
     pub(super) config: Arc<RedisConfig>,
     pub(super) group: String,
     pub(super) consumer: String,
-    pub(super) hand: Arc<Hand<EntryId>>,
+    pub(super) hand: Arc<DeliveryContext<EntryId>>,
     pub(super) connection: Option<Connection>,
     /// Whether a request stands.
     pub(super) is_asked: bool,

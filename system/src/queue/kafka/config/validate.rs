@@ -11,7 +11,7 @@ const RESERVED: &[&str] = &[
     "bootstrap.servers",
     // Without a report for each message none would have an outcome.
     "delivery.report.only.error",
-    // Also counted on by whoever waits for an outcome.
+    // Also counted on by a caller that waits for an outcome.
     "delivery.timeout.ms",
     "enable.auto.commit",
     "enable.auto.offset.store",

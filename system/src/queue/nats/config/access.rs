@@ -1,4 +1,4 @@
-//! Who we are to the server, and how the connection is protected. Secrets are never shown or written.
+//! Credentials and TLS settings. Secrets are never shown or written.
 
 use serde::{Deserialize, Serialize};
 

@@ -9,7 +9,7 @@ use futures_util::{FutureExt, StreamExt};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::session::Session;
-use super::{Link, State, is_oversize, last_word};
+use super::{PublishConnection, State, is_oversize, last_word};
 use crate::nats::answer::Answer;
 use crate::nats::headers;
 use crate::{Outcome, QueueError, RejectReason, UnknownReason};
@@ -52,7 +52,7 @@ pub(super) async fn run(link: SettleRest, session: Arc<Session>, acks: Subscribe
 
 /// Reads acknowledgements until the session is over.
 async fn serve(
-    link: &Link,
+    link: &PublishConnection,
     session: &Session,
     acks: &mut Subscriber,
     ticker: &mut Interval,
@@ -87,7 +87,11 @@ async fn serve(
 }
 
 /// Opens the next session and sends again what has no outcome; `None` when told to stop.
-async fn reopen(link: &Link, ticker: &mut Interval, number: u64) -> Option<(Arc<Session>, Subscriber)> {
+async fn reopen(
+    link: &PublishConnection,
+    ticker: &mut Interval,
+    number: u64,
+) -> Option<(Arc<Session>, Subscriber)> {
     let mut pause = FIRST_PAUSE;
     loop {
         let wait = pause;
@@ -117,7 +121,7 @@ async fn reopen(link: &Link, ticker: &mut Interval, number: u64) -> Option<(Arc<
     }
 }
 
-impl Link {
+impl PublishConnection {
     /// Deals with one answer; false when the stream has nobody who stores.
     fn on_answer(&self, session: &Session, message: &Message) -> bool {
         let Some(slot) = session.slot_of(&message.subject) else { return true };
@@ -232,7 +236,7 @@ impl Link {
 
 /// Settles what is left when the task ends, also when it ends with its runtime or before its first step: no
 /// token may stay without an outcome.
-pub(super) struct SettleRest(pub(super) Arc<Link>);
+pub(super) struct SettleRest(pub(super) Arc<PublishConnection>);
 
 impl Drop for SettleRest {
     fn drop(&mut self) {

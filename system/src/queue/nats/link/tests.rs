@@ -9,9 +9,9 @@ impl Completions for Nobody {
     }
 }
 
-fn without_session() -> Arc<Link> {
+fn without_session() -> Arc<PublishConnection> {
     let config = Arc::new(NatsConfig { max_in_flight: 1, ..NatsConfig::default() });
-    Arc::new(Link {
+    Arc::new(PublishConnection {
         slots: Slots::new(config.max_in_flight),
         max_payload: AtomicUsize::new(1_000),
         state: RwLock::new(State::Down),
