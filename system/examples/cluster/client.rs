@@ -25,7 +25,7 @@ use crate::{
 
 /// Copies that an asynchronous client still sends after its last write.
 const BACKGROUND_MAX: usize = 256;
-/// A copy that was refused is sent again, to whoever is in charge then, for at most so long.
+/// A copy that was refused is sent again, to the node that is in charge then, for at most so long.
 const BACKGROUND_PATIENCE: Duration = Duration::from_secs(20);
 const READ_PATIENCE: Duration = Duration::from_secs(10);
 
@@ -228,7 +228,7 @@ impl Client {
     }
 }
 
-/// Sends a copy to a replica until it has it; when the replica is gone, to whoever is in charge then.
+/// Sends a copy to a replica until it has it; when the replica is gone, to the node that is in charge then.
 async fn copy(client: Client, key: String, mut url: String, body: Value) -> bool {
     let began = Instant::now();
     while began.elapsed() < BACKGROUND_PATIENCE {

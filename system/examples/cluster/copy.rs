@@ -3,7 +3,7 @@
 //! A node that gets a partition asks everybody who had it for their records and merges them. One that was
 //! only started again keeps its partitions, but asks every member for what was written while it was away, and
 //! for what it had not finished copying. One that comes back after it was removed offers what it still holds to
-//! whoever is in charge now: a write that only it had taken before it died is not lost. All is done by the hook
+//! the node that is in charge now: a write that only it had taken before it died is not lost. All is done by the hook
 //! itself, one after the other: the library calls it on a thread that may block, and keeps what follows in a
 //! queue.
 
@@ -83,7 +83,7 @@ impl Copier {
         tracing::info!(partitions = held.len(), "asking for what was written meanwhile");
         for source in self.others(kit) {
             for partition in &held {
-                // Whoever does not answer for one does not for the rest.
+                // A node that does not answer for one does not for the rest.
                 if !self.pull(partition.id, &source).await {
                     break;
                 }
@@ -125,7 +125,7 @@ impl Hooks for Follow {
             for source in &change.copy_from {
                 self.copier.pull(change.partition, source).await;
             }
-            // Whoever was in charge is gone, maybe before it had copied everything from the one before.
+            // The node that was in charge is gone, maybe before it had copied everything from the one before.
             if change.copy_from.is_empty() {
                 for source in self.copier.others(self.kit.wait()) {
                     self.copier.pull(change.partition, &source).await;

@@ -42,7 +42,7 @@ type Asked = Query<HashMap<String, String>>;
 struct Set {
     key: String,
     value: String,
-    /// Sent by another node: store it, whoever is in charge.
+    /// Sent by another node: store it, whichever node is in charge.
     #[serde(default)]
     replicate: bool,
     #[serde(default)]

@@ -2,7 +2,7 @@
 //!
 //! The member list in the state is the truth; the Raft membership follows it. So a step that a leader did
 //! not live to finish (a vote without a member, a member without a vote, a leave without its rebalance) is
-//! seen and finished by whoever leads next. Duties are carried out one at a time and asked for again after
+//! seen and finished by the next leader. Duties are carried out one at a time and asked for again after
 //! each, since each changes what they are decided from.
 
 use std::{
@@ -42,7 +42,7 @@ pub struct LeaderView<'a> {
     pub joining: &'a BTreeSet<u64>,
     /// Another machine has taken the leader's name: its own vote is to go too.
     pub replaced: bool,
-    /// Who is to go, by the word of several.
+    /// The member to remove, as several observers agree.
     pub verdict: Option<&'a NodeId>,
     /// Now, by the leader's clock.
     pub now: Timestamp,
@@ -273,7 +273,11 @@ mod tests {
         assert_eq!(leader.next(1, 0), Some(Duty::Propose(create())), "its join is being carried out");
         leader.voters.remove(&2);
         leader.answering.remove(&2);
-        assert_eq!(leader.next(1, 0), Some(Duty::Propose(create())), "who does not answer gets no vote");
+        assert_eq!(
+            leader.next(1, 0),
+            Some(Duty::Propose(create())),
+            "a member that does not answer gets no vote"
+        );
         leader.answering.insert(2);
         let mended = Duty::AddVoter { node: id(2), raft_id: 2, raft_addr: ":2".to_owned() };
         assert_eq!(leader.next(1, 0), Some(mended));

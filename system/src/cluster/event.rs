@@ -70,7 +70,7 @@ pub enum RejoinKind {
     /// A member was started again with its data. Its partitions are still its own, so that no
     /// [`PartitionChange`] follows, but it lacks what was written while it was away, and what it had not copied
     /// yet when it ended: orders are not told again. It should ask every member for its partitions, not only
-    /// the others in charge: with a replication factor of 1 there are none, and whoever had a partition before
+    /// the others in charge: with a replication factor of 1 there are none, and a member that had a partition before
     /// may still have its data.
     Restarted,
     /// It had been removed. What it holds may be stale: clear it, [`PartitionChange`] brings it back.

@@ -1,6 +1,6 @@
 //! `cluster-state.json`: the cluster as people read it, kept beside the log and never read back.
 //!
-//! Whoever opens it at any time finds a whole one. Another program of this kind keeps its only state in a file of the same
+//! Readers always find a complete file. Another program of this kind keeps its only state in a file of the same
 //! name: its directory is not begun on ([`check_owner`]).
 
 use std::{

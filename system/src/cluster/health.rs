@@ -128,14 +128,14 @@ impl Observations {
         }
     }
 
-    /// Whom to ask now: whoever is watched, and whoever was asked last time. A leader that has died is not
+    /// The members to probe now: the watched ones, and those probed last time. A leader that has died is not
     /// watched any more as soon as another one leads; its silence is noticed all the same.
     #[must_use]
     pub fn due(&self, watched: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         self.seen.keys().chain(watched).cloned().collect()
     }
 
-    /// Forgets whoever is no member, or not watched any more; of the latter only those that answer.
+    /// Forgets nodes that are no members, or not watched any more; of the latter only those that answer.
     pub fn retain(&mut self, watched: &BTreeSet<NodeId>, is_member: impl Fn(&NodeId) -> bool) {
         self.seen.retain(|node, seen| is_member(node) && (watched.contains(node) || seen.failures > 0));
     }

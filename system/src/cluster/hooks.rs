@@ -62,7 +62,7 @@ pub(super) use owed::Owed;
 /// # kit.stop().await;
 /// # });
 /// ```
-#[expect(unused_variables, reason = "the empty defaults name their arguments for whoever implements them")]
+#[expect(unused_variables, reason = "the empty defaults name their arguments for implementers")]
 pub trait Hooks: Send + Sync + 'static {
     /// A node has become a member for the first time.
     fn node_join(&self, join: &NodeJoin) {}

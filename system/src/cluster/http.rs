@@ -189,7 +189,7 @@ impl Front {
     }
 }
 
-/// What a node says before it knows what it has. It does not tell a number of members: whoever looks for a cluster
+/// What a node says before it knows what it has. It does not tell a number of members: a node that looks for a cluster
 /// must not take it for a node without one.
 async fn starting(path: &str) -> Response {
     let unavailable = StatusCode::SERVICE_UNAVAILABLE;

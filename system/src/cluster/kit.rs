@@ -38,7 +38,7 @@ use tokio::net::TcpListener;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::warn;
 pub(super) use watcher::Watch;
-pub(super) use whereabouts::Whereabouts;
+pub(super) use whereabouts::KnownAddresses;
 
 use super::{
     client::PeerClient,

@@ -213,7 +213,7 @@ impl Hooks for Log {
 async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     let leave = args.leave;
     let kit = Builder::from(args.options()?).hooks(Arc::new(Log)).start().await?;
-    // Whoever starts nodes on free ports reads here where they listen.
+    // A program that starts nodes on free ports reads here where they listen.
     let (scheme, http) = (kit.0.settings.scheme(), kit.node().http_addr());
     tracing::info!(raft = kit.0.settings.raft_addr, "{} listening on {scheme}://{http}", kit.node_id());
     tokio::select! {

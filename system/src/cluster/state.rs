@@ -109,7 +109,7 @@ pub struct State {
 /// What came of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// The answer to whoever proposed it.
+    /// The answer to the proposer.
     pub outcome: Result<Outcome, Refusal>,
     /// What hooks are told, in this order.
     pub events: Vec<Event>,

@@ -1,6 +1,6 @@
 //! The gRPC API: `queuebench.kv.v1`, with reflection and the standard health service.
 //!
-//! Another form of what [`super::service`] does, with the same limits and promises as the HTTP API. Who must
+//! Another form of what [`super::service`] does, with the same limits and promises as the HTTP API. A client that must
 //! show a certificate there must do so here.
 
 use std::{sync::Arc, time::Instant};

@@ -84,7 +84,7 @@ impl Kv {
         }
         let whoami = self.ask(member, client).await?;
         let url = member.url.trim_end_matches('/');
-        // Where all members have moved nobody leads who could be told. Whoever is asked reaches them first, and leads then.
+        // When all members have moved, there is no leader to tell. The member that is asked reaches them first, and leads then.
         if self.node().leader().is_none() && self.node().reach_at(whoami.node, url) {
             let began = Instant::now();
             while self.node().leader().is_none() && began.elapsed() < ELECTION_TIMEOUT {

@@ -36,7 +36,7 @@ pub struct Listeners {
     pub http: TcpListener,
     /// The gRPC API, if wanted.
     pub grpc: Option<TcpListener>,
-    /// Peers alone, if wanted; whoever asks at the other port is sent here.
+    /// Peers alone, if wanted; a peer that asks at the other port is sent here.
     pub peers: Option<TcpListener>,
 }
 

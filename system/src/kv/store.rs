@@ -156,7 +156,7 @@ impl Store {
     /// Applies one command, unless a newer version of this program made it.
     ///
     /// # Errors
-    /// When it says something that this version does not know: whoever applies it all the same has another state than
+    /// When it says something that this version does not know: a member that applies it all the same has another state than
     /// those who know it.
     pub fn try_apply(&mut self, command: Bytes) -> Result<Bytes, UnknownCommand> {
         let encoded = command.clone();

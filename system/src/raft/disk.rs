@@ -108,7 +108,7 @@ pub(super) fn make_dir(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Writes a small file anew. Whoever opens it at any time, also after a loss of power, finds the old content or the
+/// Writes a small file anew. A reader that opens it at any time, also after a loss of power, finds the old content or the
 /// new one, whole.
 pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     let temporary = path.with_extension("tmp");

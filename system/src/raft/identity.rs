@@ -1,4 +1,4 @@
-//! Who a node is, and whom it has met.
+//! A node's identity, and the identities of its peers.
 //!
 //! A data directory has a random incarnation, made once. Every node remembers durably which incarnation it
 //! first met under each node number and refuses another one: a member whose disk was wiped has forgotten its
@@ -236,7 +236,7 @@ impl Identity {
         let meta = match found {
             Some(meta) if meta.cluster.is_some() => meta,
             found => {
-                // Who never belonged to a cluster may still become anyone; the log knows the incarnation.
+                // A node that never belonged to a cluster may still take any id; the log knows the incarnation.
                 let (incarnation, begun) = found.map_or_else(
                     || (uuid::Uuid::new_v4().as_u64_pair().0 >> 1, false),
                     |meta| (meta.incarnation, meta.begun),
@@ -462,7 +462,7 @@ impl Identity {
     /// Remembers a peer, or refuses it when it is not who was known under its number.
     pub(crate) fn meet(&self, greeting: &Greeting<Hello>) -> Result<(), WireError> {
         let Greeting { who, starts, place } = greeting;
-        // In this order: whoever greets at the same time may have been met meanwhile, and have acknowledged more.
+        // In this order: a peer that greets at the same time may have been met meanwhile, and have acknowledged more.
         let acknowledged = self.acknowledged.0.get().and_then(|(acknowledged, _)| acknowledged(who.from));
         let founded = self.place_now().founded;
         let mut meta = self.meta.lock();

@@ -40,6 +40,8 @@ use record::Kind;
 use writer::Writer;
 
 mod commit_delay;
+#[cfg(any(fuzzing, test))]
+pub mod fuzz;
 mod index;
 mod inline_flush;
 mod queue;

@@ -43,6 +43,8 @@ use wire::{Connection, FrameKind, WireError};
 mod commit_notify;
 pub mod dial;
 pub(crate) mod followed;
+#[cfg(any(fuzzing, test))]
+pub mod fuzz;
 pub mod link;
 pub mod server;
 pub(crate) mod transfer;

@@ -1,5 +1,5 @@
 //! The types that openraft is parameterised with, and the two that applications see: [`Command`] and
-//! [`Reply`]. Both are opaque bytes, so a command is encoded once by whoever proposes it and the same buffer
+//! [`Reply`]. Both are opaque bytes, so a command is encoded once by its proposer and the same buffer
 //! is shared by the log, every peer connection and the state machine.
 
 use std::fmt;
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 pub type NodeId = u64;
 
 /// What is replicated: an application's command in its own encoding. Its bytes share their memory with
-/// nothing else, so whoever keeps a part of them (the log's cache, the state) keeps no more than the command.
+/// nothing else, so anything that keeps a part of them (the log's cache, the state) keeps no more than the command.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Command(pub Bytes);
 

@@ -2,7 +2,7 @@
 //!
 //! The files are looked at when somebody connects, once a second at most, so that a new certificate needs no restart and
 //! no task. What cannot be used is refused at the start; later the one that is there goes on, with a line in the log. From
-//! two weeks before its end there is a warning a day, and [`Certificate::show`] tells the date to whoever scrapes.
+//! two weeks before its end there is a warning a day, and [`Certificate::show`] exports the date as a metric.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

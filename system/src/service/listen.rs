@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use tokio::net::{TcpListener, TcpSocket, ToSocketAddrs, lookup_host};
 
 /// Connections that may wait to be accepted; the kernel allows no more than `net.core.somaxconn`. The usual 128
-/// overflow when a load begins, and whoever is turned away tries again only after a second.
+/// overflow when a load begins, and a client that is turned away tries again only after a second.
 const BACKLOG: u32 = 4096;
 
 /// Listens at the first of the address's meanings that can be had. `::` takes clients of IPv4 too, and only them

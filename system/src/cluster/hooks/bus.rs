@@ -1,4 +1,4 @@
-//! The way of an event from the log to whoever listens.
+//! Carries events from the log to listeners.
 
 use std::{
     future::Future,

@@ -17,7 +17,7 @@ use crate::{
     command::{Operation, Outcome, Refusal, SetPartitions},
     error::ChangeError,
     health::Report,
-    kit::{ClusterKit, JoinAnswer, JoinRequest, Whereabouts},
+    kit::{ClusterKit, JoinAnswer, JoinRequest, KnownAddresses},
     name::NodeId,
     node::Node,
     tls::Remote,
@@ -25,15 +25,15 @@ use crate::{
 };
 
 /// Who asked for a change of members, for the log.
-struct Asker(Option<Remote>);
+struct Requester(Option<Remote>);
 
-impl Asker {
+impl Requester {
     fn of(request: &Request) -> Self {
         Self(remote(request))
     }
 }
 
-impl fmt::Display for Asker {
+impl fmt::Display for Requester {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
             Some(Remote { address, certified: true }) => write!(f, "{address} with a certificate"),
@@ -65,7 +65,7 @@ fn elsewhere(kit: &ClusterKit, leader: Option<&Node>, path: &str, what: &str) ->
 }
 
 pub(super) async fn join(State(kit): State<ClusterKit>, request: Request) -> Response {
-    let asked_by = Asker::of(&request);
+    let asked_by = Requester::of(&request);
     if request.method() != Method::POST {
         return text(StatusCode::METHOD_NOT_ALLOWED, "Method not allowed\n");
     }
@@ -122,7 +122,7 @@ fn failure(error: &ChangeError) -> Response {
 }
 
 pub(super) async fn remove_node(State(kit): State<ClusterKit>, request: Request) -> Response {
-    let asked_by = Asker::of(&request);
+    let asked_by = Requester::of(&request);
     let Ok(body) = axum::body::to_bytes(request.into_body(), BODY_BYTES_MAX).await else {
         return text(StatusCode::PAYLOAD_TOO_LARGE, "the body is too large\n");
     };
@@ -182,7 +182,7 @@ pub(super) async fn report(State(kit): State<ClusterKit>, body: Bytes) -> Respon
 
 /// Members tell one another where they are while nobody leads.
 pub(super) async fn whereabouts(State(kit): State<ClusterKit>, body: Bytes) -> Response {
-    let told: Whereabouts = match read(&body) {
+    let told: KnownAddresses = match read(&body) {
         Ok(told) => told,
         Err(response) => return *response,
     };

@@ -1,4 +1,4 @@
-//! Changes: made by the leader, whoever is asked, and answered once they are applied there.
+//! Changes: made by the leader, whichever member is asked, and answered once they are applied there.
 //!
 //! A change is tried again only while it has certainly not been made; one whose outcome is not known says so
 //! ([`ChangeError::Unknown`]). Its deadline is [`CHANGE_TIMEOUT`] or the handle's own
@@ -243,7 +243,7 @@ impl ClusterKit {
         if let Operation::RemoveNode(remove) = &operation
             && self.check_spare(&remove.id).is_err()
         {
-            // Whoever has not been asked yet counts as silent: ask everybody now, then decide.
+            // A member that has not been asked yet counts as silent: ask everybody now, then decide.
             watcher::round(self, self.0.settings.options.health.timeout).await;
             self.check_spare(&remove.id)?;
         }

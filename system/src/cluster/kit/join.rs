@@ -86,7 +86,7 @@ struct Redirect {
 
 impl ClusterKit {
     fn join_request(&self) -> JoinRequest {
-        // Whoever has the data of a cluster belongs to that one, whatever it was told since.
+        // A node that has the data of a cluster belongs to that one, whatever it was told since.
         let own = self.read(|state| Some(state.cluster()?.cluster_name.clone()));
         JoinRequest {
             node: self.node().clone(),
@@ -138,7 +138,7 @@ impl ClusterKit {
             }
             tokio::time::sleep(FIRST_PAUSE).await;
         };
-        // In a task of its own: whoever asked may be gone before it has caught up, and asks again.
+        // In a task of its own: the joining node may be gone before it has caught up, and asks again.
         let (answer, answered) = oneshot::channel();
         let kit = self.clone();
         self.spawn(async move {
@@ -254,7 +254,7 @@ impl ClusterKit {
     }
 
     /// What somebody else knows of this node's membership, if that is newer than its last join. Each look begins with
-    /// another one: whoever was removed together with this node knows no more than it does.
+    /// another one: a member that was removed together with this node knows no more than it does.
     async fn listed_elsewhere(&self, since: u64, look: usize) -> Option<Listing> {
         let mut contacts = self.contacts();
         let first = look % contacts.len().max(1);
@@ -354,7 +354,7 @@ pub(super) async fn begins_a_cluster(settings: &Settings, client: &PeerClient) -
     let own = settings.node.http_addr();
     let mut silent = options.join_addrs.clone();
     silent.retain(|known| *known != own);
-    // Whoever does not answer may just be starting.
+    // A node that does not answer may just be starting.
     let deadline = Instant::now() + FOUNDING_PATIENCE;
     while !silent.is_empty() {
         let asked = silent.drain(..).map(|known| {
@@ -401,7 +401,7 @@ pub(super) async fn run(kit: ClusterKit) {
     let mut silent_since = None;
     // Only what is said of a later position of the log is said of the present membership.
     let mut since = 0;
-    // By whoever knew most so far.
+    // By the member that knew most so far.
     let mut told: Option<Listing> = None;
     let mut look = 0;
     while !kit.0.stopped() {
@@ -411,7 +411,7 @@ pub(super) async fn run(kit: ClusterKit) {
                 silent_since = None;
             }
             let silence = *silent_since.get_or_insert_with(Instant::now);
-            // Whoever is removed while it cannot hear goes on believing in the leader it knew.
+            // A member that is removed while it cannot hear goes on believing in the leader it knew.
             let doubted = kit.0.doubted.swap(false, Ordering::Relaxed);
             let alone = silence.elapsed() > SILENCE && kit.leader().is_none();
             look += 1;

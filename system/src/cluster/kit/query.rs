@@ -59,7 +59,7 @@ pub struct Responsibility {
     pub nodes: Vec<Arc<Node>>,
 }
 
-/// Has it confirmed that the node is up to date, whoever asks for it or not: a node that is cut off later goes on
+/// Has it confirmed that the node is up to date, even if no request needs it: a node that is cut off later goes on
 /// answering from what it has.
 pub(super) async fn confirm(kit: ClusterKit) {
     while !kit.was_current().await {

@@ -80,7 +80,7 @@ fn next(kit: &ClusterKit) -> Option<Duty> {
     })
 }
 
-/// A member that the log does not reach any more, since this node went on alone. Whoever joins is sent the log before it is
+/// A member that the log does not reach any more, since this node went on alone. A node that joins is sent the log before it is
 /// listed.
 fn lost(state: &State, me: &NodeId, voters: &BTreeSet<u64>, learners: &BTreeSet<u64>) -> Option<NodeId> {
     let reached = |id: u64| voters.contains(&id) || learners.contains(&id);

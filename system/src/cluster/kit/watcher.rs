@@ -127,7 +127,7 @@ pub(super) async fn round(kit: &ClusterKit, timeout: Duration) {
         asked.iter().filter_map(|id| members.get(id).map(|(address, raft_id)| (id, address, *raft_id)));
     let answers = join_all(probes.map(|(id, address, raft_id)| async move {
         let answer = kit.0.client.get(address, "/health", timeout).await;
-        // Whoever plays a member's part on another disk is not the member.
+        // A node with a member's name and another disk is not that member.
         let alive = answer.is_ok_and(|answer| {
             answer.status.is_success() && answer.raft_id.is_none_or(|told| told == raft_id)
         });

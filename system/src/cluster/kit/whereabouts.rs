@@ -2,7 +2,7 @@
 //!
 //! Where members are is part of the replicated state, and changes by a leader. When all come back at other addresses at
 //! once, nobody reaches a majority, so that there is none. They then tell one another where they are: those they were
-//! given to join by, those they knew, and those they hear of. Nobody is heeded while there is a leader, and whoever
+//! given to join by, those they knew, and those they hear of. Nobody is heeded while there is a leader, and a node that
 //! answers at a told address still has to prove to be the member ([`queuebench_raft::identity`]).
 
 use std::{
@@ -26,7 +26,7 @@ const ASKED_MAX: usize = 256;
 
 /// Where a node is, and where it has met others.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Whereabouts {
+pub(crate) struct KnownAddresses {
     raft_id: u64,
     raft_addr: String,
     http_addr: String,
@@ -35,8 +35,8 @@ pub(crate) struct Whereabouts {
 }
 
 impl ClusterKit {
-    pub(crate) fn whereabouts(&self) -> Whereabouts {
-        Whereabouts {
+    pub(crate) fn whereabouts(&self) -> KnownAddresses {
+        KnownAddresses {
             raft_id: self.0.raft.identity().node(),
             raft_addr: self.0.settings.raft_addr.clone(),
             http_addr: self.node().http_addr(),
@@ -45,7 +45,7 @@ impl ClusterKit {
     }
 
     /// Reaches a member where it says that it is, while there is no leader to know better.
-    pub(crate) fn heed(&self, told: &Whereabouts) {
+    pub(crate) fn heed(&self, told: &KnownAddresses) {
         let sound = check_reachable("raft_addr", &told.raft_addr).is_ok()
             && check_address("http_addr", &told.http_addr).is_ok();
         if !sound || self.0.raft.leader().is_some() {
@@ -69,9 +69,9 @@ impl ClusterKit {
             let told = self.whereabouts();
             let questions = next.iter().take(ASKED_MAX).map(|address| {
                 let path = "/internal/whereabouts";
-                self.0.client.ask::<Whereabouts>(address, path, &told, ANSWER_TIMEOUT)
+                self.0.client.ask::<KnownAddresses>(address, path, &told, ANSWER_TIMEOUT)
             });
-            // Whoever does not answer, or is an older node, is asked again next time.
+            // A peer that does not answer, or is an older node, is asked again next time.
             let answers: Vec<_> = join_all(questions).await.into_iter().flatten().collect();
             answers.iter().for_each(|answer| self.heed(answer));
             asked.append(&mut next);

@@ -82,7 +82,7 @@ impl Leases {
         self.locks.iter().map(|(name, lock)| (name.as_str(), lock))
     }
 
-    /// When the next lease may be due; whoever leads proposes to expire it then.
+    /// When the next lease may be due; the leader proposes to expire it then.
     #[must_use]
     pub fn earliest_expiry(&self) -> Option<Timestamp> {
         self.earliest

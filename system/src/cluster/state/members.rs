@@ -1,4 +1,4 @@
-//! Who comes, comes back and goes.
+//! Joins, rejoins and removals of members.
 
 use std::time::Duration;
 

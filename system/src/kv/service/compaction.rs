@@ -66,7 +66,7 @@ impl Kv {
                 ..Compact::default()
             }));
             // Not counted among the writes under way: when there are too many, nothing is needed more. What
-            // fails now is tried again at the next tick, by whoever leads then.
+            // fails now is tried again at the next tick, by the leader at that time.
             let done = self.node.replicate(Command { action, ..Command::default() }.encode_bytes()).await;
             if done.map_err(KvError::from).and_then(|(_, reply)| decoded(reply)).is_err() {
                 return;

@@ -9,7 +9,7 @@ pub(crate) struct Checked {
     pub(crate) number: i64,
     /// Members that have answered.
     pub(crate) answers: u64,
-    /// Format and hash of whoever answered first; format 0 for nobody.
+    /// Format and hash of the member that answered first; format 0 for nobody.
     pub(crate) format: u64,
     pub(crate) hash: u32,
     /// Whether two members' states were not the same.

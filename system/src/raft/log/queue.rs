@@ -1,4 +1,4 @@
-//! What waits for the writer thread: encoded records and whoever wants to know when they are durable.
+//! What waits for the writer thread: encoded records and the callbacks for their flush.
 
 use std::io;
 

@@ -80,7 +80,7 @@ impl PeerLink {
         Self { identity, dial, target, url, multiplexed, next_id: AtomicU64::new(1) }
     }
 
-    /// Reaches the peer at this address from the next connection on, whoever holds the link.
+    /// Reaches the peer at this address from the next connection on, for every holder of the link.
     pub(crate) fn move_to(&self, url: &str) {
         let mut current = self.url.lock();
         if *current != url {

@@ -22,7 +22,7 @@ pub(crate) struct Loss {
     pub(crate) told: Instant,
 }
 
-/// Has this node take part, once all members were asked whether it lost something. Who does not answer is not waited
+/// Has this node take part, once all members were asked whether it lost something. A member that does not answer is not waited
 /// for.
 pub(super) async fn introduce<M: Machine>(node: Weak<Node<M>>) {
     let members: Vec<_> = match node.upgrade() {

@@ -19,7 +19,7 @@ pub(super) async fn run<M: Machine>(node: Weak<Node<M>>, network: Network) {
             members.filter(|(member, _)| identity.name_of(*member).is_none()).collect()
         };
         for (member, url) in strangers {
-            // The greeting is all that is wanted; who does not answer is asked again.
+            // The greeting is all that is wanted; a peer that does not answer is asked again.
             let _ = network.link(member, &url).connect().await;
         }
     }

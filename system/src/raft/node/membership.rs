@@ -229,7 +229,7 @@ impl<M: Machine> Node<M> {
         if to == status.node {
             return Ok(());
         }
-        // This node stops writing for whoever is to lead, and one that is gone would let it wait for an election.
+        // This node stops writing for the next leader, and one that is gone would let it wait for an election.
         self.find(to, &heir.url).await?;
         let unknown = |error: &dyn std::fmt::Display| MembershipError::Unknown(error.to_string());
         self.raft.trigger().transfer_leader(to).await.map_err(|e| unknown(&e))?;

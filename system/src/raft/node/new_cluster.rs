@@ -25,7 +25,7 @@ pub(crate) fn alone(node: NodeId, url: &str) -> Result<Membership, StartError> {
     membership.map_err(|error| StartError::Raft(error.to_string()))
 }
 
-/// Does it once, as long as it is asked for: who forgets to take the setting back must not lose the members that join.
+/// Does it once, as long as it is asked for: an operator who forgets to take the setting back must not lose the members that join.
 pub(super) async fn make_if(
     wanted: bool,
     log: &mut LogStore,

@@ -132,7 +132,7 @@ fn publish<M: Machine>(node: &Node<M>, last_leader: &mut Option<NodeId>) {
     }
 }
 
-/// Shows how far peers are behind, to whoever looks while this node leads them.
+/// Shows how far peers are behind, while this node leads them.
 fn show_lags<M: Machine>(node: &Arc<Node<M>>, registry: &Registry, shown: &mut BTreeSet<String>) {
     if !node.leads() {
         return;

@@ -126,7 +126,7 @@ pub fn provider(name: &'static str, endpoint: &str) -> Result<SdkTracerProvider,
     Ok(SdkTracerProvider::builder().with_batch_exporter(exporter).with_resource(resource).build())
 }
 
-/// Who exports: whom OTEL_SERVICE_NAME or OTEL_RESOURCE_ATTRIBUTES name, or else `name`.
+/// The service name: what OTEL_SERVICE_NAME or OTEL_RESOURCE_ATTRIBUTES name, or else `name`.
 fn resource(name: &'static str) -> Resource {
     const NAME: Key = Key::from_static_str("service.name");
     let named = Resource::builder().build();
