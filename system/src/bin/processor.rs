@@ -20,6 +20,7 @@ fn main() -> ExitCode {
   NATS_URL                    NATS servers, as nats://user:password@host:4222 if they want a log-in
                               [nats://localhost:4222]
   NATS_STREAM                 stream [DIPLOM_STREAM]
+  NATS_REPLICAS               servers that keep it [1, or as many as it has]
   KAFKA_BROKERS               Kafka brokers, separated by commas [localhost:9092]
   KAFKA_TOPIC                 topic [diplom-messages]
   KAFKA_PARTITIONS            partitions that it is created with [4]

@@ -156,7 +156,7 @@ pub struct GatewayConfig {
     pub rate_limit_client_per_s: f64,
     /// How many seconds' worth of requests may come at once.
     pub rate_limit_burst_s: f64,
-    /// Proxies whose `X-Forwarded-For` says which client a request is of; else it is whoever made the connection.
+    /// Proxies whose `X-Forwarded-For` says which client a request is of; else it is the connection's peer.
     pub trusted_proxies: TrustedProxies,
     /// If set, requests other than `/health` and `/ready` must carry `Authorization: Bearer <token>`.
     pub bearer_token: Option<String>,

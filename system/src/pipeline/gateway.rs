@@ -19,7 +19,7 @@ use super::admission::Admission;
 use super::config::{GatewayConfig, ServerConfig};
 use super::guard::Guard;
 use super::http::abandoned::{self, Abandoned};
-use super::http::listener::{self, Lifecycle, Service};
+use super::http::listener::{self, Handler, Lifecycle};
 use super::http::metrics::RequestMetrics;
 use super::http::respond::{self, Answer};
 use super::http::{cannot_listen, service_metrics, tls};
@@ -35,7 +35,7 @@ mod route;
 mod status;
 mod sum;
 
-use admin_port::Inside;
+use admin_port::AdminPort;
 use counters::Counters;
 use route::Route;
 use status::Questions;
@@ -114,7 +114,7 @@ pub async fn start(config: GatewayConfig) -> io::Result<Gateway> {
         let metrics_address = match inner.config.metrics_port {
             Some(port) => {
                 let server = admin_port::server(port, &inner.config.server);
-                let (service, lifecycle) = (Arc::new(Inside(Arc::clone(&inner))), inner.lifecycle.clone());
+                let (service, lifecycle) = (Arc::new(AdminPort(Arc::clone(&inner))), inner.lifecycle.clone());
                 // Its connections are not those of clients, whose number the gateway's own metrics tell.
                 let registry = Registry::default();
                 let listening = listener::listen(&server, None, service, &registry, lifecycle).await;
@@ -166,7 +166,7 @@ impl Gateway {
     }
 }
 
-impl Service for Inner {
+impl Handler for Inner {
     async fn respond(self: Arc<Self>, request: Request<&mut Incoming>, client: SocketAddr) -> Answer {
         let started = Instant::now();
         let route = Route::of(request.uri().path());

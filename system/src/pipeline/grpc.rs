@@ -23,7 +23,7 @@ use tower::util::MapRequestLayer;
 use super::admission::Admission;
 use super::config::GrpcConfig;
 use super::guard::Guard;
-use super::http::listener::{self, Lifecycle, Service};
+use super::http::listener::{self, Handler, Lifecycle};
 use super::http::metrics::{RequestMetrics, UNMATCHED};
 use super::http::respond::{self, Answer};
 use super::http::{service_metrics, tls};
@@ -229,7 +229,7 @@ impl GrpcServer {
     }
 }
 
-impl Service for Inner {
+impl Handler for Inner {
     async fn respond(self: Arc<Self>, request: Request<&mut Incoming>, _client: SocketAddr) -> Answer {
         let started = Instant::now();
         let (route, answer) = match request.uri().path() {

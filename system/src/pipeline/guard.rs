@@ -1,4 +1,4 @@
-//! Who may come in, and how often: the same for HTTP and gRPC.
+//! Authentication and rate limits: the same for HTTP and gRPC.
 
 use std::net::IpAddr;
 use std::time::{Duration, Instant};

@@ -20,7 +20,7 @@ use super::config::IngestConfig;
 use super::context::RequestContext;
 use super::http::abandoned::{self, Abandoned};
 use super::http::body::{self, BodyError};
-use super::http::listener::{self, Lifecycle, Service};
+use super::http::listener::{self, Handler, Lifecycle};
 use super::http::metrics::{RequestMetrics, UNMATCHED};
 use super::http::respond::{self, Answer, X_REQUEST_ID};
 use super::http::{cannot_listen, service_metrics};
@@ -36,7 +36,7 @@ use queuebench_service::telemetry::metrics::Registry;
 
 mod counters;
 
-use counters::{Counters, Outcome};
+use counters::{Counters, RequestStatus};
 
 const ROUTE: &str = "/ingest";
 
@@ -103,20 +103,20 @@ impl Ingest {
 }
 
 /// What a client is told about its request.
-struct Told {
+struct Reply {
     status: StatusCode,
     retry_after_s: u16,
     body: Bytes,
-    outcome: Outcome,
+    outcome: RequestStatus,
 }
 
-impl Told {
+impl Reply {
     fn accepted(id: &[u8]) -> Self {
         let mut body = Vec::with_capacity(75);
         body.extend_from_slice(b"{\"messageId\":\"");
         body.extend_from_slice(id);
         body.extend_from_slice(b"\",\"status\":\"accepted\"}");
-        Self { status: StatusCode::OK, retry_after_s: 0, body: body.into(), outcome: Outcome::Success }
+        Self { status: StatusCode::OK, retry_after_s: 0, body: body.into(), outcome: RequestStatus::Success }
     }
 
     /// `retry_after_s` is 0 unless the message is certainly not in the queue.
@@ -125,7 +125,7 @@ impl Told {
             status: StatusCode::SERVICE_UNAVAILABLE,
             retry_after_s,
             body: Bytes::from_static(b"Failed to process message\n"),
-            outcome: Outcome::ServiceUnavailable,
+            outcome: RequestStatus::ServiceUnavailable,
         }
     }
 
@@ -134,7 +134,7 @@ impl Told {
             status: StatusCode::BAD_REQUEST,
             retry_after_s: 0,
             body: Bytes::from_static(b"Invalid request body\n"),
-            outcome: Outcome::BadRequest,
+            outcome: RequestStatus::BadRequest,
         }
     }
 
@@ -144,7 +144,7 @@ impl Told {
             status: StatusCode::PAYLOAD_TOO_LARGE,
             retry_after_s: 0,
             body: Bytes::from_static(b"Request body too large\n"),
-            outcome: Outcome::BadRequest,
+            outcome: RequestStatus::BadRequest,
         }
     }
 
@@ -190,8 +190,8 @@ impl Inner {
     }
 
     /// One request that came on its own. `held` is its share of what may be in work.
-    async fn ingest(&self, body: &[u8], context: &RequestContext, held: Held) -> Told {
-        let Some(request) = self.parse(body) else { return Told::invalid() };
+    async fn ingest(&self, body: &[u8], context: &RequestContext, held: Held) -> Reply {
+        let Some(request) = self.parse(body) else { return Reply::invalid() };
         self.counters.received.increment();
         let id = new_id();
         let mut message = Vec::with_capacity(body.len() * 2 + 128);
@@ -206,18 +206,18 @@ impl Inner {
                 if answer.status != StatusCode::ACCEPTED.as_u16() {
                     tracing::debug!(status = answer.status, "message not taken by the processor");
                 }
-                Told::of_processor(answer.status, answer.retry_after_s, &id)
+                Reply::of_processor(answer.status, answer.retry_after_s, &id)
             }
             Err(error) => {
                 tracing::debug!(%error, "message not handed to the processor");
-                Told::failed(u16::from(error.is_unsent()))
+                Reply::failed(u16::from(error.is_unsent()))
             }
         };
-        self.counters.fate(told.outcome == Outcome::Success);
+        self.counters.fate(told.outcome == RequestStatus::Success);
         told
     }
 
-    fn count(&self, method: &Method, told: &Told, took: Duration) {
+    fn count(&self, method: &Method, told: &Reply, took: Duration) {
         self.counters.record(told.outcome, took);
         self.http.record(method, ROUTE, told.status, took);
     }
@@ -226,7 +226,7 @@ impl Inner {
         let mut context = RequestContext::of_headers(request.headers());
         let span = TraceSpan::of_request("ingest", &Method::POST, ROUTE, &mut context);
         let gone = Abandoned::new(|| {
-            self.counters.record(Outcome::ClientGone, started.elapsed());
+            self.counters.record(RequestStatus::ClientGone, started.elapsed());
             self.http.record(&Method::POST, ROUTE, abandoned::status(), started.elapsed());
         });
         let told = self.told(request, client, &context).await;
@@ -246,7 +246,8 @@ impl Inner {
             }
             Err(error) => {
                 let busy = error == BodyError::Busy;
-                let outcome = if busy { Outcome::ServiceUnavailable } else { Outcome::BadRequest };
+                let outcome =
+                    if busy { RequestStatus::ServiceUnavailable } else { RequestStatus::BadRequest };
                 self.counters.record(outcome, took);
                 error.answer()
             }
@@ -261,7 +262,7 @@ impl Inner {
         request: Request<&mut Incoming>,
         client: SocketAddr,
         context: &RequestContext,
-    ) -> Result<Told, BodyError> {
+    ) -> Result<Reply, BodyError> {
         let Some(mut permit) = self.admission.admit(0) else {
             self.counters.overloaded.increment();
             return Err(BodyError::Busy);
@@ -280,14 +281,14 @@ impl Inner {
     }
 }
 
-impl Service for Inner {
+impl Handler for Inner {
     async fn respond(self: Arc<Self>, request: Request<&mut Incoming>, client: SocketAddr) -> Answer {
         let started = Instant::now();
         let method = request.method().clone();
         let (route, answer) = match request.uri().path() {
             ROUTE if method == Method::POST => (ROUTE, self.post(request, client, started).await),
             ROUTE => {
-                self.counters.record(Outcome::MethodNotAllowed, started.elapsed());
+                self.counters.record(RequestStatus::MethodNotAllowed, started.elapsed());
                 (ROUTE, respond::method_not_allowed())
             }
             "/health" => ("/health", respond::healthy()),
@@ -314,18 +315,18 @@ impl StreamService for Inner {
         for mut request in requests.drain(..) {
             let started = Instant::now();
             let id_on_stream = request.id;
-            let finish = |inner: &Self, told: &Told| {
+            let finish = |inner: &Self, told: &Reply| {
                 inner.count(&Method::POST, told, started.elapsed());
                 answers.send(id_on_stream, told.status, told.retry_after_s, &told.body);
             };
             let Some(permit) = self.admission.admit(request.body.len()) else {
                 self.counters.overloaded.increment();
-                finish(self, &Told::failed(1));
+                finish(self, &Reply::failed(1));
                 continue;
             };
             let span = TraceSpan::of_request("ingest", &Method::POST, ROUTE, &mut request.context);
             let Some(parsed) = self.parse(&request.body) else {
-                let told = Told::invalid();
+                let told = Reply::invalid();
                 finish(self, &told);
                 span.answered(told.status);
                 continue;
@@ -349,11 +350,11 @@ impl StreamService for Inner {
                 target.record(answer.as_ref().err().map(|error| CallError::from(*error)).as_ref());
                 let told = match answer {
                     Ok(stream::frame::AnswerFrame { status, retry_after_s, .. }) => {
-                        Told::of_processor(status, retry_after_s, &id)
+                        Reply::of_processor(status, retry_after_s, &id)
                     }
-                    Err(error) => Told::failed(u16::from(error == LaneError::Busy)),
+                    Err(error) => Reply::failed(u16::from(error == LaneError::Busy)),
                 };
-                inner.counters.fate(told.outcome == Outcome::Success);
+                inner.counters.fate(told.outcome == RequestStatus::Success);
                 inner.count(&Method::POST, &told, started.elapsed());
                 answers.send(id_on_stream, told.status, told.retry_after_s, &told.body);
                 span.answered(told.status);

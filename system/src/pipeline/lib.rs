@@ -8,6 +8,8 @@ pub mod breaker;
 pub mod config;
 mod context;
 pub mod embedded;
+#[cfg(any(fuzzing, test))]
+pub mod fuzz;
 pub mod gateway;
 pub mod grpc;
 mod guard;

@@ -1,7 +1,7 @@
 //! Token buckets: one for all requests, one per client.
 //!
 //! The limit of all is shared fairly. As long as several clients are there, each may use its part of the rate whatever
-//! the others do; what others leave over is for whoever wants more. For that, part of the common bucket is kept back for
+//! the others do; what others leave over is for any client that wants more. For that, part of the common bucket is kept back for
 //! clients that are within their share.
 //!
 //! Plain state, the caller brings the time. Bound: [`MAX_CLIENTS`] buckets; when they are used up, full ones
@@ -128,7 +128,7 @@ impl RateLimiter {
                 let is_within = check(&client.share, share, burst_s, now).is_ok();
                 let kept_back = if is_within { 0.0 } else { size(total_per_s, burst_s) * KEPT_BACK };
                 check_above(&total, kept_back, total_per_s, burst_s, now)?;
-                // Whoever lives on what others leave owes them nothing for it later.
+                // A client that uses spare capacity is not charged for it later.
                 if is_within {
                     take(&mut client.share, share, burst_s, now);
                 }
@@ -244,7 +244,7 @@ mod tests {
         assert!(greedy + modest >= 740, "what others leave is used: {greedy}");
         let now = start + Duration::from_secs(60);
         let alone = (0..200).filter(|_| limiter.admit(client(1), now).is_ok()).count();
-        assert_eq!(alone, 100, "who is alone has the whole burst");
+        assert_eq!(alone, 100, "a single client has the whole burst");
     }
 
     #[test]

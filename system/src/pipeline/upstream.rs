@@ -33,8 +33,8 @@ mod target;
 
 use plain::PlainClient;
 use site::Site;
-use target::Link;
 pub(crate) use target::Target;
+use target::Transport;
 
 /// Why a call has no answer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -252,7 +252,7 @@ impl Upstream {
                 link.unwrap_or(Err(CallError::TimedOut)).map(|link| Some((link, context)))
             }
         };
-        if let Ok(Some((Link::Stream(lane), context))) = linked {
+        if let Ok(Some((Transport::Stream(lane), context))) = linked {
             watched.hand_over();
             return over(&lane, Arc::clone(target), context, body, held, deadline).await;
         }

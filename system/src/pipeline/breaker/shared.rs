@@ -86,7 +86,7 @@ impl SharedBreaker {
         }
     }
 
-    /// Whoever made a call went away after `waited`, before there was an answer.
+    /// The caller went away after `waited`, before there was an answer.
     pub(crate) fn abandoned(&self, waited: Duration) {
         if waited >= HURRY {
             self.failed(&"callers gave up waiting");

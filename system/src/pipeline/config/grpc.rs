@@ -31,7 +31,7 @@ pub struct GrpcConfig {
     pub rate_limit_client_per_s: f64,
     /// How many seconds' worth of messages may come at once.
     pub rate_limit_burst_s: f64,
-    /// Proxies whose `X-Forwarded-For` says which client a call is of; else it is whoever made the connection.
+    /// Proxies whose `X-Forwarded-For` says which client a call is of; else it is the connection's peer.
     pub trusted_proxies: TrustedProxies,
     /// If set, calls other than those of the health service must carry `authorization: Bearer <token>`.
     pub bearer_token: Option<String>,

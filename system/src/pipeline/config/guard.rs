@@ -42,7 +42,7 @@ impl GuardConfig {
         }
         env.optional_text("API_BEARER_TOKEN", bearer_token);
         env.optional_path("API_BEARER_TOKEN_FILE", bearer_token_file);
-        // Whoever sets a token must not get a door that is open to all, nor one that is open to nobody.
+        // A configured token must neither admit everybody nor lock everybody out.
         if bearer_token.as_ref().is_some_and(|token| token.trim().is_empty()) {
             let (name, value) = ("API_BEARER_TOKEN", "blank".to_owned());
             return Err(ConfigError::Value { name, value, wanted: "a token that clients can carry" });
@@ -100,7 +100,7 @@ impl TrustedProxies {
     /// Who sent a request that came from `peer`.
     ///
     /// Each proxy adds at the right end whom it had the request from. So that end is read first, and only as long as
-    /// whoever says it is trusted: what stands further to the left may be the client's own invention.
+    /// the proxy that says it is trusted: what stands further to the left may be the client's own invention.
     pub(crate) fn client(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
         let mut client = peer.to_canonical();
         if self.0.is_empty() {

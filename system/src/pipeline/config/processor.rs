@@ -35,6 +35,8 @@ pub struct ProcessorConfig {
     pub nats_url: String,
     /// NATS stream. Its subject is `diplom.messages` for the default name, `<stream>.messages` for another.
     pub nats_stream: String,
+    /// `NATS_REPLICAS`: servers that keep the stream. With 1, a stream that exists keeps its own number.
+    pub nats_replicas: u32,
     /// Brokers of Kafka, separated by commas.
     pub kafka_brokers: String,
     /// Kafka topic.
@@ -71,6 +73,7 @@ impl Default for ProcessorConfig {
             queue_type: "memory".into(),
             nats_url: "nats://localhost:4222".into(),
             nats_stream: "DIPLOM_STREAM".into(),
+            nats_replicas: 1,
             kafka_brokers: "localhost:9092".into(),
             kafka_topic: "diplom-messages".into(),
             kafka_partitions: 4,
@@ -96,6 +99,7 @@ impl Part for ProcessorConfig {
         env.text("QUEUE_TYPE", &mut self.queue_type);
         env.text("NATS_URL", &mut self.nats_url);
         env.text("NATS_STREAM", &mut self.nats_stream);
+        env.number("NATS_REPLICAS", &mut self.nats_replicas)?;
         env.text("KAFKA_BROKERS", &mut self.kafka_brokers);
         env.text("KAFKA_TOPIC", &mut self.kafka_topic);
         env.number("KAFKA_PARTITIONS", &mut self.kafka_partitions)?;

@@ -8,21 +8,21 @@ use hyper::body::Incoming;
 
 use super::Inner;
 use crate::config::ServerConfig;
-use crate::http::listener::Service;
+use crate::http::listener::Handler;
 use crate::http::respond::{self, Answer};
 
 /// Scrapers and probes are few.
 const MAX_CONNECTIONS: usize = 64;
 
 #[derive(Debug)]
-pub(super) struct Inside(pub(super) Arc<Inner>);
+pub(super) struct AdminPort(pub(super) Arc<Inner>);
 
 /// The gateway's own limits, on another port.
 pub(super) fn server(port: u16, gateway: &ServerConfig) -> ServerConfig {
     ServerConfig { port, max_connections: MAX_CONNECTIONS, ..gateway.clone() }
 }
 
-impl Service for Inside {
+impl Handler for AdminPort {
     async fn respond(self: Arc<Self>, request: Request<&mut Incoming>, _client: SocketAddr) -> Answer {
         match request.uri().path() {
             "/metrics" => respond::metrics(self.0.registry.render()),

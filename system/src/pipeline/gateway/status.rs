@@ -1,6 +1,6 @@
 //! The state of the services behind: all are asked at once, each within two seconds. Several addresses of one service
 //! are shown as one. However many clients want to know, the services are asked ten times a second at most, and never
-//! twice at once: whoever comes meanwhile gets the next answer.
+//! twice at once: a request that comes meanwhile gets the next answer.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ impl Questions {
             tokio::time::sleep_until(*asked + PAUSE).await;
         }
         let asked = Instant::now();
-        // Whoever asks may go away before the answer; that, too, was a question.
+        // A request counts even if its client leaves before the answer.
         *last = Some((asked, None));
         let answer = ask().await;
         *last = Some((asked, Some(answer.clone())));

@@ -12,7 +12,7 @@ use hyper::body::{Body as _, Incoming};
 use super::respond::{self, Answer};
 use crate::admission::Permit;
 
-/// How much is read of a body whose request is answered already, and for how long. Whoever sends more finds
+/// How much is read of a body whose request is answered already, and for how long. A client that sends more finds
 /// the connection broken.
 const DISCARDED_BYTES: usize = 16 << 20;
 const DISCARDING: Duration = Duration::from_secs(2);

@@ -35,7 +35,7 @@ use crate::config::ServerConfig;
 use queuebench_service::telemetry::metrics::{Counter, Registry};
 
 /// Answers one request, whether it reads the body or not.
-pub(crate) trait Service: Send + Sync + 'static {
+pub(crate) trait Handler: Send + Sync + 'static {
     fn respond(
         self: Arc<Self>,
         request: Request<&mut Incoming>,
@@ -77,7 +77,7 @@ struct Shared {
 }
 
 /// Starts accepting; returns where.
-pub(crate) async fn listen<S: Service>(
+pub(crate) async fn listen<S: Handler>(
     config: &ServerConfig,
     tls: Option<Arc<rustls::ServerConfig>>,
     service: Arc<S>,
@@ -104,7 +104,7 @@ pub(crate) async fn listen<S: Service>(
     Ok(address)
 }
 
-async fn accept<S: Service>(
+async fn accept<S: Handler>(
     listener: TcpListener,
     tls: Option<Arc<rustls::ServerConfig>>,
     service: Arc<S>,
@@ -159,7 +159,7 @@ async fn accept<S: Service>(
     }
 }
 
-async fn serve_http1<S: Service, I: Read + Write + Unpin + Send + 'static>(
+async fn serve_http1<S: Handler, I: Read + Write + Unpin + Send + 'static>(
     io: I,
     client: SocketAddr,
     place: &Arc<Place>,
@@ -198,7 +198,7 @@ async fn serve_http1<S: Service, I: Read + Write + Unpin + Send + 'static>(
 }
 
 /// What the service says. The connection goes on when the rest of the body is read.
-async fn answer<S: Service>(
+async fn answer<S: Handler>(
     service: Arc<S>,
     request: Request<Incoming>,
     client: SocketAddr,
@@ -218,7 +218,7 @@ async fn answer<S: Service>(
 }
 
 /// HTTP/1.1 or HTTP/2, whichever the client begins with.
-async fn serve_any<S: Service, I: Read + Write + Unpin + Send + 'static>(
+async fn serve_any<S: Handler, I: Read + Write + Unpin + Send + 'static>(
     io: I,
     client: SocketAddr,
     service: Arc<S>,

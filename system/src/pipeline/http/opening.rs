@@ -1,6 +1,6 @@
 //! A connection whose client must say soon what it speaks.
 //!
-//! HTTP/2 begins with 24 bytes that are always the same, and nobody else bounds the wait for them. Whoever begins
+//! HTTP/2 begins with 24 bytes that are always the same, and nobody else bounds the wait for them. A client that begins
 //! otherwise speaks HTTP/1.1, which has a time limit for heads.
 
 use std::io::{self, IoSlice};

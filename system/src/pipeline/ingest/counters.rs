@@ -6,7 +6,7 @@ use queuebench_service::telemetry::metrics::{Counter, Histogram, Registry};
 
 /// How a request ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(super) enum RequestStatus {
     Success,
     BadRequest,
     MethodNotAllowed,
@@ -15,12 +15,12 @@ pub(super) enum Outcome {
     ClientGone,
 }
 
-const OUTCOMES: [(Outcome, &str); 5] = [
-    (Outcome::Success, "success"),
-    (Outcome::BadRequest, "bad_request"),
-    (Outcome::MethodNotAllowed, "method_not_allowed"),
-    (Outcome::ServiceUnavailable, "service_unavailable"),
-    (Outcome::ClientGone, "client_gone"),
+const OUTCOMES: [(RequestStatus, &str); 5] = [
+    (RequestStatus::Success, "success"),
+    (RequestStatus::BadRequest, "bad_request"),
+    (RequestStatus::MethodNotAllowed, "method_not_allowed"),
+    (RequestStatus::ServiceUnavailable, "service_unavailable"),
+    (RequestStatus::ClientGone, "client_gone"),
 ];
 
 #[derive(Debug)]
@@ -59,7 +59,7 @@ impl Counters {
     }
 
     /// Counts one finished request.
-    pub(super) fn record(&self, outcome: Outcome, took: Duration) {
+    pub(super) fn record(&self, outcome: RequestStatus, took: Duration) {
         let index = OUTCOMES.iter().position(|(known, _)| *known == outcome).unwrap_or_default();
         let (counter, histogram) = &self.by_outcome[index];
         counter.increment();

@@ -153,6 +153,7 @@ fn single(config: &ProcessorConfig, kind: &str) -> Result<Option<QueueConfig>, C
                 servers,
                 auth,
                 stream: config.nats_stream.clone(),
+                replicas: config.nats_replicas as usize,
                 subject: subject(&config.nats_stream),
                 // Existing deployments made it for all of `diplom`.
                 stream_takes: (config.nats_stream == DEFAULT_STREAM).then(|| "diplom.*".to_owned()),
@@ -162,7 +163,7 @@ fn single(config: &ProcessorConfig, kind: &str) -> Result<Option<QueueConfig>, C
                 retention: NatsRetention::WorkQueue,
                 max_messages: Some(1_000_000),
                 max_age_ms: Some(24 * 60 * 60 * 1_000),
-                // Who was told that a message is not in the queue must not find it there later.
+                // A client that was told that a message is not in the queue must not find it there later.
                 retry_for_ms: config.publish_timeout_ms,
                 ..NatsConfig::default()
             })))

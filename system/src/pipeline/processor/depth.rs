@@ -1,6 +1,6 @@
 //! How much is in the queue, asked for at intervals and kept for scrapes.
 //!
-//! One question at a time: whoever asks meanwhile gets the same answer, so that a broker that hangs is not asked
+//! One question at a time: a caller that asks meanwhile gets the same answer, so that a broker that hangs is not asked
 //! by a thread for each request.
 
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,4 +1,4 @@
-//! The feed of results: what was processed, told to whoever listens, as it happens.
+//! The feed of results: what was processed, sent to listeners, as it happens.
 //!
 //! A listener upgrades `GET /internal/v1/results` to `queuebench-results/1` and from then on reads frames, each
 //! a length (u32, big-endian) and then: success u8, length of the message id u8, message id, result. Listeners
@@ -44,15 +44,15 @@ pub(super) struct Feed {
     listeners: RwLock<Vec<Arc<Outbox>>>,
     next: AtomicUsize,
     /// Who listened before the feed was put in front.
-    also: Option<Also>,
+    also: Option<EmbedderSink>,
 }
 
 /// A sink that the embedding program brought.
-struct Also(Arc<dyn ResultSink>);
+struct EmbedderSink(Arc<dyn ResultSink>);
 
-impl std::fmt::Debug for Also {
+impl std::fmt::Debug for EmbedderSink {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Also")
+        f.write_str("EmbedderSink")
     }
 }
 
@@ -76,7 +76,7 @@ impl ResultSink for Feed {
 
 impl Feed {
     pub(super) fn before(also: Option<Arc<dyn ResultSink>>) -> Self {
-        Self { also: also.map(Also), ..Self::default() }
+        Self { also: also.map(EmbedderSink), ..Self::default() }
     }
 
     /// Answers an upgrade request and tells its client of results until one of them leaves.

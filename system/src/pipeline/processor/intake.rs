@@ -1,4 +1,4 @@
-//! Puts messages into the queue and reports each one's fate to whoever waits for it.
+//! Puts messages into the queue and reports each one's fate to the request that waits for it.
 //!
 //! Messages that arrive together are published together; each has its own answer. A message without an outcome
 //! in time is answered as failed, though it may still be taken. While a queue acknowledges nothing, messages are refused

@@ -200,7 +200,7 @@ async fn work<Q: Queue, P: Processing>(shared: Arc<Shared<Q, P>>) {
 /// The queue is closed and nothing is left in it.
 struct Over;
 
-/// Waits for messages. A subscription that fails is made anew by whoever holds it: the other workers wait for it here.
+/// Waits for messages. A subscription that fails is made anew by the worker that holds it: the other workers wait for it here.
 async fn take<Q: Queue, P>(
     shared: &Shared<Q, P>,
     max: usize,

@@ -22,7 +22,7 @@ use crate::config::ProcessorConfig;
 use crate::context::RequestContext;
 use crate::http::abandoned::{self, Abandoned};
 use crate::http::body::{self, BodyError};
-use crate::http::listener::{self, Lifecycle, Service};
+use crate::http::listener::{self, Handler, Lifecycle};
 use crate::http::metrics::{RequestMetrics, UNMATCHED};
 use crate::http::respond::{self, Answer, X_REQUEST_ID};
 use crate::http::service_metrics;
@@ -206,14 +206,18 @@ impl<Q: Queue> Inner<Q> {
         message::of_body(body, context).inspect_err(|error| tracing::debug!(%error, "refused")).ok()
     }
 
-    fn told(&self, fate: &Result<(), EnqueueError>) -> Told {
+    fn told(&self, fate: &Result<(), EnqueueError>) -> EnqueueAnswer {
         match fate {
-            Ok(()) => Told { status: StatusCode::ACCEPTED, retry_after_s: 0, body: b"" },
+            Ok(()) => EnqueueAnswer { status: StatusCode::ACCEPTED, retry_after_s: 0, body: b"" },
             Err(EnqueueError::Full) => {
                 self.full.increment();
-                Told { status: StatusCode::SERVICE_UNAVAILABLE, retry_after_s: 1, body: b"Queue is full\n" }
+                EnqueueAnswer {
+                    status: StatusCode::SERVICE_UNAVAILABLE,
+                    retry_after_s: 1,
+                    body: b"Queue is full\n",
+                }
             }
-            Err(EnqueueError::TooLarge) => Told {
+            Err(EnqueueError::TooLarge) => EnqueueAnswer {
                 status: StatusCode::PAYLOAD_TOO_LARGE,
                 retry_after_s: 0,
                 body: b"Request body too large\n",
@@ -223,7 +227,7 @@ impl<Q: Queue> Inner<Q> {
                 let body = b"Failed to enqueue message\n";
                 // Advice to come back is given only where a second try makes no second message.
                 let retry_after_s = u16::from(error.can_be_sent_again());
-                Told { status: StatusCode::INTERNAL_SERVER_ERROR, retry_after_s, body }
+                EnqueueAnswer { status: StatusCode::INTERNAL_SERVER_ERROR, retry_after_s, body }
             }
         }
     }
@@ -244,7 +248,7 @@ impl<Q: Queue> Inner<Q> {
 }
 
 /// What the sender of one message is told.
-struct Told {
+struct EnqueueAnswer {
     status: StatusCode,
     retry_after_s: u16,
     body: &'static [u8],
@@ -304,7 +308,7 @@ async fn watch_depth<Q: Queue>(inner: Arc<Inner<Q>>) {
     }
 }
 
-impl<Q: Queue> Service for Inner<Q> {
+impl<Q: Queue> Handler for Inner<Q> {
     async fn respond(self: Arc<Self>, request: Request<&mut Incoming>, client: SocketAddr) -> Answer {
         let started = Instant::now();
         let method = request.method().clone();
@@ -342,7 +346,7 @@ impl<Q: Queue> StreamService for Inner<Q> {
 
     async fn take(self: &Arc<Self>, requests: &mut Vec<RequestFrame>, answers: &Answers) {
         let started = Instant::now();
-        let finish = move |inner: &Self, answers: &Answers, id, told: &Told| {
+        let finish = move |inner: &Self, answers: &Answers, id, told: &EnqueueAnswer| {
             inner.http.record(&Method::POST, ROUTE, told.status, started.elapsed());
             answers.send(id, told.status, told.retry_after_s, told.body);
         };
@@ -351,7 +355,12 @@ impl<Q: Queue> StreamService for Inner<Q> {
             let Some(permit) = self.admission.admit(request.body.len()) else {
                 self.overloaded.increment();
                 let status = StatusCode::SERVICE_UNAVAILABLE;
-                finish(self, answers, id, &Told { status, retry_after_s: 1, body: b"Service overloaded\n" });
+                finish(
+                    self,
+                    answers,
+                    id,
+                    &EnqueueAnswer { status, retry_after_s: 1, body: b"Service overloaded\n" },
+                );
                 return None;
             };
             let span = TraceSpan::of_request("processor", &Method::POST, ROUTE, &mut request.context);
@@ -361,7 +370,7 @@ impl<Q: Queue> StreamService for Inner<Q> {
                     self,
                     answers,
                     id,
-                    &Told { status, retry_after_s: 0, body: b"Invalid request body\n" },
+                    &EnqueueAnswer { status, retry_after_s: 0, body: b"Invalid request body\n" },
                 );
                 span.answered(status);
                 return None;

@@ -1,4 +1,4 @@
-//! The client's side of a stream: sends requests, hands each answer to whoever waits for it.
+//! The client's side of a stream: sends requests, hands each answer to the caller that waits for it.
 //!
 //! Bounds: [`MAX_PENDING`] calls, one time limit for all of them. A call that gets no answer in time fails, and
 //! if the peer was silent all that time the connection is given up, so a dead peer is noticed. When the

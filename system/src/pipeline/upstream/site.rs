@@ -1,8 +1,8 @@
 //! One URL of the settings and the addresses that its host stands for.
 //!
 //! A name with several addresses is several services that share the work: replicas of a compose service, or the pods
-//! behind a headless service of Kubernetes. It is looked up again at a steady interval, so that whoever is added gets
-//! work and whoever is gone gets none. A name with one address, or with one of each version, is connected by name.
+//! behind a headless service of Kubernetes. It is looked up again at a steady interval, so that an address that is added gets
+//! work and one that is gone gets none. A name with one address, or with one of each version, is connected by name.
 //! Bound: [`MAX_ADDRESSES`] for each URL.
 
 use std::net::IpAddr;

@@ -35,7 +35,7 @@ const WRITE_LIMIT: Duration = Duration::from_secs(10);
 
 /// How to reach it now.
 #[derive(Clone, Debug)]
-pub(super) enum Link {
+pub(super) enum Transport {
     Stream(Arc<Lane>),
     Plain,
 }
@@ -59,7 +59,7 @@ pub(crate) struct Target {
     /// The one of its host's addresses that this is; `None`: whichever can be reached.
     address: Option<IpAddr>,
     breaker: SharedBreaker,
-    link: Mutex<Option<(Link, Instant)>>,
+    link: Mutex<Option<(Transport, Instant)>>,
     connecting: tokio::sync::Mutex<Option<(Instant, CallError)>>,
     timeout: Duration,
     connect_timeout: Duration,
@@ -135,7 +135,7 @@ impl Target {
     /// The stream, if it is open.
     pub(super) fn open_lane(&self) -> Option<Arc<Lane>> {
         match &*self.link.lock() {
-            Some((Link::Stream(lane), _)) if lane.is_open() => Some(Arc::clone(lane)),
+            Some((Transport::Stream(lane), _)) if lane.is_open() => Some(Arc::clone(lane)),
             _ => None,
         }
     }
@@ -154,7 +154,7 @@ impl Target {
     }
 
     /// The way to speak to it: the one there is, or a new one.
-    pub(super) async fn link(&self, deadline: Instant) -> Result<Link, CallError> {
+    pub(super) async fn link(&self, deadline: Instant) -> Result<Transport, CallError> {
         self.admit()?;
         if let Some(link) = self.current() {
             return Ok(link);
@@ -164,7 +164,7 @@ impl Target {
         if let Some(link) = self.current() {
             return Ok(link);
         }
-        // Whoever waited while an attempt failed shares that failure instead of repeating it.
+        // A request that waited while an attempt failed shares that failure instead of repeating it.
         if let Some((at, error)) = &*last_failure
             && *at >= asked
         {
@@ -183,18 +183,18 @@ impl Target {
         }
     }
 
-    fn current(&self) -> Option<Link> {
+    fn current(&self) -> Option<Transport> {
         if self.always_plain {
-            return Some(Link::Plain);
+            return Some(Transport::Plain);
         }
         match &*self.link.lock() {
-            Some((Link::Stream(lane), _)) if lane.is_open() => Some(Link::Stream(Arc::clone(lane))),
-            Some((Link::Plain, since)) if since.elapsed() < PLAIN_FOR => Some(Link::Plain),
+            Some((Transport::Stream(lane), _)) if lane.is_open() => Some(Transport::Stream(Arc::clone(lane))),
+            Some((Transport::Plain, since)) if since.elapsed() < PLAIN_FOR => Some(Transport::Plain),
             _ => None,
         }
     }
 
-    async fn connect(&self, deadline: Instant) -> Result<Link, CallError> {
+    async fn connect(&self, deadline: Instant) -> Result<Transport, CallError> {
         let (authority, prefix) = self.usable()?;
         let until = deadline.min(Instant::now() + self.connect_timeout);
         let connecting = async { TcpStream::connect(&self.addresses(authority).await?[..]).await };
@@ -212,14 +212,14 @@ impl Target {
                 let (reader, writer) = tokio::io::split(TokioIo::new(upgraded));
                 let running = Arc::clone(&lane).run(reader, writer, WRITE_LIMIT, self.stop.clone());
                 self.tasks.spawn(running);
-                Ok(Link::Stream(lane))
+                Ok(Transport::Stream(lane))
             }
             Ok(Ok(None)) => {
                 self.breaker.answered();
-                Ok(Link::Plain)
+                Ok(Transport::Plain)
             }
             // It hangs on a path that it does not know, or hangs altogether: whether it answers, a request will tell.
-            Ok(Err(_)) | Err(_) => Ok(Link::Plain),
+            Ok(Err(_)) | Err(_) => Ok(Transport::Plain),
         }
     }
 
