@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, LocalBoxFuture, join_all};
 
-use crate::docker::{ClientNetwork, DockerServer, Engine, PeerNetwork, Seat};
+use crate::docker::{ClientNetwork, DockerServer, Engine, NetworkEndpoint, PeerNetwork};
 use crate::error::{FaultError, StartError};
 use crate::external::External;
-use crate::native::{Link, Links, NativeServer, Program};
+use crate::native::{Links, MemberLinks, NativeServer, Program};
 use crate::options::StartOptions;
 use crate::ports::{Port, Ports};
 use crate::running::Running;
@@ -37,15 +37,15 @@ pub struct Cluster {
     /// As the members know each other, in the same order; nothing of external ones.
     peers: Vec<Peer>,
     /// How the members were started, for one that comes later; nothing for external ones.
-    ground: Option<Ground>,
+    ground: Option<Provisioning>,
     options: StartOptions,
     /// The number of the next member: none is used twice.
     next: usize,
 }
 
-/// What the members stand on.
+/// How the members are started and connected.
 #[derive(Clone, Debug)]
-enum Ground {
+enum Provisioning {
     Docker {
         engine: Engine,
         network: Arc<PeerNetwork>,
@@ -61,7 +61,7 @@ enum Ground {
     },
 }
 
-impl Ground {
+impl Provisioning {
     fn links(&self) -> Option<&Arc<Links>> {
         match self {
             Self::Docker { .. } => None,
@@ -223,17 +223,17 @@ pub fn start_cluster(
                     return Err(StartError::Engine { reason });
                 }
                 let links = options.cuttable.then(Arc::<Links>::default);
-                return start_on(Ground::HostNetwork { engine, links }, backend, nodes, options).await;
+                return start_on(Provisioning::HostNetwork { engine, links }, backend, nodes, options).await;
             }
             let name = format!("{}-{:032x}", options.name.as_deref().unwrap_or(backend.name()), unique());
             let network = PeerNetwork::create(&engine, &name, &options.run_label).await?;
-            start_on(Ground::Docker { engine, network }, backend, nodes, options).await
+            start_on(Provisioning::Docker { engine, network }, backend, nodes, options).await
         };
         let native = async {
             sweep_for(options).await;
             let program = Program::obtain(backend, options).await?;
             let links = options.cuttable.then(Arc::<Links>::default);
-            start_on(Ground::Native { program, links }, backend, nodes, options).await
+            start_on(Provisioning::Native { program, links }, backend, nodes, options).await
         };
         by_first_way(backend, options, Box::pin(docker), Box::pin(native)).await
     })
@@ -252,7 +252,7 @@ async fn meet(backend: Server, external: &External, options: &StartOptions) -> R
 }
 
 async fn start_on(
-    ground: Ground,
+    ground: Provisioning,
     backend: Server,
     nodes: usize,
     options: &StartOptions,
@@ -273,7 +273,7 @@ async fn start_on(
 }
 
 async fn start_members(
-    ground: &Ground,
+    ground: &Provisioning,
     backend: Server,
     nodes: usize,
     options: &StartOptions,
@@ -308,7 +308,7 @@ struct Place {
 
 impl Place {
     async fn choose(
-        ground: &Ground,
+        ground: &Provisioning,
         backend: Server,
         entry: Entry,
         number: usize,
@@ -323,7 +323,7 @@ impl Place {
             _ => format!("{}-{number}-{id:032x}", backend.name()),
         };
         let reached = async |port: &Port| match (ground, ground.links()) {
-            (Ground::Docker { .. }, _) => Ok(format!("{}:{}", host(&name), port.number())),
+            (Provisioning::Docker { .. }, _) => Ok(format!("{}:{}", host(&name), port.number())),
             (_, Some(links)) if !takes_detours(backend, entry) => {
                 let door = links.open(None, number, port.number()).await;
                 Ok(door.map_err(StartError::io("open a door"))?.to_string())
@@ -338,7 +338,7 @@ impl Place {
 
     async fn start(
         self,
-        ground: &Ground,
+        ground: &Provisioning,
         backend: Server,
         options: &StartOptions,
         peers: &[Peer],
@@ -353,7 +353,7 @@ impl Place {
         };
         let others: Vec<_> = peers.iter().filter(|peer| **peer != self.peer).cloned().collect();
         let mut detours = Vec::new();
-        if let Ground::Native { links: Some(links), .. } = ground
+        if let Provisioning::Native { links: Some(links), .. } = ground
             && takes_detours(backend, entry)
         {
             for other in &others {
@@ -363,24 +363,24 @@ impl Place {
                 detours.push((other.address.clone(), door.to_string()));
             }
         }
-        let link = ground.links().cloned().map(|links| Link { links, member: self.peer.number });
+        let link = ground.links().cloned().map(|links| MemberLinks { links, member: self.peer.number });
         let membership = Membership { own: self.peer, others, entry, detours };
         match ground {
-            Ground::Docker { engine, network } => {
+            Provisioning::Docker { engine, network } => {
                 let host = host(&membership.own.name);
                 let (run, wanted) = (&options.run_label, options.container_network);
                 let clients = Arc::new(ClientNetwork::create(engine, &host, run, wanted).await?);
-                let seat = Seat { network: Arc::clone(network), host, clients };
+                let seat = NetworkEndpoint { network: Arc::clone(network), host, clients };
                 let member = Some((membership, Some(seat), None));
                 let started = DockerServer::start(engine, backend, &options, self.ports, member).await;
                 started.map(|(server, facts)| Running::docker(backend, server, facts))
             }
-            Ground::HostNetwork { engine, .. } => {
+            Provisioning::HostNetwork { engine, .. } => {
                 let member = Some((membership, None, link));
                 let started = DockerServer::start(engine, backend, &options, self.ports, member).await;
                 started.map(|(server, facts)| Running::docker(backend, server, facts))
             }
-            Ground::Native { program, .. } => {
+            Provisioning::Native { program, .. } => {
                 let member = Some((membership, link));
                 let started = NativeServer::start(backend, program, &options, self.ports, member).await;
                 started.map(|(server, facts)| Running::native(backend, server, facts))

@@ -25,6 +25,6 @@ pub(crate) use container::{CONFIG_DIR, DATA_DIR};
 pub(crate) use engine::Engine;
 pub(crate) use image::{Choice, choose};
 pub(crate) use own::PROGRAM as MOUNTED_PROGRAM;
-pub(crate) use peers::{PeerNetwork, Seat};
+pub(crate) use peers::{NetworkEndpoint, PeerNetwork};
 pub(crate) use server::DockerServer;
 pub(crate) use sweep::sweep;

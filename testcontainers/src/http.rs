@@ -7,7 +7,7 @@ use tokio::net::TcpStream;
 /// The longest answer that is read.
 const ANSWER_BYTES: u64 = 256 * 1024;
 
-/// Asks over HTTP/1.0, whose answer ends with the connection. Whoever asks sets the time limit.
+/// Asks over HTTP/1.0, whose answer ends with the connection. The caller sets the time limit.
 ///
 /// # Errors
 /// When there is no answer, it is no success, or it is no JSON; in the server's own words where it has some.

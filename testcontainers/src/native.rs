@@ -12,7 +12,7 @@ mod program;
 mod server;
 
 pub use link_fault::{Degradation, LinkFault};
-pub(crate) use links::{Link, Links};
+pub(crate) use links::{Links, MemberLinks};
 pub(crate) use process::Process;
 pub(crate) use program::{Invocation, Program, is_executable, on_path};
 pub(crate) use server::NativeServer;

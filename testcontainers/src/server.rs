@@ -111,6 +111,11 @@ impl Server {
         self.recipe().replicas().is_some()
     }
 
+    /// What is smaller than usual in such a server of ours, so that its replicas fit this machine.
+    pub fn shrunk(self) -> Option<String> {
+        self.recipe().shrunk()
+    }
+
     pub(crate) fn recipe(self) -> &'static dyn Recipe {
         RECIPES[usize::from(self.place)].1
     }
@@ -179,6 +184,11 @@ pub(crate) trait Recipe: Sync {
         None
     }
 
+    /// See [`Server::shrunk`].
+    fn shrunk(&self) -> Option<String> {
+        None
+    }
+
     /// Variables of its process, in a container or not. They stay out of the record.
     fn environment(
         &self,
@@ -216,7 +226,7 @@ pub(crate) trait Recipe: Sync {
         None
     }
 
-    /// Whether its side port has figures for whoever asks over HTTP.
+    /// Whether its side port serves statistics over HTTP.
     fn has_monitoring(&self) -> bool {
         false
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::LocalBoxFuture;
 use tokio::time::{sleep, timeout};
 
-use super::{Cluster, Ground};
+use super::{Cluster, Provisioning};
 use crate::error::{FaultError, StartError};
 use crate::native::LinkFault;
 
@@ -59,7 +59,7 @@ impl Cluster {
         fault: LinkFault,
     ) -> LocalBoxFuture<'a, Result<(), FaultError>> {
         Box::pin(async move {
-            match self.ground.as_ref().and_then(Ground::links) {
+            match self.ground.as_ref().and_then(Provisioning::links) {
                 Some(links) => {
                     for side in self.sides(members) {
                         links.inject(side, fault).await;
@@ -82,7 +82,7 @@ impl Cluster {
     /// When the container engine refuses.
     pub fn heal_links<'a>(&'a self, members: &'a [usize]) -> LocalBoxFuture<'a, Result<bool, FaultError>> {
         Box::pin(async move {
-            if let Some(links) = self.ground.as_ref().and_then(Ground::links) {
+            if let Some(links) = self.ground.as_ref().and_then(Provisioning::links) {
                 return Ok(self.sides(members).iter().filter(|side| links.heal(side)).count() > 0);
             }
             for member in members {

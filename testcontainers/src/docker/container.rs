@@ -10,7 +10,7 @@ use testcontainers::{ContainerRequest, GenericImage, ImageExt};
 
 use super::engine::Engine;
 use super::image::Image;
-use super::peers::Seat;
+use super::peers::NetworkEndpoint;
 use super::{image, own, sweep};
 use crate::error::StartError;
 use crate::options::ContainerNetwork;
@@ -27,7 +27,7 @@ pub(crate) enum Network {
     /// As a server that is alone.
     Usual(ContainerNetwork),
     /// As one of several that meet on a network of their own.
-    Members(Seat),
+    Members(NetworkEndpoint),
 }
 
 impl Network {

@@ -28,14 +28,14 @@ impl PeerNetwork {
 
 /// One member's place on the network.
 #[derive(Clone, Debug)]
-pub(crate) struct Seat {
+pub(crate) struct NetworkEndpoint {
     pub(crate) network: Arc<PeerNetwork>,
     /// The container's name, by which the others reach it.
     pub(crate) host: String,
     pub(crate) clients: Arc<ClientNetwork>,
 }
 
-impl Seat {
+impl NetworkEndpoint {
     /// The network on which its container starts: a member may end at once where it finds nobody.
     pub(crate) fn network(&self) -> &str {
         &self.network.0.name

@@ -15,11 +15,11 @@ use tokio::time::{Instant, sleep, timeout};
 use super::container::Network;
 use super::engine::{Engine, explain};
 use super::logs::LogCopy;
-use super::peers::Seat;
+use super::peers::NetworkEndpoint;
 use super::{container, image, sweep};
 use crate::error::{FaultError, StartError};
 use crate::external::Credentials;
-use crate::native::Link;
+use crate::native::MemberLinks;
 use crate::options::StartOptions;
 use crate::orphans::descendants;
 use crate::ports::Ports;
@@ -49,9 +49,9 @@ pub(crate) struct DockerServer {
     state: Mutex<State>,
     _ports: Ports,
     /// Among the other members of its cluster. Given up last, as the network goes after its containers.
-    seat: Option<Seat>,
+    seat: Option<NetworkEndpoint>,
     /// To the other replicas, on the machine's own network.
-    link: Option<Link>,
+    link: Option<MemberLinks>,
 }
 
 #[derive(Debug, Default)]
@@ -71,7 +71,7 @@ impl DockerServer {
         backend: Server,
         options: &StartOptions,
         ports: Ports,
-        member: Option<(Membership, Option<Seat>, Option<Link>)>,
+        member: Option<(Membership, Option<NetworkEndpoint>, Option<MemberLinks>)>,
     ) -> Result<(Self, Facts), StartError> {
         let image = image::obtain(engine, backend, options).await?;
         let workspace = Workspace::new(backend, Provisioner::Docker, options)?;
@@ -304,7 +304,7 @@ impl DockerServer {
         self.within("healed", ENGINE_LIMIT, self.seat("healed")?.take()).await
     }
 
-    fn seat(&self, verb: &'static str) -> Result<&Seat, FaultError> {
+    fn seat(&self, verb: &'static str) -> Result<&NetworkEndpoint, FaultError> {
         self.seat.as_ref().ok_or(FaultError::NoLinks { backend: self.backend, verb })
     }
 

@@ -3,7 +3,7 @@
 //! A member is reached by the others through a door: a small TCP proxy of this process. Who came through it is
 //! found by the socket that the connection belongs to, since all members share the loopback address, unless the
 //! door is for one member alone; so each pair of members has a link of its own for each direction, whatever the
-//! server is. Nobody is looked for before there is a cut. Who is no member (a client that was sent on to a member by its name among the others) always
+//! server is. Nobody is looked for before there is a cut. A peer that is no member (a client that was sent on to a member by its name among the others) always
 //! passes.
 //!
 //! A cut is silent, as in a network that drops packets: connections stay open and nothing arrives. When it is
@@ -35,7 +35,7 @@ const DELAYED_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Bytes handed on at once.
 const BUFFER_BYTES: usize = 64 * 1024;
 
-/// The links of one cluster. Members are numbered by whoever starts them.
+/// The links of one cluster. Members are numbered by the caller.
 #[derive(Debug, Default)]
 pub(crate) struct Links {
     state: Arc<State>,
@@ -48,7 +48,7 @@ struct State {
     /// The process of each member that runs.
     processes: Mutex<HashMap<usize, i32>>,
     connections: Mutex<Vec<Weak<Connection>>>,
-    /// One look through `/proc` at a time: who waits for it is served by the next one.
+    /// One look through `/proc` at a time: a caller that waits for it is served by the next one.
     look: tokio::sync::Mutex<()>,
 }
 
@@ -202,12 +202,12 @@ impl Connection {
 
 /// One member's side of the links.
 #[derive(Clone, Debug)]
-pub(crate) struct Link {
+pub(crate) struct MemberLinks {
     pub(crate) links: Arc<Links>,
     pub(crate) member: usize,
 }
 
-impl Link {
+impl MemberLinks {
     /// Says which process the member is now.
     pub(crate) fn runs_as(&self, pid: i32) {
         lock(&self.links.state.processes).insert(self.member, pid);
@@ -300,7 +300,7 @@ mod tests {
     use super::*;
 
     /// A server that sends back what it gets, and a door to it for a "member" that is this very process.
-    async fn scene() -> (Link, SocketAddr) {
+    async fn scene() -> (MemberLinks, SocketAddr) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         tokio::spawn(async move {
@@ -313,7 +313,7 @@ mod tests {
         });
         let links = Arc::new(Links::default());
         let door = links.open(None, 0, port).await.unwrap();
-        (Link { links, member: 1 }, door)
+        (MemberLinks { links, member: 1 }, door)
     }
 
     async fn echo(stream: &mut TcpStream) -> io::Result<()> {

@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::links::Link;
+use super::links::MemberLinks;
 use super::process::Process;
 use super::program::{Invocation, Program};
 
@@ -39,7 +39,7 @@ pub(crate) struct NativeServer {
     time_limit: Duration,
     log: std::path::PathBuf,
     /// To the other members of its cluster, where it can be cut.
-    link: Option<Link>,
+    link: Option<MemberLinks>,
     pub(crate) disk: Option<std::sync::Arc<crate::Disk>>,
     state: Mutex<State>,
     _ports: Ports,
@@ -60,7 +60,7 @@ impl NativeServer {
         program: &Program,
         options: &StartOptions,
         ports: Ports,
-        member: Option<(Membership, Option<Link>)>,
+        member: Option<(Membership, Option<MemberLinks>)>,
     ) -> Result<(Self, Facts), StartError> {
         let workspace = Workspace::new(server, Provisioner::Native, options)?;
         let (port, side_port, peer_port) = (ports.0.number(), ports.1.number(), ports.2.number());
@@ -207,7 +207,7 @@ impl NativeServer {
         Ok(())
     }
 
-    fn link(&self, verb: &'static str) -> Result<&Link, FaultError> {
+    fn link(&self, verb: &'static str) -> Result<&MemberLinks, FaultError> {
         self.link.as_ref().ok_or(FaultError::NoLinks { backend: self.server, verb })
     }
 

@@ -118,7 +118,7 @@ fn arguments(layout: &Layout) -> String {
     let membership = &layout.membership;
     let own = &membership.own;
     let known: Vec<_> = membership.others.iter().map(|peer| peer.address.as_str()).collect();
-    // Whoever has the least name: every member works it out alike.
+    // The member with the least name: every member works it out alike.
     let begins =
         membership.entry == Entry::Founder && membership.others.iter().all(|other| own.name < other.name);
     let lines = vec![

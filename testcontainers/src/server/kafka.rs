@@ -18,6 +18,7 @@ use crate::options::StartOptions;
 use crate::probe::{NotReady, Ready, Target};
 use crate::running::Running;
 
+mod heap;
 mod ready;
 mod version;
 
@@ -33,8 +34,6 @@ const LOCAL_IMAGE: &str = "queuebench/kafka:4.1.0";
 const CONFIG_FILE: &str = "server.properties";
 /// The logging configuration's file name.
 const LOG_CONFIG_FILE: &str = "log4j2.properties";
-/// Heap, as in the distribution's start script.
-const HEAP: &str = "-Xms1g -Xmx1g";
 /// Collector settings, as in the distribution's start script.
 const JVM: &str = "-server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 \
     -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent -Djava.awt.headless=true";
@@ -88,6 +87,10 @@ impl Recipe for Kafka {
             ..Credentials::default()
         };
         External { address, credentials }
+    }
+
+    fn shrunk(&self) -> Option<String> {
+        heap::shrunk()
     }
 
     fn replicas(&self) -> Option<&dyn Replicas> {
@@ -189,7 +192,7 @@ impl Recipe for Kafka {
 
     fn serve(&self, program: &Program, config_dir: &Path) -> Invocation {
         let config = config_dir.join(CONFIG_FILE).display().to_string();
-        java_call(program, config_dir, &format!("{HEAP} {JVM}"), &["kafka.Kafka", &config])
+        java_call(program, config_dir, &format!("{} {JVM}", heap::options()), &["kafka.Kafka", &config])
     }
 
     fn images(&self) -> &'static [&'static str] {
@@ -210,7 +213,7 @@ impl Recipe for Kafka {
             entrypoint: Some("/bin/sh"),
             arguments: vec!["-c".to_owned(), script],
             environment: vec![
-                ("KAFKA_HEAP_OPTS", HEAP.to_owned()),
+                ("KAFKA_HEAP_OPTS", heap::options()),
                 ("KAFKA_JVM_PERFORMANCE_OPTS", JVM.to_owned()),
                 ("KAFKA_LOG4J_OPTS", format!("-Dlog4j2.configurationFile={CONFIG_DIR}/{LOG_CONFIG_FILE}")),
                 // The distribution's script writes its collector's log there.

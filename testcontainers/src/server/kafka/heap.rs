@@ -1,0 +1,43 @@
+//! How much heap a broker gets.
+
+/// As in the distribution's start script.
+const USUAL_MIB: u64 = 1024;
+/// The log cleaner alone takes 128 MiB.
+const LEAST_MIB: u64 = 256;
+
+/// The options of the JVM.
+pub(super) fn options() -> String {
+    format!("-Xms{0}m -Xmx{0}m", heap_mib(memory_mib()))
+}
+
+/// A sentence for the record, unless the heap is the usual one.
+pub(super) fn shrunk() -> Option<String> {
+    let memory = memory_mib();
+    let heap = heap_mib(memory);
+    (heap < USUAL_MIB).then(|| {
+        format!(
+            "each Kafka broker had a heap of {heap} MiB instead of {USUAL_MIB}, to fit {memory} MiB of memory"
+        )
+    })
+}
+
+/// Three brokers leave half of the memory to the page cache and to the other subjects.
+fn heap_mib(memory_mib: u64) -> u64 {
+    (memory_mib / 6).clamp(LEAST_MIB, USUAL_MIB)
+}
+
+/// Of the machine, or of the container that this process runs in.
+fn memory_mib() -> u64 {
+    let word = |path, at| std::fs::read_to_string(path).ok()?.split_whitespace().nth(at)?.parse::<u64>().ok();
+    let machine = word("/proc/meminfo", 1).map(|kib| kib >> 10);
+    let container = word("/sys/fs/cgroup/memory.max", 0).map(|bytes| bytes >> 20);
+    machine.into_iter().chain(container).min().unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_heap_shrinks_below_six_gibibytes_and_not_without_end() {
+        assert_eq!([24_000, 6_144, 3_072, 512].map(super::heap_mib), [1024, 1024, 512, 256]);
+    }
+}
