@@ -47,11 +47,12 @@ pub fn answer(run: &Run) -> Answer {
     let told = |(metric, phase): &(Metric, String)| standing::standing(run, phase, *metric);
     let (events, usual): (Vec<_>, Vec<_>) =
         (events.iter().map(told).collect(), usual.iter().map(told).collect());
+    let outage = faults::outage(run).filter(|_| events.is_empty());
     let (main, others) = if events.is_empty() { (usual, events) } else { (events, usual) };
     let statement = main.iter().map(|one| one.headline.as_str()).collect::<Vec<_>>().join(" ");
     let mut headline = broken_promises(run);
     let mut details = Vec::new();
-    match faults::power_cut(run) {
+    match faults::power_cut(run).or(outage) {
         Some(losses) if headline.is_empty() => headline = losses,
         losses => details.extend(losses),
     }

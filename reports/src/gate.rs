@@ -9,7 +9,7 @@
 //! - `nats.steady.response_p95_us <= 1.1x baseline` (against another run)
 //!
 //! A gate that matches nothing fails with an error: it would otherwise pass for ever after a rename. Against a
-//! baseline, a gate fails only when the interval of the ratio excludes the bound ([`Outcome`]).
+//! baseline, a gate fails only when the interval of the ratio excludes the bound ([`GateOutcome`]).
 
 use std::{fmt, str::FromStr};
 
@@ -179,7 +179,7 @@ pub struct GateResult {
 
 /// What came of a gate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum GateOutcome {
     /// It holds, or nothing shows that it does not.
     Holds,
     /// It is broken.
@@ -190,11 +190,11 @@ pub enum Outcome {
 
 impl GateResult {
     /// What came of it.
-    pub fn outcome(&self) -> Outcome {
+    pub fn outcome(&self) -> GateOutcome {
         match &self.baseline {
-            _ if !self.holds => Outcome::Broken,
-            Some(baseline) if !baseline.decided => Outcome::NotEnoughData,
-            _ => Outcome::Holds,
+            _ if !self.holds => GateOutcome::Broken,
+            Some(baseline) if !baseline.decided => GateOutcome::NotEnoughData,
+            _ => GateOutcome::Holds,
         }
     }
 
@@ -212,9 +212,9 @@ impl GateResult {
 impl fmt::Display for GateResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let sign = match self.outcome() {
-            Outcome::Holds => "✓",
-            Outcome::Broken => "✗",
-            Outcome::NotEnoughData => "?",
+            GateOutcome::Holds => "✓",
+            GateOutcome::Broken => "✗",
+            GateOutcome::NotEnoughData => "?",
         };
         let [value, limit] = self.figures();
         let Self { gate, subject, phase, metric, .. } = self;
@@ -227,7 +227,7 @@ impl fmt::Display for GateResult {
             f.write_str(")")?;
         }
         match self.outcome() {
-            Outcome::NotEnoughData => f.write_str("; not enough data: both runs need three trials"),
+            GateOutcome::NotEnoughData => f.write_str("; not enough data: both runs need three trials"),
             _ => Ok(()),
         }
     }

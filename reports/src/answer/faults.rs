@@ -3,12 +3,14 @@
 use crate::{
     figures::count,
     record::{Delivery, Fault, Phase, Run, Subject, Trial},
-    statistics::{Aftermath, aftermath, median, phase_of},
+    statistics::{Aftermath, Metric, aftermath, median, phase_of},
     words::{Counted, and, plural},
 };
 
 /// Two faults of a kind that begin within this time are one, done to several servers or in several trials.
 const SAME_WITHIN_S: f64 = 1.0;
+/// A shorter outage would read as 0.0 s.
+const FELT_S: f64 = 0.05;
 
 /// The faults that a subject felt in a phase: kind and second of each.
 #[derive(Clone, Debug, Default)]
@@ -79,6 +81,18 @@ pub(super) fn power_cut(run: &Run) -> Option<String> {
     Some(format!("In a power cut, {outcome}."))
 }
 
+/// How long subjects gave no answers. It leads where no recovery time can, as on a ramp, whose old p95 never returns.
+pub(super) fn outage(run: &Run) -> Option<String> {
+    let of_subject = |subject: &Subject| {
+        let phases = subject.summary.values().filter_map(|figures| figures.get(Metric::Unavailable.key()));
+        let seconds = phases.map(|figure| figure.median).sum::<f64>() / 1e6;
+        (seconds >= FELT_S).then(|| format!("{} was unavailable for {seconds:.1} s", subject.name))
+    };
+    let outages: Vec<String> = run.subjects.iter().filter_map(of_subject).collect();
+    let outages: Vec<&str> = outages.iter().map(String::as_str).collect();
+    (!outages.is_empty()).then(|| format!("After the fault, {}.", and(&outages)))
+}
+
 /// A line for each subject that was hit.
 pub(super) fn lines(run: &Run) -> Vec<String> {
     run.subjects.iter().filter_map(|subject| line(run, subject)).collect()
@@ -105,7 +119,10 @@ fn line(run: &Run, subject: &Subject) -> Option<String> {
         .iter()
         .filter_map(|trial| trial.faults.iter().map(|fault| aftermath(trial, fault)).collect())
         .collect();
-    let mut said = format!("{} ({}): {}", subject.name, and(&done), recovery(&after));
+    // A dead client holds up deliveries, while acknowledgements go on.
+    let only_clients = hit.iter().flat_map(|trial| &trial.faults).all(|fault| fault.target == "client");
+    let effect = if only_clients { longest_delay(&hit)? } else { recovery(&after) };
+    let mut said = format!("{} ({}): {effect}", subject.name, and(&done));
     said.push_str(&format!("; {}", fate(run, subject)));
     if hit.len() > 1 {
         said.push_str(&format!(" in {}", plural(hit.len(), "trial")));
@@ -117,6 +134,8 @@ fn line(run: &Run, subject: &Subject) -> Option<String> {
 /// `killed for 1.0 s`, `leader killed`, `kafka paused` of a composite.
 pub(crate) fn done_to(subject: &Subject, fault: &Fault) -> String {
     let verb = match fault.kind.as_str() {
+        "kill-consumer" => return "a consumer killed".to_owned(),
+        "kill-producer" => return "a producer killed".to_owned(),
         "kill" => "killed",
         "pause" => "paused",
         "restart" => "restarted",
@@ -133,6 +152,14 @@ pub(crate) fn done_to(subject: &Subject, fault: &Fault) -> String {
         None if fault.target == subject.name || fault.target == subject.backend => verb.to_owned(),
         None => format!("{} {verb}", fault.target),
     }
+}
+
+/// The median over trials.
+fn longest_delay(trials: &[&Trial]) -> Option<String> {
+    let longest_us =
+        |trial: &&Trial| trial.phases.iter().map(|phase| phase.end_to_end_us.max).fold(0.0, f64::max);
+    let seconds = median(&trials.iter().map(longest_us).collect::<Vec<_>>())? / 1e6;
+    Some(format!("every delivery came within {:.1} s", (seconds * 10.0).ceil() / 10.0))
 }
 
 /// Medians over trials; of several faults in a trial the longest time, and all of what was missing.
@@ -156,7 +183,7 @@ fn recovery(trials: &[Vec<Aftermath>]) -> String {
         None => format!("{what} not back when the phase ended"),
         Some(after_s) => format!("{what} back after {after_s:.1} s"),
     };
-    if unavailable_s < 0.05 && rate_s == Some(0.0) && p95_s == Some(0.0) {
+    if unavailable_s < FELT_S && rate_s == Some(0.0) && p95_s == Some(0.0) {
         return "nothing of it was felt".to_owned();
     }
     format!(

@@ -226,7 +226,7 @@ impl<'r> Yardstick<'r> {
     fn rank(&self, ordered: &[Placed<'_>]) -> (String, Option<String>) {
         let load = self.load();
         let (best, rest) = ordered.split_first().expect("a group has a subject");
-        // Who may be better than its figure cannot be beaten by it.
+        // A subject that may be better than its figure cannot be beaten by it.
         let rest: Vec<&Placed<'_>> = rest.iter().filter(|other| !other.is_limited).collect();
         if rest.is_empty() {
             if best.is_limited && ordered.len() > 1 {

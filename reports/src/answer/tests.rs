@@ -70,6 +70,19 @@ fn a_fault_that_hit_one_makes_no_winner_of_the_other() {
 }
 
 #[test]
+fn the_outage_leads_where_the_old_p95_never_returns() {
+    let mut run = pair(3);
+    kill(&mut run.subjects[0]);
+    for trial in &mut run.subjects[0].trials {
+        let later =
+            trial.series.windows.iter_mut().filter(|window| window.start_s >= trial.faults[0].start_s);
+        later.for_each(|window| window.response_p95_us = Some(800_000.0));
+    }
+    summarize(&mut run);
+    assert_eq!(answer(&run).headline, "After the fault, nats was unavailable for 1.0 s.");
+}
+
+#[test]
 fn what_the_same_fault_hit_is_ranked_by_its_recovery() {
     let mut run = pair(3);
     run.subjects.iter_mut().for_each(kill);

@@ -89,11 +89,11 @@ const NO_SLOWER: &str = "nats.steady-2k.response_p95_us <= 1.1x baseline";
 #[test]
 fn a_gate_against_a_baseline_fails_only_when_the_interval_excludes_the_bound() {
     let baseline = slower(1.0, 3);
-    assert_eq!(against(&baseline, &baseline, NO_SLOWER).outcome(), Outcome::Holds);
+    assert_eq!(against(&baseline, &baseline, NO_SLOWER).outcome(), GateOutcome::Holds);
     let found = against(&baseline, &slower(1.12, 3), NO_SLOWER);
-    assert_eq!(found.outcome(), Outcome::Holds, "trials differ by as much: {found}");
+    assert_eq!(found.outcome(), GateOutcome::Holds, "trials differ by as much: {found}");
     let found = against(&baseline, &slower(1.5, 3), NO_SLOWER);
-    assert_eq!((found.outcome(), found.holds), (Outcome::Broken, false), "{found}");
+    assert_eq!((found.outcome(), found.holds), (GateOutcome::Broken, false), "{found}");
     assert!(found.to_string().contains("(50 % higher than the baseline, 95 % interval "), "{found}");
     let missing = NO_SLOWER.parse::<Gate>().unwrap().evaluate(&baseline, None).unwrap_err().to_string();
     assert!(missing.ends_with("give one with --baseline RUN"), "{missing}");
@@ -112,7 +112,7 @@ fn the_comparison_page_says_the_same_as_the_gate() {
                 && c.metric == Metric::ResponseP95
                 && c.verdict == crate::record::ComparisonVerdict::Worse
         });
-        assert_eq!(gate.outcome() == Outcome::Broken, is_worse, "{times}: {gate}");
+        assert_eq!(gate.outcome() == GateOutcome::Broken, is_worse, "{times}: {gate}");
     }
 }
 
@@ -120,10 +120,10 @@ fn the_comparison_page_says_the_same_as_the_gate() {
 fn one_trial_decides_only_what_is_far_off() {
     let (baseline, run) = (slower(1.0, 1), slower(1.5, 1));
     let outcome = |gate: &str| against(&baseline, &run, gate).outcome();
-    assert_eq!(outcome(NO_SLOWER), Outcome::NotEnoughData);
+    assert_eq!(outcome(NO_SLOWER), GateOutcome::NotEnoughData);
     assert!(against(&baseline, &run, NO_SLOWER).to_string().starts_with("? "));
-    assert_eq!(outcome("nats.steady-2k.response_p95_us > 1000x baseline"), Outcome::Broken);
-    assert_eq!(outcome("nats.steady-2k.response_p95_us < 1000x baseline"), Outcome::Holds);
+    assert_eq!(outcome("nats.steady-2k.response_p95_us > 1000x baseline"), GateOutcome::Broken);
+    assert_eq!(outcome("nats.steady-2k.response_p95_us < 1000x baseline"), GateOutcome::Holds);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Intervals of ratios, from the logarithms of what was measured.
 //!
-//! With a number of trials that was fixed beforehand, Student's interval is right in 95 of 100 cases. Whoever looks
+//! With a number of trials that was fixed beforehand, Student's interval is right in 95 of 100 cases. A rule that looks
 //! after every trial and stops when the interval suits looks too often for that: [`sequential95`] stays right in 95
 //! of 100 cases over all looks together. See `docs/statistics.md`.
 

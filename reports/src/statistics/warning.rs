@@ -109,7 +109,8 @@ impl Found {
                 WarningCode::MachineBusy,
                 None,
                 format!(
-                    "The load average was {load:.1} on {} before the first trial: something else was running.",
+                    "The load average was {load:.1} on {} before the first trial: something else was running or had \
+                     just ended, such as a build.",
                     plural(environment.cores as usize, "core")
                 ),
             );

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use super::State;
 use crate::{
-    gate::{GateResult, Outcome},
+    gate::{GateOutcome, GateResult},
     ratio,
     record::Run,
 };
@@ -24,9 +24,9 @@ pub(in crate::render) fn gates(run: &Run) -> Option<Gates> {
                 format!("{}{}", ratio::against(baseline.ratio), interval.unwrap_or_default())
             }),
             state: match result.outcome() {
-                Outcome::Holds => State::good("holds"),
-                Outcome::Broken => State::bad("broken"),
-                Outcome::NotEnoughData => State::plain("?", "too few trials"),
+                GateOutcome::Holds => State::good("holds"),
+                GateOutcome::Broken => State::bad("broken"),
+                GateOutcome::NotEnoughData => State::plain("?", "too few trials"),
             },
         }
     };
