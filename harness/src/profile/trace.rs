@@ -30,8 +30,8 @@ pub struct TraceSource {
     pub format: TraceFormat,
     /// Field with the time of the record. Records may lack it where no phase replays them at their own pace.
     pub timestamp: String,
-    /// `unix-s`, `unix-ms`, `unix-us`, `unix-ns`, `rfc3339`, or a pattern like `%Y/%m/%d %H:%M`; without `%z` it is of
-    /// UTC. `auto` finds out.
+    /// `unix-s`, `unix-ms`, `unix-us`, `unix-ns`, `spreadsheet-days`, `rfc3339`, or a pattern like `%Y/%m/%d %H:%M`;
+    /// without `%z` it is of UTC. `auto` finds out.
     pub time_format: String,
     /// Field with the key; without one, messages carry no key.
     #[serde(skip_serializing_if = "Option::is_none")]

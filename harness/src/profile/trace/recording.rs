@@ -354,13 +354,19 @@ impl Reading<'_> {
     }
 
     fn finish(self, seen: &Seen) -> Result<Recording, String> {
-        let Self { mut recording, times, .. } = self;
+        let Self { mut recording, times, say, origin, .. } = self;
         let records = &mut recording.records;
         records.sort_by_key(|record| record.at_ns);
         let (Some(first), Some(last)) = (records.first(), records.last()) else {
             return Err("it has no records".to_owned());
         };
         let (first, last) = (first.at_ns, last.at_ns);
+        if times.may_be_days(first, last) {
+            say(&format!(
+                "{origin}: the times are read as seconds, but may be dates that a spreadsheet saved as numbers; \
+                 `time_format` decides: \"spreadsheet-days\" or \"unix-s\""
+            ));
+        }
         for record in records.iter_mut() {
             record.at_ns = record.at_ns.saturating_sub(first);
         }

@@ -231,3 +231,17 @@ fn a_profile_reads_its_trace_once_and_shares_it_in_a_form_that_needs_no_parsing(
     std::fs::write(&copy.path, &content[..content.len() - 3]).unwrap();
     assert!(copy.load().unwrap_err().to_string().contains("end of file"));
 }
+
+#[test]
+fn dates_that_a_spreadsheet_saved_as_numbers_are_pointed_out_and_can_be_read() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("trace.csv");
+    std::fs::write(&path, "timestamp,payload\n45413.4166666667,a\n45413.4166782407,b\n").unwrap();
+    let mut source = TraceSource::at(&path, false).unwrap();
+    let mut said = String::new();
+    Recording::read(&source, true, &mut |remark| said.push_str(remark)).unwrap();
+    assert!(said.contains("`time_format` decides: \"spreadsheet-days\""), "{said}");
+    source.time_format = "spreadsheet-days".to_owned();
+    let summary = Recording::read(&source, true, &mut |remark| panic!("{remark}")).unwrap().summary();
+    assert!(summary.contains("from 2024-05-01T10:00:00Z to 2024-05-01T10:00:01Z"), "{summary}");
+}

@@ -34,6 +34,10 @@ pub(super) struct Times<'a> {
 /// parts milliseconds from microseconds, and so on.
 const LEAST_MS: i128 = 100_000_000_000;
 
+/// The years 1970 to 2099 as a spreadsheet numbers their days.
+const SPREADSHEET_DAYS: std::ops::Range<i64> = 25_569..73_051;
+const SECONDS: &str = "numbers of seconds";
+
 /// Access logs have this.
 const ACCESS_LOG: &str = "%d/%b/%Y:%H:%M:%S %z";
 
@@ -47,6 +51,12 @@ impl<'a> Times<'a> {
         self.form.unwrap_or(self.format)
     }
 
+    /// Whether the times from `first` to `last` were guessed to be seconds and may as well be a spreadsheet's dates.
+    pub(super) fn may_be_days(&self, first: i64, last: i64) -> bool {
+        self.form == Some(SECONDS)
+            && [first, last].iter().all(|ns| SPREADSHEET_DAYS.contains(&(ns / 1_000_000_000)))
+    }
+
     /// Nanoseconds since 1970; a time without an offset is one of UTC. Where commas part the decimals, points may part
     /// thousands.
     pub(super) fn read(&mut self, text: &str, has_decimal_commas: bool) -> Result<i64, Unread> {
@@ -56,6 +66,7 @@ impl<'a> Times<'a> {
             "unix-ms" => 1_000_000,
             "unix-us" => 1_000,
             "unix-ns" => 1,
+            "spreadsheet-days" => return of_spreadsheet(text),
             "auto" => return self.guess(text, if has_decimal_commas { ",." } else { "," }),
             "rfc3339" => {
                 let at = text.parse::<Timestamp>();
@@ -69,7 +80,7 @@ impl<'a> Times<'a> {
                     .and_then(nanoseconds);
             }
         };
-        // Who names the unit means the number as it is written.
+        // With an explicit unit, the number is taken as written.
         match decimal(text, "").ok().flatten() {
             Some(number) => number.times(unit).ok_or_else(|| out_of_range(text)),
             None => Err(Unread::Wrong(format!("`{text}` is not a number of {}", self.format))),
@@ -185,9 +196,21 @@ fn time_of_day(text: &str) -> Option<Time> {
     padded.parse().ok()
 }
 
+/// Spreadsheets count days since 1899-12-30 and keep times to the millisecond.
+fn of_spreadsheet(text: &str) -> Result<i64, Unread> {
+    const US_PER_DAY: i64 = 86_400_000_000;
+    let days = decimal(text, "").ok().flatten();
+    let days = days.ok_or_else(|| Unread::Wrong(format!("`{text}` is not a number of days")))?;
+    let since_1970_us =
+        days.times(US_PER_DAY).and_then(|us| us.checked_sub(SPREADSHEET_DAYS.start * US_PER_DAY));
+    since_1970_us
+        .and_then(|us| (us + 500).div_euclid(1_000).checked_mul(1_000_000))
+        .ok_or_else(|| out_of_range(text))
+}
+
 fn unit_of(number: Decimal) -> (&'static str, i64) {
     match number.whole().abs() {
-        ..LEAST_MS => ("numbers of seconds", 1_000_000_000),
+        ..LEAST_MS => (SECONDS, 1_000_000_000),
         size if size < LEAST_MS * 1_000 => ("numbers of milliseconds", 1_000_000),
         size if size < LEAST_MS * 1_000_000 => ("numbers of microseconds", 1_000),
         _ => ("numbers of nanoseconds", 1),
