@@ -75,6 +75,8 @@ enum Command {
     Profiles(profiles::Profiles),
     #[command(hide = true)]
     Serve(serve::Serve),
+    #[command(hide = true)]
+    Victim,
     /// Print what `shard` needs to know of a trial, for a scheduler that starts shards
     Plan(plan::Plan),
     /// Run one shard of a trial in this process (for schedulers and for queuebench itself)
@@ -259,6 +261,7 @@ impl Cli {
             Command::Up(up) => up.run(),
             Command::Profiles(profiles) => profiles.run(),
             Command::Serve(serve) => serve.run(),
+            Command::Victim => shard::victim(),
             Command::Plan(plan) => plan.run(),
             Command::Shard(shard) => shard.run(),
             Command::Merge(merge) => merge.run(),

@@ -3,7 +3,7 @@
 //!
 //! Each key is a register of its own (linearizability is local). A read that began after a newer revision was
 //! acknowledged is stale without a search. Otherwise the order that the store's own revisions suggest is tried
-//! (`revision_order`): if it is legal and respects real time it is a proof, whoever suggested it. Only where it is not, all
+//! (`revision_order`): if it is legal and respects real time it is a proof, wherever it came from. Only where it is not, all
 //! orders in which revisions grow are searched (`search`), within a budget of steps; a search that runs out of it is
 //! *undecided*, never passed. What has no legal order is told by the few operations that show it (`proof`).
 //! Serializable reads may be stale; of them only what must hold is checked: they show values that somebody

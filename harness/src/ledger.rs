@@ -11,10 +11,12 @@ use queuebench_system::queue;
 use serde::{Deserialize, Serialize};
 
 mod consumer;
+mod log_view;
 mod producer;
 mod seq_set;
 
 pub use consumer::ConsumerLedger;
+use log_view::LogView;
 pub use producer::ProducerLedger;
 pub use seq_set::SeqSet;
 
@@ -112,18 +114,57 @@ impl Ledger {
         };
         let waited = !(self.stopped && self.drain_deadline_passed);
         delivery.violations = violations(&delivery, promise, waited);
+        if waited
+            && !self.drain_deadline_passed
+            && lost > 0
+            && promise.delivery != queue::DeliveryPromise::AtMostOnce
+        {
+            let skipped = lost - self.never_received() * u64::from(groups);
+            delivery.violations.extend((skipped > 0).then(|| format!("{skipped} {SKIPPED}")));
+        }
+        let diverged = self.diverged();
+        delivery.violations.extend((diverged > 0).then(|| format!("{diverged} {DIVERGED}")));
         if !delivery.violations.is_empty() {
             delivery.verdict = DeliveryVerdict::Violated;
         }
         delivery
     }
+
+    /// Acknowledged messages that no group received.
+    fn never_received(&self) -> u64 {
+        let of_producer = |(id, producer): (&u16, &ProducerLedger)| {
+            let mut received = SeqSet::default();
+            for seen in self.consumers.iter().filter_map(|consumer| consumer.seen_of(*id)) {
+                received.absorb(seen);
+            }
+            producer.acknowledged().len_without(&received)
+        };
+        self.producers.iter().map(of_producer).sum()
+    }
+
+    /// Positions of a log at which readers found different messages.
+    fn diverged(&self) -> u64 {
+        let topics: BTreeSet<u16> = self.consumers.iter().map(ConsumerLedger::topic).collect();
+        let readers = |topic| self.consumers.iter().filter(move |it| it.topic() == topic).map(|it| &it.log);
+        topics.into_iter().map(|topic| LogView::diverged(readers(topic))).sum()
+    }
+
+    /// How often a reader went back in a log without being told so. At-least-once delivery allows it.
+    pub(crate) fn jumps_back(&self) -> u64 {
+        self.consumers.iter().map(|consumer| consumer.log.jumps_back()).sum()
+    }
 }
 
 const LOST: &str = "acknowledged messages were never received";
+const SKIPPED: &str = "of them were skipped: another group received them";
+const DIVERGED: &str = "positions of the log held different messages for different reads";
 
-/// A fault went beyond the subject's durability class: what it lost is still counted, and breaks no promise.
+/// A fault went beyond the subject's durability class: what it lost is still counted, and breaks no promise. A log
+/// that lost its tail also gives those positions to new messages.
 pub(crate) fn allow_loss(delivery: &mut Delivery) {
-    delivery.violations.retain(|violation| !violation.ends_with(LOST));
+    delivery
+        .violations
+        .retain(|violation| ![LOST, SKIPPED, DIVERGED].iter().any(|kind| violation.ends_with(kind)));
     if delivery.violations.is_empty() {
         delivery.verdict = DeliveryVerdict::Kept;
     }
@@ -279,6 +320,7 @@ mod tests {
         ledger.consumers.push(second);
         let delivery = ledger.judge(PROMISE, 2);
         assert_eq!((delivery.received, delivery.lost), (3, 1));
+        assert_eq!(delivery.violations[1], "1 of them were skipped: another group received them");
     }
 
     #[test]

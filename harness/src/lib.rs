@@ -44,6 +44,7 @@ mod traffic;
 pub mod trial;
 pub mod ui;
 pub mod units;
+mod victim;
 
 pub use program::Harness;
 #[doc(no_inline)]

@@ -1,6 +1,6 @@
 //! HTTP/1.1 on bare connections, for clients that time their own requests.
 //!
-//! No pool and no retries: who asks decides what a broken connection means. Every call ends within its limit.
+//! No pool and no retries: the caller decides what a broken connection means. Every call ends within its limit.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -29,7 +29,7 @@ async fn connect(target: &str) -> Result<(Sender, Connection<TokioIo<TcpStream>,
     http1::handshake(TokioIo::new(stream)).await.map_err(|e| failed(&e))
 }
 
-/// A connection that lives on the local task set of whoever asks.
+/// A connection that lives on the local task set of the caller.
 pub(crate) async fn open(target: &str) -> Result<Sender, String> {
     let (sender, connection) = connect(target).await?;
     // Ends with its sender; what breaks it is told to the request under way.

@@ -1,7 +1,7 @@
 //! Who sends what when: fixed before the start, from the profile and a seed.
 //!
 //! A plan is a pure function of (profile, seed, shard): slot *n* of a phase has one due time, one key and
-//! one body, whoever sends it and however late. Shard *i* of *k* owns the slots `i, i + k, i + 2k, …` of
+//! one body, whichever producer sends it and however late. Shard *i* of *k* owns the slots `i, i + k, i + 2k, …` of
 //! every open phase and its share of the messages in flight of every closed one, so shards need not talk.
 
 use std::time::Duration;

@@ -137,7 +137,7 @@ impl Profile {
     /// As many trials as it takes.
     pub const AUTO_TRIALS: u32 = u32::MAX;
 
-    /// How long a subject may warm up: three passes of the load, at most a minute, unless the profile says. A run of
+    /// How long a subject may warm up: as long as its trials, at most a minute, unless the profile says. A run of
     /// fewer than three trials compares nothing, and does not wait.
     pub fn warm_up_limit(&self) -> std::time::Duration {
         match self.warm_up {
@@ -145,7 +145,7 @@ impl Profile {
             None if (self.trials as usize) < queuebench_reports::statistics::TRIALS_MIN => {
                 std::time::Duration::ZERO
             }
-            None => (self.planned_duration() * 3).min(WARM_UP_MAX),
+            None => (self.planned_duration() * self.trials.min(100)).min(WARM_UP_MAX),
         }
     }
 

@@ -19,12 +19,13 @@ use crate::clock::{self, Nanos};
 use crate::cluster::ClusterConfig;
 use crate::consistency::Verdict;
 use crate::plan::mix;
-use crate::profile::{Fault, Profile};
-use crate::subject::{Backend, SubjectConfig, SubjectRequest, configure_at};
+use crate::profile::Profile;
+use crate::subject::{SubjectConfig, SubjectRequest, configure_at};
 use crate::ui::Ui;
 
 mod calibrate;
 mod capacity;
+mod conditions;
 pub mod environment;
 mod failover;
 mod gates;
@@ -195,34 +196,50 @@ impl Work {
         // From here on a run that is killed leaves something that draws.
         self.save()?;
         servers.sweep(ui).await;
-        let requests = self.start_subjects(servers, ui, stop).await?;
-        self.save()?;
-        if self.missing.is_empty() && !requests.is_empty() && !stop.is_cancelled() {
-            match calibrate::calibrate(self.folder.path(), self.spec.seed, ui, stop).await {
-                Ok(calibration) => self.record.calibration = calibration,
-                Err(failure) => self.failures.push(format!("calibration: {failure:#}")),
+        let wanted = self.spec.subjects.clone();
+        servers.settle(&wanted).await;
+        let ticks = CpuTicks::now();
+        if matches!(self.spec.task, Task::Rounds)
+            && self.spec.profile.trials == 1
+            && self.spec.profile.breaks_disks()
+        {
+            self.one_at_a_time(&wanted, servers, ui, stop).await?;
+        } else {
+            let requests = self.start_subjects(&wanted, servers, ui, stop).await?;
+            self.save()?;
+            if !self.missing.is_empty() || requests.is_empty() || stop.is_cancelled() {
+                return Ok(());
             }
-            let ticks = CpuTicks::now();
-            self.warm_up(&requests, servers, ui, stop).await;
+            self.calibrate(ui, stop).await;
+            for (at, request) in requests.iter().enumerate() {
+                self.warm_up(at, request, servers, ui, stop).await;
+            }
             match self.spec.task.clone() {
                 Task::Rounds => self.rounds(&requests, servers, ui, stop).await?,
                 Task::Capacity(task) => self.search(&task, &requests, servers, ui, stop).await?,
             }
-            self.record.environment.cpu_stolen_share = ticks.and_then(CpuTicks::stolen_since);
         }
+        self.record.environment.cpu_stolen_share = ticks.and_then(CpuTicks::stolen_since);
         Ok(())
     }
 
-    /// Starts the servers of every subject; lists those that cannot be had.
+    async fn calibrate(&mut self, ui: &Ui, stop: &CancellationToken) {
+        match calibrate::calibrate(self.folder.path(), self.spec.seed, ui, stop).await {
+            Ok(calibration) => self.record.calibration = calibration,
+            Err(failure) => self.failures.push(format!("calibration: {failure:#}")),
+        }
+    }
+
+    /// Starts the servers of these subjects; lists those that cannot be had.
     async fn start_subjects(
         &mut self,
+        wanted: &[SubjectRequest],
         servers: &mut Servers,
         ui: &Ui,
         stop: &CancellationToken,
     ) -> anyhow::Result<Vec<SubjectRequest>> {
         let mut ready = Vec::new();
-        servers.settle(&self.spec.subjects).await;
-        for request in self.spec.subjects.clone() {
+        for request in wanted.iter().cloned() {
             match servers.start_for(&request, ui, stop).await {
                 Ok(()) => {}
                 Err(reason) => {
@@ -247,58 +264,10 @@ impl Work {
                 trials: Vec::new(),
                 summary: indexmap::IndexMap::default(),
             });
-            self.warn_of_faults_left_out(&request, servers);
-            self.warn_of_one_shard(&request);
+            self.warn_of_conditions(&request, servers);
             ready.push(request);
         }
-        if self.spec.profile.breaks_disks() {
-            self.record.warnings.push(Warning {
-                code: "simulated-disk".to_owned(),
-                subject: None,
-                text: "The servers kept their data on a file system in user space, so that it could be broken. Their \
-                       latencies are higher than on the plain disk.".to_owned(),
-            });
-        }
         Ok(ready)
-    }
-
-    /// Some subjects cannot be shared by several processes.
-    fn warn_of_one_shard(&mut self, request: &SubjectRequest) {
-        let shards = self.spec.profile.shards;
-        if shards > 1 && request.backend.takes_one_shard() {
-            self.record.warnings.push(Warning {
-                code: "one-shard-only".to_owned(),
-                subject: Some(request.name.clone()),
-                text: format!(
-                    "{} can be loaded from one process only, so it had one shard where {shards} were asked for, \
-                     each with all of the profile's producers and consumers.",
-                    request.name
-                ),
-            });
-        }
-    }
-
-    /// A fault can only hit a server that we started.
-    fn warn_of_faults_left_out(&mut self, request: &SubjectRequest, servers: &Servers) {
-        let breakable = servers.breakable(request);
-        let faults = &self.spec.profile.faults;
-        let hits = |fault: &&Fault| {
-            breakable.iter().any(|set| set.victims(fault) > 0)
-                || request.backend == Backend::Cluster && fault.member().is_some()
-        };
-        let left_out = faults.iter().filter(|fault| !hits(fault)).count();
-        if left_out > 0 {
-            self.record.warnings.push(Warning {
-                code: "fault-not-applied".to_owned(),
-                subject: Some(request.name.clone()),
-                text: format!(
-                    "{} has no server that this run started and {left_out} of {} faults are meant for, so its \
-                     trials ran without them.",
-                    request.name,
-                    faults.len()
-                ),
-            });
-        }
     }
 
     /// The worst of all trials counts for the run.
@@ -353,7 +322,7 @@ impl Work {
         }
     }
 
-    /// Writes what there is, marked partial, so that a killed run still renders. Its statistics are made by whoever
+    /// Writes what there is, marked partial, so that a killed run still renders. Its statistics are made by the reader that
     /// opens it: to make them after every trial would take longer with each.
     fn save(&mut self) -> anyhow::Result<()> {
         self.folder.write_record(&self.record)?;

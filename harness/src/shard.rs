@@ -319,7 +319,7 @@ pub fn write(out: &Path, result: &ShardResult, histograms: &Histograms) -> anyho
     std::fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
     let log = histograms.to_hlog(jiff::Timestamp::now())?;
     replace(&out.join(HISTOGRAMS_FILE), log.as_bytes())?;
-    // Written last: whoever finds it finds all.
+    // Written last: if this file exists, the others do.
     replace(&out.join(RECORD_FILE), &serde_json::to_vec(result)?)
 }
 

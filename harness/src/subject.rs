@@ -133,10 +133,10 @@ impl Backend {
         !Self::ALL.contains(&self)
     }
 
-    /// Whether it is a queue that several servers can keep.
+    /// Whether it is a queue that several servers can keep, or a pipeline over one.
     pub fn has_replicas(self) -> bool {
         let servers = self.servers();
-        !self.has_own_processes() && !servers.is_empty() && servers.iter().all(|server| server.has_replicas())
+        !servers.is_empty() && servers.iter().all(|server| server.has_replicas())
     }
 
     /// Whether its processes are our own, fresh for every trial.

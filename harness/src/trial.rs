@@ -35,6 +35,7 @@ mod users;
 mod workers;
 
 pub(crate) use arrival::Arrival;
+pub(crate) use consumer::subscription;
 pub use outcome::{ShardRecord, TrialOutcome};
 
 /// What trials of operated subjects ([`operation`](crate::operation)) share with those of queues.

@@ -158,7 +158,7 @@ impl Ui {
 }
 
 impl Step {
-    /// For whoever does the work to say what it does.
+    /// Lets the worker report its progress.
     pub fn progress(&self) -> Progress {
         let (ui, bar, name) = (self.ui.clone(), self.bar.clone(), self.name.clone());
         Progress::new(move |text| {

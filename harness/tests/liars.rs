@@ -97,6 +97,27 @@ fn a_refusal_that_arrives_is_a_broken_word() {
 }
 
 #[test]
+fn what_is_forgotten_just_before_a_kill_is_lost() {
+    let (delivery, told) = caught(Lie::ForgetBeforeKill);
+    assert_eq!(counts(&delivery), [told, 0, 0, 0, 0, 0]);
+    assert_eq!(delivery.verdict, DeliveryVerdict::Violated);
+}
+
+#[test]
+fn what_a_failover_replays_or_reorders_is_counted() {
+    assert_eq!(counts(&caught(Lie::ReplayAfterFailover { last: 41 }).0), [0, 41, 0, 0, 0, 0]);
+    assert_eq!(counts(&caught(Lie::ReorderAfterFailover { last: 43 }).0), [0, 0, 43, 0, 0, 0]);
+}
+
+#[test]
+fn a_log_that_is_rewritten_is_found_although_every_message_arrives() {
+    let profile = format!("{PROFILE}[[fault]]\nat = '500ms'\nkind = 'restart'");
+    let delivery = trial(Lie::RewriteAfterFailover { last: 47 }, &profile).0.trial.delivery;
+    assert_eq!(counts(&delivery), [0; 6]);
+    assert_eq!(delivery.violations, ["47 positions of the log held different messages for different reads"]);
+}
+
+#[test]
 fn an_early_acknowledgement_is_a_loss_when_the_memory_is_gone() {
     let (delivery, _) = caught(Lie::AcknowledgeEarly { held: 37 });
     assert_eq!(counts(&delivery), [37, 0, 0, 0, 0, 0]);

@@ -238,7 +238,7 @@ fn required(flag: &[String], subjects: &[SubjectRequest]) -> Result<Vec<String>,
             return Ok(subjects.iter().map(|subject| subject.name.clone()).collect());
         }
         let kind = word.parse::<Backend>();
-        // Whoever requires a queue requires the pipelines over it, and whoever requires a kind of subject all of
+        // Requiring a queue requires the pipelines over it. Requiring a kind of subject requires all of
         // that kind.
         let is_meant = |subject: &&SubjectRequest| {
             let of_kind = |kind| subject.backend == kind || subject.backend.of_pipeline() == Some(kind);

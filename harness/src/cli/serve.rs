@@ -15,11 +15,11 @@ use crate::exit::Exit;
 pub(super) struct Serve {
     /// Which
     #[arg(value_enum)]
-    service: Service,
+    service: ServiceName,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum Service {
+enum ServiceName {
     ApiGateway,
     Ingest,
     Processor,
@@ -29,9 +29,9 @@ impl Serve {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         let (name, shutdown_s, run): (_, _, fn(Program, std::iter::Once<OsString>) -> ExitCode) =
             match self.service {
-                Service::ApiGateway => ("api-gateway", 5, program::gateway_with),
-                Service::Ingest => ("ingest", 5, program::ingest_with),
-                Service::Processor => ("processor", 30, program::processor_with),
+                ServiceName::ApiGateway => ("api-gateway", 5, program::gateway_with),
+                ServiceName::Ingest => ("ingest", 5, program::ingest_with),
+                ServiceName::Processor => ("processor", 30, program::processor_with),
             };
         let about = "One service of the pipeline";
         let program = Program { name, about, environment: "", shutdown_s };

@@ -62,6 +62,11 @@ impl Shard {
     }
 }
 
+/// The process of a client that a fault kills.
+pub(super) fn victim() -> anyhow::Result<Exit> {
+    runtime()?.block_on(crate::victim::Victim::serve()).map(|()| Exit::Done)
+}
+
 /// Orders from standard input; the channel closes with it. The thread that reads ends with the input, at the
 /// latest with the process.
 fn orders() -> mpsc::Receiver<Order> {

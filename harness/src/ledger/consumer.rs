@@ -1,8 +1,11 @@
 //! What one consumer saw.
 
+use queuebench_system::queue::Position;
 use serde::{Deserialize, Serialize};
 
 use super::SeqSet;
+use super::log_view::LogView;
+use crate::envelope::Envelope;
 
 /// Receipts of one consumer.
 #[derive(Debug, Serialize, Deserialize)]
@@ -18,6 +21,8 @@ pub struct ConsumerLedger {
     /// Of these, redelivered ones.
     #[serde(default)]
     reordered_redelivered: u64,
+    #[serde(default)]
+    pub(super) log: LogView,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -43,7 +48,16 @@ impl ConsumerLedger {
         let producers = (0..producers)
             .map(|producer| FromProducer { next_by_key: vec![0; keys(producer)], ..FromProducer::default() })
             .collect();
-        Self { group, topic, producers, corrupted: 0, stray: 0, reordered: 0, reordered_redelivered: 0 }
+        Self {
+            group,
+            topic,
+            producers,
+            corrupted: 0,
+            stray: 0,
+            reordered: 0,
+            reordered_redelivered: 0,
+            log: LogView::default(),
+        }
     }
 
     /// A whole message of this trial; true at its first receipt. A repeated receipt counts as duplicated, not
@@ -76,6 +90,11 @@ impl ConsumerLedger {
             *next = sequence + 1;
         }
         true
+    }
+
+    /// The subject is a log, and had this message at `position`.
+    pub(crate) fn read_at(&mut self, position: Position, message: &Envelope, is_redelivered: bool) {
+        self.log.read(position, message.producer, message.sequence, is_redelivered);
     }
 
     /// A message whose checksum is wrong.

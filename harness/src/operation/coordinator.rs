@@ -23,7 +23,7 @@ struct WorkerPool<L> {
 }
 
 impl<L> WorkerPool<L> {
-    /// Where the trial stands; the rate is for whoever knows the time between.
+    /// Where the trial stands; the caller computes the rate.
     fn totals(&self, origin: Nanos) -> Snapshot {
         Snapshot {
             elapsed_s: clock::seconds(clock::now().saturating_sub(origin)),

@@ -27,7 +27,7 @@ pub struct Fault {
     pub duration: Option<Span>,
 }
 
-/// What is done to a server. Serde reads and writes the word alone.
+/// What is done to a server or a client. Serde reads and writes the word alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FaultKind {
@@ -58,6 +58,10 @@ pub enum FaultKind {
     PowerCut,
     /// The same, but some of the unflushed sectors survive.
     TornPowerCut,
+    /// One more consumer joins the first group and is killed before it acknowledges what it took.
+    KillConsumer,
+    /// One more producer connects and is killed while it publishes.
+    KillProducer,
 }
 
 impl FaultKind {
@@ -77,6 +81,8 @@ impl FaultKind {
             Self::FailingDisk => "failing-disk",
             Self::PowerCut => "power-cut",
             Self::TornPowerCut => "torn-power-cut",
+            Self::KillConsumer => "kill-consumer",
+            Self::KillProducer => "kill-producer",
         }
     }
 
@@ -103,9 +109,14 @@ impl FaultKind {
         matches!(self, Self::PowerCut | Self::TornPowerCut)
     }
 
-    /// A restart takes as long as the server does; all other faults last as long as the profile says.
+    pub(crate) fn hits_client(self) -> bool {
+        matches!(self, Self::KillConsumer | Self::KillProducer)
+    }
+
+    /// A restart takes as long as the server does, and a killed client stays dead. Other faults last as long as the
+    /// profile says.
     pub(crate) fn has_duration(self) -> bool {
-        !matches!(self, Self::Restart | Self::RollingRestart)
+        !matches!(self, Self::Restart | Self::RollingRestart) && !self.hits_client()
     }
 }
 
@@ -180,13 +191,16 @@ impl<'de> Deserialize<'de> for FaultTarget {
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.kind.hits_client() {
+            return f.write_str(self.kind.name());
+        }
         write!(f, "{} {}", self.kind.name(), self.target.unwrap_or(FaultTarget::All).name())?;
         self.duration.map_or(Ok(()), |duration| write!(f, " for {duration}"))
     }
 }
 
 impl Fault {
-    /// Whether it is meant for this server, whoever leads.
+    /// Whether it is meant for this server, whichever member leads.
     pub fn hits(&self, server: Server) -> bool {
         self.member().is_none() && self.victims(server, if server.has_members() { 3 } else { 1 }) > 0
     }
@@ -194,7 +208,7 @@ impl Fault {
     /// How many it hits of `count` such servers. A server that is alone leads, and has no links.
     pub(crate) fn victims(&self, server: Server, count: usize) -> usize {
         match self.target.unwrap_or(FaultTarget::All) {
-            _ if count == 1 && self.kind.of_links().is_some() => 0,
+            _ if self.kind.hits_client() || count == 1 && self.kind.of_links().is_some() => 0,
             FaultTarget::Server(named) if named != server => 0,
             FaultTarget::Server(_) | FaultTarget::All => count,
             FaultTarget::Leader | FaultTarget::Random => 1,

@@ -1,4 +1,4 @@
-//! Users: who sends a record, thinks, and sends the next, instead of the plan's slots.
+//! Users: each sends a record, thinks, and sends the next, instead of the plan's slots.
 
 use std::time::Duration;
 

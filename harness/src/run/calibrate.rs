@@ -5,7 +5,7 @@ use std::path::Path;
 use queuebench_reports::record::Calibration;
 use tokio_util::sync::CancellationToken;
 
-use super::shards::{Around, perform};
+use super::shards::{TrialContext, perform};
 use super::timeline::Timeline;
 use crate::profile::{MessageIds, Profile};
 use crate::shard::ShardSpec;
@@ -53,7 +53,7 @@ pub(super) async fn calibrate(
         embedded: true,
     };
     let scratch = folder.join("shards").join("calibration");
-    let around = Around {
+    let around = TrialContext {
         bar: &ui.hidden(),
         pids: &Vec::<i32>::new,
         tasks: None,

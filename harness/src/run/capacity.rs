@@ -62,7 +62,7 @@ const SEARCHING_SHARE: f64 = 0.75;
 const FAILURES_MAX: u32 = 2;
 
 /// One subject's search.
-struct Seeker {
+struct SubjectSearch {
     search: Search,
     probes: Vec<Probe>,
     /// Trials at the rate that is being confirmed; of a search that finds none, the trial at the lowest rate.
@@ -81,10 +81,11 @@ impl Work {
         stop: &CancellationToken,
     ) -> anyhow::Result<()> {
         let started = Instant::now();
-        let mut seekers: Vec<Seeker> = requests.iter().map(|_| Seeker::new(task.bounds)).collect();
+        let mut seekers: Vec<SubjectSearch> =
+            requests.iter().map(|_| SubjectSearch::new(task.bounds)).collect();
         let mut round = 0;
         let mut number = 0;
-        while seekers.iter().any(Seeker::is_searching) && !stop.is_cancelled() {
+        while seekers.iter().any(SubjectSearch::is_searching) && !stop.is_cancelled() {
             for position in 0..requests.len() {
                 let at = (position + round) % requests.len();
                 if started.elapsed() >= task.time_limit.mul_f64(SEARCHING_SHARE) {
@@ -133,7 +134,7 @@ impl Work {
     }
 }
 
-impl Seeker {
+impl SubjectSearch {
     fn new(bounds: Bounds) -> Self {
         Self {
             search: Search::new(bounds),
@@ -248,7 +249,7 @@ fn judge(
     (probe, verdict)
 }
 
-fn found(task: &CapacityTask, requests: &[SubjectRequest], seekers: &[Seeker]) -> CapacitySearch {
+fn found(task: &CapacityTask, requests: &[SubjectRequest], seekers: &[SubjectSearch]) -> CapacitySearch {
     CapacitySearch {
         slo: task.slo.iter().map(ToString::to_string).collect(),
         bounds_per_s: [task.bounds.floor_per_s(), task.bounds.to_per_s],

@@ -93,6 +93,7 @@ impl<'a> ServerSet<'a> {
                 sleep(wait).await;
                 all(servers().map(Running::restart)).await?;
             }
+            FaultKind::KillConsumer | FaultKind::KillProducer => had_effect = false,
             FaultKind::Pause => {
                 all(servers().map(Running::pause)).await?;
                 sleep(wait).await;

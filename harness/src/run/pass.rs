@@ -1,18 +1,21 @@
 //! One pass of a profile over one subject: what its process is told, and what it leaves.
 
 use anyhow::Context as _;
+use queuebench_reports::record;
+use queuebench_system::queue::Durability;
 
 use super::nodes::{NodeOptions, Nodes};
 use super::services::{Services, TaskWatch};
-use super::shards::{Around, Finished, perform};
+use super::shards::{Finished, TrialContext, perform};
 use super::timeline::Timeline;
 use super::{Servers, Work};
 use crate::cluster::ClusterConfig;
 use crate::plan::mix;
 use crate::profile::Profile;
 use crate::shard::ShardSpec;
-use crate::subject::{Endpoints, SubjectConfig, SubjectRequest, configure_at};
+use crate::subject::{Deployment, Endpoints, SubjectConfig, SubjectRequest, configure_at};
 use crate::ui::TrialBar;
+use crate::victim::Victim;
 use tokio_util::sync::CancellationToken;
 
 /// Which pass.
@@ -57,7 +60,10 @@ impl Work {
             stop.run_until_cancelled(set.until_in_sync()).await.transpose()?;
         }
         let seed = mix(self.spec.seed, pass.index.into());
-        let timeline = Timeline::new(&pass.profile.faults, sets, nodes.as_ref(), &name, seed);
+        let mut timeline = Timeline::new(&pass.profile.faults, sets, nodes.as_ref(), &name, seed);
+        if Victim::is_possible(request.backend) {
+            timeline.kill_clients(&pass.profile.faults, &Victim::new(spec.config.clone(), trial_id));
+        }
         let pids = || {
             let mut pids = servers.pids(request);
             pids.extend(services.iter().flat_map(Services::pids));
@@ -68,12 +74,16 @@ impl Work {
         let watched =
             pass.profile.judge_growth.then(|| services.as_ref().map(Services::watch_tasks)).flatten();
         let tasks = watched.as_ref().map(TaskWatch::count);
-        let around = Around { bar, pids: &pids, tasks, timeline: &timeline, stop };
+        let around = TrialContext { bar, pids: &pids, tasks, timeline: &timeline, stop };
         let mut finished = perform(&spec, shards, &scratch, &around).await;
-        if let Ok(Finished { result, .. }) = &mut finished
-            && timeline.exceeds(result.durability)
-        {
-            crate::ledger::allow_loss(&mut result.record.trial.delivery);
+        if let Ok(Finished { result, .. }) = &mut finished {
+            // A pipeline's client cannot see the queue behind the gateway.
+            if services.is_some() && Deployment::of(request).usual_durability() == Durability::NodeLoss {
+                result.durability = record::Durability::NodeLoss;
+            }
+            if timeline.exceeds(result.durability) {
+                crate::ledger::allow_loss(&mut result.record.trial.delivery);
+            }
         }
         drop(watched);
         // Services and nodes end in order also when the trial failed.

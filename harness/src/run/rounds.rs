@@ -9,13 +9,23 @@ use queuebench_reports::statistics::{TRIALS_MIN, summarize};
 use tokio_util::sync::CancellationToken;
 
 use super::pass::Pass;
-use super::{Servers, Work};
+use super::{STOP_DEADLINE, Servers, Work};
 use crate::profile::Profile;
 use crate::subject::SubjectRequest;
 use crate::ui::Ui;
 
 /// However much time there is, no comparison gets more trials.
 const ROUNDS_MAX: u32 = 100;
+
+/// A trial's place in the run.
+struct Turn {
+    /// The subject's place in the record.
+    at: usize,
+    round: u32,
+    /// Among the `of` trials of the round.
+    position: usize,
+    of: usize,
+}
 
 impl Work {
     pub(super) async fn rounds(
@@ -50,7 +60,7 @@ impl Work {
             }
             let names: Vec<&str> = open.iter().map(|one| one.what.as_str()).collect();
             ui.say(&format!("not decided yet: {}; {} s are left", names.join("; "), left.as_secs()));
-            // Who is told apart from all others needs no more trials.
+            // A subject that is told apart from all others needs no more trials.
             places.retain(|place| open.iter().any(|one| one.subjects.contains(place)));
         }
         Ok(())
@@ -67,35 +77,71 @@ impl Work {
         stop: &CancellationToken,
     ) -> anyhow::Result<()> {
         for position in 0..places.len() {
-            if stop.is_cancelled() {
-                return Ok(());
-            }
             let at = places[(position + round as usize) % places.len()];
-            let request = &requests[at];
-            let rounds = Some(self.spec.profile.trials).filter(|trials| *trials != Profile::AUTO_TRIALS);
-            // Nobody knows yet how many it will take.
-            let total = rounds.map_or(0, |rounds| rounds as usize * places.len());
-            let number = round as usize * places.len() + position + 1;
-            let bar = ui.trial(&request.name, round + 1, number, total, self.spec.profile.planned_duration());
-            let position = u32::try_from(position)?;
-            let pass = Pass { label: round.to_string(), index: round, position, profile: &self.spec.profile };
-            match self.pass(request, &pass, servers, &bar, stop).await {
-                Ok(finished) => {
-                    let trial = &finished.result.record.trial;
-                    bar.finish(trial);
-                    // What was interrupted while it warmed up proves nothing.
-                    if trial.phases.iter().any(|phase| phase.measured) {
-                        self.take(at, finished);
-                    }
-                }
-                Err(failure) => {
-                    bar.fail(&format!("{failure:#}"));
-                    self.failures.push(format!("{} trial {}: {failure:#}", request.name, round + 1));
-                }
-            }
-            self.save()?;
+            let turn = Turn { at, round, position, of: places.len() };
+            self.trial(&requests[at], turn, servers, ui, stop).await?;
         }
         Ok(())
+    }
+
+    /// A single round in which only one subject's servers run at a time. A server that recovers from a broken disk
+    /// needs the cores that dozens of idle ones would take.
+    pub(super) async fn one_at_a_time(
+        &mut self,
+        wanted: &[SubjectRequest],
+        servers: &mut Servers,
+        ui: &Ui,
+        stop: &CancellationToken,
+    ) -> anyhow::Result<()> {
+        self.calibrate(ui, stop).await;
+        for (position, one) in wanted.chunks(1).enumerate() {
+            if stop.is_cancelled() || !self.missing.is_empty() {
+                break;
+            }
+            let at = self.record.subjects.len();
+            if let Some(request) = self.start_subjects(one, servers, ui, stop).await?.first() {
+                self.warm_up(at, request, servers, ui, stop).await;
+                self.trial(request, Turn { at, round: 0, position, of: wanted.len() }, servers, ui, stop)
+                    .await?;
+            }
+            servers.stop(STOP_DEADLINE, ui).await;
+        }
+        Ok(())
+    }
+
+    async fn trial(
+        &mut self,
+        request: &SubjectRequest,
+        Turn { at, round, position, of }: Turn,
+        servers: &Servers,
+        ui: &Ui,
+        stop: &CancellationToken,
+    ) -> anyhow::Result<()> {
+        if stop.is_cancelled() {
+            return Ok(());
+        }
+        let rounds = Some(self.spec.profile.trials).filter(|trials| *trials != Profile::AUTO_TRIALS);
+        // Nobody knows yet how many it will take.
+        let total = rounds.map_or(0, |rounds| rounds as usize * of);
+        let number = round as usize * of + position + 1;
+        let bar = ui.trial(&request.name, round + 1, number, total, self.spec.profile.planned_duration());
+        let position = u32::try_from(position)?;
+        let pass = Pass { label: round.to_string(), index: round, position, profile: &self.spec.profile };
+        match self.pass(request, &pass, servers, &bar, stop).await {
+            Ok(finished) => {
+                let trial = &finished.result.record.trial;
+                bar.finish(trial);
+                // What was interrupted while it warmed up proves nothing.
+                if trial.phases.iter().any(|phase| phase.measured) {
+                    self.take(at, finished);
+                }
+            }
+            Err(failure) => {
+                bar.fail(&format!("{failure:#}"));
+                self.failures.push(format!("{} trial {}: {failure:#}", request.name, round + 1));
+            }
+        }
+        self.save()
     }
 
     fn open_questions(&self) -> Vec<Undecided> {

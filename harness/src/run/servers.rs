@@ -27,6 +27,8 @@ pub(super) struct Servers {
     run_label: String,
     logs: PathBuf,
     running: Vec<Entry>,
+    /// Every kind that was ever started. The first server of a kind gets its plain name, also for its log.
+    named: Vec<containers::Server>,
 }
 
 /// One server, or why it is not there.
@@ -68,6 +70,7 @@ impl Servers {
             run_label: run_label.to_owned(),
             logs: folder.join("logs"),
             running: Vec::new(),
+            named: Vec::new(),
         }
     }
 
@@ -126,6 +129,7 @@ impl Servers {
                 let server =
                     Box::pin(self.start(backend, &deployment, &request.plain_name(), ui, stop)).await;
                 self.running.push(Entry { backend, deployment, server });
+                self.named.push(backend);
             }
             if let Some(Err(reason)) = self.find(backend, request) {
                 return Err(reason.clone());
@@ -162,7 +166,7 @@ impl Servers {
             None => replicas.into(),
         };
         let flushed = if durability == Durability::PowerLoss { "-flushed" } else { "" };
-        let is_first = !self.running.iter().any(|entry| entry.backend == backend);
+        let is_first = !self.named.contains(&backend);
         let options = containers::StartOptions {
             // A server that somebody else runs is there or is not; ours has to start first, and replicas share the cores.
             time_limit: if external.is_some() { EXTERNAL_LIMIT } else { given.time_limit * replicas.into() },
@@ -289,8 +293,8 @@ impl Servers {
     }
 
     /// Stops all of them.
-    pub(super) async fn stop(self, deadline: Duration, ui: &Ui) {
-        for entry in self.running {
+    pub(super) async fn stop(&mut self, deadline: Duration, ui: &Ui) {
+        for entry in self.running.drain(..) {
             let stopped = match entry.server {
                 Ok(Started::One(server)) if server.provisioner() != containers::Provisioner::External => {
                     server.stop(deadline).await

@@ -199,13 +199,14 @@ fn processor_env(
         let server = endpoints.of(Server::Nats).next().context("no NATS server was started")?;
         // An address is the only place where the processor looks for a log-in.
         let auth = server.external_access().and_then(|external| external.credentials.nats_auth());
-        let address = server.address();
+        let address = &endpoints.addresses(Server::Nats);
         env.insert("NATS_URL", auth.map_or_else(|| address.to_owned(), |auth| with_login(address, &auth)));
+        env.insert("NATS_REPLICAS", endpoints.of(Server::Nats).count().to_string());
         env.insert("NATS_STREAM", name.to_owned());
     }
     if matches!(config.queue, Backend::Kafka | Backend::Composite) {
         let server = endpoints.of(Server::Kafka).next().context("no Kafka broker was started")?;
-        env.insert("KAFKA_BROKERS", server.address().to_owned());
+        env.insert("KAFKA_BROKERS", endpoints.addresses(Server::Kafka));
         if server.external_access().is_none() {
             // A log-in that the environment has for another broker is none of ours.
             env.extend(KAFKA_LOGIN.map(|name| (name, String::new())));

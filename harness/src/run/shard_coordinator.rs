@@ -1,7 +1,7 @@
-//! Who gives the shards of one trial their cues: which phase begins when, and when the trial is over.
+//! Coordinates the shards of one trial: which phase begins when, and when the trial is over.
 //!
 //! A shard knows only its own part: another one's consumers may receive what it sent. So between phases and at
-//! the end the shards wait for orders, and whoever sees all of them decides. Pure: it is told of events and of
+//! the end the shards wait for orders, and the coordinator decides. Pure: it is told of events and of
 //! the time, and answers with orders.
 
 use std::time::{Duration, Instant};

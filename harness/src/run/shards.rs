@@ -31,7 +31,7 @@ pub(super) struct Finished {
 }
 
 /// What happens around the shards while they work.
-pub(super) struct Around<'a> {
+pub(super) struct TrialContext<'a> {
     pub(super) bar: &'a TrialBar,
     /// The subject's processes; asked again while faults change them.
     pub(super) pids: &'a dyn Fn() -> Vec<i32>,
@@ -66,9 +66,9 @@ pub(super) async fn perform(
     spec: &ShardSpec,
     of: u16,
     out: &Path,
-    around: &Around<'_>,
+    around: &TrialContext<'_>,
 ) -> anyhow::Result<Finished> {
-    let &Around { bar, pids, ref tasks, timeline, stop } = around;
+    let &TrialContext { bar, pids, ref tasks, timeline, stop } = around;
     let (tell, mut events) = mpsc::channel::<ShardEvent>(EVENTS_MAX);
     let shard = |index| ShardProcess::start(spec, Shard { index, of }, out, tell.clone());
     // The first one creates what the trial needs on the servers; the others find it there.

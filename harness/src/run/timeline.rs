@@ -20,11 +20,13 @@ use crate::clock::{self, Nanos};
 use crate::plan::mix;
 use crate::profile::{Fault, FaultKind, FaultTarget};
 use crate::ui::TrialBar;
+use crate::victim::Victim;
 
 /// The faults of one trial.
 #[derive(Default)]
 pub(super) struct Timeline<'a> {
     acts: Vec<(Fault, ServerSet<'a>)>,
+    client_kills: Vec<(Fault, Victim)>,
     /// Of a coordination cluster, whose reaction to a death is watched.
     nodes: Option<&'a Nodes>,
     /// The name of the trial's queue, whose leader a fault may be meant for.
@@ -54,6 +56,8 @@ pub(super) enum Cause {
     OutOfSync(#[from] Box<StartError>),
     #[error("the power cut failed: {0}")]
     Disk(#[from] std::io::Error),
+    #[error("the client that was to be killed did not get to work: {0:#}")]
+    Victim(anyhow::Error),
     #[error("no member told within {LEADER_LIMIT:?} who leads")]
     NoLeader,
     #[error("the {0} had no effect: nothing was written or sent while it lasted")]
@@ -78,8 +82,14 @@ impl<'a> Timeline<'a> {
         Self { acts, nodes, queue, seed, turns, ..Self::default() }
     }
 
+    /// Adds those of `faults` that hit a client.
+    pub(super) fn kill_clients(&mut self, faults: &[Fault], victim: &Victim) {
+        let kills = faults.iter().filter(|fault| fault.kind.hits_client());
+        self.client_kills.extend(kills.map(|fault| (*fault, victim.clone())));
+    }
+
     pub(super) fn is_empty(&self) -> bool {
-        self.acts.is_empty()
+        self.acts.is_empty() && self.client_kills.is_empty()
     }
 
     /// Whether a power cut takes more than a subject of this class promises to survive.
@@ -96,12 +106,17 @@ impl<'a> Timeline<'a> {
     pub(super) async fn play(&self, origin: Nanos, bar: &TrialBar) -> Result<(), TimelineError> {
         // As in production, the server and its queue are on the disk long before the power fails.
         self.acts.iter().flat_map(|(_, set)| set.members()).filter_map(Running::disk).for_each(Disk::sync);
-        let all = join_all(self.acts.iter().map(async |(fault, set)| {
-            let done = self.act(*fault, *set, origin, bar).await;
-            done.map_err(|cause| TimelineError { at_s: fault.at.0.as_secs_f64(), cause })
-        }));
+        let failed = |fault: Fault| move |cause| TimelineError { at_s: fault.at.0.as_secs_f64(), cause };
+        let servers = self
+            .acts
+            .iter()
+            .map(async |(fault, set)| self.act(*fault, *set, origin, bar).await.map_err(failed(*fault)));
+        let clients = self.client_kills.iter().map(async |(fault, victim)| {
+            self.kill_client(*fault, victim, origin, bar).await.map_err(failed(*fault))
+        });
         // All have ended before the first failure is told, so none is left half done.
-        all.await.into_iter().collect()
+        let (servers, clients) = tokio::join!(join_all(servers), join_all(clients));
+        servers.into_iter().chain(clients).collect()
     }
 
     /// The trial is over: what was begun is undone at its time, and what was not fails.
@@ -127,7 +142,7 @@ impl<'a> Timeline<'a> {
     ) -> Result<(), Cause> {
         let (at, server) = (clock::nanos(fault.at.0), set.server().name());
         let due = async {
-            tokio::time::sleep(Duration::from_nanos((origin + at).saturating_sub(clock::now()))).await;
+            sleep_until(origin + at).await;
             self.turns[&set.server()].lock().await
         };
         let too_late = Cause::TooLate { kind: fault.kind.name(), target: server };
@@ -156,6 +171,25 @@ impl<'a> Timeline<'a> {
         Ok(())
     }
 
+    async fn kill_client(
+        &self,
+        fault: Fault,
+        victim: &Victim,
+        origin: Nanos,
+        bar: &TrialBar,
+    ) -> Result<(), Cause> {
+        let at_work = async {
+            sleep_until(origin + clock::nanos(fault.at.0)).await;
+            victim.start(fault.kind).await.map_err(Cause::Victim)
+        };
+        let too_late = Cause::TooLate { kind: fault.kind.name(), target: "a client" };
+        let process = self.over.run_until_cancelled(at_work).await.ok_or(too_late)??;
+        let place = self.begin(fault, "client", origin, bar);
+        drop(process);
+        self.done.lock()[place].end_s = Some(since_s(origin));
+        Ok(())
+    }
+
     /// Notes that a fault begins now; gives its place among those noted.
     fn begin(&self, fault: Fault, target: &str, origin: Nanos, bar: &TrialBar) -> usize {
         let start_s = since_s(origin);
@@ -175,6 +209,10 @@ impl<'a> Timeline<'a> {
         self.done.lock()[place].end_s = Some(end_s);
         bar.remark(&format!("{target} answers again at {end_s:.1} s"));
     }
+}
+
+async fn sleep_until(at: Nanos) {
+    tokio::time::sleep(Duration::from_nanos(at.saturating_sub(clock::now()))).await;
 }
 
 fn since_s(origin: Nanos) -> f64 {

@@ -16,32 +16,31 @@ use crate::subject::SubjectRequest;
 use crate::ui::Ui;
 use crate::units::Span;
 
-/// Longest phase of a pass.
-const PHASE_MAX: Duration = Duration::from_secs(1);
-/// A figure still falls while a pass stays below this share of the lowest before.
+/// The phases of a pass share this time. In a shorter pass the new topic's first moments would decide the p95.
+const PASS: Duration = Duration::from_secs(3);
+/// However many phases there are, each may take this long.
+const PHASE: Duration = Duration::from_secs(1);
+/// A figure has fallen when it is below this share of its level after the last fall.
 const FALLING: f64 = 0.9;
 /// Passes in a row without a fall, after which it has settled.
-const STILL: u32 = 2;
+const STILL: u32 = 3;
 
 /// Whether a subject has stopped getting faster.
 #[derive(Debug, Default)]
 struct Settling {
-    /// Lowest response time and CPU per message so far.
-    lowest: Option<[f64; 2]>,
+    /// Response time and CPU per message after their last fall. Small steps add up against them.
+    levels: Option<[f64; 2]>,
     still: u32,
 }
 
 impl Settling {
     /// Takes the figures of another pass.
     fn tell(&mut self, figures: [f64; 2]) {
-        let Some(lowest) = &mut self.lowest else {
-            self.lowest = Some(figures);
-            return;
-        };
-        let falls = figures.iter().zip(&*lowest).any(|(now, before)| *now < FALLING * before);
-        self.still = if falls { 0 } else { self.still + 1 };
-        for (lowest, now) in lowest.iter_mut().zip(figures) {
-            *lowest = lowest.min(now);
+        self.still += 1;
+        for (level, now) in self.levels.get_or_insert([f64::INFINITY; 2]).iter_mut().zip(figures) {
+            if now < FALLING * *level {
+                (*level, self.still) = (now, 0);
+            }
         }
     }
 
@@ -51,34 +50,20 @@ impl Settling {
 }
 
 impl Work {
-    /// Warms every subject that keeps its servers between trials.
+    /// Warms the subject at this place of the record, if it keeps its servers between trials.
     pub(super) async fn warm_up(
         &mut self,
-        requests: &[SubjectRequest],
+        at: usize,
+        request: &SubjectRequest,
         servers: &Servers,
         ui: &Ui,
         stop: &CancellationToken,
     ) {
         let limit = self.spec.profile.warm_up_limit();
-        let Some(profile) = warm_up_profile(&self.spec.profile).filter(|_| !limit.is_zero()) else { return };
-        for (at, request) in requests.iter().enumerate() {
-            if !request.backend.servers().is_empty() && !stop.is_cancelled() {
-                self.warm(at, request, &profile, limit, servers, ui, stop).await;
-            }
+        if limit.is_zero() || request.backend.servers().is_empty() || stop.is_cancelled() {
+            return;
         }
-    }
-
-    #[expect(clippy::too_many_arguments, reason = "what a pass needs, and whose it is")]
-    async fn warm(
-        &mut self,
-        at: usize,
-        request: &SubjectRequest,
-        profile: &Profile,
-        limit: Duration,
-        servers: &Servers,
-        ui: &Ui,
-        stop: &CancellationToken,
-    ) {
+        let Some(profile) = &warm_up_profile(&self.spec.profile) else { return };
         let bar = ui.work(format!("{}, warming up", request.name), limit);
         let begun = Instant::now();
         let mut settling = Settling::default();
@@ -103,14 +88,14 @@ impl Work {
             passes += 1;
         }
         let took_s = begun.elapsed().as_secs_f64();
-        let state = if settling.is_settled() { "settled" } else { "still getting faster" };
+        let state = if settling.is_settled() { "settled" } else { "not settled" };
         bar.end(&format!("{state} after {took_s:.0} s of load"));
         let subject = &mut self.record.subjects[at];
         let took = (took_s * 10.0).round() / 10.0;
         subject.settings.insert("harness.warm_up_s".to_owned(), took.into());
         subject.settings.insert("harness.warm_up_settled".to_owned(), settling.is_settled().into());
         // Passes that were over at once, in a short test, say nothing either way.
-        if !settling.is_settled() && passes > STILL && !stop.is_cancelled() {
+        if !settling.is_settled() && passes >= STILL && settling.still == 0 && !stop.is_cancelled() {
             self.record.warnings.push(Warning {
                 code: "not-warm".to_owned(),
                 subject: Some(request.name.clone()),
@@ -135,6 +120,8 @@ fn figures(trial: &Trial) -> [f64; 2] {
 
 /// The measured phases in short, at rates that stay the same; `None` where none can be shortened so.
 fn warm_up_profile(base: &Profile) -> Option<Profile> {
+    let measured = base.phases.iter().filter(|phase| phase.measured).count();
+    let longest = PASS.checked_div(u32::try_from(measured).ok()?)?.max(PHASE);
     let steady = |phase: &Phase| -> Option<Phase> {
         let rate = match &phase.rate {
             None if phase.model == Model::Closed => None,
@@ -146,7 +133,7 @@ fn warm_up_profile(base: &Profile) -> Option<Profile> {
         };
         Some(Phase {
             rate: rate.map(RateShape::Constant),
-            duration: Span(phase.duration.0.min(PHASE_MAX)),
+            duration: Span(phase.duration.0.min(longest)),
             consumers: Consumers::Running,
             ..phase.clone()
         })
@@ -172,8 +159,9 @@ mod tests {
 
     #[test]
     fn it_is_warm_when_it_stops_getting_faster() {
-        assert_eq!(passes_until_settled(&[1.0, 0.98, 1.05]), 3);
-        assert_eq!(passes_until_settled(&[56.0, 40.0, 22.0, 10.0, 3.0, 2.9, 2.8]), 7);
+        assert_eq!(passes_until_settled(&[1.0, 0.98, 1.05, 1.0]), 4);
+        assert_eq!(passes_until_settled(&[100.0, 94.0, 88.0, 83.0, 78.0]), usize::MAX, "small steps add up");
+        assert_eq!(passes_until_settled(&[56.0, 40.0, 22.0, 10.0, 3.0, 2.9, 2.8, 2.9]), 8);
         assert_eq!(passes_until_settled(&[56.0, 40.0, 45.0, 22.0]), usize::MAX, "one slow pass is no end");
     }
 

@@ -128,7 +128,7 @@ impl<C: Client> StoreWorker<C> {
     }
 
     /// Sets a hot key if it still holds what was last seen of it. A conflict is an answer like another; what
-    /// is there instead is read by whoever comes next.
+    /// is there instead is read by the next operation.
     async fn cas(&self, operation: Operation, key: u32) -> Result<Answer, Failure> {
         let lane = operation.lane;
         let known = self.known.borrow().get(&key).copied();

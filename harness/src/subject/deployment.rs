@@ -51,7 +51,7 @@ impl Deployment {
     }
 
     /// The class where nobody asks for one.
-    pub(super) fn usual_durability(&self) -> Durability {
+    pub(crate) fn usual_durability(&self) -> Durability {
         if self.replicas >= REPLICAS_FOR_NODE_LOSS { Durability::NodeLoss } else { Durability::ProcessCrash }
     }
 

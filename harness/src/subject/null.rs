@@ -174,7 +174,7 @@ impl Group {
                 }
                 Ok(None)
             }
-            // Made under the lock: whoever makes room afterwards is heard.
+            // Made under the lock: a consumer that makes room afterwards is heard.
             Offered::Full(NullDelivery(message)) => Ok(Some((message, self.emptied.notified()))),
             Offered::Closed => Err(PublishError::Closed),
         }

@@ -31,7 +31,7 @@ mod response;
 pub use client::PipelinePublisher;
 pub(crate) use client::get;
 #[cfg(feature = "journeys")]
-pub(crate) use door::{Answer, Door, PATH};
+pub(crate) use door::{Answer, GatewayAccess, PATH};
 pub use feed::{PipelineDelivery, PipelineSubscriber};
 use ids::Ids;
 
@@ -148,9 +148,9 @@ impl Pipeline {
 
     /// Its front door, for users who bring their own client; `None` where `queue` is no pipeline.
     #[cfg(feature = "journeys")]
-    pub(crate) fn door_of<Q: Queue>(queue: &Q) -> Option<Door> {
+    pub(crate) fn door_of<Q: Queue>(queue: &Q) -> Option<GatewayAccess> {
         let pipeline = (queue as &dyn std::any::Any).downcast_ref::<Self>()?;
-        Some(Door {
+        Some(GatewayAccess {
             url: format!("http://{}", pipeline.config.gateway),
             timeout: Duration::from_millis(pipeline.config.timeout_ms),
             ids: Arc::clone(&pipeline.ids),

@@ -39,6 +39,11 @@ impl<'a> Endpoints<'a> {
     pub(crate) fn of(&self, server: Server) -> impl Iterator<Item = &'a Running> {
         self.running.iter().copied().filter(move |running| running.backend() == server)
     }
+
+    /// Their addresses, as clients take a list.
+    pub(crate) fn addresses(&self, server: Server) -> String {
+        self.of(server).map(Running::address).collect::<Vec<_>>().join(",")
+    }
 }
 
 /// Stands for the address of a server's figures until it runs.
@@ -79,6 +84,12 @@ pub(crate) fn configure_at(
         return configure_cluster(request, profile, name);
     }
     if let Some(queue) = request.backend.of_pipeline() {
+        // The processor takes a foreign stream or topic as it finds it, so nothing would prove the replicas.
+        let is_foreign = !endpoints.external.is_empty()
+            || endpoints.running.iter().any(|it| it.external_access().is_some());
+        if deployment.replicas > 1 && is_foreign {
+            return Err(source.refuse("a pipeline has replicas only on servers that the run starts"));
+        }
         return pipeline(request, profile, queue);
     }
     let place = Place {
@@ -129,7 +140,7 @@ fn queue(backend: Backend, endpoints: &Endpoints<'_>, place: Place<'_>) -> Optio
             server.filter(|server| !endpoints.external.contains(server)).map(|_| MONITORING_TO_COME.into())
         }
     };
-    let address = running.iter().map(|running| running.address()).collect::<Vec<_>>().join(",");
+    let address = server.map(|server| endpoints.addresses(server)).unwrap_or_default();
     let address = Some(address.as_str()).filter(|address| !address.is_empty());
     QueueConfig::fresh(backend.name(), &Place { address, monitoring: monitoring.as_deref(), ..place })
 }
@@ -138,7 +149,11 @@ fn queue(backend: Backend, endpoints: &Endpoints<'_>, place: Place<'_>) -> Optio
 fn pipeline(request: &SubjectRequest, profile: &Profile, queue: Backend) -> Result<Value, SettingsError> {
     let source = Source { request, profile };
     let refuse = |reason: String| source.refuse(reason);
-    let promised = if queue == Backend::Memory { Durability::Volatile } else { Durability::ProcessCrash };
+    let promised = if queue == Backend::Memory {
+        Durability::Volatile
+    } else {
+        Deployment::of(request).usual_durability()
+    };
     if request.durability.is_some_and(|wanted| wanted != promised) {
         return Err(refuse(format!("what {} acknowledges survives {promised:?}", request.backend)));
     }

@@ -2,7 +2,7 @@
 //!
 //! A message is three byte ranges: id, key and payload. They are cut from one block in one go, before any of
 //! them is handed out: the count of references to the block is then touched by the sender once per block and
-//! otherwise only by whoever drops the messages, so the two do not fight over its cache line at every message
+//! otherwise only by the thread that drops the messages, so the two do not fight over its cache line at every message
 //! (it cost a fifth of the sender's time). A message costs no allocation of its own, unless it is large.
 
 use bytes::BytesMut;
@@ -72,7 +72,7 @@ impl Blocks {
     fn refill(&mut self, needed: Lengths) {
         self.lengths = self.lengths.longest(needed);
         let count = (BLOCK_BYTES / self.lengths.total().max(1)).clamp(1, 1_024);
-        // Written to at once: the memory was last read by whoever consumed its messages, and taking a cache line
+        // Written to at once: the memory was last read by the thread that consumed its messages, and taking a cache line
         // back from another core for each new message costs a third of the rate.
         let mut block = BytesMut::zeroed(count * self.lengths.total());
         self.pieces.clear();

@@ -76,8 +76,9 @@ pub(super) fn start<Q: Queue>(
 
 /// A Kafka cluster knows groups by name alone, whatever their topics are. Another trial's, another topic's or
 /// somebody else's consumers in the same one would only wait for each other.
-pub(super) fn group_name(trial: &TrialSpec, topic: u16, group: u16) -> String {
-    format!("qb-{:016x}-topic-{}-group-{group}", trial.trial_id, trial.first_topic + topic)
+pub(crate) fn subscription(trial_id: u64, topic: u16, group: u16) -> SubscribeOptions {
+    let group = format!("qb-{trial_id:016x}-topic-{topic}-group-{group}");
+    SubscribeOptions { group, prefetch: PREFETCH, acknowledge: Acknowledge::Explicit }
 }
 
 async fn work<Q: Queue>(
@@ -87,11 +88,7 @@ async fn work<Q: Queue>(
     received: Arc<Progress>,
     ready: Answer,
 ) -> Result<ConsumerResult, TrialError> {
-    let options = SubscribeOptions {
-        group: group_name(&trial, spec.topic, spec.group),
-        prefetch: PREFETCH,
-        acknowledge: Acknowledge::Explicit,
-    };
+    let options = subscription(trial.trial_id, trial.first_topic + spec.topic, spec.group);
     let ConsumerSpec {
         group, index, mut ledger, mut recorder, mut paused, absent, stop, last_received, ..
     } = spec;
@@ -114,6 +111,8 @@ async fn work<Q: Queue>(
     };
     let _ = ready.map(|ready| ready.send(Ok(())));
     let mut batch = Vec::with_capacity(BATCH);
+    // Positions cost time and memory, and a log has no cause to change without a fault.
+    let follows_log = !trial.profile.faults.is_empty();
     let mut failed_acks = 0;
     let mut since_yield = 0;
     let mut stopped = pin!(stop.cancelled());
@@ -161,6 +160,9 @@ async fn work<Q: Queue>(
                 match Envelope::open(&delivery.message().payload, trial.trial_id) {
                     Received::Whole(envelope) => {
                         let Envelope { producer, key, sequence, .. } = envelope;
+                        if follows_log && let Some(position) = delivery.position() {
+                            ledger.read_at(position, &envelope, delivery.redelivered());
+                        }
                         if ledger.receive(producer, key, sequence, || delivery.redelivered()) {
                             fresh += 1;
                             recorder.receive(usize::from(envelope.phase), envelope.due, now);

@@ -232,7 +232,8 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
             produced.map(|()| parity)
         };
         let parity = with_progress(work, || pool.totals(origin), &pool.halt, self.stop, events).await?;
-        if was_full {
+        // After a fault, producers may be waiting for the server rather than for room.
+        if was_full && profile.faults.is_empty() {
             let name = &phase.name;
             let text = format!(
                 "phase {name}: the queue was full and took no more until consumers received again; it needs room for \

@@ -100,7 +100,7 @@ impl InFlight {
         at.due.store(message.due, Ordering::Relaxed);
         at.sent.store(message.sent, Ordering::Relaxed);
         at.sequence.store(message.sequence, Ordering::Relaxed);
-        // Publishes the fields above to whoever reads the outcome.
+        // Publishes the fields above to the thread that reads the outcome.
         at.phase.store(u32::from(message.phase), Ordering::Release);
     }
 

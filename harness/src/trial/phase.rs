@@ -1,4 +1,4 @@
-//! How a coordinator opens a phase, watches it and ends it early, whoever makes the load.
+//! How a coordinator opens a phase, watches it and ends it early, for any kind of worker.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

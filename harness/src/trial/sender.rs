@@ -27,7 +27,7 @@ pub(super) struct Settlement {
     pub(super) progress: Progress,
     /// Response, 95th percentile of the last finished window; 0 before there is one.
     pub(super) recent_p95_ns: Arc<AtomicU64>,
-    /// Locked by whichever thread learns of an outcome; there is one at a time, so it does not contend. Whoever
+    /// Locked by whichever thread learns of an outcome; there is one at a time, so it does not contend. A thread that
     /// only wants to know where the trial stands has the counters above: a pacing thread may be waiting for this.
     pub(super) books: Mutex<Books>,
 }

@@ -213,7 +213,9 @@ fn every_topic_has_producers_groups_and_consumers_of_its_own() {
 #[test]
 fn a_consumer_group_is_of_one_topic_of_one_trial() {
     let ours = spec(OPEN);
-    let name = |spec: &TrialSpec, topic, group| consumer::group_name(spec, topic, group);
+    let name = |spec: &TrialSpec, topic: u16, group| {
+        subscription(spec.trial_id, spec.first_topic + topic, group).group
+    };
     assert_eq!(name(&ours, 0, 1), "qb-000000000000004d-topic-0-group-1");
     let second = TrialSpec { shard: Shard { index: 1, of: 2 }, ..ours.clone() };
     assert_eq!(

@@ -127,7 +127,7 @@ impl WorkerPool {
         self.producers.iter().map(|p| Progress::read(of(p))).sum()
     }
 
-    /// Where the trial stands; the rate is for whoever knows the time between.
+    /// Where the trial stands; the caller computes the rate.
     pub(super) fn totals(&self, origin: Nanos) -> Snapshot {
         Snapshot {
             elapsed_s: clock::seconds(clock::now().saturating_sub(origin)),

@@ -75,6 +75,32 @@ fn three_replicas_feel_a_slow_link_and_outlive_their_leader() {
 }
 
 #[test]
+fn what_a_killed_consumer_held_comes_again_after_the_ack_wait() {
+    if !nats_is_open() {
+        return;
+    }
+    let faults = "{ at = '500ms', kind = 'kill-consumer' }, { at = '1s', kind = 'kill-producer' }";
+    let (record, said) = run(faults, 5, "[subjects.nats]\nack_wait_ms = 2000");
+    let trial = &record["subjects"][0]["trials"][0];
+    assert_eq!(trial["delivery"]["received"], 1_000);
+    assert!(trial["delivery"]["stray"].as_u64() > Some(0), "the killed producer's messages: {said}");
+    assert!(trial["phases"][0]["end_to_end_us"]["max"].as_f64() > Some(1.9e6), "{said}");
+    assert!(said.contains("a consumer killed") && said.contains("a producer killed"), "{said}");
+}
+
+#[test]
+fn a_pipeline_over_three_replicas_outlives_their_leader() {
+    if !nats_is_open() {
+        return;
+    }
+    let fault = "{ at = '1s', kind = 'restart', target = 'leader' }";
+    let (record, _) = run(fault, 4, "[subjects.pipeline-nats]\nreplicas = 3");
+    assert_eq!(record["subjects"][0]["durability"], "node-loss");
+    let delivery = &record["subjects"][0]["trials"][0]["delivery"];
+    assert!(delivery["acknowledged"].as_u64() > Some(100) && delivery["lost"] == 0, "{delivery}");
+}
+
+#[test]
 fn a_dry_run_prints_the_timeline_and_starts_nothing() {
     let dir = scene(QUICK);
     let command = "compare queues --backends kafka,redis --replicas 3 --faults cut-leader --dry-run";

@@ -1,17 +1,18 @@
 //! A queue that lies, and counts its lies.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use queuebench::clock;
 use queuebench::subject::null::{Null, NullPublisher, NullSubscriber};
 use queuebench_system::message::Message;
 use queuebench_system::queue::{
-    Completions, DeliveryPromise, Depth, Durability, Outcome, Promise, PublishError, Publisher, Queue,
-    QueueError, Statistics, Submitted, SubscribeOptions, Token,
+    AckError, Completions, Delivery, DeliveryPromise, Depth, Durability, Outcome, Position, Promise,
+    PublishError, Publisher, Queue, QueueError, Statistics, Submitted, SubscribeError, SubscribeOptions,
+    Subscriber, Token,
 };
 use tokio::sync::Mutex;
 
@@ -36,9 +37,19 @@ pub(crate) enum Lie {
     Resurrect { every: u64 },
     /// Acknowledges before it has anything: the last `held` messages never leave its memory.
     AcknowledgeEarly { held: usize },
+    /// Forgets what it acknowledged in the last 200 ms before it is killed, half a second after its first message.
+    ForgetBeforeKill,
+    /// After [`FAILOVER`] messages the new leader delivers the `last` ones once more.
+    ReplayAfterFailover { last: u64 },
+    /// The old leader's `last` messages come after the first one of the new leader.
+    ReorderAfterFailover { last: u64 },
+    /// The new leader gives the positions of the `last` messages to new ones.
+    RewriteAfterFailover { last: u64 },
     /// Answers nothing in the first part of every period.
     Stall { period: Duration, length: Duration },
 }
+
+const FAILOVER: u64 = 10_000;
 
 /// Far more than a look at the counters takes.
 const LATE: Duration = Duration::from_millis(50);
@@ -67,6 +78,7 @@ pub(crate) struct LiarPublisher {
     lie: Lie,
     told: Arc<AtomicU64>,
     seen: Arc<AtomicU64>,
+    first: Arc<OnceLock<Instant>>,
     held: Arc<Mutex<VecDeque<Message>>>,
     /// Accepted and not yet answered.
     open: Arc<AtomicU64>,
@@ -75,7 +87,7 @@ pub(crate) struct LiarPublisher {
 
 impl Queue for Liar {
     type Publisher = LiarPublisher;
-    type Subscriber = NullSubscriber;
+    type Subscriber = Log<NullSubscriber>;
 
     fn backend(&self) -> &'static str {
         "liar"
@@ -103,14 +115,15 @@ impl Queue for Liar {
             lie: self.lie,
             told: Arc::clone(&self.told),
             seen: Arc::default(),
+            first: Arc::default(),
             held: Arc::default(),
             open,
             answers,
         })
     }
 
-    async fn subscriber(&self, options: SubscribeOptions) -> Result<NullSubscriber, QueueError> {
-        self.inner.subscriber(options).await
+    async fn subscriber(&self, options: SubscribeOptions) -> Result<Self::Subscriber, QueueError> {
+        self.inner.subscriber(options).await.map(Log)
     }
 
     async fn depth(&self) -> Result<Depth, QueueError> {
@@ -236,6 +249,27 @@ impl Publisher for LiarPublisher {
                     self.forward(first).await?;
                 }
             }
+            Lie::ForgetBeforeKill => match self.first.get_or_init(Instant::now).elapsed().as_millis() {
+                300..500 => drop(self.told.fetch_add(1, Ordering::SeqCst)),
+                _ => self.forward(message).await?,
+            },
+            Lie::ReplayAfterFailover { last } | Lie::ReorderAfterFailover { last } => {
+                let number = self.seen.fetch_add(1, Ordering::SeqCst);
+                let is_last = (FAILOVER - last..FAILOVER).contains(&number);
+                let mut held = self.held.lock().await;
+                held.extend(is_last.then(|| message.clone()));
+                if !is_last || matches!(self.lie, Lie::ReplayAfterFailover { .. }) {
+                    self.forward(message).await?;
+                }
+                while let Some(late) = held.pop_front_if(|_| number == FAILOVER) {
+                    self.forward(late).await?;
+                }
+            }
+            Lie::RewriteAfterFailover { last } => {
+                let number = self.seen.fetch_add(1, Ordering::SeqCst);
+                let offset = if number < FAILOVER { number } else { number - last };
+                self.forward(message.with_id(offset.to_string())).await?;
+            }
             Lie::Stall { .. } => {
                 self.forward(message).await?;
                 self.open.fetch_add(1, Ordering::SeqCst);
@@ -266,6 +300,50 @@ impl Publisher for LiarPublisher {
         };
         let _ = tokio::time::timeout(deadline, answered).await;
         usize::try_from(self.open.load(Ordering::SeqCst)).unwrap_or(usize::MAX)
+    }
+}
+
+/// Gives a position to each message whose id is a number.
+pub(crate) struct Log<T>(T);
+
+impl<S: Subscriber> Subscriber for Log<S> {
+    type Delivery = Log<S::Delivery>;
+
+    async fn recv_batch(
+        &mut self,
+        max: usize,
+        into: &mut Vec<Self::Delivery>,
+    ) -> Result<usize, SubscribeError> {
+        let mut batch = Vec::new();
+        let taken = self.0.recv_batch(max, &mut batch).await?;
+        into.extend(batch.into_iter().map(Log));
+        Ok(taken)
+    }
+}
+
+impl<D: Delivery> Delivery for Log<D> {
+    fn message(&self) -> &Message {
+        self.0.message()
+    }
+
+    fn take_message(&mut self) -> Message {
+        self.0.take_message()
+    }
+
+    fn attempt(&self) -> Option<u32> {
+        self.0.attempt()
+    }
+
+    fn position(&self) -> Option<Position> {
+        self.message().id.as_str().parse().ok().map(|offset| Position { partition: 0, offset })
+    }
+
+    async fn ack(self) -> Result<(), AckError> {
+        self.0.ack().await
+    }
+
+    async fn nack(self, delay: Duration) -> Result<(), AckError> {
+        self.0.nack(delay).await
     }
 }
 

@@ -31,6 +31,10 @@ pub(crate) enum Scenario {
     PowerCut,
     /// Restart one server after the other
     RollingRestart,
+    /// Kill a consumer that holds unacknowledged messages
+    KillConsumer,
+    /// Kill a producer while it publishes
+    KillProducer,
 }
 
 impl Scenario {
@@ -50,6 +54,8 @@ impl Scenario {
             Self::FullDisk => (FaultKind::FullDisk, FaultTarget::Leader),
             Self::PowerCut => (FaultKind::PowerCut, FaultTarget::All),
             Self::RollingRestart => (FaultKind::RollingRestart, FaultTarget::All),
+            Self::KillConsumer => (FaultKind::KillConsumer, FaultTarget::All),
+            Self::KillProducer => (FaultKind::KillProducer, FaultTarget::All),
         };
         let phases = profile.phases.iter().enumerate().rev();
         let best =
@@ -60,7 +66,7 @@ impl Scenario {
         Fault {
             at: Span(start + quarter),
             kind,
-            target: Some(target),
+            target: (!kind.hits_client()).then_some(target),
             duration: kind.has_duration().then_some(Span(quarter)),
         }
     }

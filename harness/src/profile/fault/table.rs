@@ -42,6 +42,9 @@ impl TryFrom<FaultTable> for Fault {
         if latency.max(jitter) > LONGEST_DELAY {
             return Err(format!("`latency` and `jitter` may be at most {}", Span(LONGEST_DELAY)));
         }
+        if kind.hits_client() && (target.is_some() || duration.is_some()) {
+            return Err(format!("a {} takes no `target` and no `duration`", kind.name()));
+        }
         let loss_ppm = loss.as_deref().map_or(Ok(0), loss_ppm)?;
         let link = Degradation {
             latency,
@@ -120,6 +123,7 @@ mod tests {
     #[test]
     fn a_figure_that_is_missing_or_out_of_place_is_named() {
         for (keys, wanted) in [
+            ("kind = 'kill-consumer'; target = 'leader'", "takes no `target`"),
             ("kind = 'slow-link'", "needs `latency`"),
             ("kind = 'slow-disk'; loss = '1%'", "takes a `latency`"),
             ("kind = 'kill'; jitter = '1ms'", "go with slow-link"),

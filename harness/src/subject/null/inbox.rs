@@ -44,7 +44,7 @@ pub(super) enum Offered {
         /// It made a chunk whole.
         whole: bool,
     },
-    /// No room; whoever makes some will tell.
+    /// No room; a consumer signals when it has made some.
     Full(NullDelivery),
     Closed,
 }

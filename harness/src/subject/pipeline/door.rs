@@ -50,7 +50,7 @@ pub(super) fn outcome(answer: Answer<'_>, hash: u64, ids: &Ids) -> Outcome {
             Outcome::Acknowledged
         }
         413 => Outcome::Rejected(RejectReason::TooLarge),
-        // Whoever gave up on a slow client, or on the service behind it, cannot say what became of it.
+        // A service that gave up on a slow client, or on the service behind it, cannot say what became of it.
         408 => Outcome::Unknown(UnknownReason::TimedOut),
         400..=499 => Outcome::Rejected(RejectReason::Refused),
         _ if answer.refused => Outcome::Rejected(RejectReason::Full),
@@ -61,7 +61,7 @@ pub(super) fn outcome(answer: Answer<'_>, hash: u64, ids: &Ids) -> Outcome {
 /// The way in for an HTTP client that is not ours.
 #[cfg(feature = "journeys")]
 #[derive(Clone, Debug)]
-pub(crate) struct Door {
+pub(crate) struct GatewayAccess {
     /// `http://` and where the gateway listens.
     pub(crate) url: String,
     /// How long an answer may take.
@@ -70,7 +70,7 @@ pub(crate) struct Door {
 }
 
 #[cfg(feature = "journeys")]
-impl Door {
+impl GatewayAccess {
     /// The body that carries `payload`.
     pub(crate) fn body(payload: &[u8]) -> Vec<u8> {
         let mut body = Vec::with_capacity(body_len(payload.len()));

@@ -26,7 +26,7 @@ use super::super::sender::{Due, Sender, Settlement};
 use crate::clock;
 use crate::plan::{Bodies, mix};
 use crate::profile::Profile;
-use crate::subject::pipeline::{Answer, Door, PATH, Pipeline};
+use crate::subject::pipeline::{Answer, GatewayAccess, PATH, Pipeline};
 
 /// The name of every request in goose's metrics.
 const NAME: &str = "record";
@@ -35,10 +35,10 @@ const LOOK: Duration = Duration::from_millis(100);
 
 /// What the users of a phase share.
 struct Visit<P> {
-    /// Taken back when the phase is over; whoever comes later sends nothing.
+    /// Taken back when the phase is over; a user that comes later sends nothing.
     sender: Mutex<Option<Sender<P>>>,
     settlement: Arc<Settlement>,
-    door: Door,
+    door: GatewayAccess,
     phase: u16,
 }
 
@@ -157,7 +157,7 @@ impl<P: Publisher> Visit<P> {
         let request = user
             .get_request_builder(&GooseMethod::Post, PATH)?
             .header("content-type", "application/json")
-            .body(Door::body(&message.payload));
+            .body(GatewayAccess::body(&message.payload));
         let request = GooseRequest::builder().name(NAME).set_request_builder(request).build();
         let mut answered = match user.request(request).await {
             Ok(answered) => answered,

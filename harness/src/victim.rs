@@ -1,0 +1,110 @@
+//! A client that dies: one more consumer or producer, in a process of its own that gets SIGKILL while it works.
+//!
+//! The trial's own clients hold the ledger, so they must survive. A client that is only dropped says goodbye to its
+//! server, and the server's time-outs would never show.
+
+use std::io::Write as _;
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use queuebench_system::message::Message;
+use queuebench_system::queue::{Producer, Queue, Subscriber as _};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::process::{Child, Command};
+use tokio::time::{sleep, timeout};
+
+use crate::profile::FaultKind;
+use crate::subject::{Backend, SubjectConfig};
+
+/// How long a victim may take to get to work. Its process ends by itself after twice that time.
+const START_LIMIT: Duration = Duration::from_secs(30);
+/// A producer dies after it handed this many messages to its client, one every millisecond.
+const MESSAGES: usize = 20;
+
+/// What a victim's process reads from standard input.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Victim {
+    /// As [`SubjectConfig`] reads it.
+    config: Value,
+    trial_id: u64,
+}
+
+impl Victim {
+    /// Only a built-in queue with a server can have a client in another process.
+    pub(crate) fn is_possible(backend: Backend) -> bool {
+        !backend.servers().is_empty() && !backend.is_store() && !backend.has_own_processes()
+    }
+
+    pub(crate) fn new(mut config: Value, trial_id: u64) -> Self {
+        rename_transactions(&mut config);
+        Self { config, trial_id }
+    }
+
+    /// Starts its process and waits until it has messages in hand. Dropping the child kills it.
+    pub(crate) async fn start(&self, kind: FaultKind) -> anyhow::Result<Child> {
+        let mut child = Command::new(std::env::current_exe()?)
+            .arg("victim")
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .process_group(0)
+            .kill_on_drop(true)
+            .spawn()?;
+        // Not an argument: the settings may hold passwords.
+        child.stdin.take().context("it has no input")?.write_all(&serde_json::to_vec(&(self, kind))?).await?;
+        let ready = timeout(START_LIMIT, child.stdout.as_mut().context("it has no output")?.read_u8()).await;
+        if ready.with_context(|| format!("it got no message within {START_LIMIT:?}"))?.is_err() {
+            anyhow::bail!("{}", String::from_utf8_lossy(&child.wait_with_output().await?.stderr).trim());
+        }
+        Ok(child)
+    }
+
+    /// The victim's process: gets to work, says so, and waits for its death.
+    pub(crate) async fn serve() -> anyhow::Result<()> {
+        rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))?;
+        let (this, kind): (Self, FaultKind) = serde_json::from_reader(std::io::stdin())?;
+        timeout(START_LIMIT * 2, Box::pin(this.work(kind))).await.context("nobody killed this client")?
+    }
+
+    async fn work(self, kind: FaultKind) -> anyhow::Result<()> {
+        let mut config =
+            SubjectConfig::deserialize(&self.config)?.queue().context("the subject is no queue")?;
+        config.among(0);
+        let queue = Box::pin(config.open()).await?;
+        if kind == FaultKind::KillConsumer {
+            let mut subscriber = queue.subscriber(crate::trial::subscription(self.trial_id, 0, 0)).await?;
+            let _unacknowledged = subscriber.recv().await?;
+            return await_death().await;
+        }
+        let producer = Producer::open(&queue, MESSAGES).await?;
+        let message =
+            |number| Message::new("victim").with_id(format!("victim-{}-{number}", std::process::id()));
+        // The first answer proves that the server knows this producer.
+        let _ = producer.publish(message(0)).await?.await;
+        for number in 1..MESSAGES {
+            sleep(Duration::from_millis(1)).await;
+            drop(producer.publish(message(number)).await?);
+        }
+        await_death().await
+    }
+}
+
+async fn await_death() -> anyhow::Result<()> {
+    writeln!(std::io::stdout())?;
+    std::future::pending().await
+}
+
+/// Under the same name the victim would fence the trial's own producer.
+fn rename_transactions(config: &mut Value) {
+    if let Some(Value::String(name)) = config.get_mut("transactional_id") {
+        name.push_str("-victim");
+    }
+    match config {
+        Value::Object(fields) => fields.values_mut().for_each(rename_transactions),
+        Value::Array(items) => items.iter_mut().for_each(rename_transactions),
+        _ => {}
+    }
+}
