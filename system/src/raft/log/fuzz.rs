@@ -31,3 +31,17 @@ pub fn recover(input: &[u8]) -> Result<(), Box<dyn std::error::Error>> {
     file.write_at(&content, 0)?;
     Ok(recovery::recover(&disk, &config, seed).map(drop)?)
 }
+
+#[test]
+fn an_entry_at_the_highest_index_is_damage() {
+    let with_entry = |index: u64| {
+        let mut content = [*segment::MAGIC, 1_u64.to_le_bytes(), 1_u64.to_le_bytes()].concat();
+        content.resize(256, 0);
+        let blank = [&[0; 16][..], &index.to_le_bytes(), &[0]].concat();
+        record::put(&mut content, 0, 1, 0, record::Kind::Entry, |out| out.extend(blank)).unwrap();
+        recover(&content)
+    };
+    with_entry(0).unwrap();
+    let error = with_entry(u64::MAX).unwrap_err().to_string();
+    assert!(error.contains("does not follow"), "{error}");
+}

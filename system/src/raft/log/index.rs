@@ -177,7 +177,7 @@ impl Index {
     }
 
     pub(super) fn truncate_after(&mut self, last: Option<u64>) {
-        let end = last.map_or(0, |last| last + 1).max(self.first);
+        let end = last.map_or(0, |last| last.saturating_add(1)).max(self.first);
         while self.end() > end
             && let Some(spot) = self.spots.pop_back()
         {

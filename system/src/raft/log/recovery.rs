@@ -112,7 +112,7 @@ pub(super) fn recover(disk: &dyn Disk, config: &LogConfig, seed: u32) -> Result<
     }
     // Segments are removed from the front only after a purge that is found further on.
     let missing = match index.marks.purged {
-        Some(purged) => index.first_index().is_some_and(|first| first > purged.index + 1),
+        Some(purged) => index.first_index().is_some_and(|first| first > purged.index.saturating_add(1)),
         None => first_seq.is_some_and(|seq| seq != FIRST_SEQ),
     };
     if let (true, Some(segment)) = (missing, all.first()) {
@@ -187,7 +187,7 @@ impl Scan {
                 while self.unproved.pop_front_if(|(seq, _)| *seq < record.durable_below).is_some() {}
             }
             self.apply(record, at as u64, index)?;
-            *seq += 1;
+            *seq = seq.saturating_add(1);
             at += bytes;
         }
         if self.last {
@@ -235,7 +235,7 @@ impl Scan {
         let mut payload = record.payload;
         let parsed = match record.kind {
             Kind::Entry => codec::get_log_id(&mut payload).map(|log_id| {
-                if index.next_index().is_some_and(|next| next != log_id.index) {
+                if log_id.index == u64::MAX || index.next_index().is_some_and(|next| next != log_id.index) {
                     return Err(self.damaged(at, format!("entry {} does not follow", log_id.index)));
                 }
                 index.push_on_disk(log_id, &self.segment.file, at, bytes);
