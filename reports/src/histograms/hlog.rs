@@ -4,7 +4,7 @@
 //! maxima in milliseconds. Read leniently as other tools do (comments, legend, spaces for commas, absolute stamps),
 //! but a malformed line is an error with its number, not the silent end of the log.
 
-use std::fmt::Write as _;
+use std::{fmt::Write as _, io::Read as _};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use hdrhistogram::{
@@ -19,6 +19,9 @@ use super::Span;
 const MAX_VALUE_DIVISOR: f64 = 1_000_000.0;
 /// Interval stamps that are smaller than the start time by more than this are relative to it.
 const YEAR_S: f64 = 365.0 * 24.0 * 3600.0;
+
+/// Fifty times what the fullest histogram of ours takes.
+const COUNTS_BYTES_MAX: u32 = 16 << 20;
 
 /// What can be wrong with a log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -170,10 +173,25 @@ fn parse_interval(line: &str, deserializer: &mut Deserializer) -> Result<Interva
     let span = Span { start_s: seconds("start", start)?, length_s: seconds("length", length)? };
     seconds("maximum", max)?;
     let bytes = BASE64.decode(payload).map_err(|error| format!("the histogram is not base64: {error}"))?;
+    if let Some(length) = announced_bytes(&bytes).filter(|length| *length > COUNTS_BYTES_MAX) {
+        return Err(format!(
+            "the histogram announces {length} bytes of counts; the most is {COUNTS_BYTES_MAX}"
+        ));
+    }
     let histogram = deserializer
         .deserialize(&mut bytes.as_slice())
         .map_err(|error| format!("the histogram cannot be decoded: {error}"))?;
     Ok(Interval { line: 0, tag, span, histogram })
+}
+
+/// The length in a histogram's header. The decoder allocates that much before it reads a count.
+fn announced_bytes(encoded: &[u8]) -> Option<u32> {
+    const COMPRESSED: [u8; 4] = [0x1c, 0x84, 0x93, 0x14];
+    let (&(mut head), rest) = encoded.split_first_chunk::<8>()?;
+    if head.starts_with(&COMPRESSED) {
+        flate2::bufread::ZlibDecoder::new(rest).read_exact(&mut head).ok()?;
+    }
+    head.last_chunk().copied().map(u32::from_be_bytes)
 }
 
 fn first_number(text: &str) -> Option<f64> {

@@ -166,3 +166,13 @@ proptest! {
         prop_assert_eq!(&ab, &whole);
     }
 }
+
+#[test]
+fn a_histogram_that_announces_256_mib_is_refused_before_they_are_allocated() {
+    let plain = "HISTExAAAAAAAAAAAAAAAwAAAAAAAAABAAAAAAAAA+g/8AAAAAAAAA==";
+    let compressed = "HISTFAAAABp4nJNpmSwswAAHzFCaEcp9Yf8BwgIARJ8DdQ==";
+    for histogram in [plain, compressed] {
+        let error = hlog::read(&format!("0,1,1,{histogram}")).unwrap_err().to_string();
+        assert!(error.starts_with("line 1: the histogram announces 268435456 bytes"), "{error}");
+    }
+}
