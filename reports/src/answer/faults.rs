@@ -38,8 +38,10 @@ pub(super) fn marks(subject: &Subject, phase: &str) -> Marks {
     for trial in &subject.trials {
         let Some(phase) = trial.phases.iter().find(|candidate| candidate.name == phase) else { continue };
         for fault in trial.faults.iter().filter(|fault| felt_in(trial, fault, phase)) {
-            if !marks.contains(&fault.kind, fault.start_s) {
-                marks.0.push((fault.kind.clone(), fault.start_s));
+            // A client dies as soon as it has messages, which takes each subject its own time.
+            let start_s = if fault.hit_client() { 0.0 } else { fault.start_s };
+            if !marks.contains(&fault.kind, start_s) {
+                marks.0.push((fault.kind.clone(), start_s));
             }
         }
     }
@@ -119,8 +121,7 @@ fn line(run: &Run, subject: &Subject) -> Option<String> {
         .iter()
         .filter_map(|trial| trial.faults.iter().map(|fault| aftermath(trial, fault)).collect())
         .collect();
-    // A dead client holds up deliveries, while acknowledgements go on.
-    let only_clients = hit.iter().flat_map(|trial| &trial.faults).all(|fault| fault.target == "client");
+    let only_clients = hit.iter().flat_map(|trial| &trial.faults).all(Fault::hit_client);
     let effect = if only_clients { longest_delay(&hit)? } else { recovery(&after) };
     let mut said = format!("{} ({}): {effect}", subject.name, and(&done));
     said.push_str(&format!("; {}", fate(run, subject)));

@@ -119,7 +119,8 @@ impl<'r> Yardstick<'r> {
                 continue;
             };
             let placed = Placed { subject, interval, is_limited: is_limited(subject, phase) };
-            if metric != Metric::Throughput && refuses(subject, phase) {
+            // Both count acknowledgements only, so refusals gain nothing there.
+            if !matches!(metric, Metric::Throughput | Metric::Recovery) && refuses(subject, phase) {
                 unranked.push(format!("{} {} (did not accept all)", subject.name, self.figure(&placed)));
                 continue;
             }

@@ -83,6 +83,31 @@ fn the_outage_leads_where_the_old_p95_never_returns() {
 }
 
 #[test]
+fn after_a_consumer_died_the_slowest_delivery_decides() {
+    let mut run = pair(3);
+    for (subject, (start_s, waited_us)) in run.subjects.iter_mut().zip([(13.0, 30e6), (16.0, 10e6)]) {
+        for trial in &mut subject.trials {
+            let (kind, target) = ("kill-consumer".into(), "client".into());
+            trial.faults.push(Fault { kind, target, start_s, end_s: Some(start_s) });
+            trial.phases[2].end_to_end_us.max = waited_us;
+        }
+    }
+    summarize(&mut run);
+    let said = said(&run);
+    assert!(said.contains("kafka recovers from the fault 3 times faster than nats"), "{said}");
+    assert!(said.contains("nats (a consumer killed): every delivery came within 30.0 s"), "{said}");
+}
+
+#[test]
+fn refusals_during_an_outage_do_not_hide_the_recovery() {
+    let mut run = pair(3);
+    kill(&mut run.subjects[0]);
+    run.subjects[0].trials.iter_mut().for_each(|trial| trial.phases[2].errors = 10_000);
+    summarize(&mut run);
+    assert_eq!(answer(&run).headline, "At 10,000 messages/s nats recovers from the fault in 2.00 s.");
+}
+
+#[test]
 fn what_the_same_fault_hit_is_ranked_by_its_recovery() {
     let mut run = pair(3);
     run.subjects.iter_mut().for_each(kill);

@@ -159,6 +159,13 @@ pub struct Fault {
     pub end_s: Option<f64>,
 }
 
+impl Fault {
+    /// A dead client holds up deliveries, while acknowledgements go on.
+    pub(crate) fn hit_client(&self) -> bool {
+        self.target == "client"
+    }
+}
+
 /// How a subject was started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

@@ -43,7 +43,8 @@ pub enum Metric {
     DrainTime,
     /// Time without answers after the faults of a phase.
     Unavailable,
-    /// From a fault until rate and p95 response time were as before; of several in a phase the longest.
+    /// From a fault until rate and p95 response time were as before; of several in a phase the longest. Where only
+    /// clients died, the longest time that a delivery took.
     Recovery,
 }
 
@@ -195,6 +196,10 @@ impl Metric {
             Self::Unavailable => {
                 let found = after_faults(trial, phase)?;
                 Some(found.iter().map(|after| after.unavailable_s).sum::<f64>() * 1e6)
+            }
+            Self::Recovery if trial.faults.iter().all(|fault| fault.hit_client()) => {
+                let was_hit = trial.faults.iter().any(|fault| phase_of(trial, fault) == Some(phase));
+                was_hit.then_some(phase.end_to_end_us.max)
             }
             Self::Recovery => {
                 let found = after_faults(trial, phase)?;
