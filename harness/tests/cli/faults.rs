@@ -71,6 +71,7 @@ fn three_replicas_feel_a_slow_link_and_outlive_their_leader() {
         "there and back: {trial}"
     );
     assert!(trial["faults"][1]["target"].as_str().unwrap().ends_with("(leader)"));
+    assert_eq!(trial["delivery"]["promise"]["ordered_per_key"], false);
     assert_eq!(trial["delivery"]["lost"], 0);
 }
 

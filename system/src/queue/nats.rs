@@ -10,7 +10,8 @@
 //! it had to be sent again after a broken connection, since the server drops a second copy within its
 //! duplicate window. In a work queue a server that restarts forgets the ids of messages that were acknowledged: one
 //! that is sent again across a restart may then arrive twice. A message without an id is never sent again once it may have been stored: its fate is
-//! then unknown. Order per producer holds, also over a reconnect, unless the stream refuses single messages.
+//! then unknown. Order per producer holds, also over a reconnect, unless the stream has replicas or refuses
+//! single messages.
 //!
 //! Bounds: `max_in_flight` without an outcome per connection, `prefetch` per subscriber, and a time limit
 //! for every wait.
@@ -232,7 +233,9 @@ impl Queue for Nats {
     fn promise(&self) -> Promise {
         Promise {
             delivery: DeliveryPromise::AtLeastOnce,
-            ordered_per_key: true,
+            // A leader can lose messages while our connection to another server stays up. The next leader then stores
+            // later ones before we send those again.
+            ordered_per_key: self.inner.config.replicas == 1,
             ordered_among_consumers: true,
             durability: self.inner.config.durability,
         }
