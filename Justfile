@@ -49,6 +49,11 @@ bench *ARGS:
 engines *ARGS:
     cargo run --release --manifest-path benches/engines/Cargo.toml -- {{ARGS}}
 
+# Fuzz one parser; `ls harness/fuzz/targets` names them (needs cargo-fuzz). A panic, a hang or 256 MB is a finding.
+fuzz TARGET SECONDS="3600":
+    cp Cargo.lock harness/fuzz && mkdir -p harness/fuzz/corpus/{{TARGET}}
+    cd harness && cargo fuzz run --dev --sanitizer none {{TARGET}} fuzz/corpus/{{TARGET}} fuzz/seeds/{{TARGET}} -- -max_total_time={{SECONDS}} -rss_limit_mb=256 -timeout=30
+
 # Everything a push must pass, without writing to the tree.
 verify:
     cargo fmt --all --check

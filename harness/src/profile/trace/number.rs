@@ -79,7 +79,8 @@ fn scientific(text: &str, mantissa: &str, exponent: &str) -> Result<Option<(i128
     let mantissa = mantissa.replace(',', ".");
     let (whole, decimals) = mantissa.split_once('.').unwrap_or((&mantissa, ""));
     let digits = format!("{whole}{decimals}");
-    let (Ok(mut number), Ok(exponent)) = (digits.parse::<i128>(), exponent.parse::<i32>()) else {
+    let (Ok(mut number), Ok(exponent)) = (digits.parse::<i128>(), exponent.parse::<i16>().map(i32::from))
+    else {
         return Ok(None);
     };
     let shift = exponent - i32::try_from(decimals.len()).unwrap_or(i32::MAX);

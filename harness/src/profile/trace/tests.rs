@@ -245,3 +245,8 @@ fn dates_that_a_spreadsheet_saved_as_numbers_are_pointed_out_and_can_be_read() {
     let summary = Recording::read(&source, true, &mut |remark| panic!("{remark}")).unwrap().summary();
     assert!(summary.contains("from 2024-05-01T10:00:00Z to 2024-05-01T10:00:01Z"), "{summary}");
 }
+
+#[test]
+fn an_absurd_exponent_is_no_number() {
+    assert_eq!(number::decimal("1e-2147483648", ""), Ok(None));
+}
