@@ -149,7 +149,8 @@ impl Layout {
         let body = match payload {
             Some(place) => text(place)?.into(),
             None => {
-                let named = (0..record.len()).filter(|&place| !self.names[place].is_empty());
+                let named =
+                    (0..record.len().min(self.names.len())).filter(|&place| !self.names[place].is_empty());
                 let object = named.map(|place| Ok((self.names[place].clone(), text(place)?.into())));
                 serde_json::Value::Object(object.collect::<Result<_, String>>()?).to_string().into()
             }

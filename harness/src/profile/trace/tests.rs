@@ -250,3 +250,12 @@ fn dates_that_a_spreadsheet_saved_as_numbers_are_pointed_out_and_can_be_read() {
 fn an_absurd_exponent_is_no_number() {
     assert_eq!(number::decimal("1e-2147483648", ""), Ok(None));
 }
+
+#[test]
+fn a_separator_after_the_last_column_adds_nothing_to_a_whole_record() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("trace.csv");
+    std::fs::write(&path, "timestamp\n1,\n").unwrap();
+    let trace = TraceSource { payload: None, ..TraceSource::at(&path, false).unwrap() }.load().unwrap();
+    assert_eq!(trace.records[0].body, r#"{"timestamp":"1"}"#);
+}
