@@ -181,7 +181,10 @@ impl Histograms {
         let known = self.entries.get(&key);
         let span = known.map_or(span, |known| known.span.union(span));
         let mut sum = known.map_or_else(new_histogram, Entry::unpack);
-        sum.add(histogram).expect("precision and range were checked above");
+        // A coarse bucket may begin within the range and end far beyond it. The encoding holds counts below 2^63.
+        if sum.add(histogram).is_err() || i64::try_from(sum.len()).is_err() {
+            return Err(RangeError { key: key.to_tag() });
+        }
         self.entries.insert(key, Entry::new(span, &sum));
         Ok(())
     }

@@ -173,25 +173,35 @@ fn parse_interval(line: &str, deserializer: &mut Deserializer) -> Result<Interva
     let span = Span { start_s: seconds("start", start)?, length_s: seconds("length", length)? };
     seconds("maximum", max)?;
     let bytes = BASE64.decode(payload).map_err(|error| format!("the histogram is not base64: {error}"))?;
-    if let Some(length) = announced_bytes(&bytes).filter(|length| *length > COUNTS_BYTES_MAX) {
-        return Err(format!(
-            "the histogram announces {length} bytes of counts; the most is {COUNTS_BYTES_MAX}"
-        ));
-    }
+    let bytes = inflated(bytes).map_err(|error| format!("the histogram cannot be decoded: {error}"))?;
+    check_counts(&bytes)?;
     let histogram = deserializer
         .deserialize(&mut bytes.as_slice())
         .map_err(|error| format!("the histogram cannot be decoded: {error}"))?;
     Ok(Interval { line: 0, tag, span, histogram })
 }
 
-/// The length in a histogram's header. The decoder allocates that much before it reads a count.
-fn announced_bytes(encoded: &[u8]) -> Option<u32> {
-    const COMPRESSED: [u8; 4] = [0x1c, 0x84, 0x93, 0x14];
-    let (&(mut head), rest) = encoded.split_first_chunk::<8>()?;
-    if head.starts_with(&COMPRESSED) {
-        flate2::bufread::ZlibDecoder::new(rest).read_exact(&mut head).ok()?;
+/// A histogram in the plain V2 encoding, whether it came compressed or not.
+fn inflated(encoded: Vec<u8>) -> std::io::Result<Vec<u8>> {
+    let [0x1c, 0x84, 0x93, 0x14, _, _, _, _, compressed @ ..] = &encoded[..] else { return Ok(encoded) };
+    let mut plain = Vec::new();
+    flate2::bufread::ZlibDecoder::new(compressed).take(COUNTS_BYTES_MAX.into()).read_to_end(&mut plain)?;
+    Ok(plain)
+}
+
+/// The decoder trusts its input: it allocates the announced length at once, and negates `i64::MIN`.
+fn check_counts(plain: &[u8]) -> Result<(), String> {
+    let Some(([0x1c, 0x84, 0x93, 0x13, a, b, c, d, ..], counts)) = plain.split_first_chunk::<40>() else {
+        return Err("the histogram cannot be decoded: it has no header of the V2 encoding".to_owned());
+    };
+    let length = u32::from_be_bytes([*a, *b, *c, *d]);
+    if length as usize > counts.len() {
+        return Err(format!("the histogram announces {length} bytes of counts and has {}", counts.len()));
     }
-    head.last_chunk().copied().map(u32::from_be_bytes)
+    if counts.windows(9).any(|number| number == [0xff; 9]) {
+        return Err("the histogram has a count that is out of range".to_owned());
+    }
+    Ok(())
 }
 
 fn first_number(text: &str) -> Option<f64> {

@@ -176,3 +176,25 @@ fn a_histogram_that_announces_256_mib_is_refused_before_they_are_allocated() {
         assert!(error.starts_with("line 1: the histogram announces 268435456 bytes"), "{error}");
     }
 }
+
+#[test]
+fn the_lowest_integer_as_a_count_is_refused() {
+    let error =
+        hlog::read("0,1,1,HISTEwAAAAkAAAAAAAAAAwAAAAAAAAABAAAAAAAAA+g/8AAAAAAAAP///////////w==").unwrap_err();
+    assert_eq!(error.to_string(), "line 1: the histogram has a count that is out of range");
+}
+
+#[test]
+fn a_bucket_or_a_count_beyond_the_range_is_an_error() {
+    let mut coarse = Histogram::new_with_bounds(1 << 46, 1 << 60, DIGITS).unwrap();
+    coarse.record(1).unwrap();
+    let mut crowded = new_histogram();
+    crowded.record_n(1, 1 << 63).unwrap();
+    // Decoding sets the maximum to the end of its bucket.
+    let mut encoded = Vec::new();
+    V2Serializer::new().serialize(&coarse, &mut encoded).unwrap();
+    for histogram in [Deserializer::new().deserialize(&mut &*encoded).unwrap(), crowded] {
+        let (key, span) = (Key::new("a", 0, "b", Kind::Response), Span { start_s: 0.0, length_s: 1.0 });
+        assert!(Histograms::default().add(key, span, &histogram).is_err());
+    }
+}
