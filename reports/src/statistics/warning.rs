@@ -110,7 +110,7 @@ impl Found {
                 None,
                 format!(
                     "The load average was {load:.1} on {} before the first trial: something else was running or had \
-                     just ended, such as a build.",
+                     just finished, such as a build.",
                     plural(environment.cores as usize, "core")
                 ),
             );
