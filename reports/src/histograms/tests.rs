@@ -186,7 +186,7 @@ fn the_lowest_integer_as_a_count_is_refused() {
 
 #[test]
 fn a_bucket_or_a_count_beyond_the_range_is_an_error() {
-    let mut coarse = Histogram::new_with_bounds(1 << 46, 1 << 60, DIGITS).unwrap();
+    let mut coarse = Histogram::<u64>::new_with_bounds(1 << 46, 1 << 60, DIGITS).unwrap();
     coarse.record(1).unwrap();
     let mut crowded = new_histogram();
     crowded.record_n(1, 1 << 63).unwrap();

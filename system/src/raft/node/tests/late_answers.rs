@@ -163,7 +163,15 @@ async fn a_new_leader_takes_a_write_at_once() {
         }
         tokio::task::yield_now().await;
     };
-    leader.write("first".into()).await.unwrap();
+    if let Err(error) = leader.write("first".into()).await {
+        // Founders compete, so another one may have deposed it. Only then may it refuse.
+        let deposed = async {
+            while leader.leads() {
+                tokio::task::yield_now().await;
+            }
+        };
+        assert!(tokio::time::timeout(Duration::from_secs(1), deposed).await.is_ok(), "{error}");
+    }
     for node in nodes {
         stop(node).await;
     }
