@@ -56,6 +56,27 @@ async fn messages_become_visible_with_their_group_and_only_then_are_acknowledged
 }
 
 #[tokio::test]
+async fn messages_behind_an_open_transaction_count_as_waiting() {
+    let Some(brokers) = shared_broker() else { return };
+    let mut config = KafkaConfig { partitions: 1, ..transactional(brokers, "behind") };
+    config.transactions.as_mut().unwrap().interval_ms = 20_000;
+    let queue = open(config.clone()).await;
+    let plain = open(KafkaConfig { transactions: None, ..config }).await;
+    let mut dirty_reader = plain.subscriber(options(plain.config())).await.unwrap();
+    let undecided = queue.publisher(Outcomes::new()).await.unwrap();
+    let _ = undecided.publish(numbered(0), Token(0)).await.unwrap();
+    receive(&mut dirty_reader).await.ack().await.unwrap();
+
+    let publisher = plain.publisher(Outcomes::new()).await.unwrap();
+    let _ = publisher.publish(numbered(1), Token(1)).await.unwrap();
+    assert_eq!(publisher.flush(PATIENCE).await, 0);
+    assert_eq!(queue.depth().await.unwrap().ready, Some(2));
+    plain.close(PATIENCE).await.unwrap();
+    queue.close(PATIENCE).await.unwrap();
+    queue.remove().await.unwrap();
+}
+
+#[tokio::test]
 async fn groups_end_by_number_and_by_age_and_many_follow_each_other() {
     let Some(brokers) = shared_broker() else { return };
     let mut config = transactional(brokers, "groups");

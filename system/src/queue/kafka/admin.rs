@@ -98,6 +98,8 @@ impl Admin {
         let until = Instant::now() + config.connect_timeout();
         let probe: BaseConsumer<Probe> = config
             .admin()
+            // Else a log seems to end at its first open transaction, and a queue with a backlog seems empty.
+            .set("isolation.level", "read_uncommitted")
             .create_with_context(Probe(Arc::clone(&notes)))
             .map_err(|error| failed("client", &error))?;
         let mut admin = Self { config, probe, notes, created: false, readers: Mutex::default() };
