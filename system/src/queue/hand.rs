@@ -51,7 +51,7 @@ pub(crate) struct DeliveryContext<I> {
     /// Whether the server waits for acknowledgements.
     pub(crate) is_answered: bool,
     /// What came and is not answered: the look at which each was last reported as being worked on.
-    pub(crate) held: Mutex<HashMap<I, u32>>,
+    pub(crate) held: Mutex<HashMap<I, u32, foldhash::fast::RandomState>>,
     /// Counts the looks.
     pub(crate) look: AtomicU32,
     /// Messages that come to the subscriber by another way than its requests.

@@ -89,6 +89,7 @@ pub mod rabbitmq;
 #[cfg(feature = "redis")]
 pub mod redis;
 mod secret;
+mod slot_pool;
 mod statistics;
 #[cfg(feature = "wire")]
 #[allow(dead_code, reason = "each backend uses its part")]

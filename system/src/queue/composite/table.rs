@@ -1,19 +1,20 @@
 //! Messages that some child has not answered yet: a bounded table, one per publisher.
 //!
-//! A child's token is a place in the table and the place's generation, so an answer that comes after the
+//! A child's token is a slot in the table and the slot's generation, so an answer that comes after the
 //! message was given up changes nothing. The lock is held for a few loads and stores; outcomes are reported
 //! outside it.
 
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Notify;
 
 use super::counters::Counters;
 use super::health::{Health, Plan};
 use super::strategy::{Answers, Strategy};
 use super::{Partial, Partials};
 use crate::message::MessageId;
+use crate::slot_pool::{SlotPool, split, token_of};
 use crate::{Completions, Outcome, PublishError, RejectReason, Submitted, Token, UnknownReason};
 
 #[derive(Debug)]
@@ -39,9 +40,8 @@ struct Waiting {
 }
 
 #[derive(Debug)]
-struct Places {
+struct Slots {
     entries: Vec<Entry>,
-    free: Vec<u32>,
     undecided: usize,
     turn: u64,
 }
@@ -51,14 +51,13 @@ struct Places {
 struct Notifications {
     outcome: Option<(Token, Outcome)>,
     partial: Option<(Token, MessageId, Answers)>,
-    freed: bool,
+    freed: Option<u32>,
     settled: bool,
 }
 
 pub(super) struct Table {
-    places: Mutex<Places>,
-    /// As many permits as there are free places.
-    permits: Semaphore,
+    slots: Mutex<Slots>,
+    pool: SlotPool,
     /// Told when nothing is undecided.
     settled: Notify,
     children: usize,
@@ -80,16 +79,15 @@ pub(super) struct Common {
 }
 
 impl Table {
-    pub(super) fn new(places: u32, common: Common, completions: Arc<dyn Completions>) -> Self {
+    pub(super) fn new(slots: u32, common: Common, completions: Arc<dyn Completions>) -> Self {
         let Common { children, strategy, counters, health, partials } = common;
         Self {
-            places: Mutex::new(Places {
-                entries: (0..places).map(|_| Entry { generation: 0, message: None }).collect(),
-                free: (0..places).rev().collect(),
+            slots: Mutex::new(Slots {
+                entries: (0..slots).map(|_| Entry { generation: 0, message: None }).collect(),
                 undecided: 0,
                 turn: 0,
             }),
-            permits: Semaphore::new(places as usize),
+            pool: SlotPool::new(slots),
             settled: Notify::new(),
             children,
             strategy,
@@ -104,13 +102,12 @@ impl Table {
         &self.completions
     }
 
-    /// Waits for a place, and keeps it for a message that is about to be handed to the children.
+    /// Waits for a slot, and keeps it for a message that is about to be handed to the children.
     pub(super) async fn reserve(&self, token: Token, id: MessageId, plan: Plan) -> Token {
-        self.permits.acquire().await.expect("the semaphore of places is never closed").forget();
-        let mut places = self.places.lock();
-        let places = &mut *places;
-        let index = places.free.pop().expect("a permit stands for a free place");
-        let entry = &mut places.entries[index as usize];
+        let index = self.pool.reserve().await.expect("this pool is never closed");
+        let mut slots = self.slots.lock();
+        let slots = &mut *slots;
+        let entry = &mut slots.entries[index as usize];
         entry.generation = entry.generation.wrapping_add(1);
         entry.message = Some(Waiting {
             token,
@@ -119,20 +116,20 @@ impl Table {
             returns: self.health.returns(),
             handing: true,
             decided: false,
-            turn: places.turn,
+            turn: slots.turn,
         });
-        places.undecided += 1;
-        Token((u64::from(entry.generation) << 32) | u64::from(index))
+        slots.undecided += 1;
+        token_of(index, entry.generation)
     }
 
-    /// Takes one child's answer to the message at `place`.
-    pub(super) fn answer(&self, place: Token, child: usize, outcome: Outcome) {
+    /// Takes one child's answer to the message at `slot`.
+    pub(super) fn answer(&self, slot: Token, child: usize, outcome: Outcome) {
         // A full child is there: its next message may find room.
         if matches!(outcome, Outcome::Acknowledged | Outcome::Rejected(RejectReason::Full)) {
             self.health.up(child);
         }
         let notifications =
-            self.change(place, |message, _| message.answers.take(child, outcome).then_some(message.returns));
+            self.change(slot, |message, _| message.answers.take(child, outcome).then_some(message.returns));
         let Some((waited_since, notifications)) = notifications else { return };
         // Before the outcome is told: the next message must not be tried on a child that is down.
         if let Outcome::Unknown(UnknownReason::TimedOut | UnknownReason::Disconnected) = outcome
@@ -146,16 +143,16 @@ impl Table {
     /// All children were handed the message, and `refusal` is the first error if every one refused it.
     pub(super) fn handed(
         &self,
-        place: Token,
+        slot: Token,
         refusal: Option<PublishError>,
     ) -> Result<Submitted, PublishError> {
         if let Some(error) = refusal {
-            self.give_up(place);
+            self.give_up(slot);
             self.counters.refused.add();
             return Err(error);
         }
         self.counters.accepted.add();
-        let handed = self.change(place, |message, turn| {
+        let handed = self.change(slot, |message, turn| {
             message.handing = false;
             message.turn = turn;
         });
@@ -169,38 +166,37 @@ impl Table {
         Ok(if at_once { Submitted::Acknowledged } else { Submitted::Pending })
     }
 
-    /// Forgets the message at `place` without an outcome.
-    pub(super) fn give_up(&self, place: Token) {
-        let (index, generation) = split(place);
-        let mut places = self.places.lock();
-        let entry = &mut places.entries[index];
+    /// Forgets the message at `slot` without an outcome.
+    pub(super) fn give_up(&self, slot: Token) {
+        let (index, generation) = split(slot);
+        let mut slots = self.slots.lock();
+        let entry = &mut slots.entries[index as usize];
         if entry.generation != generation || entry.message.is_none() {
             return;
         }
         let message = entry.message.take();
         let undecided = message.as_ref().is_some_and(|message| !message.decided);
-        places.undecided -= usize::from(undecided);
-        let settled = undecided && places.undecided == 0;
-        places.free.push(index_of(place));
-        drop(places);
-        self.permits.add_permits(1);
+        slots.undecided -= usize::from(undecided);
+        let settled = undecided && slots.undecided == 0;
+        drop(slots);
+        self.pool.release(index);
         if settled {
             self.settled.notify_waiters();
         }
     }
 
-    /// Changes the message at `place`, if it is still there, and decides anew. `change` is told the turn.
+    /// Changes the message at `slot`, if it is still there, and decides anew. `change` is told the turn.
     fn change<R>(
         &self,
-        place: Token,
+        slot: Token,
         change: impl FnOnce(&mut Waiting, u64) -> R,
     ) -> Option<(R, Notifications)> {
-        let (index, generation) = split(place);
-        let mut places = self.places.lock();
-        let places = &mut *places;
-        let entry = places.entries.get_mut(index).filter(|entry| entry.generation == generation)?;
+        let (index, generation) = split(slot);
+        let mut slots = self.slots.lock();
+        let slots = &mut *slots;
+        let entry = slots.entries.get_mut(index as usize).filter(|entry| entry.generation == generation)?;
         let message = entry.message.as_mut()?;
-        let result = change(message, places.turn);
+        let result = change(message, slots.turn);
         let mut notifications = Notifications::default();
         if message.handing {
             return Some((result, notifications));
@@ -209,8 +205,8 @@ impl Table {
             && let Some(outcome) = message.answers.decide(self.strategy)
         {
             message.decided = true;
-            places.undecided -= 1;
-            notifications.settled = places.undecided == 0;
+            slots.undecided -= 1;
+            notifications.settled = slots.undecided == 0;
             notifications.outcome = Some((message.token, outcome));
         }
         if message.answers.pending.is_empty() {
@@ -219,15 +215,14 @@ impl Table {
             {
                 notifications.partial = Some((message.token, message.id, message.answers));
             }
-            places.free.push(index_of(place));
-            notifications.freed = true;
+            notifications.freed = Some(index);
         }
         Some((result, notifications))
     }
 
     fn tell(&self, notifications: Notifications) {
-        if notifications.freed {
-            self.permits.add_permits(1);
+        if let Some(index) = notifications.freed {
+            self.pool.release(index);
         }
         if let Some((token, outcome)) = notifications.outcome {
             match outcome {
@@ -251,22 +246,21 @@ impl Table {
     /// One turn of the clock: children that have not answered for `limit` turns are taken for down.
     pub(super) fn sweep(&self, limit: u64) {
         let overdue: Vec<(Token, Answers)> = {
-            let mut places = self.places.lock();
-            places.turn += 1;
-            let turn = places.turn;
+            let mut slots = self.slots.lock();
+            slots.turn += 1;
+            let turn = slots.turn;
             let late = |message: &Waiting| !message.handing && turn - message.turn > limit;
-            let entries = places.entries.iter().enumerate();
-            entries
+            (0..)
+                .zip(&slots.entries)
                 .filter_map(|(index, entry)| {
                     let message = entry.message.as_ref().filter(|message| late(message))?;
-                    let place = Token((u64::from(entry.generation) << 32) | index as u64);
-                    Some((place, message.answers))
+                    Some((token_of(index, entry.generation), message.answers))
                 })
                 .collect()
         };
-        for (place, answers) in overdue {
+        for (slot, answers) in overdue {
             for child in answers.pending.iter() {
-                self.answer(place, child, Outcome::Unknown(UnknownReason::TimedOut));
+                self.answer(slot, child, Outcome::Unknown(UnknownReason::TimedOut));
             }
         }
     }
@@ -284,16 +278,6 @@ impl Table {
     }
 
     pub(super) fn undecided(&self) -> usize {
-        self.places.lock().undecided
+        self.slots.lock().undecided
     }
-}
-
-#[expect(clippy::cast_possible_truncation, reason = "takes the low half")]
-fn index_of(place: Token) -> u32 {
-    place.0 as u32
-}
-
-#[expect(clippy::cast_possible_truncation, reason = "takes the halves")]
-fn split(place: Token) -> (usize, u32) {
-    (place.0 as u32 as usize, (place.0 >> 32) as u32)
 }

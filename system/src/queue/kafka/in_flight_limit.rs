@@ -1,4 +1,4 @@
-//! The bound on messages in flight, and who waits at it.
+//! Limits the messages in flight. librdkafka holds the messages, so a count takes the place of a slot table.
 //!
 //! Entering and leaving are one atomic operation each. A publisher at the bound waits on a
 //! [`tokio::sync::Notify`], which needs no runtime, so it may be an ordinary thread that blocks on the

@@ -117,7 +117,7 @@ impl PublishConnection {
             self.counters.refused.fetch_add(1, Relaxed);
             Err(error)
         };
-        if self.slots.is_closed() {
+        if self.slots.pool.is_closed() {
             return refuse(PublishError::Closed);
         }
         let size = match headers::check(&message) {
@@ -158,7 +158,7 @@ impl PublishConnection {
                 State::Up(session) => Some(session),
                 State::Down => None,
                 State::Over => {
-                    self.slots.release(slot);
+                    self.slots.pool.release(slot);
                     return false;
                 }
             };
@@ -200,7 +200,7 @@ impl PublishConnection {
 
     /// Stops intake; what was accepted goes on.
     pub(super) fn close_intake(&self) {
-        self.slots.close();
+        self.slots.pool.close();
     }
 
     /// Stops the task, which settles what is left, and waits for its end at most `limit`.
@@ -227,7 +227,7 @@ impl PublishConnection {
     }
 
     fn free(&self, slot: usize) {
-        self.slots.release(u32::try_from(slot).expect("slots are numbered within u32"));
+        self.slots.pool.release(u32::try_from(slot).expect("slots are numbered within u32"));
     }
 
     fn age(&self, since: u32) -> u32 {
@@ -284,7 +284,7 @@ impl Drop for Handed<'_> {
         if let Some(entry) = self.link.slots.take_if(self.slot as usize, ours) {
             self.link.counters.accepted.fetch_sub(1, Relaxed);
             entry.owner.withdraw();
-            self.link.slots.release(self.slot);
+            self.link.slots.pool.release(self.slot);
         }
     }
 }

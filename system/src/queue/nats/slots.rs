@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 
 use super::publisher::Owner;
 use crate::Token;
 use crate::message::Message;
+use crate::slot_pool::SlotPool;
 
 /// A message without an outcome.
 #[derive(Debug)]
@@ -44,11 +44,7 @@ impl Entry {
 #[derive(Debug)]
 pub(super) struct Slots {
     slots: Box<[Mutex<Option<Entry>>]>,
-    /// The last to be given back is the first to be taken again, so that few messages in flight use few reply
-    /// subjects: the server remembers where some 500 subjects lead, and searches for every other one.
-    free: Mutex<Vec<u32>>,
-    /// One permit per free slot, except for permits on their way to a waiter.
-    room: Semaphore,
+    pub(super) pool: SlotPool,
     order: AtomicU64,
 }
 
@@ -57,8 +53,7 @@ impl Slots {
         let count = u32::try_from(capacity).expect("the configuration bounds the slots below 2^32");
         Self {
             slots: (0..capacity).map(|_| Mutex::new(None)).collect(),
-            free: Mutex::new((0..count).rev().collect()),
-            room: Semaphore::new(capacity),
+            pool: SlotPool::new(count),
             order: AtomicU64::new(1),
         }
     }
@@ -69,14 +64,11 @@ impl Slots {
 
     /// Waits for a free slot; `None` once closed.
     pub(super) async fn reserve(&self) -> Option<u32> {
-        let permit = match self.room.try_acquire() {
-            Ok(permit) => permit,
-            Err(_) => self.room.acquire().await.ok()?,
-        };
-        permit.forget();
-        let slot = self.free.lock().pop();
-        debug_assert!(slot.is_some(), "a permit stands for a free slot");
-        slot
+        // The first try spends none of the task's budget, so a publisher fills the window before it yields.
+        match self.pool.try_reserve() {
+            None => self.pool.reserve().await,
+            slot => slot,
+        }
     }
 
     /// A number that grows with every accepted message.
@@ -88,7 +80,7 @@ impl Slots {
         *self.slots[slot as usize].lock() = Some(entry);
     }
 
-    /// Takes out what is in a slot; the slot itself stays reserved until [`release`](Self::release).
+    /// Takes out what is in a slot; the slot itself stays reserved until [`SlotPool::release`].
     pub(super) fn take(&self, slot: usize) -> Option<Entry> {
         self.slots.get(slot)?.lock().take()
     }
@@ -104,24 +96,6 @@ impl Slots {
         self.slots.get(slot)?.lock().as_mut().map(of)
     }
 
-    pub(super) fn release(&self, slot: u32) {
-        {
-            let mut free = self.free.lock();
-            debug_assert!(free.len() < self.slots.len(), "a slot is given back once");
-            free.push(slot);
-        }
-        self.room.add_permits(1);
-    }
-
-    /// Wakes everybody who waits for room, and lets nobody in again.
-    pub(super) fn close(&self) {
-        self.room.close();
-    }
-
-    pub(super) fn is_closed(&self) -> bool {
-        self.room.is_closed()
-    }
-
     /// The occupied slots for which `of` holds, in order of acceptance.
     pub(super) fn select(&self, of: impl Fn(&Entry) -> bool) -> Vec<usize> {
         let mut found: Vec<(u64, usize)> = Vec::new();
@@ -132,24 +106,5 @@ impl Slots {
         }
         found.sort_unstable();
         found.into_iter().map(|(_, slot)| slot).collect()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use super::Slots;
-
-    #[tokio::test]
-    async fn few_messages_in_flight_use_few_slots() {
-        let slots = Slots::new(64);
-        let mut used = BTreeSet::new();
-        for _ in 0..100 {
-            let pair = [slots.reserve().await.unwrap(), slots.reserve().await.unwrap()];
-            used.extend(pair);
-            pair.into_iter().for_each(|slot| slots.release(slot));
-        }
-        assert_eq!(used.len(), 2);
     }
 }

@@ -2,16 +2,15 @@
 //!
 //! A token names a slot and the slot's generation, so an answer that comes after its slot was given to
 //! another message is recognised and dropped. A slot whose future was dropped stays taken until its answer
-//! comes: the number of slots is therefore a true bound on messages in flight. Nothing here locks or
+//! comes: the number of slots is therefore a true bound on messages in flight. Nothing here
 //! allocates after construction.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 
-use crossbeam_queue::ArrayQueue;
 use futures_util::task::AtomicWaker;
-use tokio::sync::Semaphore;
 
+use crate::slot_pool::{SlotPool, split, token_of};
 use crate::{Completions, Outcome, RejectReason, Token, UnknownReason};
 
 /// No message has this slot.
@@ -32,47 +31,34 @@ struct Slot {
 #[derive(Debug)]
 pub(super) struct Slots {
     slots: Box<[Slot]>,
-    free: ArrayQueue<u32>,
-    /// As many permits as there are indexes in `free`; an index is put back before its permit is.
-    permits: Semaphore,
+    pool: SlotPool,
 }
 
 impl Slots {
     pub(super) fn new(count: u32) -> Self {
-        let free = ArrayQueue::new(count as usize);
-        for index in 0..count {
-            free.push(index).expect("the queue of free slots holds them all");
-        }
-        Self {
-            slots: (0..count).map(|_| Slot::default()).collect(),
-            free,
-            permits: Semaphore::new(count as usize),
-        }
+        Self { slots: (0..count).map(|_| Slot::default()).collect(), pool: SlotPool::new(count) }
     }
 
     pub(super) fn taken(&self) -> usize {
-        self.slots.len() - self.permits.available_permits()
+        self.slots.len() - self.pool.available()
     }
 
     /// Waits for a free slot and marks it pending.
     pub(super) async fn reserve(&self) -> Token {
-        self.permits.acquire().await.expect("the semaphore of slots is never closed").forget();
-        self.mark()
+        self.mark(self.pool.reserve().await.expect("this pool is never closed"))
     }
 
     /// A free slot, if there is one now.
     pub(super) fn try_reserve(&self) -> Option<Token> {
-        self.permits.try_acquire().ok()?.forget();
-        Some(self.mark())
+        self.pool.try_reserve().map(|index| self.mark(index))
     }
 
-    fn mark(&self) -> Token {
-        let index = self.free.pop().expect("a permit stands for a free slot");
+    fn mark(&self, index: u32) -> Token {
         let state = &self.slots[index as usize].state;
         // A free slot has no other writer: a late answer carries an older generation and changes nothing.
         let generation = generation_of(state.load(Ordering::Acquire)).wrapping_add(1);
         state.store(pack(generation, PENDING), Ordering::Release);
-        Token((u64::from(generation) << 32) | u64::from(index))
+        token_of(index, generation)
     }
 
     /// Frees a slot whose message was never accepted, or whose outcome has been read.
@@ -80,8 +66,7 @@ impl Slots {
         let (index, generation) = split(token);
         self.slots[index as usize].state.store(pack(generation, FREE), Ordering::Release);
         self.slots[index as usize].waker.take();
-        let _ = self.free.push(index);
-        self.permits.add_permits(1);
+        self.pool.release(index);
     }
 
     /// The outcome under `token`; registers the waker when there is none yet. Frees the slot when ready.
@@ -154,11 +139,6 @@ fn generation_of(state: u64) -> u32 {
 #[expect(clippy::cast_possible_truncation, reason = "takes the low byte")]
 fn status_of(state: u64) -> u8 {
     state as u8
-}
-
-#[expect(clippy::cast_possible_truncation, reason = "takes the low half")]
-fn split(token: Token) -> (u32, u32) {
-    (token.0 as u32, generation_of(token.0))
 }
 
 /// Every outcome and its status byte; the one table for both directions.

@@ -11,9 +11,9 @@ use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::RedisConfig;
 use super::connection::{Connection, Failure};
 use super::entry::{self, EntryId};
+use super::{RedisConfig, resp};
 use crate::hand::{Answer, DeliveryContext};
 
 /// Answers that are told together.
@@ -74,8 +74,8 @@ impl Acknowledger {
         let (mut done, mut given_up) = (Vec::new(), Vec::new());
         for answer in answers {
             match answer {
-                Answer::Done(id) => done.push(id.to_string()),
-                Answer::GivenUp(id) => given_up.push(id.to_string()),
+                Answer::Done(id) => done.push(*id),
+                Answer::GivenUp(id) => given_up.push(*id),
             }
         }
         if !done.is_empty() {
@@ -99,8 +99,7 @@ impl Acknowledger {
         connection: &mut Connection,
         hand: &DeliveryContext<EntryId>,
     ) -> Result<(), Failure> {
-        let in_work: Vec<String> = hand.in_work().iter().map(EntryId::to_string).collect();
-        for ids in in_work.chunks(BATCH) {
+        for ids in hand.in_work().chunks(BATCH) {
             self.claim(connection, ids, &[b"JUSTID"]).await?;
         }
         Ok(())
@@ -137,7 +136,7 @@ impl Acknowledger {
     async fn claim(
         &self,
         connection: &mut Connection,
-        ids: &[String],
+        ids: &[EntryId],
         options: &[&[u8]],
     ) -> Result<(), Failure> {
         self.ask(connection, b"XCLAIM", &[self.consumer.as_bytes(), b"0"], ids, options).await
@@ -148,12 +147,16 @@ impl Acknowledger {
         connection: &mut Connection,
         command: &[u8],
         consumer: &[&[u8]],
-        ids: &[String],
+        ids: &[EntryId],
         options: &[&[u8]],
     ) -> Result<(), Failure> {
         let place: &[&[u8]] = &[command, self.config.stream.as_bytes(), self.group.as_bytes()];
-        let ids: Vec<&[u8]> = ids.iter().map(String::as_bytes).collect();
-        match connection.ask(&[place, consumer, &ids, options].concat()).await {
+        let output = &mut connection.output;
+        resp::begin(output, place.len() + consumer.len() + ids.len() + options.len());
+        place.iter().chain(consumer).for_each(|word| resp::word(output, word));
+        ids.iter().for_each(|id| id.write(output));
+        options.iter().for_each(|word| resp::word(output, word));
+        match connection.answer().await {
             // The stream or the group is gone, and with it what there was to say.
             Err(Failure::Refused(reason)) if reason.starts_with("NOGROUP") => Ok(()),
             answer => answer.map(drop),

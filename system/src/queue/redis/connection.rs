@@ -37,6 +37,9 @@ pub(super) struct Connection {
     pub(super) stream: Box<dyn Stream>,
     pub(super) input: BytesMut,
     pub(super) output: BytesMut,
+    scanner: resp::Scanner,
+    /// Bytes of the last reply.
+    last_length: usize,
 }
 
 impl std::fmt::Debug for Connection {
@@ -84,8 +87,13 @@ impl Connection {
             Some(tls) => tls.secure(stream, &config.address).await?,
             None => Box::new(stream) as Box<dyn Stream>,
         };
-        let mut connection =
-            Self { stream, input: BytesMut::with_capacity(64 * 1024), output: BytesMut::new() };
+        let mut connection = Self {
+            stream,
+            input: BytesMut::with_capacity(64 * 1024),
+            output: BytesMut::new(),
+            scanner: resp::Scanner::default(),
+            last_length: 0,
+        };
         if let Some(password) = &config.password {
             let user = config.user.as_deref().unwrap_or("default");
             connection.ask(&[b"AUTH", user.as_bytes(), password.reveal().as_bytes()]).await?;
@@ -109,13 +117,15 @@ impl Connection {
         self.stream.flush().await?;
         loop {
             if let Some(frame) = self.next()? {
+                self.last_length = frame.len();
                 let reply = Reply::new(frame);
                 if let Item::Error(words) = reply.clone().next()? {
                     return Err(Failure::Refused(String::from_utf8_lossy(&words).into_owned()));
                 }
                 return Ok(reply);
             }
-            self.input.reserve(16 * 1024);
+            // A reply is often as long as the last one. Room for all of it saves reads and copies.
+            self.input.reserve(self.last_length.saturating_sub(self.input.len()) + 16 * 1024);
             if self.stream.read_buf(&mut self.input).await? == 0 {
                 return Err(Failure::Broken(io::ErrorKind::UnexpectedEof.into()));
             }
@@ -124,6 +134,6 @@ impl Connection {
 
     /// An answer that is here already.
     pub(super) fn next(&mut self) -> Result<Option<Bytes>, resp::Malformed> {
-        Ok(resp::whole(&self.input)?.map(|length| self.input.split_to(length).freeze()))
+        Ok(self.scanner.whole(&self.input)?.map(|length| self.input.split_to(length).freeze()))
     }
 }

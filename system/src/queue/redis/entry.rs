@@ -1,6 +1,8 @@
 //! How a message stands in a stream.
 
-use super::resp::{Malformed, Reply};
+use bytes::BytesMut;
+
+use super::resp::{self, Malformed, Reply};
 use super::{HEADER, ID, KEY, PAYLOAD};
 use crate::hand::Entry;
 use crate::message::{Message, MessageId};
@@ -11,8 +13,18 @@ pub struct EntryId(pub(super) u64, pub(super) u64);
 
 impl EntryId {
     pub(super) fn read(text: &[u8]) -> Option<Self> {
-        let (time, number) = std::str::from_utf8(text).ok()?.split_once('-')?;
-        Some(Self(time.parse().ok()?, number.parse().ok()?))
+        let dash = text.iter().rposition(|byte| *byte == b'-')?;
+        Some(Self(resp::decimal(&text[..dash])?, resp::decimal(&text[dash + 1..])?))
+    }
+
+    /// Appends the id as a word of a command.
+    pub(super) fn write(self, into: &mut BytesMut) {
+        let (mut time, mut number) = (itoa::Buffer::new(), itoa::Buffer::new());
+        let (time, number) = (time.format(self.0), number.format(self.1));
+        resp::begin_word(into, time.len() + 1 + number.len());
+        for part in [time, "-", number, "\r\n"] {
+            into.extend_from_slice(part.as_bytes());
+        }
     }
 }
 
@@ -25,22 +37,21 @@ impl std::fmt::Display for EntryId {
 /// The next entry of a reply; `None` for one that was deleted while it was pending.
 pub(super) fn read(reply: &mut Reply, attempt: Option<u32>) -> Result<Option<Entry<EntryId>>, Malformed> {
     reply.list()?;
-    let id = EntryId::read(&reply.text()?).ok_or(Malformed)?;
+    let id = EntryId::read(reply.word()?).ok_or(Malformed)?;
     let words = reply.list()?;
     if words == 0 {
         return Ok(None);
     }
     let mut message = Message::default();
     for _ in 0..words / 2 {
-        let (name, value) = (reply.text()?, reply.text()?);
-        match &*name {
-            PAYLOAD => message.payload = value,
-            KEY => message.key = value,
-            ID => message.id = MessageId::from_utf8(value).map_err(|_| Malformed)?,
+        match reply.word()? {
+            PAYLOAD => message.payload = reply.text()?,
+            KEY => message.key = reply.text()?,
+            ID => message.id = MessageId::from_utf8(reply.text()?).map_err(|_| Malformed)?,
             // Others may add to the stream what they like.
             other => {
-                let prefix = if other.starts_with(HEADER) { HEADER.len() } else { 0 };
-                message.headers.push((name.slice(prefix..), value));
+                let length = other.strip_prefix(HEADER).unwrap_or(other).len();
+                message.headers.push((reply.end_of_word(length), reply.text()?));
             }
         }
     }

@@ -56,7 +56,7 @@ impl Sender {
     }
 
     async fn serve(&self, connection: Connection, pending: &mut VecDeque<Token>) -> io::Result<()> {
-        let Connection { stream, mut input, mut output } = connection;
+        let Connection { stream, mut input, mut output, .. } = connection;
         let (mut reader, mut writer) = tokio::io::split(stream);
         let mut taken = Vec::with_capacity(BATCH);
         let mut fates = Vec::with_capacity(BATCH);

@@ -1,8 +1,6 @@
 //! Redis' protocol, version 2: what is sent, and reading what comes back without copying it.
 
-use std::io::Write as _;
-
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 
 /// The longest line: a status or an error.
 const LONGEST_LINE: usize = 64 * 1024;
@@ -25,16 +23,25 @@ pub(super) fn begin_word(into: &mut BytesMut, bytes: usize) {
     length(into, b'$', bytes);
 }
 
+#[inline]
 pub(super) fn word(into: &mut BytesMut, word: &[u8]) {
     begin_word(into, word.len());
     into.extend_from_slice(word);
     into.extend_from_slice(b"\r\n");
 }
 
+#[inline]
 fn length(into: &mut BytesMut, kind: u8, length: usize) {
-    into.put_u8(kind);
-    // Writing into memory does not fail.
-    let _ = write!(into.writer(), "{length}\r\n");
+    // Most words are short, and copies of a fixed size need no call.
+    match u8::try_from(length) {
+        Ok(ones @ ..10) => into.extend_from_slice(&[kind, b'0' + ones, b'\r', b'\n']),
+        Ok(both @ ..100) => into.extend_from_slice(&[kind, b'0' + both / 10, b'0' + both % 10, b'\r', b'\n']),
+        _ => {
+            into.extend_from_slice(&[kind]);
+            into.extend_from_slice(itoa::Buffer::new().format(length).as_bytes());
+            into.extend_from_slice(b"\r\n");
+        }
+    }
 }
 
 /// What came is not Redis' protocol.
@@ -44,27 +51,44 @@ pub(super) struct Malformed;
 
 /// The length of the first reply in `buffer`, with all that is in it; `None` while it is not whole.
 pub(super) fn whole(buffer: &[u8]) -> Result<Option<usize>, Malformed> {
-    let (mut at, mut left) = (0, 1_usize);
-    while left > 0 {
-        let Some((kind, text, next)) = line(buffer, at)? else { return Ok(None) };
-        at = next;
-        left -= 1;
-        match kind {
-            b'+' | b'-' | b':' => {}
-            b'$' => at += number(text)?.try_into().map_or(0, |length: usize| length + 2),
-            b'*' => left += usize::try_from(number(text)?).unwrap_or(0),
-            _ => return Err(Malformed),
-        }
-        if at > buffer.len() {
-            return Ok(None);
-        }
+    Scanner::default().whole(buffer)
+}
+
+/// Finds the end of a reply that arrives in parts, and reads each part once.
+#[derive(Debug)]
+pub(super) struct Scanner {
+    at: usize,
+    items_left: usize,
+}
+
+impl Default for Scanner {
+    fn default() -> Self {
+        Self { at: 0, items_left: 1 }
     }
-    Ok(Some(at))
+}
+
+impl Scanner {
+    /// As [`whole`]. After `None`, the next call must bring the same buffer with more at its end.
+    pub(super) fn whole(&mut self, buffer: &[u8]) -> Result<Option<usize>, Malformed> {
+        while self.items_left > 0 {
+            let Some((kind, text, next)) = line(buffer, self.at)? else { return Ok(None) };
+            let (bytes, items) = match kind {
+                b'+' | b'-' | b':' => (0, 0),
+                b'$' => (usize::try_from(number(text)?).map_or(0, |length| length + 2), 0),
+                b'*' => (0, usize::try_from(number(text)?).unwrap_or(0)),
+                _ => return Err(Malformed),
+            };
+            self.at = next.saturating_add(bytes);
+            self.items_left = (self.items_left - 1).saturating_add(items);
+        }
+        Ok((self.at <= buffer.len()).then(|| std::mem::take(self).at))
+    }
 }
 
 /// A line's kind, its text, and where the next one begins.
 type Line<'a> = (u8, &'a [u8], usize);
 
+#[inline]
 fn line(buffer: &[u8], at: usize) -> Result<Option<Line<'_>>, Malformed> {
     let rest = buffer.get(at..).unwrap_or_default();
     match rest.iter().take(LONGEST_LINE).position(|&byte| byte == b'\r') {
@@ -76,8 +100,22 @@ fn line(buffer: &[u8], at: usize) -> Result<Option<Line<'_>>, Malformed> {
     }
 }
 
+#[inline]
 fn number(text: &[u8]) -> Result<i64, Malformed> {
-    std::str::from_utf8(text).ok().and_then(|text| text.parse().ok()).ok_or(Malformed)
+    let number = match text {
+        [b'-', digits @ ..] => decimal(digits).and_then(|number| 0_i64.checked_sub_unsigned(number)),
+        digits => decimal(digits).and_then(|number| number.try_into().ok()),
+    };
+    number.ok_or(Malformed)
+}
+
+/// `str::parse` needs a check for UTF-8 first, which costs more than the parsing.
+#[inline]
+pub(super) fn decimal(digits: &[u8]) -> Option<u64> {
+    digits.first()?;
+    digits.iter().try_fold(0_u64, |sum, digit| {
+        sum.checked_mul(10)?.checked_add(char::from(*digit).to_digit(10)?.into())
+    })
 }
 
 /// One item of a reply.
@@ -138,6 +176,19 @@ impl Reply {
         if let Item::Text(text) = self.next()? { Ok(text) } else { Err(Malformed) }
     }
 
+    /// As [`text`](Self::text) for a bulk string, without the cost of sharing the buffer.
+    pub(super) fn word(&mut self) -> Result<&[u8], Malformed> {
+        let Some((b'$', length, next)) = line(&self.frame, self.at)? else { return Err(Malformed) };
+        let end = next + usize::try_from(number(length)?).map_err(|_| Malformed)?;
+        self.at = end + 2;
+        Ok(&self.frame[next..end])
+    }
+
+    /// The last `length` bytes of the [`word`](Self::word) that was just read.
+    pub(super) fn end_of_word(&self, length: usize) -> Bytes {
+        self.frame.slice(self.at - 2 - length..self.at - 2)
+    }
+
     /// Passes over the next item and all that is in it.
     pub(super) fn skip(&mut self) -> Result<(), Malformed> {
         self.at += whole(&self.frame[self.at..])?.ok_or(Malformed)?;
@@ -153,10 +204,13 @@ mod tests {
     fn a_reply_is_whole_when_its_last_byte_is_there() {
         let reply = b"*3\r\n$3\r\na\r\n\r\n*2\r\n:7\r\n$-1\r\n-ERR no\r\n+next\r\n";
         let end = reply.len() - 7;
+        let mut scanner = Scanner::default();
         for length in 0..end {
+            assert_eq!(scanner.whole(&reply[..length]), Ok(None), "{length}");
             assert_eq!(whole(&reply[..length]), Ok(None), "{length}");
         }
         assert_eq!(whole(reply), Ok(Some(end)));
+        assert_eq!((scanner.whole(reply), scanner.whole(&reply[end..])), (Ok(Some(end)), Ok(Some(7))));
         let mut items = Reply::new(Bytes::from_static(&reply[..end]));
         assert_eq!(items.list(), Ok(3));
         assert_eq!(items.text(), Ok(Bytes::from_static(b"a\r\n")));
@@ -168,6 +222,20 @@ mod tests {
             (Ok(2), Ok(Item::Number(7)), Ok(Item::Nothing))
         );
         assert_eq!(whole(b"HTTP/1.1 400\r\n"), Err(Malformed));
+    }
+
+    #[test]
+    fn numbers_are_written_and_read_as_the_standard_library_does() {
+        for bytes in 0..1_100 {
+            let mut sent = BytesMut::new();
+            begin_word(&mut sent, bytes);
+            assert_eq!(sent, format!("${bytes}\r\n"));
+        }
+        for text in
+            ["", "-", "0", "-1", "1x", "-9223372036854775808", "9223372036854775808", "99999999999999999999"]
+        {
+            assert_eq!(number(text.as_bytes()).ok(), text.parse().ok(), "{text}");
+        }
     }
 
     #[test]

@@ -241,7 +241,7 @@ pub(super) struct SettleRest(pub(super) Arc<PublishConnection>);
 impl Drop for SettleRest {
     fn drop(&mut self) {
         let link = &self.0;
-        link.slots.close();
+        link.slots.pool.close();
         *link.state.write() = State::Over;
         for slot in link.slots.select(|_| true) {
             if let Some(entry) = link.slots.take(slot) {

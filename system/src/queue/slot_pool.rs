@@ -1,0 +1,86 @@
+//! Slot numbers for a table of messages in flight. A publisher blocks when no slot is free.
+
+use parking_lot::Mutex;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use crate::Token;
+
+/// The free slots of one table. It allocates nothing after construction.
+#[derive(Debug)]
+pub(crate) struct SlotPool {
+    /// A stack, so that few messages in flight use few slots. That keeps them in the processor's cache, and their
+    /// reply subjects among the 500 or so that a NATS server caches.
+    free: Mutex<Vec<u32>>,
+    /// One permit for each free slot. A slot goes back before its permit does.
+    permits: Semaphore,
+}
+
+impl SlotPool {
+    pub(crate) fn new(count: u32) -> Self {
+        Self { free: Mutex::new((0..count).rev().collect()), permits: Semaphore::new(count as usize) }
+    }
+
+    /// Waits for a free slot; `None` once the pool is closed.
+    pub(crate) async fn reserve(&self) -> Option<u32> {
+        Some(self.redeem(self.permits.acquire().await.ok()?))
+    }
+
+    pub(crate) fn try_reserve(&self) -> Option<u32> {
+        Some(self.redeem(self.permits.try_acquire().ok()?))
+    }
+
+    fn redeem(&self, permit: SemaphorePermit<'_>) -> u32 {
+        permit.forget();
+        self.free.lock().pop().expect("a permit stands for a free slot")
+    }
+
+    pub(crate) fn release(&self, slot: u32) {
+        self.free.lock().push(slot);
+        self.permits.add_permits(1);
+    }
+
+    pub(crate) fn available(&self) -> usize {
+        self.permits.available_permits()
+    }
+
+    /// Fails all reservations, also those that wait.
+    #[cfg(feature = "nats")]
+    pub(crate) fn close(&self) {
+        self.permits.close();
+    }
+
+    #[cfg(feature = "nats")]
+    pub(crate) fn is_closed(&self) -> bool {
+        self.permits.is_closed()
+    }
+}
+
+/// Names one use of a slot. The generation tells a late answer from the answer to the slot's next message.
+pub(crate) fn token_of(slot: u32, generation: u32) -> Token {
+    Token((u64::from(generation) << 32) | u64::from(slot))
+}
+
+/// The slot and the generation of a token.
+#[expect(clippy::cast_possible_truncation, reason = "takes the halves")]
+pub(crate) fn split(token: Token) -> (u32, u32) {
+    (token.0 as u32, (token.0 >> 32) as u32)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::SlotPool;
+
+    #[tokio::test]
+    async fn few_messages_in_flight_use_few_slots() {
+        let slots = SlotPool::new(64);
+        let mut used = BTreeSet::new();
+        for _ in 0..100 {
+            let pair = [slots.reserve().await.unwrap(), slots.reserve().await.unwrap()];
+            used.extend(pair);
+            pair.into_iter().for_each(|slot| slots.release(slot));
+        }
+        assert_eq!(used.len(), 2);
+    }
+}
