@@ -43,6 +43,8 @@ pub(crate) struct Outbox {
 struct Waiting {
     messages: VecDeque<(Message, Token)>,
     is_closed: bool,
+    /// How many messages the connection's task waits for.
+    wanted: usize,
 }
 
 impl Outbox {
@@ -79,7 +81,7 @@ impl Outbox {
             return Err(self.closed());
         }
         let mut permit = Some(permit);
-        let (was_empty, mut count) = (waiting.messages.is_empty(), 0);
+        let (before, mut count) = (waiting.messages.len(), 0);
         while let Some(taken) = permit {
             taken.forget();
             waiting.messages.extend(batch.pop_front());
@@ -89,8 +91,9 @@ impl Outbox {
         }
         self.counters.accepted.fetch_add(count as u64, Ordering::Relaxed);
         self.outstanding.fetch_add(count, Ordering::AcqRel);
+        let is_enough = (before + 1..=before + count).contains(&waiting.wanted);
         drop(waiting);
-        if was_empty {
+        if is_enough {
             self.arrived.notify_one();
         }
         Ok(count)
@@ -112,9 +115,9 @@ impl Outbox {
         self.counters.accepted.fetch_add(1, Ordering::Relaxed);
         self.outstanding.fetch_add(1, Ordering::AcqRel);
         waiting.messages.push_back((message, token));
-        let is_first = waiting.messages.len() == 1;
+        let is_enough = waiting.messages.len() == waiting.wanted;
         drop(waiting);
-        if is_first {
+        if is_enough {
             self.arrived.notify_one();
         }
         Ok(())
@@ -139,10 +142,16 @@ impl Outbox {
 
     /// Waits until there is something to take, or never will be. For one task only.
     pub(crate) async fn arrived(&self) {
+        self.has_at_least(1).await;
+    }
+
+    /// The same for `count` messages.
+    pub(crate) async fn has_at_least(&self, count: usize) {
         loop {
             {
-                let waiting = self.waiting.lock();
-                if waiting.is_closed || !waiting.messages.is_empty() {
+                let mut waiting = self.waiting.lock();
+                waiting.wanted = count;
+                if waiting.is_closed || waiting.messages.len() >= count {
                     return;
                 }
             }

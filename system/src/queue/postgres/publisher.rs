@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesOrdered;
 use tokio::time::timeout;
 use tokio_postgres::error::{DbError, Severity};
 use tokio_postgres::{Client, Statement};
@@ -14,7 +16,7 @@ use crate::outbox::Outbox;
 use crate::{Outcome, RejectReason, Token, UnknownReason};
 
 /// The task of one publishing connection. Ends when everything that was accepted has its outcome and no more comes, or
-/// when told to stop, after the statement that is under way.
+/// when told to stop, after the statements that are under way.
 pub(super) struct Sender {
     pub(super) config: Arc<PostgresConfig>,
     pub(super) outbox: Arc<Outbox>,
@@ -39,31 +41,62 @@ impl Sender {
 
     async fn serve(&self, client: Client) -> Result<(), Failure> {
         let insert = client.prepare(&sql::insert(&self.config.table)).await?;
-        let mut taken = Vec::with_capacity(self.config.batch_messages);
-        while self.stop.run_until_cancelled(self.outbox.arrived()).await.is_some()
-            && !self.outbox.is_drained()
-        {
-            self.outbox.take(self.config.batch_messages, &mut taken);
-            let limit = self.config.answer_timeout();
-            let inserted = timeout(limit, self.insert(&client, &insert, &taken)).await;
-            let (outcome, ended) = match inserted {
-                Ok(Ok(())) => (Outcome::Acknowledged, Ok(())),
-                // An ordinary error rolls back. A fatal one may come after the commit was written.
-                Ok(Err(error))
-                    if error.as_db_error().and_then(DbError::parsed_severity) == Some(Severity::Error) =>
-                {
-                    tracing::debug!(%error, "messages were refused");
-                    let is_full = error.code() == Some(&tokio_postgres::error::SqlState::DISK_FULL);
-                    let reason = if is_full { RejectReason::Full } else { RejectReason::Refused };
-                    (Outcome::Rejected(reason), Ok(()))
+        let (most, limit) = (self.config.batch_messages, self.config.answer_timeout());
+        let (client, insert) = (&client, &insert);
+        let mut under_way = FuturesOrdered::new();
+        let mut ended = Ok(());
+        loop {
+            // A second statement keeps the server busy while we handle the first one's answer. It is worth its commit
+            // only when it is large.
+            let least = if under_way.is_empty() { 1 } else { most.div_ceil(4) };
+            let may_send = under_way.len() < 2
+                && ended.is_ok()
+                && !self.stop.is_cancelled()
+                && !self.outbox.is_drained();
+            tokio::select! {
+                // A statement is sent at its first poll, which must come before the next one is made.
+                biased;
+                Some((taken, inserted)) = under_way.next() => ended = ended.and(self.settle(taken, inserted)),
+                () = self.stop.cancelled(), if may_send => {}
+                () = self.outbox.has_at_least(least), if may_send => {
+                    let mut taken = Vec::new();
+                    self.outbox.take(most, &mut taken);
+                    if !taken.is_empty() {
+                        under_way.push_back(async move {
+                            let inserted = timeout(limit, self.insert(client, insert, &taken)).await;
+                            (taken, inserted.ok())
+                        });
+                    }
                 }
-                Ok(Err(error)) => (Outcome::Unknown(UnknownReason::Disconnected), Err(error.into())),
-                Err(_) => (Outcome::Unknown(UnknownReason::TimedOut), Err(Failure::Late(limit))),
-            };
-            self.outbox.settle(taken.drain(..).map(|(_, token)| (token, outcome)));
-            ended?;
+                else => return ended,
+            }
         }
-        Ok(())
+    }
+
+    /// Reports the outcome of one statement; `None` if it timed out. Fails when the connection is of no more use.
+    fn settle(
+        &self,
+        taken: Vec<(Message, Token)>,
+        inserted: Option<Result<(), tokio_postgres::Error>>,
+    ) -> Result<(), Failure> {
+        let (outcome, ended) = match inserted {
+            Some(Ok(())) => (Outcome::Acknowledged, Ok(())),
+            // An ordinary error rolls back. A fatal one may come after the commit was written.
+            Some(Err(error))
+                if error.as_db_error().and_then(DbError::parsed_severity) == Some(Severity::Error) =>
+            {
+                tracing::debug!(%error, "messages were refused");
+                let is_full = error.code() == Some(&tokio_postgres::error::SqlState::DISK_FULL);
+                let reason = if is_full { RejectReason::Full } else { RejectReason::Refused };
+                (Outcome::Rejected(reason), Ok(()))
+            }
+            Some(Err(error)) => (Outcome::Unknown(UnknownReason::Disconnected), Err(error.into())),
+            None => {
+                (Outcome::Unknown(UnknownReason::TimedOut), Err(Failure::Late(self.config.answer_timeout())))
+            }
+        };
+        self.outbox.settle(taken.into_iter().map(|(_, token)| (token, outcome)));
+        ended
     }
 
     async fn insert(
