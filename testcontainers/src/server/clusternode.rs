@@ -1,19 +1,12 @@
 //! A node of our own coordination cluster.
 
-use std::path::{Path, PathBuf};
-use std::time::Duration;
-
-use futures_util::future::{BoxFuture, LocalBoxFuture};
+use futures_util::future::BoxFuture;
 use serde_json::{Value, json};
 
-use super::{Contained, Entry, Layout, Members, Peer, Recipe, node};
-use crate::error::StartError;
+use super::node::{self, OwnNode};
+use super::{Entry, Layout, Members, Peer};
 use crate::http::ask;
-use crate::native::{Invocation, Program};
-use crate::options::StartOptions;
-use crate::probe::{NotReady, Ready, Target, host, repeat};
-
-const PROGRAM: &str = "clusternode";
+use crate::probe::{NotReady, Target, host};
 
 /// Of all clusters that are started here; they never meet.
 const CLUSTER_NAME: &str = "queuebench";
@@ -21,64 +14,6 @@ const CLUSTER_NAME: &str = "queuebench";
 /// One node.
 #[derive(Debug)]
 pub(super) struct Clusternode;
-
-impl Recipe for Clusternode {
-    fn address_variable(&self) -> Option<&'static str> {
-        None
-    }
-
-    fn members(&self) -> Option<&dyn Members> {
-        Some(self)
-    }
-
-    fn version(&self) -> &'static str {
-        node::VERSION
-    }
-
-    fn configuration(&self, layout: &Layout) -> Vec<(&'static str, String)> {
-        vec![(node::ARGUMENTS, arguments(layout))]
-    }
-
-    fn until_ready<'a>(
-        &'a self,
-        target: &'a Target<'a>,
-        limit: Duration,
-    ) -> LocalBoxFuture<'a, Result<Ready, NotReady>> {
-        Box::pin(repeat(limit, async move || attempt(target).await))
-    }
-
-    fn given(&self, program: &Path, options: &StartOptions) -> Result<Program, StartError> {
-        node::given(program, options)
-    }
-
-    fn find<'a>(&'a self, _: &'a StartOptions) -> LocalBoxFuture<'a, Result<Option<Program>, StartError>> {
-        Box::pin(std::future::ready(Ok(node::find(PROGRAM))))
-    }
-
-    fn tool(&self, options: &StartOptions) -> Result<PathBuf, StartError> {
-        Err(node::absent(PROGRAM, options))
-    }
-
-    fn build<'a>(&'a self, options: &'a StartOptions) -> LocalBoxFuture<'a, Result<Program, StartError>> {
-        Box::pin(std::future::ready(Err(node::absent(PROGRAM, options))))
-    }
-
-    fn version_of<'a>(&'a self, _: &'a Program) -> LocalBoxFuture<'a, Option<String>> {
-        Box::pin(std::future::ready(Some(node::VERSION.to_owned())))
-    }
-
-    fn serve(&self, program: &Program, config_dir: &Path) -> Invocation {
-        node::serve(program, config_dir)
-    }
-
-    fn images(&self) -> &'static [&'static str] {
-        &[]
-    }
-
-    fn contained(&self, layout: &Layout, program: Option<&Program>) -> Contained {
-        node::contained(PROGRAM, &arguments(layout), program)
-    }
-}
 
 impl Members for Clusternode {
     fn leader<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Option<String>> {
@@ -100,39 +35,44 @@ impl Members for Clusternode {
     }
 }
 
-/// It shows a cluster that it is a member of.
-async fn attempt(target: &Target<'_>) -> Result<Ready, NotReady> {
-    let shown = ask(host(target.address), "GET", "/cluster", &Value::Null).await?;
-    let nodes = shown["cluster"]["nodes"].as_array().into_iter().flatten();
-    if let Some(identity) = target.identity
-        && !nodes.into_iter().any(|node| node["id"] == identity)
-    {
-        return Err("it is no member yet".to_owned().into());
-    }
-    Ok(Ready { version: Some(node::VERSION.to_owned()) })
-}
+impl OwnNode for Clusternode {
+    const PROGRAM: &'static str = "clusternode";
+    const ADDRESS_VARIABLE: Option<&'static str> = None;
 
-/// The arguments, one a line. The first founder begins the cluster unless another member has one; the others
-/// ask for it. A node flushes before it answers, so every durability class is met.
-fn arguments(layout: &Layout) -> String {
-    let membership = &layout.membership;
-    let own = &membership.own;
-    let known: Vec<_> = membership.others.iter().map(|peer| peer.address.as_str()).collect();
-    // The member with the least name: every member works it out alike.
-    let begins =
-        membership.entry == Entry::Founder && membership.others.iter().all(|other| own.name < other.name);
-    let lines = vec![
-        format!("--node-id={}", own.name),
-        format!("--http-addr={}:{}", layout.bind, layout.port),
-        format!("--raft-addr={}:{}", layout.bind, layout.side_port),
-        format!("--advertise-addr={}", own.address),
-        format!("--advertise-raft-addr={}", own.side_address),
-        format!("--data-dir={}", layout.data_dir),
-        format!("--cluster-name={CLUSTER_NAME}"),
-        format!("--bootstrap={begins}"),
-        format!("--join-addr={}", known.join(",")),
-    ];
-    node::joined(lines, layout)
+    /// It shows a cluster that it is a member of.
+    async fn check_ready(target: &Target<'_>) -> Result<(), NotReady> {
+        let shown = ask(host(target.address), "GET", "/cluster", &Value::Null).await?;
+        let nodes = shown["cluster"]["nodes"].as_array().into_iter().flatten();
+        if let Some(identity) = target.identity
+            && !nodes.into_iter().any(|node| node["id"] == identity)
+        {
+            return Err("it is no member yet".to_owned().into());
+        }
+        Ok(())
+    }
+
+    /// The arguments, one a line. The first founder begins the cluster unless another member has one; the others
+    /// ask for it. A node flushes before it answers, so every durability class is met.
+    fn arguments(layout: &Layout) -> String {
+        let membership = &layout.membership;
+        let own = &membership.own;
+        let known: Vec<_> = membership.others.iter().map(|peer| peer.address.as_str()).collect();
+        // The member with the least name: every member works it out alike.
+        let begins =
+            membership.entry == Entry::Founder && membership.others.iter().all(|other| own.name < other.name);
+        let lines = vec![
+            format!("--node-id={}", own.name),
+            format!("--http-addr={}:{}", layout.bind, layout.port),
+            format!("--raft-addr={}:{}", layout.bind, layout.side_port),
+            format!("--advertise-addr={}", own.address),
+            format!("--advertise-raft-addr={}", own.side_address),
+            format!("--data-dir={}", layout.data_dir),
+            format!("--cluster-name={CLUSTER_NAME}"),
+            format!("--bootstrap={begins}"),
+            format!("--join-addr={}", known.join(",")),
+        ];
+        node::joined(lines, layout)
+    }
 }
 
 #[cfg(test)]
@@ -143,11 +83,14 @@ mod tests {
     #[test]
     fn one_founder_begins_the_cluster_and_all_know_each_other() {
         let mut layout = sample();
-        let text = arguments(&layout);
+        let text = Clusternode::arguments(&layout);
         assert!(text.contains("--bootstrap=false\n--join-addr=127.0.0.1:3,127.0.0.1:5\n"), "{text}");
         layout.membership.own.name = "A".to_owned();
-        assert!(arguments(&layout).contains("--bootstrap=true\n"));
+        assert!(Clusternode::arguments(&layout).contains("--bootstrap=true\n"));
         layout.membership.entry = Entry::Joiner;
-        assert!(arguments(&layout).contains("--bootstrap=false\n"), "the others have a cluster already");
+        assert!(
+            Clusternode::arguments(&layout).contains("--bootstrap=false\n"),
+            "the others have a cluster already"
+        );
     }
 }

@@ -1,81 +1,16 @@
 //! Our own key-value store: one member of a cluster that is started as a whole.
 
-use std::path::{Path, PathBuf};
-use std::time::Duration;
-
-use futures_util::future::{BoxFuture, LocalBoxFuture};
+use futures_util::future::BoxFuture;
 use serde_json::{Value, json};
 
-use super::{Contained, Entry, Layout, Members, Peer, Recipe, STORE_QUOTA_BYTES, node};
-use crate::error::StartError;
+use super::node::{self, OwnNode};
+use super::{Entry, Layout, Members, Peer, STORE_QUOTA_BYTES};
 use crate::http::ask;
-use crate::native::{Invocation, Program};
-use crate::options::StartOptions;
-use crate::probe::{NotReady, Ready, Target, host, repeat};
-
-const PROGRAM: &str = "kvnode";
+use crate::probe::{NotReady, Target, host};
 
 /// One member.
 #[derive(Debug)]
 pub(super) struct Kv;
-
-impl Recipe for Kv {
-    fn address_variable(&self) -> Option<&'static str> {
-        Some("KV_URLS")
-    }
-
-    fn members(&self) -> Option<&dyn Members> {
-        Some(self)
-    }
-
-    fn version(&self) -> &'static str {
-        node::VERSION
-    }
-
-    fn configuration(&self, layout: &Layout) -> Vec<(&'static str, String)> {
-        vec![(node::ARGUMENTS, arguments(layout))]
-    }
-
-    fn until_ready<'a>(
-        &'a self,
-        target: &'a Target<'a>,
-        limit: Duration,
-    ) -> LocalBoxFuture<'a, Result<Ready, NotReady>> {
-        Box::pin(repeat(limit, async move || attempt(target).await))
-    }
-
-    fn given(&self, program: &Path, options: &StartOptions) -> Result<Program, StartError> {
-        node::given(program, options)
-    }
-
-    fn find<'a>(&'a self, _: &'a StartOptions) -> LocalBoxFuture<'a, Result<Option<Program>, StartError>> {
-        Box::pin(std::future::ready(Ok(node::find(PROGRAM))))
-    }
-
-    fn tool(&self, options: &StartOptions) -> Result<PathBuf, StartError> {
-        Err(node::absent(PROGRAM, options))
-    }
-
-    fn build<'a>(&'a self, options: &'a StartOptions) -> LocalBoxFuture<'a, Result<Program, StartError>> {
-        Box::pin(std::future::ready(Err(node::absent(PROGRAM, options))))
-    }
-
-    fn version_of<'a>(&'a self, _: &'a Program) -> LocalBoxFuture<'a, Option<String>> {
-        Box::pin(std::future::ready(Some(node::VERSION.to_owned())))
-    }
-
-    fn serve(&self, program: &Program, config_dir: &Path) -> Invocation {
-        node::serve(program, config_dir)
-    }
-
-    fn images(&self) -> &'static [&'static str] {
-        &[]
-    }
-
-    fn contained(&self, layout: &Layout, program: Option<&Program>) -> Contained {
-        node::contained(PROGRAM, &arguments(layout), program)
-    }
-}
 
 impl Members for Kv {
     fn leader<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Option<String>> {
@@ -103,37 +38,42 @@ impl Members for Kv {
     }
 }
 
-/// This member knows a leader, and itself by the name it was given.
-async fn attempt(target: &Target<'_>) -> Result<Ready, NotReady> {
-    let state = ask(host(target.address), "GET", "/raft/state", &Value::Null).await?;
-    let name = state["id"].as_str();
-    if target.identity.is_some() && name != target.identity {
-        return Err(format!("another member answers, {name:?}").into());
-    }
-    if state["leader"].is_null() {
-        return Err("it knows no leader".to_owned().into());
-    }
-    Ok(Ready { version: Some(node::VERSION.to_owned()) })
-}
+impl OwnNode for Kv {
+    const PROGRAM: &'static str = "kvnode";
+    const ADDRESS_VARIABLE: Option<&'static str> = Some("KV_URLS");
 
-/// The arguments, one a line. A node flushes before it answers, so every durability class is met.
-fn arguments(layout: &Layout) -> String {
-    let membership = &layout.membership;
-    let mut lines = vec![
-        format!("--id={}", membership.own.name),
-        format!("--addr={}:{}", layout.bind, layout.port),
-        format!("--advertise=http://{}", membership.own.address),
-        format!("--data={}", layout.data_dir),
-        format!("--quota-bytes={STORE_QUOTA_BYTES}"),
-    ];
-    let peers: Vec<_> = membership.others.iter().map(|peer| format!("http://{}", peer.address)).collect();
-    match membership.entry {
-        Entry::Joiner => lines.push("--join".to_owned()),
-        Entry::Founder if peers.is_empty() => {}
-        Entry::Founder => lines.push(format!("--peers={}", peers.join(","))),
+    /// This member knows a leader, and itself by the name it was given.
+    async fn check_ready(target: &Target<'_>) -> Result<(), NotReady> {
+        let state = ask(host(target.address), "GET", "/raft/state", &Value::Null).await?;
+        let name = state["id"].as_str();
+        if target.identity.is_some() && name != target.identity {
+            return Err(format!("another member answers, {name:?}").into());
+        }
+        if state["leader"].is_null() {
+            return Err("it knows no leader".to_owned().into());
+        }
+        Ok(())
     }
-    lines.extend(membership.detours.iter().map(|(to, by)| format!("--detour=http://{to}=http://{by}")));
-    node::joined(lines, layout)
+
+    /// The arguments, one a line. A node flushes before it answers, so every durability class is met.
+    fn arguments(layout: &Layout) -> String {
+        let membership = &layout.membership;
+        let mut lines = vec![
+            format!("--id={}", membership.own.name),
+            format!("--addr={}:{}", layout.bind, layout.port),
+            format!("--advertise=http://{}", membership.own.address),
+            format!("--data={}", layout.data_dir),
+            format!("--quota-bytes={STORE_QUOTA_BYTES}"),
+        ];
+        let peers: Vec<_> = membership.others.iter().map(|peer| format!("http://{}", peer.address)).collect();
+        match membership.entry {
+            Entry::Joiner => lines.push("--join".to_owned()),
+            Entry::Founder if peers.is_empty() => {}
+            Entry::Founder => lines.push(format!("--peers={}", peers.join(","))),
+        }
+        lines.extend(membership.detours.iter().map(|(to, by)| format!("--detour=http://{to}=http://{by}")));
+        node::joined(lines, layout)
+    }
 }
 
 #[cfg(test)]
@@ -144,12 +84,12 @@ mod tests {
     #[test]
     fn a_founder_knows_the_others_and_a_joiner_waits_to_be_added() {
         let mut layout = sample();
-        let text = arguments(&layout);
+        let text = Kv::arguments(&layout);
         assert!(text.contains("--id=b\n--addr=127.0.0.1:1\n"), "{text}");
         assert!(text.ends_with("--peers=http://127.0.0.1:3,http://127.0.0.1:5\n--log=info\n"), "{text}");
         layout.membership.entry = Entry::Joiner;
         layout.membership.detours = vec![("127.0.0.1:3".to_owned(), "127.0.0.1:9".to_owned())];
-        let text = arguments(&layout);
+        let text = Kv::arguments(&layout);
         assert!(text.contains("\n--join\n--detour=http://127.0.0.1:3=http://127.0.0.1:9\n"), "{text}");
     }
 }

@@ -2,28 +2,104 @@
 
 use std::env;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use super::{Contained, Layout};
+use futures_util::future::LocalBoxFuture;
+
+use super::{Contained, Layout, Members, Recipe};
 use crate::docker::MOUNTED_PROGRAM;
 use crate::error::StartError;
 use crate::native::{Invocation, Program, is_executable, on_path};
 use crate::options::StartOptions;
+use crate::probe::{NotReady, Ready, Target, repeat};
 
 /// The file of the arguments, one a line.
-pub(super) const ARGUMENTS: &str = "node.args";
+const ARGUMENTS: &str = "node.args";
 
 /// A node states no version; ours are of one build.
-pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
+const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The program that the caller named, and what comes before the node's own arguments.
-pub(super) fn given(program: &Path, options: &StartOptions) -> Result<Program, StartError> {
-    let mut node = Program::given(program)?;
-    node.args.clone_from(&options.program_args);
-    Ok(node)
+/// What differs between the two programs.
+pub(super) trait OwnNode: Members + std::fmt::Debug + Send + Sync + 'static {
+    const PROGRAM: &'static str;
+    const ADDRESS_VARIABLE: Option<&'static str>;
+
+    async fn check_ready(target: &Target<'_>) -> Result<(), NotReady>;
+
+    fn arguments(layout: &Layout) -> String;
+}
+
+impl<N: OwnNode> Recipe for N {
+    fn address_variable(&self) -> Option<&'static str> {
+        N::ADDRESS_VARIABLE
+    }
+
+    fn members(&self) -> Option<&dyn Members> {
+        Some(self)
+    }
+
+    fn version(&self) -> &'static str {
+        VERSION
+    }
+
+    fn configuration(&self, layout: &Layout) -> Vec<(&'static str, String)> {
+        vec![(ARGUMENTS, N::arguments(layout))]
+    }
+
+    fn until_ready<'a>(
+        &'a self,
+        target: &'a Target<'a>,
+        limit: Duration,
+    ) -> LocalBoxFuture<'a, Result<Ready, NotReady>> {
+        Box::pin(repeat(limit, async move || {
+            N::check_ready(target).await.map(|()| Ready { version: Some(VERSION.to_owned()) })
+        }))
+    }
+
+    fn given(&self, program: &Path, options: &StartOptions) -> Result<Program, StartError> {
+        let mut node = Program::given(program)?;
+        node.args.clone_from(&options.program_args);
+        Ok(node)
+    }
+
+    fn find<'a>(&'a self, _: &'a StartOptions) -> LocalBoxFuture<'a, Result<Option<Program>, StartError>> {
+        Box::pin(std::future::ready(Ok(find(N::PROGRAM))))
+    }
+
+    fn tool(&self, options: &StartOptions) -> Result<PathBuf, StartError> {
+        Err(absent(N::PROGRAM, options))
+    }
+
+    fn build<'a>(&'a self, options: &'a StartOptions) -> LocalBoxFuture<'a, Result<Program, StartError>> {
+        Box::pin(std::future::ready(Err(absent(N::PROGRAM, options))))
+    }
+
+    fn version_of<'a>(&'a self, _: &'a Program) -> LocalBoxFuture<'a, Option<String>> {
+        Box::pin(std::future::ready(Some(VERSION.to_owned())))
+    }
+
+    fn serve(&self, program: &Program, config_dir: &Path) -> Invocation {
+        // Written by us a moment ago, so a file that cannot be read shows as a node without a name.
+        let own = std::fs::read_to_string(config_dir.join(ARGUMENTS)).unwrap_or_default();
+        program.call(own.lines().map(str::to_owned))
+    }
+
+    fn images(&self) -> &'static [&'static str] {
+        &[]
+    }
+
+    fn contained(&self, layout: &Layout, program: Option<&Program>) -> Contained {
+        let before = program.map(|program| program.args.clone()).unwrap_or_default();
+        Contained {
+            entrypoint: Some(if program.is_some() { MOUNTED_PROGRAM } else { N::PROGRAM }),
+            arguments: before.into_iter().chain(N::arguments(layout).lines().map(str::to_owned)).collect(),
+            ..Contained::default()
+        }
+    }
 }
 
 /// The program beside our own (or beside the directory of test programs), else on `PATH`.
-pub(super) fn find(name: &str) -> Option<Program> {
+fn find(name: &str) -> Option<Program> {
     let own = env::current_exe().ok()?;
     let beside = own.ancestors().skip(1).take(2).map(|directory| directory.join(name));
     let found: Option<PathBuf> =
@@ -32,27 +108,12 @@ pub(super) fn find(name: &str) -> Option<Program> {
 }
 
 /// Nothing gets it: it comes with this program.
-pub(super) fn absent(name: &'static str, options: &StartOptions) -> StartError {
+fn absent(name: &'static str, options: &StartOptions) -> StartError {
     StartError::MissingToolchain {
         program: name,
         tool: name,
         cache: options.cache_dir.clone(),
         hint: "build it with `cargo build -p queuebench-system --bins`",
-    }
-}
-
-pub(super) fn serve(program: &Program, config_dir: &Path) -> Invocation {
-    // Written by us a moment ago, so a file that cannot be read shows as a node without a name.
-    let own = std::fs::read_to_string(config_dir.join(ARGUMENTS)).unwrap_or_default();
-    program.call(own.lines().map(str::to_owned))
-}
-
-pub(super) fn contained(name: &'static str, arguments: &str, program: Option<&Program>) -> Contained {
-    let before = program.map(|program| program.args.clone()).unwrap_or_default();
-    Contained {
-        entrypoint: Some(if program.is_some() { MOUNTED_PROGRAM } else { name }),
-        arguments: before.into_iter().chain(arguments.lines().map(str::to_owned)).collect(),
-        ..Contained::default()
     }
 }
 

@@ -1,5 +1,7 @@
 //! How much heap a broker gets.
 
+use procfs::Current as _;
+
 /// As in the distribution's start script.
 const USUAL_MIB: u64 = 1024;
 /// The log cleaner alone takes 128 MiB.
@@ -28,10 +30,10 @@ fn heap_mib(memory_mib: u64) -> u64 {
 
 /// Of the machine, or of the container that this process runs in.
 fn memory_mib() -> u64 {
-    let word = |path, at| std::fs::read_to_string(path).ok()?.split_whitespace().nth(at)?.parse::<u64>().ok();
-    let machine = word("/proc/meminfo", 1).map(|kib| kib >> 10);
-    let container = word("/sys/fs/cgroup/memory.max", 0).map(|bytes| bytes >> 20);
-    machine.into_iter().chain(container).min().unwrap_or(u64::MAX)
+    let machine = procfs::Meminfo::current().ok().map(|memory| memory.mem_total);
+    let container =
+        std::fs::read_to_string("/sys/fs/cgroup/memory.max").ok().and_then(|text| text.trim().parse().ok());
+    machine.into_iter().chain(container).min().unwrap_or(u64::MAX) >> 20
 }
 
 #[cfg(test)]
