@@ -19,6 +19,8 @@ pub(super) struct Sampler {
     last: HashMap<i32, (f64, u64)>,
     /// CPU of each of the harness's processes when it was last seen.
     harness: HashMap<i32, f64>,
+    /// Whether one of the subject's processes was seen to be the child of another.
+    has_forks: bool,
     traffic: Traffic,
     samples: Vec<Sample>,
     /// Alive in the subject's services, as they say themselves; 0 while it is not known.
@@ -53,6 +55,7 @@ impl Sampler {
             pids: pids.to_vec(),
             last: HashMap::new(),
             harness: HashMap::new(),
+            has_forks: false,
             traffic: Traffic::default(),
             samples: Vec::new(),
             tasks: None,
@@ -77,6 +80,10 @@ impl Sampler {
         self.pids = pids;
     }
 
+    pub(super) fn has_forks(&self) -> bool {
+        self.has_forks
+    }
+
     /// Watches this process of the harness, too.
     pub(super) fn watch_harness(&mut self, pid: Option<i32>) {
         self.harness.extend(pid.map(|pid| (pid, 0.0)));
@@ -89,11 +96,22 @@ impl Sampler {
             }
         }
         let mut sample = Sample { at: clock::now(), ..Sample::default() };
+        // Children of one parent map the same shared memory, which must count once.
+        let mut shared_by_parent = HashMap::<i32, u64>::new();
         for &pid in &self.pids {
             let Ok(process) = Process::new(pid) else { continue };
             if let Ok(stat) = process.stat() {
                 self.last.entry(pid).or_default().0 = cpu_s(&stat);
-                sample.rss_bytes += stat.rss * procfs::page_size();
+                let mut pages = stat.rss;
+                if self.pids.contains(&stat.ppid)
+                    && let Ok(memory) = process.statm()
+                {
+                    self.has_forks = true;
+                    let counted = shared_by_parent.entry(stat.ppid).or_default();
+                    pages = pages.saturating_sub(memory.shared.min(*counted));
+                    *counted = memory.shared.max(*counted);
+                }
+                sample.rss_bytes += pages * procfs::page_size();
             }
             sample.open_files += process.fd_count().map_or(0, |count| count as u64);
             if let Ok(io) = process.io() {

@@ -134,6 +134,7 @@ pub(super) async fn perform(
                     }
                     Event::Started { at_ns, .. } => {
                         if let Some(origin) = origin.take() {
+                            sampler.follow(pids());
                             sampler.begin();
                             let _ = origin.send(at_ns);
                         }
@@ -163,7 +164,9 @@ pub(super) async fn perform(
                 }
             }
             _ = sample.tick() => {
-                if !timeline.is_empty() {
+                // Finding processes reads all of `/proc`, so it is done only where they can change: after a fault, and
+                // for servers of several processes. PostgreSQL forks one for each connection.
+                if !timeline.is_empty() || sampler.has_forks() {
                     sampler.follow(pids());
                 }
                 sampler.sample();

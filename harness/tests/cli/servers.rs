@@ -13,13 +13,17 @@ use super::{PROGRAM, finish, queuebench, scene, shards_of, signal, start, text, 
 
 /// Whether a NATS server can be started as a child process, or built for it.
 pub(super) fn nats_is_open() -> bool {
+    is_open("nats")
+}
+
+fn is_open(server: &str) -> bool {
     let survey = Command::new(PROGRAM).args(["backends", "--json"]).output().expect("the program starts");
     let ways: Value = serde_json::from_slice(&survey.stdout).expect("nothing but JSON");
-    let native = |way: &&Value| way["backend"] == "nats" && way["provisioner"] == "native";
+    let native = |way: &&Value| way["backend"] == server && way["provisioner"] == "native";
     let way = ways.as_array().expect("a list").iter().find(native).expect("every way is listed");
     let closed = way["state"] == "closed";
     if closed {
-        queuebench_testcontainers::require::skip(&["nats", "native"], &way["reason"]);
+        queuebench_testcontainers::require::skip(&[server, "native"], &way["reason"]);
     }
     !closed
 }
@@ -339,4 +343,20 @@ fn a_log_in_that_comes_with_an_address_is_used_and_not_written_down() {
         let found = super::files_with(&dir.path().join("reports"), password);
         assert_eq!(found, Vec::<std::path::PathBuf>::new());
     }
+}
+
+#[test]
+fn processes_that_a_server_forks_for_its_connections_count_as_its_cpu() {
+    if !is_open("postgres") {
+        return;
+    }
+    let dir = scene(
+        "name = 'forks'\ntrials = 1\nwarm_up = '0s'\n[subjects.postgres]\n[workload]\npayload = '128B'\n\
+         [[phase]]\nname = 'fill'\nmodel = 'closed'\nin_flight = 500\nduration = '2s'\nconsumers = 'absent'",
+    );
+    let run = queuebench(dir.path(), &["run", "quick.toml", "--via", "native"]);
+    assert!(run.status.success(), "{}", text(&run.stderr));
+    let used = &record(dir.path())["subjects"][0]["trials"][0]["resources"];
+    // An insert, an update and a delete take several times this on any machine. The parent alone shows next to nothing.
+    assert!(used["cpu_us_per_message"].as_f64().unwrap() > 1.0, "{used}");
 }
