@@ -1,5 +1,6 @@
 //! The whole `queuebench` program as a value, to which a user's program can add backends.
 
+use std::io::IsTerminal as _;
 use std::process::ExitCode;
 
 use clap::Parser as _;
@@ -57,11 +58,15 @@ impl Harness {
             Err(cli) => cli,
         };
         if !cli.logs_itself() {
-            // librdkafka reports every broker it cannot reach yet as an error; our own errors say what matters.
-            let filter = EnvFilter::try_from_env("QUEUEBENCH_LOG")
-                .unwrap_or_else(|_| EnvFilter::new("error,rdkafka=off,librdkafka=off"));
+            // Client libraries report every server that they cannot reach as an error, and FUSE every reply to a killed
+            // one. Our own errors say what matters.
+            let filter = EnvFilter::try_from_env("QUEUEBENCH_LOG").unwrap_or_else(|_| {
+                EnvFilter::new("error,rdkafka=off,librdkafka=off,async_nats::connector=off,fuser::reply=off")
+            });
             // A user's program may have a log of its own.
-            let _ = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).try_init();
+            let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+            // A trial's log ends up in its error, and so in the record.
+            let _ = if std::io::stderr().is_terminal() { log } else { log.with_ansi(false) }.try_init();
             // Hundreds of consumers, or a thousand clients of a store, take more than the usual 1,024.
             queuebench_system::open_files::raise_limit();
         }

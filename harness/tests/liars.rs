@@ -123,3 +123,20 @@ fn an_early_acknowledgement_is_a_loss_when_the_memory_is_gone() {
     assert_eq!(counts(&delivery), [37, 0, 0, 0, 0, 0]);
     assert_eq!(delivery.verdict, DeliveryVerdict::Violated);
 }
+
+/// Lies told and messages received, of 100 whose consumer comes after a fault.
+fn after_a_fault(lie: Lie) -> (u64, u64) {
+    let late = "consumers = 'absent'\n[[fault]]\nat = '100ms'\nkind = 'kill'\nduration = '100ms'";
+    let (outcome, told) = trial(lie, &(PROFILE.replace("20k/s", "100/s") + late));
+    (told, outcome.trial.delivery.received)
+}
+
+#[test]
+fn a_late_consumer_waits_for_servers_that_recover_from_a_fault() {
+    assert_eq!(after_a_fault(Lie::RefuseConsumers { attempts: 3 }), (3, 100));
+}
+
+#[test]
+fn a_queue_that_seems_empty_while_it_recovers_has_lost_nothing() {
+    assert_eq!(after_a_fault(Lie::HideWhileRecovering { every: 100 }), (1, 100));
+}

@@ -141,14 +141,15 @@ impl<'a> Timeline<'a> {
         bar: &TrialBar,
     ) -> Result<(), Cause> {
         let (at, server) = (clock::nanos(fault.at.0), set.server().name());
+        let seed = mix(self.seed, at);
+        // The queue is deleted when the trial is over, and then has no leader to find.
         let due = async {
             sleep_until(origin + at).await;
-            self.turns[&set.server()].lock().await
+            (self.turns[&set.server()].lock().await, set.choose(&fault, self.queue, seed).await)
         };
         let too_late = Cause::TooLate { kind: fault.kind.name(), target: server };
-        let _turn = self.over.run_until_cancelled(due).await.ok_or(too_late)?;
-        let seed = mix(self.seed, at);
-        let victims = set.choose(&fault, self.queue, seed).await?;
+        let (_turn, victims) = self.over.run_until_cancelled(due).await.ok_or(too_late)?;
+        let victims = victims?;
         let names =
             victims.iter().map(|victim| format!("node-{}", victim + 1)).collect::<Vec<_>>().join(", ");
         let name = match fault.member().filter(|_| victims.len() < set.members().len()) {

@@ -8,6 +8,8 @@ const COPIES: Duration = Duration::from_millis(300);
 const SETTLED: Duration = Duration::from_secs(1);
 /// So long without any receipt, when something is missing.
 const QUIET: Duration = Duration::from_secs(3);
+/// A server that recovers from a fault may call its queue empty. RabbitMQ does until the queue has a leader.
+const RECOVERY: Duration = Duration::from_secs(10);
 
 /// Where a trial stands after its load.
 #[derive(Clone, Copy, Debug)]
@@ -31,5 +33,10 @@ impl Arrival {
     /// killed may deliver again only after half a minute, so silence alone proves nothing.
     pub(crate) fn is_silent(&self) -> bool {
         self.quiet >= if self.outstanding == 0 { SETTLED } else { QUIET }
+    }
+
+    /// How long the queue must keep saying that it is empty before the missing messages count as lost.
+    pub(crate) fn empty_for(&self) -> Duration {
+        if self.troubled && self.outstanding > 0 { RECOVERY } else { Duration::ZERO }
     }
 }

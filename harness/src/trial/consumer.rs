@@ -4,8 +4,11 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
-use queuebench_system::queue::{Acknowledge, Delivery, Queue, SubscribeError, SubscribeOptions, Subscriber};
+use queuebench_system::queue::{
+    Acknowledge, Delivery, Queue, QueueError, SubscribeError, SubscribeOptions, Subscriber,
+};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -22,6 +25,8 @@ const BATCH: usize = 512;
 /// Deliveries a consumer may hold unacknowledged. NATS drains a backlog fastest with pulls of 500 and some
 /// thousands pending.
 const PREFETCH: usize = 4_096;
+
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// What a consumer leaves.
 #[derive(Debug)]
@@ -81,6 +86,32 @@ pub(crate) fn subscription(trial_id: u64, topic: u16, group: u16) -> SubscribeOp
     SubscribeOptions { group, prefetch: PREFETCH, acknowledge: Acknowledge::Explicit }
 }
 
+/// Tries until `stop`, since the servers may still recover. The drain's deadline bounds that.
+async fn subscribe_after_fault<Q: Queue>(
+    queue: &Q,
+    options: &SubscribeOptions,
+    stop: &CancellationToken,
+    last_received: &AtomicU64,
+) -> Result<Q::Subscriber, QueueError> {
+    let mut attempts = pin!(async {
+        loop {
+            match queue.subscriber(options.clone()).await {
+                Err(QueueError::Unreachable { .. } | QueueError::Failed { .. }) if !stop.is_cancelled() => {
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                }
+                subscribed => return subscribed,
+            }
+        }
+    });
+    loop {
+        // Silence proves nothing while a consumer cannot receive.
+        last_received.store(clock::now(), Ordering::Relaxed);
+        if let Ok(subscribed) = tokio::time::timeout(RETRY_PAUSE, &mut attempts).await {
+            return subscribed;
+        }
+    }
+}
+
 async fn work<Q: Queue>(
     queue: Arc<Q>,
     trial: TrialSpec,
@@ -101,7 +132,12 @@ async fn work<Q: Queue>(
             _ = paused.wait_for(|paused| !paused) => {}
         }
     }
-    let mut subscriber = match queue.subscriber(options).await {
+    let subscribed = if absent && !trial.profile.faults.is_empty() {
+        subscribe_after_fault(&*queue, &options, &stop, &last_received).await
+    } else {
+        queue.subscriber(options).await
+    };
+    let mut subscriber = match subscribed {
         Ok(subscriber) => subscriber,
         Err(error) => {
             // The coordinator reports the error; this thread has nothing to leave.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use queuebench_reports::record::Backlog;
 use queuebench_system::queue::{Queue, Storage};
@@ -10,6 +10,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use super::arrival::Arrival;
 use super::assemble::{self, Collected, PhaseMark};
 use super::barrier::Barrier;
 use super::phase::{LEAD_NS, PhaseOrder, with_progress};
@@ -232,12 +233,12 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
             produced.map(|()| parity)
         };
         let parity = with_progress(work, || pool.totals(origin), &pool.halt, self.stop, events).await?;
-        // After a fault, producers may be waiting for the server rather than for room.
-        if was_full && profile.faults.is_empty() {
+        if was_full {
+            let doubt = if profile.faults.is_empty() { "" } else { ", unless a fault held the producers up" };
             let name = &phase.name;
             let text = format!(
                 "phase {name}: the queue was full and took no more until consumers received again; it needs room for \
-                 the whole backlog"
+                 the whole backlog{doubt}"
             );
             events(Event::Warning { text });
         }
@@ -264,9 +265,10 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
     async fn drain(&self, pool: &WorkerPool, deadline: Duration) -> bool {
         let troubled = !self.spec.profile.faults.is_empty();
         let arrived = async {
+            let mut empty_since = None;
             loop {
                 let arrival = pool.arrival(troubled);
-                if arrival.is_complete() || (arrival.is_silent() && self.is_empty().await) {
+                if arrival.is_complete() || self.is_exhausted(arrival, &mut empty_since).await {
                     return;
                 }
                 tokio::time::sleep(if arrival.is_silent() { ASK } else { LOOK }).await;
@@ -277,11 +279,22 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
 
     /// Keeps noting whether the queue has anything left while nothing is received.
     async fn watch_queue(&self, pool: &WorkerPool, emptied: &AtomicBool) -> ! {
+        let mut empty_since = None;
         loop {
-            let empty = pool.arrival(false).is_silent() && self.is_empty().await;
+            let arrival = pool.arrival(!self.spec.profile.faults.is_empty());
+            let empty = self.is_exhausted(arrival, &mut empty_since).await;
             emptied.store(empty, Ordering::Relaxed);
             tokio::time::sleep(ASK).await;
         }
+    }
+
+    /// Whether nothing more will arrive: consumers hear nothing, and the queue has called itself empty for long enough.
+    async fn is_exhausted(&self, arrival: Arrival, empty_since: &mut Option<Instant>) -> bool {
+        if arrival.is_silent() && self.is_empty().await {
+            return empty_since.get_or_insert_with(Instant::now).elapsed() >= arrival.empty_for();
+        }
+        *empty_since = None;
+        false
     }
 
     /// Whether every topic says that it has nothing left.

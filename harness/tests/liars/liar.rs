@@ -45,6 +45,10 @@ pub(crate) enum Lie {
     ReorderAfterFailover { last: u64 },
     /// The new leader gives the positions of the `last` messages to new ones.
     RewriteAfterFailover { last: u64 },
+    /// Is still recovering when consumers come, and refuses their first `attempts`.
+    RefuseConsumers { attempts: u64 },
+    /// Calls itself empty while it recovers, and delivers these messages only afterwards.
+    HideWhileRecovering { every: u64 },
     /// Answers nothing in the first part of every period.
     Stall { period: Duration, length: Duration },
 }
@@ -123,6 +127,10 @@ impl Queue for Liar {
     }
 
     async fn subscriber(&self, options: SubscribeOptions) -> Result<Self::Subscriber, QueueError> {
+        if matches!(self.lie, Lie::RefuseConsumers { attempts } if self.told() < attempts) {
+            self.told.fetch_add(1, Ordering::SeqCst);
+            return Err(QueueError::Failed { backend: "liar", reason: "no leader yet".to_owned() });
+        }
         self.inner.subscriber(options).await.map(Log)
     }
 
@@ -179,6 +187,16 @@ impl LiarPublisher {
         Ok(())
     }
 
+    fn forward_after(&self, delay: Duration, message: Message) {
+        let inner = self.inner.clone();
+        std::thread::spawn(move || {
+            std::thread::sleep(delay);
+            let runtime = tokio::runtime::Builder::new_current_thread().build();
+            let published = runtime.expect("a runtime").block_on(inner.publish(message, Token(0)));
+            let _ = published.expect("the null subject takes everything");
+        });
+    }
+
     fn lies(&self, every: u64) -> bool {
         let lies = self.seen.fetch_add(1, Ordering::SeqCst) % every == every - 1;
         self.told.fetch_add(u64::from(lies), Ordering::SeqCst);
@@ -189,7 +207,7 @@ impl LiarPublisher {
 impl Publisher for LiarPublisher {
     async fn publish(&self, message: Message, token: Token) -> Result<Submitted, PublishError> {
         match self.lie {
-            Lie::Honest => self.forward(message).await?,
+            Lie::Honest | Lie::RefuseConsumers { .. } => self.forward(message).await?,
             Lie::Lose { every } => {
                 if !self.lies(every) {
                     self.forward(message).await?;
@@ -203,15 +221,16 @@ impl Publisher for LiarPublisher {
             }
             Lie::DuplicateLate { every } => {
                 if self.lies(every) {
-                    let (inner, copy) = (self.inner.clone(), message.clone());
-                    std::thread::spawn(move || {
-                        std::thread::sleep(LATE);
-                        let runtime = tokio::runtime::Builder::new_current_thread().build();
-                        let published = runtime.expect("a runtime").block_on(inner.publish(copy, Token(0)));
-                        let _ = published.expect("the null subject takes everything");
-                    });
+                    self.forward_after(LATE, message.clone());
                 }
                 self.forward(message).await?;
+            }
+            Lie::HideWhileRecovering { every } => {
+                if self.lies(every) {
+                    self.forward_after(Duration::from_secs(5), message);
+                } else {
+                    self.forward(message).await?;
+                }
             }
             Lie::Reorder { every } => {
                 let mut held = self.held.lock().await;
