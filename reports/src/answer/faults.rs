@@ -155,11 +155,10 @@ pub(crate) fn done_to(subject: &Subject, fault: &Fault) -> String {
     }
 }
 
-/// The median over trials.
+/// The slowest delivery of all trials.
 fn longest_delay(trials: &[&Trial]) -> Option<String> {
-    let longest_us =
-        |trial: &&Trial| trial.phases.iter().map(|phase| phase.end_to_end_us.max).fold(0.0, f64::max);
-    let seconds = median(&trials.iter().map(longest_us).collect::<Vec<_>>())? / 1e6;
+    let phases = trials.iter().flat_map(|trial| &trial.phases);
+    let seconds = phases.map(|phase| phase.end_to_end_us.max).reduce(f64::max)? / 1e6;
     Some(format!("every delivery came within {:.1} s", (seconds * 10.0).ceil() / 10.0))
 }
 

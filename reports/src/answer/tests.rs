@@ -89,13 +89,13 @@ fn after_a_consumer_died_the_slowest_delivery_decides() {
         for trial in &mut subject.trials {
             let (kind, target) = ("kill-consumer".into(), "client".into());
             trial.faults.push(Fault { kind, target, start_s, end_s: Some(start_s) });
-            trial.phases[2].end_to_end_us.max = waited_us;
+            trial.phases[2].end_to_end_us.max = waited_us * f64::from(trial.index + 1);
         }
     }
     summarize(&mut run);
     let said = said(&run);
     assert!(said.contains("kafka recovers from the fault 3 times faster than nats"), "{said}");
-    assert!(said.contains("nats (a consumer killed): every delivery came within 30.0 s"), "{said}");
+    assert!(said.contains("nats (a consumer killed): every delivery came within 90.0 s"), "{said}");
 }
 
 #[test]

@@ -11,7 +11,7 @@ use crate::{
 /// A heading, the figure of one fault in one trial, and how it is written.
 type Column = (&'static str, fn(&Trial, &Fault) -> Option<f64>, fn(f64) -> String);
 
-const COLUMNS: [Column; 7] = [
+const COLUMNS: [Column; 8] = [
     ("Down, s", |trial, fault| Some(aftermath(trial, fault)?.unavailable_s), seconds),
     ("Rate back, s", |trial, fault| aftermath(trial, fault)?.rate_back_s, seconds),
     ("p95 back, s", |trial, fault| aftermath(trial, fault)?.p95_back_s, seconds),
@@ -38,6 +38,7 @@ const COLUMNS: [Column; 7] = [
         },
         whole,
     ),
+    ("Drained, s", drained_s, seconds),
 ];
 
 /// Summed over all trials: a median would hide a loss.
@@ -48,6 +49,9 @@ const COUNTS: [(&str, Count); 5] = [
     ("Rejected", |delivery| delivery.rejected),
     ("Unknown", |delivery| delivery.unknown),
 ];
+
+/// So many messages may be on their way to consumers that keep up.
+const IN_TRANSIT: f64 = 10.0;
 
 type Count = fn(&Delivery) -> u64;
 
@@ -66,6 +70,21 @@ fn whole(value: f64) -> String {
 
 fn recovered_s(trial: &Trial, fault: &Fault) -> Option<f64> {
     Some((fault.start_s + aftermath(trial, fault)?.recovery_s()?).max(fault.end_s?))
+}
+
+/// When the backlog, after its peak, is down to twice its median before the fault, or to a twentieth of the peak.
+fn drained_s(trial: &Trial, fault: &Fault) -> Option<f64> {
+    let backlogs = |from_s, to_s| {
+        windows(trial, fault, from_s, to_s).filter_map(|window| Some((window.backlog?, window.start_s)))
+    };
+    let before = median(&backlogs(0.0, fault.start_s).map(|(backlog, _)| backlog as f64).collect::<Vec<_>>());
+    let (peak, peak_s) = backlogs(fault.start_s, f64::MAX).max_by_key(|(backlog, _)| *backlog)?;
+    let usual = (2.0 * before.unwrap_or(0.0)).max(peak as f64 / 20.0).max(IN_TRANSIT);
+    if peak as f64 <= usual {
+        return Some(0.0);
+    }
+    let (_, start_s) = backlogs(peak_s, f64::MAX).find(|(backlog, _)| *backlog as f64 <= usual)?;
+    Some(start_s + trial.series.window_s - fault.start_s)
 }
 
 /// The windows of the fault's phase that begin between two times, and before the next fault.
@@ -139,9 +158,10 @@ mod tests {
                 6.0..6.5 => (3_000, Some(9e5)),
                 _ => (1_000, Some(1e3)),
             };
+            window.backlog = Some(if (6.0..7.0).contains(&window.start_s) { 800 } else { 2 });
         }
         let row = &faults(&run).unwrap().rows[0];
-        assert_eq!(row[6..12], ["1.0", "1.0", "1.5", "2.00", "900", "1.00"]);
+        assert_eq!(row[6..], ["1.0", "1.0", "1.5", "2.00", "900", "1.00", "800", "2.5"]);
         assert_eq!(row[..2], ["nats: power cut", "1,234"]);
     }
 }
