@@ -1,6 +1,6 @@
 //! The profiles that come with the program. Each is a file a user can print and change.
 
-const ALL: [(&str, &str); 23] = [
+const ALL: [(&str, &str); 24] = [
     ("smoke", include_str!("../../profiles/smoke.toml")),
     ("standard", include_str!("../../profiles/standard.toml")),
     ("ramp", include_str!("../../profiles/ramp.toml")),
@@ -9,6 +9,7 @@ const ALL: [(&str, &str); 23] = [
     ("backlog", include_str!("../../profiles/backlog.toml")),
     ("fanout", include_str!("../../profiles/fanout.toml")),
     ("failover", include_str!("../../profiles/failover.toml")),
+    ("leader-kills", include_str!("../../profiles/leader-kills.toml")),
     ("power-cut", include_str!("../../profiles/power-cut.toml")),
     ("vacuum", include_str!("../../profiles/vacuum.toml")),
     ("pipeline", include_str!("../../profiles/pipeline.toml")),
