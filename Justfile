@@ -17,6 +17,11 @@ test-production *ARGS:
     for fault in kill-leader kill-follower pause-leader cut-leader slow-link slow-disk full-disk power-cut rolling-restart; do cargo compare-queues --backends nats,kafka,rabbitmq,postgres --replicas 3 --profile failover --trials 1 --require all --faults $fault {{ARGS}} || exit; done
     QUEUEBENCH_POWER_CUTS=50 cargo test -p queuebench --test cli all_members_lose_power
 
+# What the link proxies and the FUSE disk cost while nothing is broken; three minutes.
+fault-costs ROUNDS="3":
+    cargo build --release
+    benches/fault_costs.sh {{ROUNDS}}
+
 # 50 fail-overs of the key-value store and 20 transfers of leadership, held to the targets; on an idle machine.
 test-failover *ARGS:
     QUEUEBENCH_KV_FAILOVERS=50 cargo test --release -p queuebench-system --test kv_cluster failover {{ARGS}} -- --nocapture

@@ -1,0 +1,123 @@
+//! Redis beside `redis-benchmark`, PostgreSQL beside `pgbench`, RabbitMQ beside its own Go client in `benches/go_amqp`
+//! (`go install` there): one connection, 500 messages at a time.
+//!
+//! The tools and `redis-cli` and `psql` must be on the path. They send one prepared payload again and again and look
+//! at no message. `redis-benchmark` cannot acknowledge what it reads, so `redis-cli --pipe` sends prepared
+//! `XACK`s after it.
+
+use std::time::Instant;
+
+use super::{Bench, Failure, Row, children_cpu_s, output_of, profile, tool};
+
+/// The time in all ids that the Redis tool adds, so that they are known beforehand.
+const EPOCH_MS: u64 = 1_800_000_000_000;
+const BATCH: u32 = 500;
+
+/// Seconds that a tool took to publish, and to drain.
+type Times = Result<[f64; 2], Failure>;
+
+impl Bench {
+    pub(super) fn beside(
+        &self,
+        system: &str,
+        size: usize,
+        theirs: fn(&Self, usize, u32) -> Times,
+    ) -> Result<(), Failure> {
+        let [mut publish, mut drain, mut cpu] = [(); 3].map(|()| Row::default());
+        // Single messages would weigh on our CPU a message, and the tools send none.
+        let load =
+            profile(size, BATCH, "absent", "", &format!("[subjects.{system}]")).replace("\"2s\"", "\"10ms\"");
+        for _ in 0..self.rounds {
+            let ours = self.ours(system, &load)?;
+            // A longer backlog drains more slowly, so the tool gets as long a one as we had.
+            let messages = ours.messages.next_multiple_of(BATCH);
+            let before_s = children_cpu_s()?;
+            let [published, drained] =
+                theirs(self, size, messages)?.map(|seconds| f64::from(messages) / seconds);
+            publish.push(ours.publish_per_s, published);
+            drain.push(ours.drain_per_s, drained);
+            cpu.push(
+                ours.cpu_us_per_message * 1e3,
+                (children_cpu_s()? - before_s) * 1e9 / f64::from(messages),
+            );
+        }
+        publish.print("publish, /s");
+        drain.print("drain, /s");
+        cpu.print("client CPU for both, ns a message");
+        Ok(())
+    }
+
+    pub(super) fn redis(&self, size: usize, messages: u32) -> Times {
+        let url = format!("redis://{}", self.address);
+        let run = |program, words: &str| timed(tool(program).args(["-u", &url]).args(words.split(' ')));
+        run("redis-cli", "XGROUP CREATE against g 0 MKSTREAM")?;
+        let add = format!(
+            "-q -c 1 -P {BATCH} -n {messages} XADD against {EPOCH_MS}-* payload {}",
+            "x".repeat(size)
+        );
+        let read =
+            format!("-q -c 1 -n {} XREADGROUP GROUP g c COUNT {BATCH} STREAMS against >", messages / BATCH);
+        let acks = self.scratch.join("acks");
+        let ack = |first| {
+            (first..first + BATCH).fold(
+                format!("*{}\r\n$4\r\nXACK\r\n$7\r\nagainst\r\n$1\r\ng\r\n", BATCH + 3),
+                |command, number| {
+                    let id = format!("{EPOCH_MS}-{number}");
+                    command + &format!("${}\r\n{id}\r\n", id.len())
+                },
+            )
+        };
+        std::fs::write(&acks, (0..messages).step_by(BATCH as usize).map(ack).collect::<String>())?;
+        let mut times = [run("redis-benchmark", &add)?, run("redis-benchmark", &read)?];
+        times[1] += timed(tool("redis-cli").args(["-u", &url, "--pipe"]).stdin(std::fs::File::open(acks)?))?;
+        run("redis-cli", "DEL against").map(|_| times)
+    }
+
+    pub(super) fn rabbitmq(&self, size: usize, messages: u32) -> Times {
+        let words = format!("amqp://{} {messages} {size} {BATCH}", self.address);
+        let said = output_of(tool("goamqp").args(words.split(' ')))?;
+        let (published, drained) = said.trim().split_once(' ').ok_or("goamqp printed no times")?;
+        Ok([published.parse()?, drained.parse()?])
+    }
+
+    pub(super) fn postgres(&self, size: usize, messages: u32) -> Times {
+        let url = format!("postgres://postgres@{}/postgres", self.address);
+        let sql = |statement: &str| timed(tool("psql").args([&url, "-c", statement]));
+        let array = |name: &str, item: &str| format!("-D{name}={{{}}}", vec![item; BATCH as usize].join(","));
+        let bench = |script: &str| {
+            let file = self.scratch.join("script.sql");
+            std::fs::write(&file, script)?;
+            let variables =
+                [array("payloads", &"x".repeat(size)), array("empty", "\"\""), format!("-Dbatch={BATCH}")];
+            timed(
+                tool("pgbench")
+                    .args(["-n", "-Mprepared", &format!("-t{}", messages / BATCH), "-f"])
+                    .arg(file)
+                    .args(variables)
+                    .arg(&url),
+            )
+        };
+        sql("CREATE TABLE against (seq bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, \
+             taken_until timestamptz NOT NULL DEFAULT '-infinity', attempts integer NOT NULL DEFAULT 0, \
+             done boolean NOT NULL DEFAULT false, \
+             key bytea NOT NULL, id text NOT NULL, headers bytea NOT NULL, payload bytea NOT NULL) \
+             WITH (fillfactor = 70, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0)")?;
+        let published = bench(
+            "WITH added AS (INSERT INTO against (payload, key, id, headers) \
+             SELECT * FROM unnest(:payloads ::bytea[], :empty ::bytea[], :empty ::text[], :empty ::bytea[]) RETURNING 1) \
+             SELECT pg_notify('against', '') FROM added LIMIT 1;",
+        )?;
+        let drained = bench(
+            "UPDATE against SET taken_until = clock_timestamp() + interval '30 s', attempts = attempts + 1 \
+             WHERE seq = ANY (ARRAY(SELECT seq FROM against WHERE NOT done AND taken_until < clock_timestamp() \
+             ORDER BY seq LIMIT :batch FOR UPDATE SKIP LOCKED)) RETURNING seq, attempts, key, id, headers, payload \\aset\n\
+             DELETE FROM against WHERE seq = ANY (ARRAY(SELECT generate_series(:seq ::bigint - :batch + 1, :seq)));",
+        )?;
+        sql("DROP TABLE against").map(|_| [published, drained])
+    }
+}
+
+fn timed(command: &mut std::process::Command) -> Result<f64, Failure> {
+    let begin = Instant::now();
+    output_of(command).map(|_| begin.elapsed().as_secs_f64())
+}
