@@ -114,11 +114,7 @@ impl Ledger {
         };
         let waited = !(self.stopped && self.drain_deadline_passed);
         delivery.violations = violations(&delivery, promise, waited);
-        if waited
-            && !self.drain_deadline_passed
-            && lost > 0
-            && promise.delivery != queue::DeliveryPromise::AtMostOnce
-        {
+        if !self.drain_deadline_passed && lost > 0 && promise.delivery != queue::DeliveryPromise::AtMostOnce {
             let skipped = lost - self.never_received() * u64::from(groups);
             delivery.violations.extend((skipped > 0).then(|| format!("{skipped} {SKIPPED}")));
         }

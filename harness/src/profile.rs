@@ -145,7 +145,7 @@ impl Profile {
             None if (self.trials as usize) < queuebench_reports::statistics::TRIALS_MIN => {
                 std::time::Duration::ZERO
             }
-            None => (self.planned_duration() * self.trials.min(100)).min(WARM_UP_MAX),
+            None => self.planned_duration().saturating_mul(self.trials).min(WARM_UP_MAX),
         }
     }
 

@@ -20,7 +20,7 @@ use crate::cluster::ClusterConfig;
 use crate::consistency::Verdict;
 use crate::plan::mix;
 use crate::profile::Profile;
-use crate::subject::{SubjectConfig, SubjectRequest, configure_at};
+use crate::subject::{Deployment, SubjectConfig, SubjectRequest, configure_at};
 use crate::ui::Ui;
 
 mod calibrate;
@@ -198,7 +198,7 @@ impl Work {
         servers.sweep(ui).await;
         let wanted = self.spec.subjects.clone();
         servers.settle(&wanted).await;
-        let ticks = CpuTicks::now();
+        let mut ticks = CpuTicks::now();
         if matches!(self.spec.task, Task::Rounds)
             && self.spec.profile.trials == 1
             && self.spec.profile.breaks_disks()
@@ -211,6 +211,8 @@ impl Work {
                 return Ok(());
             }
             self.calibrate(ui, stop).await;
+            // Minutes of building servers would dilute the share.
+            ticks = CpuTicks::now();
             for (at, request) in requests.iter().enumerate() {
                 self.warm_up(at, request, servers, ui, stop).await;
             }
@@ -259,7 +261,11 @@ impl Work {
                 backend: request.backend.name().to_owned(),
                 version: servers.version(&request),
                 provisioner: servers.provisioner(&request),
-                durability: record::Durability::Volatile,
+                // The class that was asked for, until a trial tells the client's promise.
+                durability: match servers.provisioner(&request) {
+                    record::Provisioner::Embedded => record::Durability::Volatile,
+                    _ => crate::shard::recorded_durability(Deployment::of(&request).durability),
+                },
                 settings: visible_settings(&config),
                 trials: Vec::new(),
                 summary: indexmap::IndexMap::default(),

@@ -180,12 +180,7 @@ pub fn run(
     };
     let promise = Ledger::promise_to(has_keys, promise);
     let (record, histograms) = outcome.into_shard_record();
-    let durability = match promise.durability {
-        queue::Durability::Volatile => Durability::Volatile,
-        queue::Durability::ProcessCrash => Durability::ProcessCrash,
-        queue::Durability::PowerLoss => Durability::PowerLoss,
-        queue::Durability::NodeLoss => Durability::NodeLoss,
-    };
+    let durability = recorded_durability(promise.durability);
     let result = ShardResult {
         shard,
         trial_id,
@@ -200,6 +195,15 @@ pub fn run(
     write(out, &result, &histograms)?;
     runtime.shutdown_timeout(Duration::from_secs(1));
     Ok(())
+}
+
+pub(crate) fn recorded_durability(class: queue::Durability) -> Durability {
+    match class {
+        queue::Durability::Volatile => Durability::Volatile,
+        queue::Durability::ProcessCrash => Durability::ProcessCrash,
+        queue::Durability::PowerLoss => Durability::PowerLoss,
+        queue::Durability::NodeLoss => Durability::NodeLoss,
+    }
 }
 
 /// A trial over a store. Its acknowledgements survive the loss of power: both stores flush before they

@@ -19,7 +19,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// What was found on one node.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum NodeValue {
+pub(super) enum KeysOnNode {
     /// Every value.
     All,
     /// It answered, and not with these values.
@@ -29,11 +29,11 @@ pub(super) enum NodeValue {
 }
 
 /// Asks every node for every value, in the order of the endpoints.
-pub(super) async fn held(config: &ClusterConfig, written: &[Written]) -> Vec<NodeValue> {
+pub(super) async fn held(config: &ClusterConfig, written: &[Written]) -> Vec<KeysOnNode> {
     join_all(config.endpoints.iter().map(|endpoint| on_node(config, endpoint, written))).await
 }
 
-async fn on_node(config: &ClusterConfig, endpoint: &str, written: &[Written]) -> NodeValue {
+async fn on_node(config: &ClusterConfig, endpoint: &str, written: &[Written]) -> KeysOnNode {
     let timeout = Duration::from_millis(config.timeout_ms);
     let client = Client::new(&[endpoint.to_owned()], LANES, timeout);
     let deadline = Instant::now() + Duration::from_millis(config.catch_up_ms);
@@ -42,7 +42,7 @@ async fn on_node(config: &ClusterConfig, endpoint: &str, written: &[Written]) ->
         let found = ask_all(&client, &open).await;
         open = found.iter().filter(|(_, found)| *found != Found::Same).map(|(written, _)| *written).collect();
         if open.is_empty() {
-            return NodeValue::All;
+            return KeysOnNode::All;
         }
         if Instant::now() >= deadline {
             let silent = found.iter().find_map(|(_, found)| match found {
@@ -50,8 +50,8 @@ async fn on_node(config: &ClusterConfig, endpoint: &str, written: &[Written]) ->
                 _ => None,
             });
             return match silent {
-                Some(reason) => NodeValue::Unasked(reason),
-                None => NodeValue::Missing(open.iter().map(|written| written.key.clone()).collect()),
+                Some(reason) => KeysOnNode::Unasked(reason),
+                None => KeysOnNode::Missing(open.iter().map(|written| written.key.clone()).collect()),
             };
         }
         sleep(PAUSE).await;

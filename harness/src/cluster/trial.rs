@@ -7,7 +7,7 @@ use queuebench_reports::record::DeliveryVerdict;
 use tokio::task::LocalSet;
 use tokio_util::sync::CancellationToken;
 
-use super::check::{NodeValue, held};
+use super::check::{KeysOnNode, held};
 use super::subject::{Cluster, Written};
 use super::{ClusterConfig, ClusterOperation};
 use crate::event::Event;
@@ -45,9 +45,9 @@ pub fn run(
     let mut lost = BTreeSet::new();
     for (endpoint, held) in config.endpoints.iter().zip(found) {
         match held {
-            NodeValue::All => {}
-            NodeValue::Missing(keys) => lost.extend(keys),
-            NodeValue::Unasked(reason) => events(Event::Warning {
+            KeysOnNode::All => {}
+            KeysOnNode::Missing(keys) => lost.extend(keys),
+            KeysOnNode::Unasked(reason) => events(Event::Warning {
                 text: format!(
                     "{endpoint} could not be asked for every value that was acknowledged: {reason}"
                 ),

@@ -95,12 +95,12 @@ impl Work {
         subject.settings.insert("harness.warm_up_s".to_owned(), took.into());
         subject.settings.insert("harness.warm_up_settled".to_owned(), settling.is_settled().into());
         // Passes that were over at once, in a short test, say nothing either way.
-        if !settling.is_settled() && passes >= STILL && settling.still == 0 && !stop.is_cancelled() {
+        if !settling.is_settled() && passes >= STILL && !stop.is_cancelled() {
             self.record.warnings.push(Warning {
                 code: "not-warm".to_owned(),
                 subject: Some(request.name.clone()),
                 text: format!(
-                    "{} was still getting faster after {took_s:.0} s of load, so its first trials may be slower than \
+                    "{} had not settled after {took_s:.0} s of load, so its first trials may be slower than \
                      the others: a longer warm_up in the profile gives it more time.",
                     request.name
                 ),

@@ -157,21 +157,21 @@ async fn late_answers_confirm_no_read_that_began_after_them() {
 async fn a_new_leader_takes_a_write_at_once() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = changes::found(dir.path(), 3).await;
-    let leader = loop {
-        if let Some(leader) = nodes.iter().find(|node| node.leads()) {
-            break leader;
+    let written = async {
+        loop {
+            tokio::task::yield_now().await;
+            let Some(leader) = nodes.iter().find(|node| node.leads()) else { continue };
+            let Err(error) = leader.write("first".into()).await else { return };
+            // Founders compete. A leader may refuse only if another deposed it, and then that one has to take the write.
+            let deposed = async {
+                while leader.leads() {
+                    tokio::task::yield_now().await;
+                }
+            };
+            assert!(tokio::time::timeout(Duration::from_secs(1), deposed).await.is_ok(), "{error}");
         }
-        tokio::task::yield_now().await;
     };
-    if let Err(error) = leader.write("first".into()).await {
-        // Founders compete, so another one may have deposed it. Only then may it refuse.
-        let deposed = async {
-            while leader.leads() {
-                tokio::task::yield_now().await;
-            }
-        };
-        assert!(tokio::time::timeout(Duration::from_secs(1), deposed).await.is_ok(), "{error}");
-    }
+    tokio::time::timeout(Duration::from_secs(30), written).await.unwrap();
     for node in nodes {
         stop(node).await;
     }
