@@ -325,8 +325,8 @@ impl Place {
         let reached = async |port: &Port| match (ground, ground.links()) {
             (Provisioning::Docker { .. }, _) => Ok(format!("{}:{}", host(&name), port.number())),
             (_, Some(links)) if !takes_detours(backend, entry) => {
-                let door = links.open(None, number, port.number()).await;
-                Ok(door.map_err(StartError::io("open a door"))?.to_string())
+                let proxy = links.open(None, number, port.number()).await;
+                Ok(proxy.map_err(StartError::io("open a proxy"))?.to_string())
             }
             _ => Ok(format!("127.0.0.1:{}", port.number())),
         };
@@ -358,9 +358,9 @@ impl Place {
         {
             for other in &others {
                 let port = other.address.rsplit(':').next().and_then(|port| port.parse().ok());
-                let door = links.open(Some(self.peer.number), other.number, port.unwrap_or_default()).await;
-                let door = door.map_err(StartError::io("open a door"))?;
-                detours.push((other.address.clone(), door.to_string()));
+                let proxy = links.open(Some(self.peer.number), other.number, port.unwrap_or_default()).await;
+                let proxy = proxy.map_err(StartError::io("open a proxy"))?;
+                detours.push((other.address.clone(), proxy.to_string()));
             }
         }
         let link = ground.links().cloned().map(|links| MemberLinks { links, member: self.peer.number });
@@ -389,7 +389,7 @@ impl Place {
     }
 }
 
-/// Whether each member has doors of its own to the others. Those that come later have none, since the first ones were
+/// Whether each member has proxies of its own to the others. Those that come later have none, since the first ones were
 /// not told of them.
 fn takes_detours(backend: Server, entry: Entry) -> bool {
     entry == Entry::Founder && backend.recipe().members().is_some_and(Members::take_detours)

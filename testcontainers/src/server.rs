@@ -292,7 +292,7 @@ pub(crate) trait Members: Sync {
     }
 
     /// Whether founders are told of a detour to each of the others, so that nobody has to find out who came through
-    /// a shared door.
+    /// a shared proxy.
     fn take_detours(&self) -> bool {
         false
     }

@@ -69,11 +69,11 @@ mod config;
 pub mod conformance;
 mod connections;
 mod counters;
-pub mod driver;
-mod error;
 #[cfg(feature = "wire")]
 #[allow(dead_code, reason = "each backend uses its part")]
-mod hand;
+mod delivery;
+pub mod driver;
+mod error;
 #[cfg(feature = "kafka")]
 pub mod kafka;
 pub mod memory;

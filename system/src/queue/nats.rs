@@ -65,7 +65,7 @@ use connect::{OnEvent, chain, failed};
 use delivery::{DeliveryContext, History};
 use inbox::Inbox;
 use link::PublishConnection;
-use progress::InWork;
+use progress::InProgress;
 use subscriber::Allowed;
 
 const BACKEND: &str = "nats";
@@ -283,7 +283,7 @@ impl Queue for Nats {
             Ok(pending) if pending > 0 => options.prefetch.min(pending),
             _ => options.prefetch,
         };
-        let hand = Arc::new(DeliveryContext {
+        let context = Arc::new(DeliveryContext {
             client,
             counters: Arc::clone(&inner.counters),
             held: AtomicUsize::new(0),
@@ -292,21 +292,21 @@ impl Queue for Nats {
             server_wants_acks: ack_policy == AckPolicy::Explicit,
             history,
             highest: AtomicU64::new(0),
-            in_work: InWork::new(most),
+            in_progress: InProgress::new(most),
             _in_use: gone.clone().drop_guard(),
         });
         let inbox = Arc::new(Mutex::new(Inbox::new(inbox)));
-        if hand.server_wants_acks {
+        if context.server_wants_acks {
             let ack_wait = consumer.ack_wait;
-            let (hand, inbox) = (Arc::downgrade(&hand), Arc::downgrade(&inbox));
-            tokio::spawn(progress::report(hand, inbox, ack_wait, gone));
+            let (context, inbox) = (Arc::downgrade(&context), Arc::downgrade(&inbox));
+            tokio::spawn(progress::report(context, inbox, ack_wait, gone));
         }
         Ok(NatsSubscriber {
             next_subject: Subject::from(format!("$JS.API.CONSUMER.MSG.NEXT.{}.{group}", inner.config.stream)),
             config: Arc::clone(&inner.config),
             js: inner.js.clone(),
             group,
-            hand,
+            context,
             inbox,
             ending: None,
             inbox_subject,

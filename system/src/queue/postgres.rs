@@ -40,7 +40,7 @@ pub use super::wire::Tls;
 pub use config::{PostgresAck, PostgresConfig};
 
 use crate::connections::Connections;
-use crate::hand::{DeliveryContext, InHand, PrefetchSubscriber};
+use crate::delivery::{DeliveryContext, PrefetchSubscriber, TrackedDelivery};
 use crate::outbox::OutboxPublisher;
 use crate::{
     Acknowledge, Completions, DeliveryPromise, Depth, Durability, Promise, Queue, QueueError, Statistics,
@@ -84,7 +84,7 @@ pub async fn inspect(config: &PostgresConfig) -> Result<BTreeMap<String, String>
 /// Receives from a table.
 pub type PostgresSubscriber = PrefetchSubscriber<i64>;
 /// A message in a consumer's hands. Dropped without an answer, it comes again at once.
-pub type PostgresDelivery = InHand<i64>;
+pub type PostgresDelivery = TrackedDelivery<i64>;
 
 /// One table and our connections to its server.
 #[derive(Debug)]
@@ -208,10 +208,10 @@ impl Queue for Postgres {
         }
         let heard = Arc::new(Notify::new());
         let client = connection::open(&self.config, Some(Arc::clone(&heard))).await?;
-        let (hand, answers) = DeliveryContext::new(BACKEND, true, Arc::clone(&self.connections.counters));
+        let (context, answers) = DeliveryContext::new(BACKEND, true, Arc::clone(&self.connections.counters));
         let consumer = Consumer {
             config: Arc::clone(&self.config),
-            hand: Arc::downgrade(&hand),
+            context: Arc::downgrade(&context),
             answers,
             prefetch,
             is_on_receipt: acknowledge == Acknowledge::OnReceive,
@@ -220,7 +220,7 @@ impl Queue for Postgres {
             stop: self.connections.stop.clone(),
         };
         self.connections.tasks.spawn(consumer.run(client));
-        Ok(PrefetchSubscriber { hand, closed: self.connections.closed.clone(), is_shared: false })
+        Ok(PrefetchSubscriber { context, closed: self.connections.closed.clone(), is_shared: false })
     }
 
     async fn depth(&self) -> Result<Depth, QueueError> {

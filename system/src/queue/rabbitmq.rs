@@ -35,7 +35,7 @@ pub use super::wire::Tls;
 pub use config::{RabbitmqConfig, RabbitmqKind};
 
 use crate::connections::Connections;
-use crate::hand::{DeliveryContext, PrefetchSubscriber};
+use crate::delivery::{DeliveryContext, PrefetchSubscriber};
 use crate::{
     Acknowledge, Completions, DeliveryPromise, Depth, OutboxPublisher, Promise, Queue, QueueError,
     Statistics, SubscribeOptions,
@@ -126,13 +126,13 @@ impl Rabbitmq {
         let mut connection = Connection::open(&self.config).await?;
         let queue = self.declare(&mut connection, &options.group).await?;
         // Acknowledgements are the credit that bounds prefetching, so they are sent in either mode.
-        let (hand, answers) = DeliveryContext::new(BACKEND, true, Arc::clone(&self.connections.counters));
+        let (context, answers) = DeliveryContext::new(BACKEND, true, Arc::clone(&self.connections.counters));
         let consumer = Consumer {
             config: Arc::clone(&self.config),
             queue,
             prefetch: u16::try_from(options.prefetch).unwrap_or(u16::MAX),
             drops_redelivered: options.acknowledge == Acknowledge::OnReceive,
-            hand: Arc::downgrade(&hand),
+            context: Arc::downgrade(&context),
             answers,
             unacknowledged: Arc::clone(&self.unacknowledged),
             stop: self.connections.stop.clone(),
@@ -140,7 +140,7 @@ impl Rabbitmq {
         };
         consumer.subscribe(&mut connection).await?;
         self.connections.tasks.spawn(consumer.run(connection));
-        Ok(hand)
+        Ok(context)
     }
 }
 
@@ -186,14 +186,14 @@ impl Queue for Rabbitmq {
         let is_shared = self.config.kind == RabbitmqKind::Stream;
         // The lock also keeps two subscribers from declaring one queue at once.
         let mut readers = self.readers.lock().await;
-        let hand = match readers.get(&options.group) {
-            Some(hand) => Arc::clone(hand),
+        let context = match readers.get(&options.group) {
+            Some(context) => Arc::clone(context),
             None => self.consume(&options).await?,
         };
         if is_shared {
-            readers.insert(options.group, Arc::clone(&hand));
+            readers.insert(options.group, Arc::clone(&context));
         }
-        Ok(PrefetchSubscriber { hand, closed: self.connections.closed.clone(), is_shared })
+        Ok(PrefetchSubscriber { context, closed: self.connections.closed.clone(), is_shared })
     }
 
     async fn declare_group(&self, group: &str) -> Result<(), QueueError> {

@@ -46,7 +46,7 @@ pub use control::inspect;
 pub use subscriber::RedisSubscriber;
 
 use crate::connections::Connections;
-use crate::hand::{DeliveryContext, InHand};
+use crate::delivery::{DeliveryContext, TrackedDelivery};
 use crate::outbox::OutboxPublisher;
 use crate::{
     Acknowledge, Completions, DeliveryPromise, Depth, Promise, Queue, QueueError, Statistics,
@@ -69,7 +69,7 @@ const HEADER: &[u8] = b"header:";
 const TRIM: Duration = Duration::from_secs(1);
 
 /// A message in a consumer's hands. Dropped without an answer, it comes again at once.
-pub type RedisDelivery = InHand<entry::EntryId>;
+pub type RedisDelivery = TrackedDelivery<entry::EntryId>;
 
 /// One stream and our connections to its server.
 #[derive(Debug)]
@@ -165,14 +165,14 @@ impl Queue for Redis {
         let consumer = format!("queuebench-{}-{number}", uuid::Uuid::new_v4().simple());
         let (connection, telling) =
             tokio::try_join!(Connection::open(&self.config), Connection::open(&self.config))?;
-        let is_answered = acknowledge == Acknowledge::Explicit;
-        let (hand, answers) =
-            DeliveryContext::new(BACKEND, is_answered, Arc::clone(&self.connections.counters));
+        let needs_acks = acknowledge == Acknowledge::Explicit;
+        let (context, answers) =
+            DeliveryContext::new(BACKEND, needs_acks, Arc::clone(&self.connections.counters));
         let acknowledger = Acknowledger {
             config: Arc::clone(&self.config),
             group: group.clone(),
             consumer: consumer.clone(),
-            hand: Arc::downgrade(&hand),
+            context: Arc::downgrade(&context),
             answers,
             prefetch,
             stop: self.connections.stop.clone(),
@@ -184,9 +184,9 @@ impl Queue for Redis {
             config: Arc::clone(&self.config),
             group,
             consumer,
-            hand,
+            context,
             connection: Some(connection),
-            is_asked: false,
+            has_request: false,
             fetched: VecDeque::new(),
             prefetch,
             heard: Instant::now(),

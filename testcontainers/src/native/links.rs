@@ -1,13 +1,11 @@
 //! Links between the members of a cluster of child processes, each of which can be cut.
 //!
-//! A member is reached by the others through a door: a small TCP proxy of this process. Who came through it is
-//! found by the socket that the connection belongs to, since all members share the loopback address, unless the
-//! door is for one member alone; so each pair of members has a link of its own for each direction, whatever the
-//! server is. Nobody is looked for before there is a cut. A peer that is no member (a client that was sent on to a member by its name among the others) always
-//! passes.
+//! Members reach each other through TCP proxies in this process. All share the loopback address, so a shared proxy finds
+//! the caller by the process that owns the socket, and only once there is a fault. Each pair of members thus has a link
+//! for each direction, whatever the server is. A caller that is no member, such as a redirected client, always passes.
 //!
 //! A cut is silent, as in a network that drops packets: connections stay open and nothing arrives. When it is
-//! healed, connections from before are closed, and new ones pass. Bounds: 1,024 connections through a door at
+//! healed, connections from before are closed, and new ones pass. Bounds: 1,024 connections through a proxy at
 //! once; more are closed at once.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
@@ -28,7 +26,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::link_fault::{LinkFault, Wire};
 use crate::orphans::descendants;
 
-/// Connections through a door at once.
+/// Connections through a proxy at once.
 const CONNECTIONS_MAX: usize = 1024;
 /// Bytes that a degraded link holds back in one direction; then the sender has to wait.
 const DELAYED_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -39,7 +37,7 @@ const BUFFER_BYTES: usize = 64 * 1024;
 #[derive(Debug, Default)]
 pub(crate) struct Links {
     state: Arc<State>,
-    doors: Mutex<Vec<AbortOnDropHandle<()>>>,
+    proxies: Mutex<Vec<AbortOnDropHandle<()>>>,
 }
 
 #[derive(Debug, Default)]
@@ -60,11 +58,11 @@ struct Broken {
     was_met: AtomicBool,
 }
 
-/// A connection through a door.
+/// A connection through a proxy.
 #[derive(Debug)]
 struct Connection {
     from: SocketAddr,
-    door: SocketAddr,
+    proxy: SocketAddr,
     to: usize,
     /// Who made it, once that was asked.
     dialer: OnceLock<Dialer>,
@@ -97,13 +95,13 @@ impl Links {
         was_met
     }
 
-    /// Opens a door to `member`'s `port`, for member `from` alone if there is one; returns where it is.
+    /// Opens a proxy to `member`'s `port`, for member `from` alone if there is one; returns where it is.
     pub(crate) async fn open(&self, from: Option<usize>, member: usize, port: u16) -> io::Result<SocketAddr> {
         let dialer = from.map_or_else(OnceLock::new, |from| OnceLock::from(Dialer::Member(from)));
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?;
         let state = Arc::clone(&self.state);
-        let door = tokio::spawn(async move {
+        let proxy = tokio::spawn(async move {
             let mut open = JoinSet::new();
             loop {
                 let accepted = listener.accept().await;
@@ -113,7 +111,7 @@ impl Links {
                     && open.len() < CONNECTIONS_MAX
                 {
                     let connection =
-                        Arc::new(Connection { from, door: address, to: member, dialer: dialer.clone() });
+                        Arc::new(Connection { from, proxy: address, to: member, dialer: dialer.clone() });
                     let mut all = lock(&state.connections);
                     all.retain(|known| known.strong_count() > 0);
                     all.push(Arc::downgrade(&connection));
@@ -122,7 +120,7 @@ impl Links {
                 }
             }
         });
-        lock(&self.doors).push(AbortOnDropHandle::new(door));
+        lock(&self.proxies).push(AbortOnDropHandle::new(proxy));
         Ok(address)
     }
 }
@@ -157,7 +155,7 @@ impl State {
             }
         }
         for connection in connections {
-            let dialer = match socket(&sockets, connection.from, connection.door) {
+            let dialer = match socket(&sockets, connection.from, connection.proxy) {
                 // A socket that no process holds any more has no number.
                 None | Some("0") => Dialer::Gone,
                 Some(number) => {
@@ -299,7 +297,7 @@ mod tests {
 
     use super::*;
 
-    /// A server that sends back what it gets, and a door to it for a "member" that is this very process.
+    /// A server that sends back what it gets, and a proxy to it for a "member" that is this very process.
     async fn scene() -> (MemberLinks, SocketAddr) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
@@ -312,8 +310,8 @@ mod tests {
             }
         });
         let links = Arc::new(Links::default());
-        let door = links.open(None, 0, port).await.unwrap();
-        (MemberLinks { links, member: 1 }, door)
+        let proxy = links.open(None, 0, port).await.unwrap();
+        (MemberLinks { links, member: 1 }, proxy)
     }
 
     async fn echo(stream: &mut TcpStream) -> io::Result<()> {
@@ -323,23 +321,23 @@ mod tests {
 
     #[tokio::test]
     async fn a_cut_silences_a_members_link_and_a_healed_one_is_made_anew() {
-        let (link, door) = scene().await;
+        let (link, proxy) = scene().await;
         link.runs_as(i32::try_from(std::process::id()).unwrap());
-        let mut stream = TcpStream::connect(door).await.unwrap();
+        let mut stream = TcpStream::connect(proxy).await.unwrap();
         echo(&mut stream).await.unwrap();
         link.cut().await;
         let silent = tokio::time::timeout(Duration::from_millis(100), echo(&mut stream)).await;
         assert!(silent.is_err(), "{silent:?}");
         link.heal();
         assert!(echo(&mut stream).await.is_err(), "what was sent into the cut is gone");
-        echo(&mut TcpStream::connect(door).await.unwrap()).await.unwrap();
+        echo(&mut TcpStream::connect(proxy).await.unwrap()).await.unwrap();
     }
 
     #[tokio::test]
     async fn a_degraded_link_delays_both_directions_and_loses_nothing() {
-        let (link, door) = scene().await;
+        let (link, proxy) = scene().await;
         link.runs_as(i32::try_from(std::process::id()).unwrap());
-        let mut stream = TcpStream::connect(door).await.unwrap();
+        let mut stream = TcpStream::connect(proxy).await.unwrap();
         let latency = Duration::from_millis(40);
         link.links
             .inject([1].into(), LinkFault::Degraded(crate::Degradation { latency, ..Default::default() }))
@@ -355,7 +353,7 @@ mod tests {
     fn a_fault_parts_one_side_from_the_rest_in_the_stated_direction() {
         let met = |fault, side: &[usize]| {
             let at = SocketAddr::from(([127, 0, 0, 1], 1));
-            let connection = Connection { from: at, door: at, to: 1, dialer: Dialer::Member(0).into() };
+            let connection = Connection { from: at, proxy: at, to: 1, dialer: Dialer::Member(0).into() };
             let faults = [Broken { side: side.iter().copied().collect(), fault, was_met: false.into() }];
             [false, true].map(|is_reply| connection.fault(&faults, is_reply).is_some())
         };
@@ -367,8 +365,8 @@ mod tests {
 
     #[tokio::test]
     async fn who_is_no_member_is_not_cut_off() {
-        let (link, door) = scene().await;
+        let (link, proxy) = scene().await;
         link.cut().await;
-        echo(&mut TcpStream::connect(door).await.unwrap()).await.unwrap();
+        echo(&mut TcpStream::connect(proxy).await.unwrap()).await.unwrap();
     }
 }

@@ -11,7 +11,7 @@ use tokio_util::sync::DropGuard;
 
 use super::BACKEND;
 use super::connect::chain;
-use super::progress::InWork;
+use super::progress::InProgress;
 use crate::counters::Counters;
 use crate::message::Message;
 use crate::{AckError, Delivery, Position};
@@ -36,7 +36,7 @@ pub(super) struct DeliveryContext {
     /// The highest stream sequence handed out here.
     pub(super) highest: AtomicU64,
     /// What is handed out, for the task that tells the server of it.
-    pub(super) in_work: InWork,
+    pub(super) in_progress: InProgress,
     /// Ends that task.
     pub(super) _in_use: DropGuard,
 }
@@ -79,27 +79,27 @@ pub struct NatsDelivery {
     /// Where the answer goes; `None` if the server wants none.
     reply: Option<Subject>,
     attempt: Option<u32>,
-    hand: Arc<DeliveryContext>,
+    context: Arc<DeliveryContext>,
     /// Where it stands among the messages in work.
     entry: Option<usize>,
     open: bool,
 }
 
 impl NatsDelivery {
-    pub(super) fn new(message: Message, reply: Option<Subject>, hand: &Arc<DeliveryContext>) -> Self {
-        hand.held.fetch_add(1, Ordering::AcqRel);
-        hand.counters.delivered.fetch_add(1, Relaxed);
+    pub(super) fn new(message: Message, reply: Option<Subject>, context: &Arc<DeliveryContext>) -> Self {
+        context.held.fetch_add(1, Ordering::AcqRel);
+        context.counters.delivered.fetch_add(1, Relaxed);
         let place = reply.as_deref().and_then(Place::read);
-        let reply = reply.filter(|_| hand.server_wants_acks);
-        let attempt = place.and_then(|place| hand.history.attempt(&hand.highest, place));
+        let reply = reply.filter(|_| context.server_wants_acks);
+        let attempt = place.and_then(|place| context.history.attempt(&context.highest, place));
         if place.is_some() && attempt != Some(1) {
-            hand.counters.redelivered.fetch_add(1, Relaxed);
+            context.counters.redelivered.fetch_add(1, Relaxed);
         }
         let entry = match (&reply, place) {
-            (Some(reply), Some(place)) => hand.in_work.enter(reply, place.sequence),
+            (Some(reply), Some(place)) => context.in_progress.enter(reply, place.sequence),
             _ => None,
         };
-        Self { message, reply, attempt, hand: Arc::clone(hand), entry, open: true }
+        Self { message, reply, attempt, context: Arc::clone(context), entry, open: true }
     }
 
     /// Counts it as processed at once, and says so to a server that wants to know.
@@ -113,9 +113,9 @@ impl NatsDelivery {
     }
 
     /// From here on the server hears no more that it is being worked on.
-    fn let_go(&mut self) {
+    fn release(&mut self) {
         if let Some(entry) = self.entry.take() {
-            self.hand.in_work.strike_out(entry);
+            self.context.in_progress.remove(entry);
         }
     }
 
@@ -123,19 +123,19 @@ impl NatsDelivery {
         if !std::mem::replace(&mut self.open, false) {
             return;
         }
-        self.let_go();
-        let counters = &self.hand.counters;
+        self.release();
+        let counters = &self.context.counters;
         if acked { &counters.acked } else { &counters.nacked }.fetch_add(1, Relaxed);
-        self.hand.held.fetch_sub(1, Ordering::AcqRel);
-        self.hand.answered.notify_waiters();
+        self.context.held.fetch_sub(1, Ordering::AcqRel);
+        self.context.answered.notify_waiters();
     }
 
     async fn answer(&self, payload: Bytes) -> Result<(), AckError> {
         let Some(reply) = &self.reply else { return Ok(()) };
-        let sent = if self.hand.confirm {
-            self.hand.client.request(reply.clone(), payload).await.map(|_| ()).map_err(|e| chain(&e))
+        let sent = if self.context.confirm {
+            self.context.client.request(reply.clone(), payload).await.map(|_| ()).map_err(|e| chain(&e))
         } else {
-            self.hand.client.publish(reply.clone(), payload).await.map_err(|e| chain(&e))
+            self.context.client.publish(reply.clone(), payload).await.map_err(|e| chain(&e))
         };
         sent.map_err(|reason| AckError { backend: BACKEND, reason })
     }
@@ -178,7 +178,7 @@ impl Delivery for NatsDelivery {
             return Err(AckError { backend: BACKEND, reason: "it was acknowledged on receipt".to_owned() });
         }
         // First, else such a word could come after the answer and put off the next delivery.
-        self.let_go();
+        self.release();
         let payload = if delay.is_zero() { NAK } else { nak_after(delay) };
         self.answer(payload).await?;
         self.settle(false);

@@ -258,7 +258,7 @@ impl PublishConnection {
 }
 
 /// What is left to say of a message that will not be sent again.
-fn last_word(entry: &Entry, doubt: UnknownReason) -> Outcome {
+fn final_outcome(entry: &Entry, doubt: UnknownReason) -> Outcome {
     match (entry.doubtful, entry.tries) {
         (true, _) => Outcome::Unknown(doubt),
         (false, 0) => Outcome::Rejected(RejectReason::NotSent),

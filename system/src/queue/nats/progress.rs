@@ -26,7 +26,7 @@ const LOOKS: u32 = 4;
 ///
 /// The subscriber enters them, and the task that answers one removes it. Neither waits, locks or allocates.
 #[derive(Debug)]
-pub(super) struct InWork {
+pub(super) struct InProgress {
     /// Sequences in the stream; 0 where there is room.
     entries: Box<[AtomicU64]>,
     /// Where the search for room begins.
@@ -35,7 +35,7 @@ pub(super) struct InWork {
     form: OnceLock<(String, String)>,
 }
 
-impl InWork {
+impl InProgress {
     /// For at most `max` messages; twice the room, so that it is found quickly.
     pub(super) fn new(max: usize) -> Self {
         Self {
@@ -57,7 +57,7 @@ impl InWork {
         Some(index)
     }
 
-    pub(super) fn strike_out(&self, index: usize) {
+    pub(super) fn remove(&self, index: usize) {
         self.entries[index].store(0, Relaxed);
     }
 
@@ -76,9 +76,9 @@ impl InWork {
     }
 }
 
-/// Reports what `hand` holds and what waits in `inbox` until `gone`.
+/// Reports what `context` holds and what waits in `inbox` until `gone`.
 pub(super) async fn report(
-    hand: Weak<DeliveryContext>,
+    context: Weak<DeliveryContext>,
     inbox: Weak<Mutex<Inbox>>,
     ack_wait: Duration,
     gone: CancellationToken,
@@ -91,7 +91,7 @@ pub(super) async fn report(
             looks.tick().await;
             // Held only for the look: the task must not keep alive what it waits for the end of.
             let Some((client, mut old)) =
-                hand.upgrade().map(|hand| (hand.client.clone(), hand.in_work.old(&mut last)))
+                context.upgrade().map(|context| (context.client.clone(), context.in_progress.old(&mut last)))
             else {
                 return;
             };
@@ -117,20 +117,20 @@ mod tests {
 
     #[test]
     fn only_what_was_there_at_the_last_look_is_reported() {
-        let (work, mut last) = (InWork::new(2), Vec::new());
+        let (work, mut last) = (InProgress::new(2), Vec::new());
         let reply = |sequence: u64| format!("$JS.ACK.S.C.1.{sequence}.9.1690000000000000000.5");
         let enter = |sequence| work.enter(&reply(sequence), sequence).unwrap();
         let first = enter(7);
         assert!(work.old(&mut last).is_empty());
         let second = enter(8);
         assert_eq!(work.old(&mut last), [Subject::from(reply(7))]);
-        work.strike_out(first);
+        work.remove(first);
         assert_eq!(work.old(&mut last), [Subject::from(reply(8))]);
-        work.strike_out(second);
+        work.remove(second);
         // Room is found again however often it was used, and whoever stays keeps the others from none of it.
         enter(9);
         for sequence in 10..30 {
-            work.strike_out(enter(sequence));
+            work.remove(enter(sequence));
         }
         work.old(&mut last);
         assert_eq!(work.old(&mut last), [Subject::from(reply(9))]);

@@ -76,7 +76,7 @@ pub struct NatsSubscriber {
     pub(super) config: Arc<NatsConfig>,
     pub(super) js: Context,
     pub(super) group: String,
-    pub(super) hand: Arc<DeliveryContext>,
+    pub(super) context: Arc<DeliveryContext>,
     pub(super) inbox: Arc<Mutex<Inbox>>,
     /// What the inbox takes from, while it is being ended.
     pub(super) ending: Option<async_nats::Subscriber>,
@@ -133,7 +133,7 @@ impl NatsSubscriber {
         if self.requested > 0 {
             return Ok(());
         }
-        let room = self.prefetch.saturating_sub(self.hand.held.load(Ordering::Acquire));
+        let room = self.prefetch.saturating_sub(self.context.held.load(Ordering::Acquire));
         if room == 0 {
             return Ok(());
         }
@@ -141,7 +141,7 @@ impl NatsSubscriber {
         // Counted first: should the caller give up while we wait, rather too few are requested than too many.
         self.requested = batch;
         self.heard = Instant::now();
-        self.hand
+        self.context
             .client
             .publish_with_reply(self.next_subject.clone(), self.inbox_subject.clone(), Bytes::from(request))
             .await
@@ -155,7 +155,7 @@ impl NatsSubscriber {
             self.refusals = 0;
             self.flowing = true;
             let body = headers::read(message.headers.as_ref(), message.payload);
-            return Some(NatsDelivery::new(body, message.reply, &self.hand));
+            return Some(NatsDelivery::new(body, message.reply, &self.context));
         };
         self.heard = Instant::now();
         match status {
@@ -227,9 +227,9 @@ impl NatsSubscriber {
 
     /// Waits for whatever comes next, having asked for all there is room for.
     async fn wait(&mut self) -> Result<Wake, SubscribeError> {
-        let hand = Arc::clone(&self.hand);
+        let context = Arc::clone(&self.context);
         // Listens before the room is measured, so that no answer slips through between the two.
-        let answered = hand.answered.notified();
+        let answered = context.answered.notified();
         self.request_more().await?;
         Ok(tokio::select! {
             biased;
@@ -271,7 +271,7 @@ impl NatsSubscriber {
                 Wake::Message(None) => return Err(broken("the connection was closed")),
                 Wake::Reconnected => {
                     self.requested = 0;
-                    self.hand.history.reconnected();
+                    self.context.history.reconnected();
                 }
                 Wake::Check if std::mem::take(&mut self.flowing) => self.heard = Instant::now(),
                 Wake::Check => {
@@ -299,7 +299,7 @@ impl NatsSubscriber {
             tracing::debug!(group = %self.group, %error, "unsubscribing");
         }
         let waiting = self.waiting();
-        give_back(&self.hand.client, waiting).await;
+        give_back(&self.context.client, waiting).await;
     }
 
     /// Where to answer the messages that have arrived and were not handed out.
@@ -309,7 +309,7 @@ impl NatsSubscriber {
             inbox.put_back(source);
         }
         let replies = inbox.clear();
-        if self.hand.server_wants_acks { replies } else { Vec::new() }
+        if self.context.server_wants_acks { replies } else { Vec::new() }
     }
 }
 
@@ -317,8 +317,8 @@ impl Drop for NatsSubscriber {
     fn drop(&mut self) {
         let waiting = self.waiting();
         if !waiting.is_empty() {
-            let hand = Arc::clone(&self.hand);
-            let task = async move { give_back(&hand.client, waiting).await };
+            let context = Arc::clone(&self.context);
+            let task = async move { give_back(&context.client, waiting).await };
             self.tasks.spawn_on(task, &self.runtime);
         }
     }

@@ -4,7 +4,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tokio_postgres::{Client, Row, Statement};
@@ -12,15 +12,15 @@ use tokio_util::sync::CancellationToken;
 
 use super::connection::{self, Failure};
 use super::{PostgresConfig, sql};
-use crate::hand::{Answer, DeliveryContext, Entry};
+use crate::delivery::{Answer, DeliveryContext, Entry};
 use crate::message::{Message, MessageId};
 
 /// The longest pause between two looks at what nobody was told of: the messages of lost consumers.
-const LONGEST_LOOK: Duration = Duration::from_secs(1);
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Consumer {
     pub(super) config: Arc<PostgresConfig>,
-    pub(super) hand: Weak<DeliveryContext<i64>>,
+    pub(super) context: Weak<DeliveryContext<i64>>,
     pub(super) answers: mpsc::UnboundedReceiver<Answer<i64>>,
     pub(super) prefetch: usize,
     /// Whether handing out counts as processed.
@@ -49,10 +49,10 @@ impl Consumer {
                     Err(error) => tracing::debug!(%error, "receiving connection broke"),
                 }
             }
-            if self.stop.is_cancelled() || self.hand.strong_count() == 0 {
+            if self.stop.is_cancelled() || self.context.strong_count() == 0 {
                 return;
             }
-            sleep(LONGEST_LOOK / 10).await;
+            sleep(MAX_CHECK_INTERVAL / 10).await;
             let connecting = connection::connect(&self.config, Some(Arc::clone(&self.heard)));
             next = timeout(self.config.answer_timeout(), connecting).await.ok().and_then(Result::ok);
         }
@@ -63,21 +63,24 @@ impl Consumer {
     async fn serve(&mut self, client: &Client, told: &mut Vec<Answer<i64>>) -> Result<(), Failure> {
         let table = &self.config.table;
         client.batch_execute(&sql::listen(table)).await?;
-        let take = if self.is_on_receipt { sql::take_for_good(&self.config) } else { sql::take(table) };
+        let take =
+            if self.is_on_receipt { sql::take_and_acknowledge(&self.config) } else { sql::take(table) };
         let statements = Statements {
             take: client.prepare(&take).await?,
             hold: client.prepare(&sql::hold(table)).await?,
             acknowledge: client.prepare(&sql::acknowledge(&self.config)).await?,
         };
         let ack_wait = Duration::from_millis(self.config.ack_wait_ms);
-        let mut look = interval((ack_wait / 4).clamp(Duration::from_millis(10), LONGEST_LOOK));
+        let mut look = interval((ack_wait / 4).clamp(Duration::from_millis(10), MAX_CHECK_INTERVAL));
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut may_be_more, mut is_over, mut is_ending) = (true, false, false);
         while !is_over {
-            let hand = self.hand.upgrade().filter(|_| !self.closed.is_cancelled());
-            let room =
-                hand.as_ref().map_or(0, |hand| hand.room(self.prefetch)).min(self.config.batch_messages);
-            drop(hand);
+            let context = self.context.upgrade().filter(|_| !self.closed.is_cancelled());
+            let room = context
+                .as_ref()
+                .map_or(0, |context| context.room(self.prefetch))
+                .min(self.config.batch_messages);
+            drop(context);
             let most = self.config.batch_messages;
             if told.is_empty() && (room == 0 || !may_be_more) {
                 tokio::select! {
@@ -111,13 +114,14 @@ impl Consumer {
     }
 
     async fn take(&self, client: &Client, statements: &Statements, room: usize) -> Result<usize, Failure> {
-        let Some(hand) = self.hand.upgrade().filter(|_| room > 0) else { return Ok(0) };
+        let Some(context) = self.context.upgrade().filter(|_| room > 0) else { return Ok(0) };
         let (count, wait) = (i64::try_from(room).unwrap_or(i64::MAX), self.wait());
         let rows = client.query(&statements.take, &[&count, &wait]).await?;
-        let mut entries: Vec<_> = rows.iter().map(entry).collect::<Result<_, _>>()?;
+        let mut buffer = BytesMut::with_capacity(rows.iter().map(Row::raw_size_bytes).sum());
+        let mut entries: Vec<_> = rows.iter().map(|row| entry(row, &mut buffer)).collect::<Result<_, _>>()?;
         // The server returns them in the order in which it found them.
         entries.sort_unstable_by_key(|entry| entry.id);
-        hand.hand_over(entries);
+        context.hand_over(entries);
         Ok(rows.len())
     }
 
@@ -146,10 +150,13 @@ impl Consumer {
 
     /// Keeps others from taking what is still being worked on.
     async fn report(&self, client: &Client, statements: &Statements) -> Result<(), Failure> {
-        let in_work =
-            self.hand.upgrade().filter(|_| !self.is_on_receipt).map_or(Vec::new(), |hand| hand.in_work());
-        if !in_work.is_empty() {
-            client.execute(&statements.hold, &[&in_work, &self.wait()]).await?;
+        let in_progress = self
+            .context
+            .upgrade()
+            .filter(|_| !self.is_on_receipt)
+            .map_or(Vec::new(), |context| context.in_progress());
+        if !in_progress.is_empty() {
+            client.execute(&statements.hold, &[&in_progress, &self.wait()]).await?;
         }
         Ok(())
     }
@@ -159,8 +166,14 @@ impl Consumer {
     }
 }
 
-fn entry(row: &Row) -> Result<Entry<i64>, tokio_postgres::Error> {
-    let bytes = |column: usize| row.try_get::<_, &[u8]>(column).map(Bytes::copy_from_slice);
+/// Keys and payloads of a batch share `buffer`, which saves two allocations a message.
+fn entry(row: &Row, buffer: &mut BytesMut) -> Result<Entry<i64>, tokio_postgres::Error> {
+    let mut bytes = |column: usize| {
+        row.try_get::<_, &[u8]>(column).map(|field| {
+            buffer.extend_from_slice(field);
+            if field.is_empty() { Bytes::new() } else { buffer.split().freeze() }
+        })
+    };
     let message = Message {
         key: bytes(2)?,
         id: MessageId::from(row.try_get::<_, &str>(3)?),

@@ -78,7 +78,7 @@ pub(super) fn take(table: &str) -> String {
 }
 
 /// The same for good: a consumer that is handed a message will not answer.
-pub(super) fn take_for_good(config: &PostgresConfig) -> String {
+pub(super) fn take_and_acknowledge(config: &PostgresConfig) -> String {
     format!(
         "{finish} \
          WHERE seq = ANY (ARRAY(SELECT seq FROM {table} WHERE NOT done AND taken_until < clock_timestamp() \

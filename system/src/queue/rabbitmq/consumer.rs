@@ -13,7 +13,7 @@ use super::connection::{Connection, Failure, PAUSE};
 use super::content::Incoming;
 use super::frame::{self, Frame};
 use super::{RabbitmqConfig, RabbitmqKind};
-use crate::hand::{Answer, DeliveryContext, Entry};
+use crate::delivery::{Answer, DeliveryContext, Entry};
 
 const CONSUMER_TAG: &str = "qb";
 /// Answers that are sent together.
@@ -28,7 +28,7 @@ pub(super) struct Consumer {
     pub(super) prefetch: u16,
     /// For delivery at most once.
     pub(super) drops_redelivered: bool,
-    pub(super) hand: Weak<DeliveryContext<u64>>,
+    pub(super) context: Weak<DeliveryContext<u64>>,
     pub(super) answers: mpsc::UnboundedReceiver<Answer<u64>>,
     pub(super) unacknowledged: Arc<AtomicU64>,
     pub(super) stop: CancellationToken,
@@ -75,12 +75,12 @@ impl Consumer {
     }
 
     async fn reconnect(&self) -> Option<Connection> {
-        while self.hand.strong_count() > 0 {
+        while self.context.strong_count() > 0 {
             sleep(PAUSE).await;
             if let Ok(mut connection) = Connection::connect(&self.config).await
                 && self.subscribe(&mut connection).await.is_ok()
             {
-                self.hand.upgrade()?.counters.reconnects.fetch_add(1, Ordering::Relaxed);
+                self.context.upgrade()?.counters.reconnects.fetch_add(1, Ordering::Relaxed);
                 return Some(connection);
             }
         }
@@ -123,9 +123,9 @@ impl Consumer {
                 }
             }
             if !entries.is_empty()
-                && let Some(hand) = self.hand.upgrade()
+                && let Some(context) = self.context.upgrade()
             {
-                hand.push(entries.drain(..));
+                context.push(entries.drain(..));
                 self.next_offset = next_offset;
             }
             self.answer(connection, deliveries, answers.drain(..));

@@ -14,12 +14,12 @@ use tokio_util::sync::CancellationToken;
 use super::connection::{Connection, Failure};
 use super::entry::{self, EntryId};
 use super::{RedisConfig, resp};
-use crate::hand::{Answer, DeliveryContext};
+use crate::delivery::{Answer, DeliveryContext};
 
 /// Answers that are told together.
 const BATCH: usize = 1_000;
 /// The longest pause between two looks at what lost consumers left.
-const LONGEST_LOOK: Duration = Duration::from_secs(1);
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Idle for longer than any ack wait, so that the consumer that looks next takes it.
 const FOR_OTHERS_MS: &[u8] = b"1000000000";
 
@@ -27,7 +27,7 @@ pub(super) struct Acknowledger {
     pub(super) config: Arc<RedisConfig>,
     pub(super) group: String,
     pub(super) consumer: String,
-    pub(super) hand: Weak<DeliveryContext<EntryId>>,
+    pub(super) context: Weak<DeliveryContext<EntryId>>,
     pub(super) answers: mpsc::UnboundedReceiver<Answer<EntryId>>,
     pub(super) prefetch: usize,
     pub(super) stop: CancellationToken,
@@ -36,7 +36,7 @@ pub(super) struct Acknowledger {
 impl Acknowledger {
     pub(super) async fn run(mut self, mut connection: Connection) {
         let ack_wait = Duration::from_millis(self.config.ack_wait_ms);
-        let mut look = interval((ack_wait / 4).clamp(Duration::from_millis(10), LONGEST_LOOK));
+        let mut look = interval((ack_wait / 4).clamp(Duration::from_millis(10), MAX_CHECK_INTERVAL));
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut answers = Vec::with_capacity(BATCH);
         let mut is_ending = false;
@@ -60,7 +60,7 @@ impl Acknowledger {
                 if is_ending || self.stop.is_cancelled() {
                     return;
                 }
-                sleep(LONGEST_LOOK / 10).await;
+                sleep(MAX_CHECK_INTERVAL / 10).await;
                 if let Ok(anew) = Connection::connect(&self.config).await {
                     connection = anew;
                 }
@@ -84,10 +84,10 @@ impl Acknowledger {
         if !given_up.is_empty() {
             self.claim(connection, &given_up, &[b"IDLE", FOR_OTHERS_MS, b"JUSTID"]).await?;
         }
-        match self.hand.upgrade() {
-            Some(hand) if answers.is_empty() && hand.is_answered => {
-                self.report(connection, &hand).await?;
-                self.take_over(connection, &hand).await
+        match self.context.upgrade() {
+            Some(context) if answers.is_empty() && context.needs_acks => {
+                self.report(connection, &context).await?;
+                self.take_over(connection, &context).await
             }
             _ => Ok(()),
         }
@@ -97,9 +97,9 @@ impl Acknowledger {
     async fn report(
         &self,
         connection: &mut Connection,
-        hand: &DeliveryContext<EntryId>,
+        context: &DeliveryContext<EntryId>,
     ) -> Result<(), Failure> {
-        for ids in hand.in_work().chunks(BATCH) {
+        for ids in context.in_progress().chunks(BATCH) {
             self.claim(connection, ids, &[b"JUSTID"]).await?;
         }
         Ok(())
@@ -109,10 +109,10 @@ impl Acknowledger {
     async fn take_over(
         &self,
         connection: &mut Connection,
-        hand: &DeliveryContext<EntryId>,
+        context: &DeliveryContext<EntryId>,
     ) -> Result<(), Failure> {
-        let room = hand.room(self.prefetch).min(BATCH);
-        if room == 0 || hand.is_over.load(Ordering::Acquire) {
+        let room = context.room(self.prefetch).min(BATCH);
+        if room == 0 || context.is_over.load(Ordering::Acquire) {
             return Ok(());
         }
         let (room, ack_wait) = (room.to_string(), self.config.ack_wait_ms.to_string());
@@ -128,7 +128,7 @@ impl Acknowledger {
         for _ in 0..reply.list()? {
             taken.extend(entry::read(&mut reply, None)?);
         }
-        hand.hand_over(taken);
+        context.hand_over(taken);
         Ok(())
     }
 

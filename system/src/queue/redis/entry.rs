@@ -4,7 +4,7 @@ use bytes::BytesMut;
 
 use super::resp::{self, Malformed, Reply};
 use super::{HEADER, ID, KEY, PAYLOAD};
-use crate::hand::Entry;
+use crate::delivery::Entry;
 use crate::message::{Message, MessageId};
 
 /// Where a message stands in its stream: milliseconds and a number.

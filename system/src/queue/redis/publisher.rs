@@ -59,7 +59,7 @@ impl Sender {
         let Connection { stream, mut input, mut output, .. } = connection;
         let (mut reader, mut writer) = tokio::io::split(stream);
         let mut taken = Vec::with_capacity(BATCH);
-        let mut fates = Vec::with_capacity(BATCH);
+        let mut outcomes = Vec::with_capacity(BATCH);
         let mut check = interval(CHECK);
         let mut heard = Instant::now();
         loop {
@@ -84,8 +84,8 @@ impl Sender {
                         return Err(io::ErrorKind::UnexpectedEof.into());
                     }
                     heard = Instant::now();
-                    settle(&mut input, pending, &mut fates)?;
-                    self.outbox.settle(fates.drain(..));
+                    settle(&mut input, pending, &mut outcomes)?;
+                    self.outbox.settle(outcomes.drain(..));
                 }
                 written = writer.write_buf(&mut output), if !output.is_empty() => {
                     written?;
@@ -108,7 +108,7 @@ impl Sender {
 fn settle(
     input: &mut BytesMut,
     pending: &mut VecDeque<Token>,
-    fates: &mut Vec<(Token, Outcome)>,
+    outcomes: &mut Vec<(Token, Outcome)>,
 ) -> io::Result<()> {
     let malformed = |error| io::Error::new(io::ErrorKind::InvalidData, error);
     while let Some(length) = resp::whole(input).map_err(malformed)? {
@@ -122,7 +122,7 @@ fn settle(
         };
         input.advance(length);
         let token = pending.pop_front().ok_or_else(|| malformed(resp::Malformed))?;
-        fates.push((token, outcome));
+        outcomes.push((token, outcome));
     }
     Ok(())
 }

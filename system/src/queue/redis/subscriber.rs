@@ -17,7 +17,7 @@ use super::connection::{Connection, Failure};
 use super::entry::{self, EntryId};
 use super::resp::{self, Item, Malformed, Reply};
 use super::{BACKEND, RedisConfig, RedisDelivery};
-use crate::hand::{DeliveryContext, Entry};
+use crate::delivery::{DeliveryContext, Entry};
 use crate::{SubscribeError, Subscriber};
 
 /// How long a request waits at the server for a first message.
@@ -31,10 +31,10 @@ pub struct RedisSubscriber {
     pub(super) config: Arc<RedisConfig>,
     pub(super) group: String,
     pub(super) consumer: String,
-    pub(super) hand: Arc<DeliveryContext<EntryId>>,
+    pub(super) context: Arc<DeliveryContext<EntryId>>,
     pub(super) connection: Option<Connection>,
     /// Whether a request stands.
-    pub(super) is_asked: bool,
+    pub(super) has_request: bool,
     /// Came with the last answer and was not handed out.
     pub(super) fetched: VecDeque<Entry<EntryId>>,
     pub(super) prefetch: usize,
@@ -46,14 +46,14 @@ pub struct RedisSubscriber {
 impl RedisSubscriber {
     /// The next message that is here.
     fn next(&mut self) -> Option<RedisDelivery> {
-        let returned = self.hand.returned.lock().pop_front();
+        let returned = self.context.returned.lock().pop_front();
         let entry = returned.or_else(|| self.fetched.pop_front())?;
-        Some(RedisDelivery::new(entry, &self.hand))
+        Some(RedisDelivery::new(entry, &self.context))
     }
 
     /// Gets on with asking and reading, or waits for something to change.
-    async fn go_on(&mut self) -> Result<(), SubscribeError> {
-        let hand = Arc::clone(&self.hand);
+    async fn fetch(&mut self) -> Result<(), SubscribeError> {
+        let context = Arc::clone(&self.context);
         if self.connection.is_none() {
             let connection = tokio::select! {
                 () = self.closed.cancelled() => return Ok(()),
@@ -61,7 +61,8 @@ impl RedisSubscriber {
             };
             match connection {
                 Ok(connection) => {
-                    (self.connection, self.is_asked, self.heard) = (Some(connection), false, Instant::now())
+                    (self.connection, self.has_request, self.heard) =
+                        (Some(connection), false, Instant::now())
                 }
                 Err(Failure::Refused(reason)) if !reason.starts_with("LOADING") => {
                     return Err(broken(&reason));
@@ -74,12 +75,12 @@ impl RedisSubscriber {
             return Ok(());
         }
         let Some(connection) = &mut self.connection else { return Ok(()) };
-        if !self.is_asked {
-            let room = self.prefetch.saturating_sub(hand.count.load(Ordering::Acquire)).min(BATCH);
+        if !self.has_request {
+            let room = self.prefetch.saturating_sub(context.count.load(Ordering::Acquire)).min(BATCH);
             if room == 0 {
                 tokio::select! {
                     () = self.closed.cancelled() => {}
-                    () = hand.changed.notified() => {}
+                    () = context.changed.notified() => {}
                 }
                 return Ok(());
             }
@@ -87,19 +88,19 @@ impl RedisSubscriber {
             let mut words =
                 vec![&b"XREADGROUP"[..], b"GROUP", self.group.as_bytes(), self.consumer.as_bytes()];
             words.extend([&b"COUNT"[..], room.as_bytes(), b"BLOCK", block.as_bytes()]);
-            if !hand.is_answered {
+            if !context.needs_acks {
                 words.push(b"NOACK");
             }
             words.extend([&b"STREAMS"[..], self.config.stream.as_bytes(), b">"]);
             resp::command(&mut connection.output, &words);
-            self.is_asked = true;
+            self.has_request = true;
             self.heard = Instant::now();
         }
         let answer = tokio::select! {
             biased;
             answer = connection.answer() => answer,
             () = self.closed.cancelled() => return Ok(()),
-            () = hand.changed.notified() => return Ok(()),
+            () = context.changed.notified() => return Ok(()),
             _ = self.check.tick() => {
                 if self.heard.elapsed() <= BLOCK + self.config.answer_timeout() {
                     return Ok(());
@@ -107,14 +108,14 @@ impl RedisSubscriber {
                 Err(Failure::Broken(io::ErrorKind::TimedOut.into()))
             }
         };
-        self.is_asked = false;
+        self.has_request = false;
         match answer.and_then(|reply| Ok(self.read(reply)?)) {
             Ok(()) => Ok(()),
             // The group went with the stream, and others may have made that anew.
             Err(Failure::Refused(reason)) => Err(broken(&reason)),
             Err(Failure::Broken(error)) => {
                 tracing::debug!(group = self.group, %error, "receiving connection broke");
-                hand.counters.reconnects.fetch_add(1, Ordering::Relaxed);
+                context.counters.reconnects.fetch_add(1, Ordering::Relaxed);
                 self.connection = None;
                 Ok(())
             }
@@ -131,7 +132,7 @@ impl RedisSubscriber {
                 self.fetched.extend(entry::read(&mut reply, Some(1))?);
             }
         }
-        self.hand.arrived(&self.fetched);
+        self.context.arrived(&self.fetched);
         Ok(())
     }
 }
@@ -147,7 +148,7 @@ impl Subscriber for RedisSubscriber {
             if let Some(delivery) = self.next() {
                 return Ok(delivery);
             }
-            self.go_on().await?;
+            self.fetch().await?;
         }
     }
 
@@ -174,7 +175,7 @@ impl Subscriber for RedisSubscriber {
 impl Drop for RedisSubscriber {
     /// What waits here goes to the others of the group.
     fn drop(&mut self) {
-        self.hand.end(self.fetched.drain(..));
+        self.context.end(self.fetched.drain(..));
     }
 }
 

@@ -9,7 +9,7 @@ use futures_util::{FutureExt, StreamExt};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::session::Session;
-use super::{PublishConnection, State, is_oversize, last_word};
+use super::{PublishConnection, State, final_outcome, is_oversize};
 use crate::nats::answer::Answer;
 use crate::nats::headers;
 use crate::{Outcome, QueueError, RejectReason, UnknownReason};
@@ -171,7 +171,7 @@ impl PublishConnection {
             if self.slots.with(slot, |entry| late(entry) && self.may_send_again(entry)) == Some(true) {
                 give_up = true;
             } else if let Some(entry) = self.slots.take_if(slot, late) {
-                self.report(&entry, last_word(&entry, UnknownReason::TimedOut));
+                self.report(&entry, final_outcome(&entry, UnknownReason::TimedOut));
                 quarantine.push(slot);
             }
         }
@@ -184,7 +184,7 @@ impl PublishConnection {
             if self.slots.with(slot, |entry| self.may_send_again(entry)) == Some(true) {
                 self.slots.with(slot, |entry| entry.session = 0);
             } else if let Some(entry) = self.slots.take(slot) {
-                self.settle(slot, &entry, last_word(&entry, doubt));
+                self.settle(slot, &entry, final_outcome(&entry, doubt));
             }
         }
     }
@@ -195,7 +195,7 @@ impl PublishConnection {
             |entry: &super::Entry| entry.session == 0 && self.age(entry.accepted_tick) >= self.retry_ticks();
         for slot in self.slots.select(old) {
             if let Some(entry) = self.slots.take_if(slot, old) {
-                self.settle(slot, &entry, last_word(&entry, UnknownReason::Disconnected));
+                self.settle(slot, &entry, final_outcome(&entry, UnknownReason::Disconnected));
             }
         }
     }
@@ -245,7 +245,7 @@ impl Drop for SettleRest {
         *link.state.write() = State::Over;
         for slot in link.slots.select(|_| true) {
             if let Some(entry) = link.slots.take(slot) {
-                link.settle(slot, &entry, last_word(&entry, UnknownReason::TimedOut));
+                link.settle(slot, &entry, final_outcome(&entry, UnknownReason::TimedOut));
             }
         }
     }

@@ -1,5 +1,5 @@
-//! Messages in the hands of a subscriber's consumers, and the answers to them: for backends whose protocol we speak
-//! ourselves, where `I` names a message at the server.
+//! Unacknowledged deliveries of a subscriber, and their acknowledgements. Redis, PostgreSQL and RabbitMQ share this.
+//! `I` names a message at the server.
 //!
 //! Answers go to the subscriber's task, which tells the server many at once.
 
@@ -49,7 +49,7 @@ pub(crate) struct DeliveryContext<I> {
     pub(crate) counters: Arc<Counters>,
     pub(crate) answers: mpsc::UnboundedSender<Answer<I>>,
     /// Whether the server waits for acknowledgements.
-    pub(crate) is_answered: bool,
+    pub(crate) needs_acks: bool,
     /// What came and is not answered: the look at which each was last reported as being worked on.
     pub(crate) held: Mutex<HashMap<I, u32, foldhash::fast::RandomState>>,
     /// Counts the looks.
@@ -69,15 +69,15 @@ impl<I: Name> DeliveryContext<I> {
     /// For one subscriber, on whose runtime this is called; what its consumers answer comes out at the other end.
     pub(crate) fn new(
         backend: &'static str,
-        is_answered: bool,
+        needs_acks: bool,
         counters: Arc<Counters>,
     ) -> (Arc<Self>, mpsc::UnboundedReceiver<Answer<I>>) {
         let (answers, heard) = mpsc::unbounded_channel();
-        let hand = Self {
+        let context = Self {
             backend,
             counters,
             answers,
-            is_answered,
+            needs_acks,
             held: Mutex::default(),
             look: AtomicU32::new(0),
             returned: Mutex::default(),
@@ -86,19 +86,19 @@ impl<I: Name> DeliveryContext<I> {
             is_over: AtomicBool::new(false),
             runtime: Handle::current(),
         };
-        (Arc::new(hand), heard)
+        (Arc::new(context), heard)
     }
 
     /// Notes messages that came, until they are answered.
     pub(crate) fn arrived<'a>(&self, entries: impl IntoIterator<Item = &'a Entry<I>>) {
-        if self.is_answered {
+        if self.needs_acks {
             let look = self.look.load(Relaxed);
             self.held.lock().extend(entries.into_iter().map(|entry| (entry.id, look)));
         }
     }
 
     /// Those that came before the last call and are still here: the server has to be told that they are worked on.
-    pub(crate) fn in_work(&self) -> Vec<I> {
+    pub(crate) fn in_progress(&self) -> Vec<I> {
         let look = self.look.fetch_add(1, Relaxed);
         let mut held = self.held.lock();
         let old = held.iter_mut().filter(|(_, seen)| **seen < look);
@@ -161,19 +161,19 @@ impl<I: Name> DeliveryContext<I> {
 
 /// A message in a consumer's hands. Dropped without an answer, it comes again at once.
 #[derive(Debug)]
-pub struct InHand<I: Name> {
+pub struct TrackedDelivery<I: Name> {
     entry: Option<Entry<I>>,
-    hand: Arc<DeliveryContext<I>>,
+    context: Arc<DeliveryContext<I>>,
 }
 
-impl<I: Name> InHand<I> {
-    pub(crate) fn new(entry: Entry<I>, hand: &Arc<DeliveryContext<I>>) -> Self {
-        hand.counters.delivered.fetch_add(1, Relaxed);
+impl<I: Name> TrackedDelivery<I> {
+    pub(crate) fn new(entry: Entry<I>, context: &Arc<DeliveryContext<I>>) -> Self {
+        context.counters.delivered.fetch_add(1, Relaxed);
         if entry.attempt != Some(1) {
-            hand.counters.redelivered.fetch_add(1, Relaxed);
+            context.counters.redelivered.fetch_add(1, Relaxed);
         }
-        hand.count.fetch_add(1, Ordering::AcqRel);
-        Self { entry: Some(entry), hand: Arc::clone(hand) }
+        context.count.fetch_add(1, Ordering::AcqRel);
+        Self { entry: Some(entry), context: Arc::clone(context) }
     }
 
     fn entry(&self) -> &Entry<I> {
@@ -181,21 +181,21 @@ impl<I: Name> InHand<I> {
     }
 
     /// Out of the consumer's hands.
-    fn let_go(&mut self, is_processed: bool) -> Option<Entry<I>> {
+    fn release(&mut self, is_processed: bool) -> Option<Entry<I>> {
         let entry = self.entry.take()?;
-        let hand = &self.hand;
-        let counter = if is_processed { &hand.counters.acked } else { &hand.counters.nacked };
+        let context = &self.context;
+        let counter = if is_processed { &context.counters.acked } else { &context.counters.nacked };
         counter.fetch_add(1, Relaxed);
-        if is_processed && hand.is_answered {
-            hand.held.lock().remove(&entry.id);
+        if is_processed && context.needs_acks {
+            context.held.lock().remove(&entry.id);
         }
-        hand.count.fetch_sub(1, Ordering::AcqRel);
-        hand.changed.notify_one();
+        context.count.fetch_sub(1, Ordering::AcqRel);
+        context.changed.notify_one();
         Some(entry)
     }
 }
 
-impl<I: Name> Delivery for InHand<I> {
+impl<I: Name> Delivery for TrackedDelivery<I> {
     fn message(&self) -> &Message {
         &self.entry().message
     }
@@ -214,32 +214,32 @@ impl<I: Name> Delivery for InHand<I> {
     }
 
     async fn ack(mut self) -> Result<(), AckError> {
-        let Some(entry) = self.let_go(true) else { return Ok(()) };
-        if self.hand.is_answered && self.hand.answers.send(Answer::Done(entry.id)).is_err() {
-            return Err(AckError { backend: self.hand.backend, reason: "the queue is closed".to_owned() });
+        let Some(entry) = self.release(true) else { return Ok(()) };
+        if self.context.needs_acks && self.context.answers.send(Answer::Done(entry.id)).is_err() {
+            return Err(AckError { backend: self.context.backend, reason: "the queue is closed".to_owned() });
         }
         Ok(())
     }
 
     async fn nack(mut self, delay: Duration) -> Result<(), AckError> {
-        let Some(entry) = self.let_go(false) else { return Ok(()) };
+        let Some(entry) = self.release(false) else { return Ok(()) };
         if delay.is_zero() {
-            self.hand.give_back(entry);
+            self.context.give_back(entry);
         } else {
-            let hand = Arc::clone(&self.hand);
-            self.hand.runtime.spawn(async move {
+            let context = Arc::clone(&self.context);
+            self.context.runtime.spawn(async move {
                 tokio::time::sleep(delay).await;
-                hand.give_back(entry);
+                context.give_back(entry);
             });
         }
         Ok(())
     }
 }
 
-impl<I: Name> Drop for InHand<I> {
+impl<I: Name> Drop for TrackedDelivery<I> {
     fn drop(&mut self) {
-        if let Some(entry) = self.let_go(false) {
-            self.hand.give_back(entry);
+        if let Some(entry) = self.release(false) {
+            self.context.give_back(entry);
         }
     }
 }
@@ -247,32 +247,36 @@ impl<I: Name> Drop for InHand<I> {
 /// A subscriber whose task prefetches all its messages.
 #[derive(Debug)]
 pub struct PrefetchSubscriber<I: Name> {
-    pub(crate) hand: Arc<DeliveryContext<I>>,
+    pub(crate) context: Arc<DeliveryContext<I>>,
     pub(crate) closed: CancellationToken,
-    /// Whether other subscribers take from the same hand, which then outlives this one.
+    /// Whether other subscribers take from the same context, which then outlives this one.
     pub(crate) is_shared: bool,
 }
 
 impl<I: Name> Subscriber for PrefetchSubscriber<I> {
-    type Delivery = InHand<I>;
+    type Delivery = TrackedDelivery<I>;
 
-    async fn recv_batch(&mut self, max: usize, into: &mut Vec<InHand<I>>) -> Result<usize, SubscribeError> {
+    async fn recv_batch(
+        &mut self,
+        max: usize,
+        into: &mut Vec<TrackedDelivery<I>>,
+    ) -> Result<usize, SubscribeError> {
         if max == 0 {
             return Ok(0);
         }
         while !self.closed.is_cancelled() {
             {
-                let mut returned = self.hand.returned.lock();
+                let mut returned = self.context.returned.lock();
                 let count = max.min(returned.len());
                 // Counted before they are out of the list, so that there is never more room than there should be.
-                into.extend(returned.drain(..count).map(|entry| InHand::new(entry, &self.hand)));
+                into.extend(returned.drain(..count).map(|entry| TrackedDelivery::new(entry, &self.context)));
                 if count > 0 {
                     return Ok(count);
                 }
             }
             tokio::select! {
                 () = self.closed.cancelled() => {}
-                () = self.hand.changed.notified() => {}
+                () = self.context.changed.notified() => {}
             }
         }
         Err(SubscribeError::Closed)
@@ -282,9 +286,9 @@ impl<I: Name> Subscriber for PrefetchSubscriber<I> {
 impl<I: Name> Drop for PrefetchSubscriber<I> {
     fn drop(&mut self) {
         if self.is_shared {
-            self.hand.changed.notify_one();
+            self.context.changed.notify_one();
         } else {
-            self.hand.end(std::iter::empty());
+            self.context.end(std::iter::empty());
         }
     }
 }
