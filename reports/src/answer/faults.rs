@@ -186,8 +186,12 @@ fn recovery(trials: &[Vec<Aftermath>]) -> String {
     if unavailable_s < FELT_S && rate_s == Some(0.0) && p95_s == Some(0.0) {
         return "nothing of it was felt".to_owned();
     }
+    let several = match trials[0].len() {
+        1 => String::new(),
+        faults => format!(" over {faults} faults; at worst"),
+    };
     format!(
-        "unavailable for {unavailable_s:.1} s, {}, {}",
+        "unavailable for {unavailable_s:.1} s{several}, {}, {}",
         back("the offered rate", rate_s),
         back("the old p95", p95_s)
     )
