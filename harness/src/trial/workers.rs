@@ -219,8 +219,10 @@ impl WorkerPool {
             reason = "a positive rate; saturates"
         )]
         let live = ((live_per_s * 0.05) as u64).max(100);
+        let begin = std::time::Instant::now();
         while self.outstanding() > live && !stop.is_cancelled() {
-            tokio::time::sleep(LOOK).await;
+            // Precise to half a percent. Waking more often would show in the CPU per message of a slow drain.
+            tokio::time::sleep(LOOK.max(begin.elapsed() / 200)).await;
         }
         (self.received() - before, clock::now())
     }
