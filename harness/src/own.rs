@@ -10,11 +10,17 @@ pub(crate) fn with_own_program(backend: Server, options: StartOptions) -> StartO
         Server::Cluster => "clusternode",
         _ => return options,
     };
-    match std::env::current_exe() {
+    match program() {
         Ok(program) if options.program.is_none() => {
             StartOptions { program: Some(program), program_args: vec![node.to_owned()], ..options }
         }
         // Without it, one is looked for where programs are.
         _ => options,
     }
+}
+
+/// This program's path. A build may replace the file during a run; the kernel then still has the old one.
+pub(crate) fn program() -> std::io::Result<std::path::PathBuf> {
+    let path = std::env::current_exe()?;
+    Ok(if path.exists() { path } else { format!("/proc/{}/exe", std::process::id()).into() })
 }

@@ -45,7 +45,7 @@ impl Victim {
 
     /// Starts its process and waits until it has messages in hand. Dropping the child kills it.
     pub(crate) async fn start(&self, kind: FaultKind) -> anyhow::Result<Child> {
-        let mut child = Command::new(std::env::current_exe()?)
+        let mut child = Command::new(crate::own::program()?)
             .arg("victim")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

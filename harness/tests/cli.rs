@@ -512,3 +512,21 @@ fn wait_for(what: &str, limit: Duration, condition: impl Fn() -> bool) {
         std::thread::park_timeout(Duration::from_millis(10));
     }
 }
+
+#[test]
+fn a_run_goes_on_when_a_build_replaces_its_program() {
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let program = dir.path().join("queuebench");
+    std::fs::hard_link(PROGRAM, &program).unwrap();
+    let words = "compare queues --profile smoke --trials 1 --backends memory".split(' ');
+    let child = Command::new(&program)
+        .args(words)
+        .current_dir(dir.path())
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    std::fs::remove_file(&program).unwrap();
+    let run = child.wait_with_output().unwrap();
+    assert!(run.status.success(), "{}", text(&run.stderr));
+}

@@ -171,7 +171,7 @@ async fn start(
 ) -> anyhow::Result<Service> {
     let spec = ServiceSpec {
         name,
-        program: std::env::current_exe().context("cannot find our own program")?,
+        program: crate::own::program().context("cannot find our own program")?,
         args: vec!["serve".to_owned(), service.to_owned()],
         env: OF_DEPLOYMENTS.iter().map(|name| ((*name).to_owned(), String::new())).chain(env).collect(),
         log_dir: logs.to_owned(),
