@@ -39,6 +39,8 @@ pub struct TrialBar {
     planned: Duration,
     /// Of the trials after this one.
     rest: Duration,
+    /// Whether `rest` is only an upper bound.
+    is_budget: bool,
     state: Mutex<TrialState>,
     hidden: bool,
 }
@@ -47,6 +49,8 @@ pub struct TrialBar {
 struct TrialState {
     phase: String,
     said: Instant,
+    /// When the first and the latest pass began; a warm-up has several.
+    starts_ns: Option<[u64; 2]>,
 }
 
 /// Widest summary; longer lines are hard to read.
@@ -151,9 +155,18 @@ impl Ui {
         planned: Duration,
         hidden: bool,
     ) -> TrialBar {
-        let state = TrialState { phase: String::new(), said: Instant::now() };
+        let state = TrialState { phase: String::new(), said: Instant::now(), starts_ns: None };
         let state = Mutex::new(state);
-        TrialBar { ui: self.clone(), label, bar, planned, rest: Duration::ZERO, state, hidden }
+        TrialBar {
+            ui: self.clone(),
+            label,
+            bar,
+            planned,
+            rest: Duration::ZERO,
+            is_budget: false,
+            state,
+            hidden,
+        }
     }
 }
 
@@ -189,12 +202,22 @@ impl Step {
 }
 
 impl TrialBar {
+    /// For a run that may end any time before `left` is spent.
+    pub(crate) fn within(self, left: Duration) -> Self {
+        Self { rest: left.saturating_sub(self.planned), is_budget: true, ..self }
+    }
+
     /// Shows an event of the trial's process.
     pub fn event(&self, event: &Event) {
         let mut state = self.state.lock();
         match event {
             Event::Phase { name, .. } => state.phase.clone_from(name),
+            Event::Started { at_ns, .. } => state.starts_ns.get_or_insert([*at_ns; 2])[1] = *at_ns,
             Event::Progress(snapshot) => {
+                let earlier_s = state
+                    .starts_ns
+                    .map_or(0.0, |[first, latest]| crate::clock::seconds(latest.saturating_sub(first)));
+                let snapshot = &Snapshot { elapsed_s: snapshot.elapsed_s + earlier_s, ..*snapshot };
                 let text = self.text(&state.phase, snapshot);
                 if let Some(bar) = &self.bar {
                     #[expect(
@@ -217,18 +240,18 @@ impl TrialBar {
                     None => plain(&format!("{}: {text}", self.label)),
                 }
             }
-            Event::Draining { .. } => {}
-            Event::Started { .. } | Event::Waiting { .. } | Event::Warning { .. } => {}
+            Event::Draining { .. } | Event::Waiting { .. } | Event::Warning { .. } => {}
         }
     }
 
     fn text(&self, phase: &str, snapshot: &Snapshot) -> String {
         let left = (self.planned.as_secs_f64() - snapshot.elapsed_s).max(0.0);
         let p95 = snapshot.p95_us.map_or_else(String::new, |us| format!(" p95 {}", latency(us)));
+        let at_most = if self.is_budget { "at most " } else { "" };
         let in_all = match self.rest.as_secs_f64() {
             0.0 => String::new(),
-            rest if rest + left < 100.0 => format!(", {:.0} s in all", rest + left),
-            rest => format!(", {:.0} min in all", (rest + left) / 60.0),
+            rest if rest + left < 100.0 => format!(", {at_most}{:.0} s in all", rest + left),
+            rest => format!(", {at_most}{:.0} min in all", (rest + left) / 60.0),
         };
         format!("{phase} {}/s{p95}, {left:.0} s left{in_all}", count(snapshot.rate_per_s))
     }

@@ -87,6 +87,15 @@ pub struct Undecided {
 /// What the headline would have to leave open, of a run whose statistics are filled: subjects that may be ranked and
 /// that neither differ for certain nor are within 10 % of each other.
 pub fn undecided(run: &Run) -> Vec<Undecided> {
+    pairs(run, standing::undecided)
+}
+
+/// The headline's ratios that are not yet known within a factor of 2.
+pub fn imprecise(run: &Run) -> Vec<Undecided> {
+    pairs(run, |run, phase, metric| standing::imprecise(run, phase, metric).into_iter().collect())
+}
+
+fn pairs(run: &Run, find: fn(&Run, &str, Metric) -> Vec<[usize; 2]>) -> Vec<Undecided> {
     let (events, usual) = yardsticks(run);
     let open = |(metric, phase): &(Metric, String)| -> Vec<Undecided> {
         let named = |[a, b]: [usize; 2]| {
@@ -94,7 +103,7 @@ pub fn undecided(run: &Run) -> Vec<Undecided> {
             let what = format!("{a_name} and {b_name} in {} {}", metric.title(), load_of(run, phase));
             Undecided { subjects: [a, b], what }
         };
-        standing::undecided(run, phase, *metric).into_iter().map(named).collect()
+        find(run, phase, *metric).into_iter().map(named).collect()
     };
     events.iter().chain(&usual).flat_map(open).collect()
 }

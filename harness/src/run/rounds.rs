@@ -3,7 +3,7 @@
 
 use std::time::Instant;
 
-use queuebench_reports::answer::{Undecided, undecided};
+use queuebench_reports::answer::{Undecided, imprecise, undecided};
 use queuebench_reports::record::Warning;
 use queuebench_reports::statistics::{TRIALS_MIN, summarize};
 use tokio_util::sync::CancellationToken;
@@ -49,19 +49,25 @@ impl Work {
             if stop.is_cancelled() || (round as usize) + 1 < TRIALS_MIN {
                 continue;
             }
-            let open = self.open_questions();
-            if open.is_empty() {
-                break;
-            }
+            let mut so_far = self.record.clone();
+            summarize(&mut so_far);
+            let (open, vague) = (undecided(&so_far), imprecise(&so_far));
+            let (state, told) = if open.is_empty() {
+                ("not yet within a factor of 2", &vague)
+            } else {
+                ("not decided yet", &open)
+            };
             let left = self.spec.profile.budget.0.saturating_sub(self.begun.elapsed());
-            if left < begun.elapsed() {
-                self.warn_of_the_budget(&open);
+            if told.is_empty() || left < begun.elapsed() {
+                if !open.is_empty() {
+                    self.warn_of_the_budget(&open);
+                }
                 break;
             }
-            let names: Vec<&str> = open.iter().map(|one| one.what.as_str()).collect();
-            ui.say(&format!("not decided yet: {}; {} s are left", names.join("; "), left.as_secs()));
+            let names: Vec<&str> = told.iter().map(|one| one.what.as_str()).collect();
+            ui.say(&format!("{state}: {}; {} s are left", names.join("; "), left.as_secs()));
             // A subject that is told apart from all others needs no more trials.
-            places.retain(|place| open.iter().any(|one| one.subjects.contains(place)));
+            places.retain(|place| open.iter().chain(&vague).any(|one| one.subjects.contains(place)));
         }
         Ok(())
     }
@@ -125,6 +131,8 @@ impl Work {
         let total = rounds.map_or(0, |rounds| rounds as usize * of);
         let number = round as usize * of + position + 1;
         let bar = ui.trial(&request.name, round + 1, number, total, self.spec.profile.planned_duration());
+        let left = self.spec.profile.budget.0.saturating_sub(self.begun.elapsed());
+        let bar = if rounds.is_none() { bar.within(left) } else { bar };
         let position = u32::try_from(position)?;
         let pass = Pass { label: round.to_string(), index: round, position, profile: &self.spec.profile };
         match self.pass(request, &pass, servers, &bar, stop).await {
@@ -142,12 +150,6 @@ impl Work {
             }
         }
         self.save()
-    }
-
-    fn open_questions(&self) -> Vec<Undecided> {
-        let mut so_far = self.record.clone();
-        summarize(&mut so_far);
-        undecided(&so_far)
     }
 
     fn warn_of_the_budget(&mut self, open: &[Undecided]) {

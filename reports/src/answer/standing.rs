@@ -93,6 +93,16 @@ pub(super) fn undecided(run: &Run, phase: &str, metric: Metric) -> Vec<[usize; 2
     open
 }
 
+/// The winner and the runner-up of the headline, while the interval of their ratio spans a factor of 2 or more.
+pub(super) fn imprecise(run: &Run, phase: &str, metric: Metric) -> Option<[usize; 2]> {
+    let yardstick = Yardstick { run, phase, metric };
+    let (groups, _) = yardstick.groups();
+    let [best, next, ..] = &groups.first()?.1[..] else { return None };
+    let [low, high] = yardstick.comparison(best.name(), next.name())?.ci95?;
+    let place = |placed: &Placed<'_>| run.subjects.iter().position(|subject| subject.name == placed.name());
+    (high >= 2.0 * low && !best.is_limited && !next.is_limited).then_some([place(best)?, place(next)?])
+}
+
 impl Terms {
     /// Why a subject under these terms is not ranked with those under others.
     fn unlike(&self, others: &Self) -> String {

@@ -409,3 +409,15 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_certain_winner_needs_more_trials_while_its_lead_is_vague() {
+    let open_in_p95 = |nats: [f64; 3]| {
+        let mut run = with_p95(&[(1, nats), (2, [9_000.0; 3])]);
+        run.subjects.retain(|subject| ["nats", "kafka"].contains(&subject.name.as_str()));
+        summarize(&mut run);
+        [undecided(&run), imprecise(&run)].map(|open| open.iter().any(|one| one.what.contains("p95")))
+    };
+    assert_eq!(open_in_p95([300.0, 400.0, 500.0]), [false, true]);
+    assert_eq!(open_in_p95([390.0, 400.0, 410.0]), [false, false]);
+}
