@@ -91,6 +91,7 @@ impl Bench {
                 [array("payloads", &"x".repeat(size)), array("empty", "\"\""), format!("-Dbatch={BATCH}")];
             timed(
                 tool("pgbench")
+                    .env("PGOPTIONS", "-c enable_seqscan=off -c enable_bitmapscan=off")
                     .args(["-n", "-Mprepared", &format!("-t{}", messages / BATCH), "-f"])
                     .arg(file)
                     .args(variables)

@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
+use queuebench_queue::message::Message;
 use queuebench_queue::postgres::Postgres;
-use queuebench_queue::{Durability, Queue, QueueError};
+use queuebench_queue::{
+    Acknowledge, Delivery, Durability, Outcome, Producer, Queue, QueueError, SubscribeOptions, Subscriber,
+};
 use serde_json::json;
 
-use crate::common::{Queues, open, server, speaks_tls};
+use crate::common::{PATIENCE, Queues, open, server, speaks_tls};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn postgres_conforms_and_keeps_what_it_acknowledged_when_it_is_killed() {
@@ -42,4 +45,35 @@ async fn the_server_itself_says_which_durability_it_keeps() {
         }
         server.stop(Duration::from_secs(20)).await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn a_consumer_that_began_on_an_empty_table_does_not_scan_all_of_it() {
+    const COUNT: i64 = 100;
+    let Some(server) = server("postgres", Durability::ProcessCrash).await else { return };
+    let queue = open::<Postgres>(server.address(), &json!({})).await.unwrap();
+    let options =
+        SubscribeOptions { group: "g".to_owned(), prefetch: 500, acknowledge: Acknowledge::Explicit };
+    let mut subscriber = queue.subscriber(options).await.unwrap();
+    let producer = Producer::open(&queue, 1).await.unwrap();
+    for _ in 0..COUNT {
+        assert_eq!(producer.publish(Message::new("x")).await.unwrap().await, Outcome::Acknowledged);
+        subscriber.recv().await.unwrap().ack().await.unwrap();
+    }
+    queue.close(PATIENCE).await.unwrap();
+
+    let url = format!("postgres://postgres@{}/postgres", server.address());
+    let (client, connection) = tokio_postgres::connect(&url, tokio_postgres::NoTls).await.unwrap();
+    tokio::spawn(connection);
+    let counted = async {
+        loop {
+            let scans = "SELECT seq_scan FROM pg_stat_user_tables WHERE n_tup_del = $1";
+            match client.query_opt(scans, &[&COUNT]).await.unwrap() {
+                Some(row) => return row.get::<_, i64>(0),
+                None => tokio::time::sleep(Duration::from_millis(50)).await,
+            }
+        }
+    };
+    let scans = tokio::time::timeout(PATIENCE, counted).await.expect("the server counts the deletes");
+    assert!(scans < 10, "{scans} scans");
 }

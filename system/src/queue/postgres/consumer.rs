@@ -62,6 +62,7 @@ impl Consumer {
     /// in `told`.
     async fn serve(&mut self, client: &Client, told: &mut Vec<Answer<i64>>) -> Result<(), Failure> {
         let table = &self.config.table;
+        client.batch_execute(sql::INDEX_SCANS_ONLY).await?;
         client.batch_execute(&sql::listen(table)).await?;
         let take =
             if self.is_on_receipt { sql::take_and_acknowledge(&self.config) } else { sql::take(table) };

@@ -60,7 +60,11 @@ pub(super) fn insert(table: &str) -> String {
     )
 }
 
-/// Hears that word.
+/// The server keeps a prepared statement's plan until the next `ANALYZE`. A plan made for the empty table would scan all
+/// of it for a minute, dead rows included. A bitmap scan does not mark dead index entries, and would visit them again.
+pub(super) const INDEX_SCANS_ONLY: &str = "SET enable_seqscan = off; SET enable_bitmapscan = off";
+
+/// Subscribes to the notifications of [`insert`].
 pub(super) fn listen(table: &str) -> String {
     format!("LISTEN {}", name(table))
 }
