@@ -51,7 +51,7 @@ const COUNTS: [(&str, Count); 5] = [
 ];
 
 /// So many messages may be on their way to consumers that keep up.
-const IN_TRANSIT: f64 = 10.0;
+const IN_TRANSIT: f64 = 100.0;
 
 type Count = fn(&Delivery) -> u64;
 
@@ -87,10 +87,10 @@ fn drained_s(trial: &Trial, fault: &Fault) -> Option<f64> {
     Some(start_s + trial.series.window_s - fault.start_s)
 }
 
-/// The windows of the fault's phase that begin between two times, and before the next fault.
+/// The windows of the fault's phase that begin between two times, and end before the next fault.
 fn windows<'a>(trial: &'a Trial, fault: &Fault, from_s: f64, to_s: f64) -> impl Iterator<Item = &'a Window> {
     let later = trial.faults.iter().map(|next| next.start_s).filter(|start_s| Some(*start_s) > fault.end_s);
-    let span = from_s..later.fold(to_s, f64::min);
+    let span = from_s..later.map(|start_s| start_s - trial.series.window_s).fold(to_s, f64::min);
     let all = phase_of(trial, fault).into_iter().flat_map(|phase| trial.windows_within(phase));
     all.filter(move |window| span.contains(&window.start_s))
 }
