@@ -1,7 +1,7 @@
-//! Bodies of gRPC calls: what has come of a message is charged to somebody, and all of it must come in time.
+//! Limits for the bodies of gRPC calls: received bytes are charged to an account, and each message must arrive in time.
 //!
-//! A call of one message has the limit for everything, its end included. Where clients send as many as they like, each
-//! has it for itself; between two of them nothing is charged, and a client may wait as long as it wants.
+//! In a unary call, the timeout covers the whole body, including its end. In a streaming call, each message has its own
+//! timeout. Between two messages nothing is charged, and the client may pause indefinitely.
 
 use std::{
     pin::Pin,
@@ -15,37 +15,37 @@ use hyper::body::Frame;
 use tokio::time::{Instant, Sleep};
 use tonic::Status;
 
-/// How the paths of the reflection service begin: it takes as many messages as its clients like.
+/// Path prefix of the reflection service, whose calls stream any number of messages.
 pub const REFLECTION: &str = "/grpc.reflection.";
-/// Longer than any name that the reflection service is asked for. A stream keeps a buffer of its longest message.
+/// Size limit of a reflection request, above the length of any name. A stream keeps a buffer of its longest message.
 pub const REFLECTION_BYTES_MAX: usize = STEP;
 
-/// Bytes are charged in such steps, and the first is free: every call has a buffer of that size. So probes and small
-/// messages get through when large ones have filled the room.
+/// Bytes are charged in steps of this size. The first step is free, because every call has a buffer that large. Probes
+/// and small messages therefore pass even when large ones have used up the budget.
 const STEP: usize = 8 << 10;
-/// What precedes a message: a flag and its length.
+/// Length of the gRPC message prefix: a flag byte and the message length.
 const HEAD: usize = 5;
 
-/// Who answers for the bytes of a call.
+/// The budget that a call's bytes are charged to.
 pub trait Account {
-    /// Whether a message of so many bytes may come at all; else it is refused as soon as it says so.
+    /// Checks the length in a message's prefix. An error rejects the message before the rest arrives.
     fn announced(&self, _bytes: usize) -> Result<(), Status> {
         Ok(())
     }
 
-    /// What a client is told whose message did not come in time.
+    /// The status for a message that did not arrive in time.
     fn late(&self, reason: String) -> Status {
         Status::deadline_exceeded(reason)
     }
 
-    /// Takes so many more, or says why not.
+    /// Charges `bytes` more, or returns the status that rejects the call.
     fn charge(&mut self, bytes: usize) -> Result<(), Status>;
 
-    /// A message is whole, and another one may follow: nothing is arriving now.
+    /// Releases the charge, because a message of a streaming call is complete.
     fn settle(&mut self);
 }
 
-/// A body within these bounds.
+/// A body that enforces these limits.
 #[derive(Debug)]
 pub struct Bounded<B, A> {
     body: B,
@@ -54,9 +54,9 @@ pub struct Bounded<B, A> {
     /// Whether the client may send more than one message.
     many: bool,
     message: Message,
-    /// Bytes of the message that may come before more are charged.
+    /// Bytes of the current message that are free or already charged.
     covered: usize,
-    /// When the message must be there. It has the whole limit from when it is first waited for.
+    /// The current message's deadline, set when the body first has to wait for it.
     until: Option<Instant>,
     timeout: Option<Pin<Box<Sleep>>>,
 }
@@ -64,29 +64,29 @@ pub struct Bounded<B, A> {
 /// The message that is arriving.
 #[derive(Debug, Default)]
 struct Message {
-    /// What has come of it, its head included.
-    come: usize,
-    /// What follows the head, as far as that says it.
+    /// Bytes received so far, including the prefix.
+    received: usize,
+    /// The payload length, decoded from the prefix bytes received so far.
     length: usize,
 }
 
 impl Message {
-    /// Goes on to the message that `data` ends in, and says whether one became whole before.
+    /// Advances over `data`. Returns whether at least one message was completed.
     fn follow(&mut self, mut data: &[u8]) -> bool {
         let mut whole = false;
         while let Some((first, rest)) = data.split_first() {
-            if self.come < HEAD {
-                if self.come > 0 {
+            if self.received < HEAD {
+                if self.received > 0 {
                     self.length = (self.length << 8) | usize::from(*first);
                 }
-                self.come += 1;
+                self.received += 1;
                 data = rest;
             } else {
-                let more = data.len().min(HEAD + self.length - self.come);
-                self.come += more;
+                let more = data.len().min(HEAD + self.length - self.received);
+                self.received += more;
                 data = &data[more..];
             }
-            if self.come == HEAD + self.length {
+            if self.received == HEAD + self.length {
                 *self = Self::default();
                 whole = true;
             }
@@ -108,8 +108,8 @@ impl<B, A: Account> Bounded<B, A> {
             self.until = None;
         }
         self.account.announced(self.message.length)?;
-        if self.message.come > self.covered {
-            let more = (self.message.come - self.covered).next_multiple_of(STEP);
+        if self.message.received > self.covered {
+            let more = (self.message.received - self.covered).next_multiple_of(STEP);
             self.account.charge(more)?;
             self.covered += more;
         }
@@ -118,7 +118,7 @@ impl<B, A: Account> Bounded<B, A> {
 
     /// Ready when the message has taken too long.
     fn wait(&mut self, context: &mut Context<'_>) -> Poll<Status> {
-        if self.many && self.message.come == 0 {
+        if self.many && self.message.received == 0 {
             return Poll::Pending;
         }
         let until = *self.until.get_or_insert_with(|| Instant::now() + self.limit);
@@ -188,7 +188,7 @@ mod tests {
         }
     }
 
-    /// Parts that come so many seconds after one another, and what is charged when each is there. The next one is late.
+    /// Sends each part after its delay in seconds and checks the charge after each. Then expects a timeout.
     async fn arrive(many: bool, parts: Vec<(u64, Vec<u8>)>, charged: &[usize]) {
         let parts = stream::iter(parts).then(|(seconds, part)| async move {
             tokio::time::sleep(Duration::from_secs(seconds)).await;
@@ -224,7 +224,7 @@ mod tests {
         const HOUR: u64 = 3_600;
         let mut begin = message(50_000);
         let mut rest = begin.split_off(20_000);
-        // Of the next one, which stays without its end.
+        // The start of the next message, which is never completed.
         rest.extend([0, 0]);
         let parts = vec![(HOUR, message(10_000)), (HOUR, begin), (20, rest), (20, vec![0, 0, 1])];
         arrive(true, parts, &[0, 2 * STEP, 0, 0]).await;
@@ -236,7 +236,7 @@ mod tests {
         for cut in 1..=bytes.len() {
             let mut message = Message::default();
             let whole = bytes.chunks(cut).fold(false, |_, part| message.follow(part));
-            assert!(whole && message.come == 0, "cut every {cut} bytes");
+            assert!(whole && message.received == 0, "cut every {cut} bytes");
         }
     }
 }

@@ -9,7 +9,7 @@ pub fn carries(headers: &HeaderMap, secret: &str) -> bool {
     given.is_some_and(|given| same(given, secret.as_bytes()))
 }
 
-/// Compares in a time that does not depend on where the first difference lies. Nothing matches an empty secret.
+/// Compares in constant time. Nothing matches an empty secret.
 pub fn same(given: &[u8], wanted: &[u8]) -> bool {
     let pairs = given.iter().zip(wanted.iter().cycle());
     let difference = pairs.fold(0, |difference, (a, b)| std::hint::black_box(difference | (a ^ b)));
@@ -19,7 +19,7 @@ pub fn same(given: &[u8], wanted: &[u8]) -> bool {
 /// A secret from a setting, without the line end that files add.
 ///
 /// # Errors
-/// When no header could carry it; the error does not show it.
+/// When the secret is not valid in a header. The error does not include the secret.
 pub fn read(setting: &str, text: &str) -> Result<String, String> {
     let secret = text.trim_end_matches(['\r', '\n']);
     if secret.is_empty() || !secret.bytes().all(|byte| byte.is_ascii_graphic()) {

@@ -1,8 +1,8 @@
-//! The certificate that a server shows, read again when its files change.
+//! A server's TLS certificate, reloaded when its files change.
 //!
-//! The files are looked at when somebody connects, once a second at most, so that a new certificate needs no restart and
-//! no task. What cannot be used is refused at the start; later the one that is there goes on, with a line in the log. From
-//! two weeks before its end there is a warning a day, and [`Certificate::show`] exports the date as a metric.
+//! Handshakes trigger the check, at most once a second, so a new certificate needs no restart and no background task.
+//! An unusable certificate is an error at startup. On reload it is logged, and the previous one stays in use. From two
+//! weeks before expiry the log warns once a day, and [`Certificate::show`] exports the expiry as a metric.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,11 +18,11 @@ use rustls::{CertificateError as Fault, RootCertStore};
 
 use crate::telemetry::metrics::Registry;
 
-/// How often the files are looked at.
-const LOOK: Duration = Duration::from_secs(1);
-/// From when on the end of a certificate is worth a line in the log, and how often.
-const SOON: Duration = Duration::from_secs(14 * 24 * 3_600);
-const REMIND: Duration = Duration::from_secs(24 * 3_600);
+/// Shortest interval between two checks of the files.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+/// How long before expiry the warnings start, and how often they repeat.
+const WARN_BEFORE_EXPIRY: Duration = Duration::from_secs(14 * 24 * 3_600);
+const WARN_INTERVAL: Duration = Duration::from_secs(24 * 3_600);
 
 /// Certificate and key cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -33,29 +33,29 @@ pub struct CertificateError(String);
 #[derive(Debug)]
 pub struct Certificate {
     files: Files,
-    shown: RwLock<Shown>,
-    looked: Mutex<Looked>,
+    current: RwLock<Loaded>,
+    last_check: Mutex<LastCheck>,
 }
 
 #[derive(Clone, Debug)]
 struct Files {
     chain: PathBuf,
     key: PathBuf,
-    /// Who must have signed it, where that is known.
+    /// The CAs that must have signed it, if known.
     authority: Option<Arc<RootCertStore>>,
 }
 
 #[derive(Clone, Debug)]
-struct Shown {
+struct Loaded {
     key: Arc<CertifiedKey>,
     ends: SystemTime,
 }
 
 #[derive(Debug)]
-struct Looked {
+struct LastCheck {
     at: Instant,
     contents: [Vec<u8>; 2],
-    reminded: Option<Instant>,
+    warned: Option<Instant>,
 }
 
 impl Certificate {
@@ -67,10 +67,10 @@ impl Certificate {
         Self::signed_by(chain, key, None)
     }
 
-    /// The same for a certificate that its peers check against `authority`.
+    /// Loads a certificate and verifies it against `authority`, as its peers will.
     ///
     /// # Errors
-    /// As [`load`](Self::load), and a certificate that they would refuse.
+    /// As [`load`](Self::load), and a certificate that the peers would reject.
     pub fn signed_by(
         chain: &Path,
         key: &Path,
@@ -78,58 +78,58 @@ impl Certificate {
     ) -> Result<Arc<Self>, CertificateError> {
         let files = Files { chain: chain.to_owned(), key: key.to_owned(), authority };
         let contents = files.read()?;
-        let shown = RwLock::new(files.parse(&contents)?);
-        let looked = Mutex::new(Looked { at: Instant::now(), contents, reminded: None });
-        let certificate = Self { files, shown, looked };
-        certificate.remind(&mut certificate.looked.lock());
+        let current = RwLock::new(files.parse(&contents)?);
+        let last_check = Mutex::new(LastCheck { at: Instant::now(), contents, warned: None });
+        let certificate = Self { files, current, last_check };
+        certificate.warn_of_expiry(&mut certificate.last_check.lock());
         Ok(Arc::new(certificate))
     }
 
-    /// When it ends.
+    /// When the certificate expires.
     pub fn ends(&self) -> SystemTime {
-        self.look();
-        self.shown.read().ends
+        self.reload();
+        self.current.read().ends
     }
 
-    /// Shows the end in the metrics.
+    /// Registers a gauge for the expiry time.
     pub fn show(self: &Arc<Self>, registry: &Registry) {
-        let shown = Arc::clone(self);
+        let current = Arc::clone(self);
         let help = "When the certificate of this server ends, in Unix time.";
         registry.gauge_fn("tls_certificate_expires_timestamp_seconds", help, &[], move || {
-            Some(shown.ends().duration_since(UNIX_EPOCH).ok()?.as_secs_f64())
+            Some(current.ends().duration_since(UNIX_EPOCH).ok()?.as_secs_f64())
         });
     }
 
-    /// Takes what has changed, unless somebody has just looked.
-    fn look(&self) {
-        let Some(mut looked) = self.looked.try_lock() else { return };
-        if looked.at.elapsed() < LOOK {
+    /// Reloads the files if they have changed, unless they were checked within the last second.
+    fn reload(&self) {
+        let Some(mut last_check) = self.last_check.try_lock() else { return };
+        if last_check.at.elapsed() < RELOAD_INTERVAL {
             return;
         }
-        looked.at = Instant::now();
-        // Files that are being written, or are gone for a moment, are read the next time.
+        last_check.at = Instant::now();
+        // A file may be missing while it is replaced. The next check tries again.
         let Ok(contents) = self.files.read() else { return };
-        if contents != looked.contents {
+        if contents != last_check.contents {
             match self.files.parse(&contents) {
                 Ok(new) => {
                     tracing::info!(file = %self.files.chain.display(), until = date(new.ends), "new certificate");
-                    *self.shown.write() = new;
-                    looked.reminded = None;
+                    *self.current.write() = new;
+                    last_check.warned = None;
                 }
                 Err(error) => {
                     tracing::warn!(%error, "the new certificate is not used: the one before goes on")
                 }
             }
-            looked.contents = contents;
+            last_check.contents = contents;
         }
-        self.remind(&mut looked);
+        self.warn_of_expiry(&mut last_check);
     }
 
-    fn remind(&self, looked: &mut Looked) {
-        let ends = self.shown.read().ends;
-        let is_soon = ends < SystemTime::now() + SOON;
-        if is_soon && looked.reminded.is_none_or(|at| at.elapsed() >= REMIND) {
-            looked.reminded = Some(Instant::now());
+    fn warn_of_expiry(&self, last_check: &mut LastCheck) {
+        let ends = self.current.read().ends;
+        let is_soon = ends < SystemTime::now() + WARN_BEFORE_EXPIRY;
+        if is_soon && last_check.warned.is_none_or(|at| at.elapsed() >= WARN_INTERVAL) {
+            last_check.warned = Some(Instant::now());
             let file = self.files.chain.display();
             tracing::warn!(%file, on = date(ends), "the certificate expires soon: clients will refuse it then");
         }
@@ -138,15 +138,15 @@ impl Certificate {
 
 impl ResolvesServerCert for Certificate {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        self.look();
-        Some(Arc::clone(&self.shown.read().key))
+        self.reload();
+        Some(Arc::clone(&self.current.read().key))
     }
 }
 
 impl rustls::client::ResolvesClientCert for Certificate {
     fn resolve(&self, _: &[&[u8]], _: &[rustls::SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        self.look();
-        Some(Arc::clone(&self.shown.read().key))
+        self.reload();
+        Some(Arc::clone(&self.current.read().key))
     }
 
     fn has_certs(&self) -> bool {
@@ -199,7 +199,7 @@ impl Files {
         Ok([read(&self.chain)?, read(&self.key)?])
     }
 
-    fn parse(&self, [chain, key]: &[Vec<u8>; 2]) -> Result<Shown, CertificateError> {
+    fn parse(&self, [chain, key]: &[Vec<u8>; 2]) -> Result<Loaded, CertificateError> {
         let certificates: Vec<_> = CertificateDer::pem_slice_iter(chain)
             .collect::<Result<_, _>>()
             .map_err(|e| fault(&self.chain, &e))?;
@@ -232,7 +232,7 @@ impl Files {
             }
             other => fault(&self.key, &other),
         })?;
-        Ok(Shown { key: Arc::new(key), ends })
+        Ok(Loaded { key: Arc::new(key), ends })
     }
 }
 
@@ -240,7 +240,7 @@ fn fault(path: &Path, reason: &dyn std::fmt::Display) -> CertificateError {
     CertificateError(format!("{}: {reason}", path.display()))
 }
 
-/// When a certificate ends: what a check at the end of all time complains of.
+/// A certificate's expiry, taken from the error of verifying it at the latest possible time.
 fn ends(certificate: &CertificateDer<'_>) -> Option<SystemTime> {
     let parsed = ParsedCertificate::try_from(certificate).ok()?;
     let late = UnixTime::since_unix_epoch(Duration::from_secs(u64::MAX));
@@ -252,7 +252,7 @@ fn ends(certificate: &CertificateDer<'_>) -> Option<SystemTime> {
     }
 }
 
-/// A day, as in 2026-12-24.
+/// Formats a time as a UTC date, such as 2026-12-24.
 pub fn date(time: SystemTime) -> String {
     let days = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() / 86_400;
     // Years that begin in March have their leap day at the end; 719,468 days lead back to the year 0.

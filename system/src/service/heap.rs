@@ -1,7 +1,7 @@
 //! Gives freed memory back to the system.
 
-/// From now until the process ends, a thread has glibc return its free pages every 20 s. By itself glibc returns only
-/// the top of a heap, so one live block after a burst keeps all the memory below it.
+/// Starts a thread that makes glibc return free pages to the system every 20 s. By default glibc returns only the top
+/// of a heap, so after a burst one live block retains all the memory below it.
 pub fn trim_periodically() {
     #[cfg(target_env = "gnu")]
     {

@@ -1,4 +1,4 @@
-//! What the servers of queuebench share: listening sockets, bounds on what arrives, and [`telemetry`].
+//! Code that queuebench's servers share: listening sockets, limits on incoming messages, and [`telemetry`].
 
 #[doc(hidden)]
 pub mod arriving;

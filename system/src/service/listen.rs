@@ -1,19 +1,19 @@
-//! Sockets that a thousand clients can come to at once.
+//! Listening sockets with a backlog large enough for a thousand simultaneous connects.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use tokio::net::{TcpListener, TcpSocket, ToSocketAddrs, lookup_host};
 
-/// Connections that may wait to be accepted; the kernel allows no more than `net.core.somaxconn`. The usual 128
-/// overflow when a load begins, and a client that is turned away tries again only after a second.
+/// The accept backlog, which the kernel caps at `net.core.somaxconn`. The usual 128 overflows when a load starts, and a
+/// dropped client retries only after a second.
 const BACKLOG: u32 = 4096;
 
-/// Listens at the first of the address's meanings that can be had. `::` takes clients of IPv4 too, and only them
-/// where there is no IPv6.
+/// Listens on the first resolved address that can be bound. `::` also accepts IPv4 clients, and falls back to IPv4
+/// alone if IPv6 is unavailable.
 ///
 /// # Errors
-/// The last one's, or [`io::ErrorKind::InvalidInput`] when it means nothing.
+/// The error of the last bind, or [`io::ErrorKind::InvalidInput`] if `address` resolves to nothing.
 pub async fn listen(address: impl ToSocketAddrs) -> io::Result<TcpListener> {
     let mut last = io::Error::new(io::ErrorKind::InvalidInput, "the address means no socket");
     for address in lookup_host(address).await? {
@@ -33,7 +33,7 @@ pub async fn listen(address: impl ToSocketAddrs) -> io::Result<TcpListener> {
     Err(last)
 }
 
-/// The same for an address that may have no host: `:8080` means every interface.
+/// Listens on an address whose host is optional: `:8080` means every interface.
 ///
 /// # Errors
 /// Those of [`listen`].
@@ -43,7 +43,7 @@ pub async fn listen_at(address: &str) -> io::Result<TcpListener> {
 
 fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    // A service that is started again takes its port back while old connections fade out.
+    // Lets a restarted service bind its port while old connections are in `TIME_WAIT`.
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     socket.listen(BACKLOG)
@@ -61,7 +61,7 @@ mod tests {
     async fn clients_that_come_at_once_wait_to_be_accepted() {
         let listener = listen("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        // Nobody accepts, so with a shorter line the last ones would not get through at all.
+        // Nothing accepts, so with a smaller backlog the last connects would time out.
         let mut waiting = Vec::new();
         for _ in 0..300 {
             let connected = timeout(Duration::from_secs(10), TcpStream::connect(address)).await;

@@ -2,11 +2,10 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Raises this process's soft limit on open files to the hard one, as servers do that hold many connections. The
-/// soft limit is 1,024 on most systems, for the sake of old programs that use `select`; a server would run out
-/// of it long before its own bound on connections could refuse one.
+/// Raises this process's soft limit on open files to the hard limit. Most systems set the soft limit to 1,024 for old
+/// programs that use `select`. A server would reach that long before its own connection limit.
 ///
-/// Programs call it when they start. Where the system refuses, the limit stays as it is and the log says so.
+/// Programs call it at startup. If the system refuses, it logs a warning and leaves the limit unchanged.
 pub fn raise_limit() {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     if current == maximum {

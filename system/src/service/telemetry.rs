@@ -1,5 +1,4 @@
-//! What a service tells about itself: metrics in Prometheus text, figures of the process, W3C trace context,
-//! log output and optional OTLP traces.
+//! Service telemetry: Prometheus metrics, process figures, W3C trace context, logging and optional OTLP traces.
 //!
 //! Nothing here is global except what a program installs by [`logging::install`]: a [`metrics::Registry`] is a
 //! value, so several services in one process (tests, the embedded pipeline) keep their series apart.

@@ -1,11 +1,11 @@
 //! Log output of a program and, when `OTEL_EXPORTER_OTLP_ENDPOINT` is set, its traces.
 //!
-//! `RUST_LOG` filters (default `info`), `LOG_FORMAT=json` writes one JSON object per line; everything goes to
-//! stderr. Libraries never call this; a program does, once. A filter that cannot be meant is named, and silences
-//! nothing (`filter.rs`).
+//! `RUST_LOG` sets the filter (default `info`), and `LOG_FORMAT=json` writes one JSON object per line. All output goes
+//! to stderr. A program installs this once; libraries never do. A mistyped filter causes a warning and does not silence
+//! the log (`filter.rs`).
 //!
-//! A collector that is away costs spans and nothing else: they wait in a queue of bounded length, one line says
-//! that they are lost, and a shutdown waits for it no longer than it is told to.
+//! An unreachable collector only loses spans. They wait in a bounded queue, one log line reports the loss, and shutdown
+//! waits no longer than its limit.
 
 use std::io::IsTerminal as _;
 use std::time::Duration;
@@ -31,13 +31,13 @@ use reporting::Reporting;
 /// Why no log output could be installed.
 #[derive(Debug, thiserror::Error)]
 pub enum LoggingError {
-    /// The exporter's settings are impossible.
+    /// The exporter's settings are invalid.
     #[error("OTEL_EXPORTER_OTLP_ENDPOINT: {0}")]
     Exporter(#[from] opentelemetry_otlp::ExporterBuildError),
-    /// The collector wants TLS.
+    /// The endpoint is an `https://` URL, and the exporter does not support TLS.
     #[error("OTEL_EXPORTER_OTLP_ENDPOINT is {0}: an http:// URL, since traces are exported without TLS")]
     Encrypted(String),
-    /// Another subscriber is there.
+    /// A subscriber is already installed.
     #[error("log output was installed before")]
     Installed(#[from] tracing_subscriber::util::TryInitError),
 }
@@ -83,7 +83,7 @@ pub fn install(name: &'static str) -> Result<LoggingGuard, LoggingError> {
     let traces = provider.as_ref().map(|provider| {
         tracing_opentelemetry::layer()
             .with_tracer(provider.tracer(name))
-            // Where in our code a span begins, and on which thread, tells its reader nothing.
+            // Source location and thread are of no use to the reader of a trace.
             .with_location(false)
             .with_threads(false)
             .with_target(false)
@@ -100,14 +100,14 @@ pub fn install(name: &'static str) -> Result<LoggingGuard, LoggingError> {
     Ok(LoggingGuard { provider })
 }
 
-/// What `RUST_LOG` cannot ask for. Spans that are made for the exporter are no log output: without one, none is made
-/// at all. And at its lowest level the NATS client writes down every message that it sends and gets.
+/// Excludes two things whatever `RUST_LOG` says. Spans for the exporter are not log output, so without an exporter they
+/// are never created. The NATS client's trace level would log every message that it sends and receives.
 fn may_be_logged(metadata: &Metadata<'_>) -> bool {
     let tells_contents = metadata.target().starts_with("async_nats") && *metadata.level() == Level::TRACE;
     metadata.target() != TRACE_TARGET && !tells_contents
 }
 
-/// Spans of this target are exported as traces, and nothing else is: logging stays logging.
+/// Only spans with this target are exported as traces. All other spans and events are log output.
 pub const TRACE_TARGET: &str = "queuebench::trace";
 
 /// Exports spans over OTLP (gRPC) to `endpoint`, as those of the service called `name`. Call it inside a tokio
@@ -130,7 +130,7 @@ pub fn provider(name: &'static str, endpoint: &str) -> Result<SdkTracerProvider,
 fn resource(name: &'static str) -> Resource {
     const NAME: Key = Key::from_static_str("service.name");
     let named = Resource::builder().build();
-    // The library makes up a name where there is none.
+    // The SDK falls back to `unknown_service` if no name is set.
     let is_named = named.get(&NAME).is_some_and(|name| !name.as_str().starts_with("unknown_service"));
     if is_named { named } else { Resource::builder().with_service_name(name).build() }
 }

@@ -30,12 +30,12 @@ pub const LATENCY_BUCKETS_S: &[f64] = &[
 pub struct Counter(Arc<AtomicU64>);
 
 impl Counter {
-    /// One more.
+    /// Adds one.
     pub fn increment(&self) {
         self.add(1);
     }
 
-    /// `n` more.
+    /// Adds `n`.
     pub fn add(&self, n: u64) {
         self.0.fetch_add(n, Ordering::Relaxed);
     }
@@ -51,7 +51,7 @@ impl Counter {
 pub struct Gauge(Arc<AtomicU64>);
 
 impl Gauge {
-    /// The value from now on.
+    /// Sets the value.
     pub fn set(&self, value: f64) {
         self.0.store(value.to_bits(), Ordering::Relaxed);
     }
@@ -59,7 +59,7 @@ impl Gauge {
     /// Changes the value by `delta`.
     pub fn add(&self, delta: f64) {
         let change = |bits| Some((f64::from_bits(bits) + delta).to_bits());
-        // The closure always answers, so the update cannot fail.
+        // The closure always returns `Some`, so the update cannot fail.
         let _ = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, change);
     }
 
@@ -76,7 +76,7 @@ enum Series {
     Counter(BTreeMap<Labels, Counter>),
     Gauge(BTreeMap<Labels, Gauge>),
     Histogram(BTreeMap<Labels, Histogram>),
-    /// Asked for at each scrape; `None` leaves the series out.
+    /// Computed at each scrape; `None` omits the series.
     Computed(&'static str, Vec<(Labels, Computed)>),
 }
 
@@ -142,7 +142,7 @@ impl Registry {
         }
     }
 
-    /// A gauge that is computed at each scrape; absent while `value` answers `None`.
+    /// A gauge that is computed at each scrape; absent while `value` returns `None`.
     pub fn gauge_fn(
         &self,
         name: &'static str,

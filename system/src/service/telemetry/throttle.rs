@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 const PERIOD: Duration = Duration::from_secs(60);
-/// Different lines in a period, so that strangers cannot fill the log either.
+/// Most distinct lines per period, so that remote clients cannot flood the log by varying the key.
 const LINES_MAX: usize = 64;
 
 /// Whether the line that `key` stands for may be logged now.

@@ -7,7 +7,7 @@ use std::fmt;
 /// Name of the HTTP header, the gRPC metadata key and the broker header.
 pub const TRACEPARENT: &str = "traceparent";
 
-/// The header with what the tracing systems of others add to a trace. It only ever travels beside the first one.
+/// The header with vendor-specific trace data. It is only sent together with `traceparent`.
 pub const TRACESTATE: &str = "tracestate";
 
 /// Which trace a request belongs to and which span is its parent.

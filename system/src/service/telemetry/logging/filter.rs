@@ -1,25 +1,25 @@
-//! What `RUST_LOG` asks for, and what it probably meant.
+//! Parses `RUST_LOG` and catches likely typos.
 //!
-//! A single word that is no level is the name of a module to the filter, which then shows nothing else: `inof` silences
-//! a program. So `info` goes on for everything that the filter says nothing about.
+//! The filter reads a bare word that is not a level as a module name and hides everything else, so `inof` would silence
+//! a program. In that case `info` stays the default for all other modules.
 
 use tracing_subscriber::EnvFilter;
 
-/// What holds unless something else is asked for.
+/// The default filter.
 const DEFAULT: &str = "info";
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 
 /// A filter for the log.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Asked {
-    /// One that can be used.
+    /// Valid filter directives.
     pub filter: String,
-    /// What was wrong with what was asked for.
+    /// A warning if the requested filter was invalid or looks mistyped.
     pub complaint: Option<String>,
 }
 
 impl Asked {
-    /// What `text` probably means; `name` is where it comes from.
+    /// Interprets `text`. `name` is the variable or flag that it came from, for the warning.
     pub fn of(name: &str, text: &str) -> Self {
         if text.trim().is_empty() {
             return Self { filter: DEFAULT.to_owned(), complaint: None };

@@ -1,5 +1,4 @@
-//! An exporter that says when traces begin to get lost, and when they get through again: once each, however many
-//! are lost in between.
+//! A span exporter that logs once when exports start to fail and once when they recover.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -8,7 +7,7 @@ use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{SpanData, SpanExporter};
 
-/// Hands everything on to `exporter`.
+/// Delegates to `exporter`.
 #[derive(Debug)]
 pub(super) struct Reporting<E> {
     exporter: E,

@@ -1,4 +1,4 @@
-//! A histogram with fixed bounds; recording is three relaxed atomic additions.
+//! A histogram with fixed bounds; recording is two relaxed atomic additions.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
