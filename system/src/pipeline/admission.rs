@@ -1,8 +1,7 @@
-//! How many requests, and how many bytes of them, may be in work at once.
+//! Admission control: limits the requests in flight and the bytes of their bodies.
 //!
-//! Two counters with a bound each; at the bound a request is refused at once (503 with `Retry-After`), so a
-//! service never holds more than it said it would. Of the bytes, bodies that are still arriving may take only a
-//! share for each client address: else one client that sends slowly could keep all others out.
+//! At either limit the service refuses a request at once (503 with `Retry-After`). Bodies that are still arriving may
+//! use only a share of the bytes per client address. Otherwise one slow sender could lock out all other clients.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -13,10 +12,10 @@ use parking_lot::Mutex;
 
 use queuebench_service::telemetry::metrics::Registry;
 
-/// One client's unfinished bodies may take this part of all bytes.
+/// One client's incomplete bodies may use the byte limit divided by this.
 const CLIENT_SHARE: usize = 2;
 
-/// The bounds of one service.
+/// The in-flight limits of one service and their current use.
 #[derive(Debug)]
 pub(crate) struct Admission {
     max_requests: usize,
@@ -26,7 +25,7 @@ pub(crate) struct Admission {
     arriving: Mutex<HashMap<IpAddr, usize>>,
 }
 
-/// The right to be in work; gives its share back when dropped.
+/// An admitted request. Dropping it releases its slot and its bytes.
 #[derive(Debug)]
 pub(crate) struct Permit {
     admission: Arc<Admission>,
@@ -34,7 +33,7 @@ pub(crate) struct Permit {
 }
 
 impl Admission {
-    /// Nothing in work.
+    /// Starts with no request in flight.
     pub(crate) fn new(max_requests: usize, max_bytes: usize) -> Arc<Self> {
         Arc::new(Self {
             max_requests,
@@ -45,8 +44,8 @@ impl Admission {
         })
     }
 
-    /// Shows what is in work beside the bounds on it.
-    pub(crate) fn show(self: &Arc<Self>, registry: &Registry) {
+    /// Registers gauges for the requests and bytes in flight.
+    pub(crate) fn register_gauges(self: &Arc<Self>, registry: &Registry) {
         for (name, help, bytes) in [
             ("requests_in_flight", "Requests in work; MAX_IN_FLIGHT bounds them.", false),
             ("requests_in_flight_bytes", "Bytes of their bodies; MAX_IN_FLIGHT_BYTES bounds them.", true),
@@ -70,13 +69,13 @@ impl Admission {
         permit.grow(bytes).then_some(permit)
     }
 
-    /// Requests in work.
+    /// Requests in flight.
     pub(crate) fn in_flight(&self) -> usize {
         self.requests.load(Ordering::Relaxed)
     }
 }
 
-/// What has come of a body that is not whole; gives its share back when dropped.
+/// The bytes of an incomplete body, charged to its client until this is dropped.
 #[derive(Debug)]
 pub(crate) struct Arriving {
     admission: Arc<Admission>,
@@ -85,7 +84,7 @@ pub(crate) struct Arriving {
 }
 
 impl Arriving {
-    /// Asks for `more` bytes; says whether they are within the client's share.
+    /// Reserves `more` bytes. Returns whether they fit into the client's share.
     pub(crate) fn grow(&mut self, more: usize) -> bool {
         let mut arriving = self.admission.arriving.lock();
         let of_client = arriving.entry(self.client).or_insert(0);
@@ -116,12 +115,12 @@ impl Drop for Arriving {
 }
 
 impl Permit {
-    /// A body of `client` that begins to arrive.
+    /// Starts charging an incomplete body to `client`.
     pub(crate) fn arriving(&self, client: IpAddr) -> Arriving {
         Arriving { admission: Arc::clone(&self.admission), client, bytes: 0 }
     }
 
-    /// Asks for `more` bytes; says whether they were granted.
+    /// Reserves `more` bytes. Returns whether they fit under the byte limit.
     pub(crate) fn grow(&mut self, more: usize) -> bool {
         let before = self.admission.bytes.fetch_add(more, Ordering::Relaxed);
         let granted = before.saturating_add(more) <= self.admission.max_bytes;

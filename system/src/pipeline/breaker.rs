@@ -1,6 +1,6 @@
-//! A circuit breaker: after a run of failures calls fail at once for a while, then one probe decides.
+//! A circuit breaker. After consecutive failures it rejects calls for a cool-down, then lets one probe through.
 //!
-//! [`Breaker`] is a plain state machine without clock or lock; the caller brings the time. Bound: one probe at a time.
+//! [`Breaker`] is a state machine without a clock or lock; the caller passes the time. At most one probe is in flight.
 
 use std::time::{Duration, Instant};
 
@@ -25,7 +25,7 @@ enum State {
     Open {
         until: Instant,
     },
-    /// One probe is out; if its outcome never comes, the next is let through at `until`.
+    /// One probe is in flight. If it never finishes, the breaker admits the next one at `until`.
     Probing {
         until: Instant,
     },
@@ -35,7 +35,7 @@ enum State {
 #[derive(Debug)]
 pub struct Breaker {
     config: BreakerConfig,
-    /// How long the outcome of a probe is waited for.
+    /// How long to wait for the outcome of a probe.
     probe_limit: Duration,
     state: State,
     opened: u64,
@@ -61,7 +61,7 @@ impl Breaker {
         match self.state {
             State::Closed { .. } => Ok(()),
             State::Open { until } if now < until => Err(until - now),
-            // Its probe may be answered at any time.
+            // The probe may succeed at any moment, so advise at most one cool-down.
             State::Probing { until } if now < until => Err((until - now).min(self.config.cool_down)),
             State::Open { .. } | State::Probing { .. } => {
                 self.state = State::Probing { until: now + self.probe_limit };
@@ -90,19 +90,19 @@ impl Breaker {
         }
     }
 
-    /// A probe, if there is one, ended without telling anything: the next call takes its place.
+    /// The caller cancelled its call. If a probe was in flight, the next call becomes the probe.
     pub fn abandoned(&mut self, now: Instant) {
         if let State::Probing { .. } = self.state {
             self.state = State::Open { until: now };
         }
     }
 
-    /// Whether all is well: no call is refused, and none is a probe.
+    /// Whether the breaker is closed: it admits every call, and none is a probe.
     pub fn is_closed(&self) -> bool {
         matches!(self.state, State::Closed { .. })
     }
 
-    /// Whether a call would be refused now. After the cool-down nothing is known until the next call.
+    /// Whether the breaker would reject a call now. False once the cool-down has passed.
     pub fn is_open(&self, now: Instant) -> bool {
         matches!(self.state, State::Open { until } | State::Probing { until } if now < until)
     }

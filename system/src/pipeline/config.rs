@@ -1,8 +1,8 @@
-//! Settings of the services: defaults, then a TOML file, then the environment; the later one counts.
+//! Settings of the services. A TOML file overrides the defaults, and environment variables override both.
 //!
-//! The names and defaults of the environment are a contract with existing deployments: an empty variable is an
-//! unset one, and an integer variable that holds no integer is ignored. One that is out of range is an error.
-//! The TOML file is new and therefore strict: an unknown key is an error.
+//! Existing deployments depend on the variables' names, defaults and parsing. An empty variable counts as unset. An
+//! integer variable is ignored if it holds no integer, and is an error if it is out of range. The TOML file is strict:
+//! an unknown key is an error.
 
 use std::path::{Path, PathBuf};
 
@@ -29,7 +29,7 @@ pub use upstream::UpstreamConfig;
 
 use super::rate_limit::RateLimitConfig;
 
-/// Settings that cannot work.
+/// The settings are invalid or cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// The file cannot be read.
@@ -37,10 +37,10 @@ pub enum ConfigError {
     Read {
         /// Which file.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// The file is not what it should be.
+    /// The file is not valid TOML, or has an unknown key or a value of the wrong type.
     #[error("configuration {path}: {reason}")]
     Parse {
         /// Which file.
@@ -53,9 +53,9 @@ pub enum ConfigError {
     Value {
         /// Variable or key.
         name: &'static str,
-        /// What it is.
+        /// The rejected value.
         value: String,
-        /// What would be right.
+        /// The values that are accepted.
         wanted: &'static str,
     },
 }
@@ -78,7 +78,7 @@ impl Settings {
     /// Reads `file`, if there is one, and lets `env` override it.
     ///
     /// # Errors
-    /// When the file cannot be read or a value is impossible.
+    /// When the file cannot be read or a value is invalid.
     pub fn load(file: Option<&Path>, env: &Env) -> Result<Self, ConfigError> {
         let mut settings = Self::read(file)?;
         settings.gateway.apply(env)?;
@@ -88,7 +88,7 @@ impl Settings {
         Ok(settings)
     }
 
-    /// The part of one program. What the environment says of the others is no reason not to start it.
+    /// Loads the settings of one program. Invalid variables of the other programs do not stop it.
     pub(super) fn load_part<P: Part>(file: Option<&Path>, env: &Env) -> Result<P, ConfigError> {
         let mut part = P::of(Self::read(file)?);
         let applied = part.apply(env);
@@ -98,10 +98,10 @@ impl Settings {
         applied.map(|()| part)
     }
 
-    /// An environment without variables that was asked for everything there is.
+    /// An empty environment that has recorded the name of every variable that the services read.
     fn names() -> Env {
         let (env, mut all) = (Env::default(), Self::default());
-        // The defaults can be used.
+        // The defaults are valid, so these calls cannot fail.
         let _ = (all.gateway.apply(&env), all.ingest.apply(&env));
         let _ = (all.processor.apply(&env), all.grpc.apply(&env));
         env
@@ -111,13 +111,15 @@ impl Settings {
         let Some(path) = file else { return Ok(Self::default()) };
         let text = std::fs::read_to_string(path)
             .map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
-        toml::from_str(&text)
-            .map_err(|error| ConfigError::Parse { path: path.to_owned(), reason: place(&text, &error) })
+        toml::from_str(&text).map_err(|error| ConfigError::Parse {
+            path: path.to_owned(),
+            reason: describe_toml_error(&text, &error),
+        })
     }
 }
 
-/// Where a file is wrong and why, without what stands there: it may be a secret.
-fn place(text: &str, error: &toml::de::Error) -> String {
+/// Gives the position and cause of a TOML error. Leaves out the offending value, which may be a secret.
+fn describe_toml_error(text: &str, error: &toml::de::Error) -> String {
     let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
     let line = before.matches('\n').count() + 1;
     let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
@@ -134,38 +136,38 @@ fn place(text: &str, error: &toml::de::Error) -> String {
 
 /// The settings of one program.
 pub(super) trait Part: Sized {
-    /// Taken from those of all.
+    /// Extracts this program's section.
     fn of(settings: Settings) -> Self;
-    /// Lets the environment override them.
+    /// Applies overrides from environment variables.
     fn apply(&mut self, env: &Env) -> Result<(), ConfigError>;
 }
 
-/// The API gateway: the front door.
+/// Settings of the API gateway, the public HTTP entry point.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct GatewayConfig {
-    /// Where it listens and what it refuses.
+    /// Listen address and limits.
     pub server: ServerConfig,
     /// Where ingest requests go. The deadline of 3 s is longer than the ingest service's own.
     pub ingest: UpstreamConfig,
     /// Where `/enqueue` goes.
     pub processor: UpstreamConfig,
-    /// Requests a second of all clients together; 0 means without limit.
+    /// Requests per second for all clients together; 0 means no limit.
     pub rate_limit_total_per_s: f64,
-    /// Requests a second of each client address; 0 means without limit.
+    /// Requests per second for each client address; 0 means no limit.
     pub rate_limit_client_per_s: f64,
-    /// How many seconds' worth of requests may come at once.
+    /// Burst size, in seconds of the rate.
     pub rate_limit_burst_s: f64,
-    /// Proxies whose `X-Forwarded-For` says which client a request is of; else it is the connection's peer.
+    /// Proxies whose `X-Forwarded-For` identifies the client. For any other peer, the peer is the client.
     pub trusted_proxies: TrustedProxies,
     /// If set, requests other than `/health` and `/ready` must carry `Authorization: Bearer <token>`.
     pub bearer_token: Option<String>,
-    /// A file with such tokens, one a line, which may change while the program runs.
+    /// A file of bearer tokens, one per line. The gateway reloads it when it changes.
     pub bearer_token_file: Option<PathBuf>,
     /// If set, a second listener speaks TLS (HTTP/1.1 and HTTP/2).
     pub tls: Option<TlsConfig>,
-    /// If set, a further listener serves `/metrics`, `/health` and `/ready`, and asks for no token. It is for those who
-    /// run the gateway, not for its clients.
+    /// If set, an admin listener serves `/metrics`, `/health` and `/ready` without a token. It is meant for operators,
+    /// not for clients.
     pub metrics_port: Option<u16>,
 }
 
@@ -182,7 +184,7 @@ pub struct TlsConfig {
 }
 
 impl TlsConfig {
-    /// One certificate serves both front doors, each on a port of its own.
+    /// Reads the TLS variables. The gateway and the gRPC server share the certificate, but each has its own `port`.
     fn apply(tls: &mut Option<Self>, env: &Env, port: &'static str, default: u16) -> Result<(), ConfigError> {
         let (mut certificates, mut key) = (None, None);
         env.optional_text("API_TLS_CERT", &mut certificates);
@@ -268,11 +270,11 @@ impl GatewayConfig {
     }
 }
 
-/// The ingest service: reads what clients send and makes messages of it.
+/// Settings of the ingest service, which turns client requests into messages.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct IngestConfig {
-    /// Where it listens and what it refuses.
+    /// Listen address and limits.
     pub server: ServerConfig,
     /// Where messages go. The deadline of 2.5 s lies between the gateway's and the processor's.
     pub processor: UpstreamConfig,

@@ -1,8 +1,8 @@
-//! What travels with a request from service to service: its id and its place in a trace.
+//! The request id and trace context that are propagated from service to service.
 //!
-//! A request id that a client sends is kept if it is short printable ASCII, else a new one is made. When traces
-//! are exported, each service adds a span of its own (`span.rs`); otherwise `traceparent` is passed on as it came.
-//! `tracestate` always is, as far as it is within bounds.
+//! A client's request id is kept if it is short printable ASCII; otherwise the service generates one. When traces are
+//! exported, each service adds its own span (`span.rs`); otherwise it forwards `traceparent` unchanged. It always
+//! forwards `tracestate`, up to a size limit.
 
 use bytes::Bytes;
 use http::HeaderMap;
@@ -13,7 +13,7 @@ use queuebench_service::telemetry::trace_context::{TRACEPARENT, TRACESTATE, Trac
 
 /// Longest request id that is kept.
 const MAX_REQUEST_ID: usize = 128;
-/// Bytes of `tracestate` that are kept, as many as the standard asks for; entries at the end go first.
+/// Bytes of `tracestate` that are kept, as the standard recommends. Entries are dropped from the end.
 pub(crate) const MAX_TRACE_STATE: usize = 512;
 
 /// Id and trace of one request.
@@ -21,12 +21,12 @@ pub(crate) const MAX_TRACE_STATE: usize = 512;
 pub(crate) struct RequestContext {
     pub(crate) request_id: Bytes,
     pub(crate) trace: Option<TraceContext>,
-    /// What others add to the trace; empty without one.
+    /// The vendor entries of `tracestate`; empty without a trace.
     pub(crate) trace_state: Bytes,
 }
 
 impl RequestContext {
-    /// Reads both from the headers of a request.
+    /// Reads the id and the trace context from request headers.
     pub(crate) fn of_headers(headers: &HeaderMap) -> Self {
         let request_id = headers
             .get(X_REQUEST_ID)
@@ -37,13 +37,13 @@ impl RequestContext {
         Self { request_id, trace, trace_state }
     }
 
-    /// From parts that another service of ours sent.
+    /// Builds the context from the fields of a stream frame.
     pub(crate) fn of_parts(request_id: Bytes, trace: Option<TraceContext>, trace_state: Bytes) -> Self {
         let request_id = if kept(&request_id).is_some() { request_id } else { new_request_id() };
         Self { request_id, trace, trace_state }
     }
 
-    /// Writes both into the headers of the next request.
+    /// Writes the id and the trace context into the headers of an outgoing request.
     pub(crate) fn write(&self, headers: &mut HeaderMap) {
         headers.insert(X_REQUEST_ID, self.request_id_header());
         if let Some(trace) = self.trace
@@ -69,7 +69,7 @@ fn kept(id: &[u8]) -> Option<&[u8]> {
     (!id.is_empty() && id.len() <= MAX_REQUEST_ID && id.iter().all(printable)).then_some(id)
 }
 
-/// The entries of all such headers in one line, as many as fit.
+/// Joins the entries of all `tracestate` headers, up to the size limit.
 fn trace_state(headers: &HeaderMap) -> Bytes {
     let values = headers.get_all(TRACESTATE).iter().filter_map(|value| value.to_str().ok());
     let mut state = String::new();

@@ -11,24 +11,24 @@ use super::ingest::{self, Ingest};
 use super::processor::{self, Parts, Prefix, Processing, Processor, ShutdownError};
 use queuebench_queue::Queue;
 
-/// How long those that run may take to end when the next one could not be started.
-const END: Duration = Duration::from_secs(5);
+/// Shutdown deadline for the running services when a later one fails to start.
+const SHUTDOWN_DEADLINE: Duration = Duration::from_secs(5);
 
 /// The pipeline could not be started.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The processor could not.
+    /// The processor failed to start.
     #[error(transparent)]
     Processor(#[from] processor::StartError),
-    /// The gRPC server could not.
+    /// The gRPC server failed to start.
     #[error("cannot start the gRPC server: {0}")]
     Grpc(#[from] grpc::StartError),
-    /// A front service could not.
+    /// The gateway or the ingest service failed to start.
     #[error("cannot start the {service}: {source}")]
     Front {
         /// Which one.
         service: &'static str,
-        /// What the system said.
+        /// The I/O error.
         source: io::Error,
     },
 }
@@ -36,20 +36,20 @@ pub enum StartError {
 /// Gateway, gRPC server, ingest service and processor, connected.
 #[derive(Debug)]
 pub struct Embedded {
-    /// The front door.
+    /// The entry point for HTTP clients.
     pub gateway: Gateway,
-    /// The front door of gRPC clients.
+    /// The entry point for gRPC clients.
     pub grpc: GrpcServer,
-    /// Behind it.
+    /// The ingest service, which the gateway calls.
     pub ingest: Ingest,
-    /// Behind that.
+    /// The processor, which the other three call.
     pub processor: Processor,
 }
 
-/// Starts all four from the inside out. Hosts, ports and URLs in `settings` are replaced; all else counts.
+/// Starts all four services, the processor first. Replaces the hosts, ports and URLs in `settings` and uses the rest.
 ///
 /// # Errors
-/// When one of them cannot be started; those that were are ended.
+/// When a service fails to start. The services that already run are shut down.
 pub async fn start(settings: Settings) -> Result<Embedded, StartError> {
     let mut settings = settings;
     on_loopback(&mut settings);
@@ -57,7 +57,7 @@ pub async fn start(settings: Settings) -> Result<Embedded, StartError> {
     front(settings, processor).await
 }
 
-/// The same over a queue and a processing of the caller's own.
+/// Starts all four services over the caller's queue and processing.
 ///
 /// # Errors
 /// As [`start`].
@@ -71,7 +71,7 @@ pub async fn start_with<Q: Queue, P: Processing>(
     front(settings, processor).await
 }
 
-/// The same over a queue of the caller's own, with the standard processing.
+/// Starts all four services over the caller's queue, with the standard processing.
 ///
 /// # Errors
 /// As [`start`].
@@ -93,20 +93,20 @@ async fn front(mut settings: Settings, processor: Processor) -> Result<Embedded,
     settings.gateway.ingest.url = url(ingest.address());
     settings.gateway.processor.url = url(processor.address());
     settings.grpc.processor.url = url(processor.address());
-    let doors = async {
+    let entry_points = async {
         let grpc = grpc::start(settings.grpc).await?;
         match gateway::start(settings.gateway).await {
             Ok(gateway) => Ok::<_, StartError>((gateway, grpc)),
             Err(error) => {
-                grpc.shutdown(END).await;
+                grpc.shutdown(SHUTDOWN_DEADLINE).await;
                 Err(failed("gateway")(error))
             }
         }
     };
-    match doors.await {
+    match entry_points.await {
         Ok((gateway, grpc)) => Ok(Embedded { gateway, grpc, ingest, processor }),
         Err(error) => {
-            ingest.shutdown(END).await;
+            ingest.shutdown(SHUTDOWN_DEADLINE).await;
             end(&processor).await;
             Err(error)
         }
@@ -114,7 +114,7 @@ async fn front(mut settings: Settings, processor: Processor) -> Result<Embedded,
 }
 
 async fn end(processor: &Processor) {
-    if let Err(error) = processor.shutdown(END).await {
+    if let Err(error) = processor.shutdown(SHUTDOWN_DEADLINE).await {
         tracing::warn!(%error, "ending the processor after a failed start");
     }
 }
@@ -142,8 +142,8 @@ impl Embedded {
         self.gateway.address()
     }
 
-    /// Ends all four from the outside in, so that everything that was acknowledged is processed; each gets
-    /// what is left of `deadline`.
+    /// Shuts the services down, the processor last, so that every acknowledged message is processed. Each service gets
+    /// the remainder of `deadline`.
     ///
     /// # Errors
     /// When the processor had to stop before everything was done.

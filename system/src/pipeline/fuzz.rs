@@ -7,7 +7,7 @@ use crate::wire::{DataMessage, IngestRequest};
 
 const BODY_BYTES_MAX: usize = 1024;
 
-/// Reads `input` as requests, as answers and as the body of either.
+/// Parses `input` as request frames, as response frames, and as both kinds of JSON body.
 pub fn receive(input: &[u8]) {
     let mut requests = BytesMut::from(input);
     while let Ok(Front::Request(_)) = next_request(&mut requests, BODY_BYTES_MAX) {}

@@ -1,10 +1,10 @@
-//! The API gateway: the one address that clients know.
+//! The API gateway: the public HTTP entry point.
 //!
-//! Passes `/ingest` (under three names) to the ingest service and `/enqueue` to the processor, and answers the
-//! rest itself. Keeps no state but counters and rate limits. Its deadline for a call (3 s) is longer than the
-//! ingest service's (2.5 s) and that longer than the processor's (2 s), so a client is told what really
-//! happened inside. What is over a bound is refused at once: 401, 413, 429 or 503, the last two with
-//! `Retry-After`.
+//! It forwards `/ingest` (under three paths) to the ingest service and `/enqueue` to the processor, and serves the
+//! other paths itself. Its only state is counters and rate limits. Its deadline for a call (3 s) is longer than the
+//! ingest service's (2.5 s), which is longer than the processor's (2 s), so the client sees the inner failure rather
+//! than a gateway timeout. It rejects a request without a valid token or over a limit at once: 401, 413, 429 or 503,
+//! the last two with `Retry-After`.
 
 use std::io;
 use std::net::SocketAddr;
@@ -38,7 +38,7 @@ mod sum;
 use admin_port::AdminPort;
 use counters::Counters;
 use route::Route;
-use status::Questions;
+use status::StatusQueries;
 
 /// A running gateway.
 #[derive(Debug)]
@@ -60,7 +60,7 @@ struct Inner {
     http: RequestMetrics,
     gateway: RequestMetrics,
     counters: Counters,
-    questions: Questions,
+    status_queries: StatusQueries,
     lifecycle: Lifecycle,
 }
 
@@ -82,12 +82,12 @@ pub async fn start(config: GatewayConfig) -> io::Result<Gateway> {
             "gateway_request_duration_seconds",
         ),
         counters: Counters::new(&registry),
-        questions: Questions::default(),
+        status_queries: StatusQueries::default(),
         lifecycle: Lifecycle::default(),
         registry,
         config,
     });
-    inner.admission.show(&inner.registry);
+    inner.admission.register_gauges(&inner.registry);
     let tls = match &inner.config.tls {
         Some(config) => {
             Some((config.port, tls::server_config(config, &["h2", "http/1.1"], &inner.registry)?))
@@ -115,7 +115,7 @@ pub async fn start(config: GatewayConfig) -> io::Result<Gateway> {
             Some(port) => {
                 let server = admin_port::server(port, &inner.config.server);
                 let (service, lifecycle) = (Arc::new(AdminPort(Arc::clone(&inner))), inner.lifecycle.clone());
-                // Its connections are not those of clients, whose number the gateway's own metrics tell.
+                // A separate registry keeps admin connections out of the gateway's connection count.
                 let registry = Registry::default();
                 let listening = listener::listen(&server, None, service, &registry, lifecycle).await;
                 Some(listening.map_err(cannot_listen(server.address()))?)
@@ -155,8 +155,7 @@ impl Gateway {
         self.inner.guard.asks_for_token()
     }
 
-    /// Takes no new requests, answers those in work, and ends; at most `deadline` long. Says whether all were
-    /// answered.
+    /// Stops accepting requests and waits up to `deadline` for those in flight. Returns whether all of them finished.
     pub async fn shutdown(&self, deadline: Duration) -> bool {
         let until = Instant::now() + deadline;
         let drained = self.inner.lifecycle.finish(until).await;
@@ -180,7 +179,7 @@ impl Handler for Inner {
         };
         let gone = Abandoned::new(|| record(abandoned::status()));
         let answer = self.answer(route, request, client).await;
-        gone.not();
+        gone.disarm();
         record(answer.status());
         answer
     }
@@ -214,13 +213,13 @@ impl Inner {
         if self.lifecycle.drain.is_cancelled() {
             return Err("draining".into());
         }
-        // When what lies behind is away, clients are to hear it from the gateway: a 503 that says when to come back, not
-        // a connection that nobody takes.
-        self.ingest.met(Duration::from_millis(1_500)).await
+        // Once ingest has responded, the gateway stays ready through outages behind it. Clients then get a 503 with
+        // `Retry-After` instead of a refused connection.
+        self.ingest.has_ever_responded(Duration::from_millis(1_500)).await
     }
 }
 
-/// A posted body without a query can go over a stream; everything else is passed on as it came.
+/// Whether the request can go over a stream: only a POST without a query can. Others are forwarded as plain HTTP.
 fn fits_a_stream(request: &Request<&mut Incoming>) -> bool {
     request.method() == Method::POST && request.uri().query().is_none()
 }

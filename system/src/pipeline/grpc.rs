@@ -1,11 +1,15 @@
-//! The gRPC way in: `diplom.v1.IngestService`, with reflection and the standard health service.
+//! The gRPC entry point: `diplom.v1.IngestService`, with reflection and the standard health service.
 //!
-//! Does what the ingest service does and hands messages to the processor itself. As open to the world as the gateway,
-//! it asks for the same token, keeps the same rates and has a second port for TLS. Bounds: connections in all and per
-//! client address, messages in work and their bytes (more is refused; a large one counts as it comes), 4 MiB and a time
-//! to arrive for each, concurrent streams per connection, each call's deadline, and resets that a client may send
-//! ahead. A stream may stay open without a message. Metrics, health and readiness are served over HTTP on a port of
-//! their own. On shutdown the health service says `NOT_SERVING`, calls in work are answered, and connections end.
+//! It does the ingest service's job and sends messages directly to the processor. It is public like the gateway, so it
+//! checks the same token, enforces the same rate limits and has a second port for TLS. A separate HTTP port serves
+//! metrics, health and readiness.
+//!
+//! It limits connections (in total and per client address), messages in flight and their bytes, concurrent streams per
+//! connection, and pending stream resets. A large message is charged as it arrives, and one over a limit is refused.
+//! Each message has a size limit of 4 MiB and a timeout to arrive, and each call has a deadline. A stream may stay open
+//! without a message.
+//!
+//! On shutdown the health service reports `NOT_SERVING`, calls in flight finish, and connections close.
 
 use std::io;
 use std::net::SocketAddr;
@@ -49,7 +53,7 @@ pub mod proto {
     )]
     include!("generated/diplom.v1.rs");
 
-    /// What the reflection service tells.
+    /// The file descriptors that the reflection service serves.
     pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!("generated/diplom.v1.bin");
 }
 
@@ -61,11 +65,11 @@ use service::Calls;
 /// The largest message that is read.
 const MAX_MESSAGE_BYTES: usize = 4 << 20;
 
-/// Bytes that a client may send ahead on one stream.
+/// HTTP/2 flow-control window of one stream.
 const STREAM_WINDOW: u32 = 64 << 10;
-/// The same on one connection. The HTTP/2 library breaks a connection off when its small frames, each of which takes
-/// more memory than it carries, need more than half of this. What one stream may send ahead never does, however small
-/// its messages are, and with messages of 30 bytes ten streams may at once.
+/// HTTP/2 flow-control window of one connection. A small frame takes more memory than its payload, and the HTTP/2
+/// library closes a connection whose small frames need more than half of this window. One stream's window never needs
+/// that much, however small its messages are. With messages of 30 bytes, ten streams can fill their windows at once.
 const CONNECTION_WINDOW: u32 = 8 << 20;
 
 /// A running gRPC server.
@@ -95,13 +99,13 @@ pub enum StartError {
     Listen {
         /// Where.
         address: SocketAddr,
-        /// What the system said.
+        /// The I/O error.
         source: io::Error,
     },
     /// Certificate or key cannot be used.
     #[error("TLS: {0}")]
     Tls(io::Error),
-    /// The descriptors of the reflection service do not fit the program.
+    /// The reflection service cannot decode its file descriptors.
     #[error("reflection: {0}")]
     Reflection(#[from] tonic_reflection::server::Error),
 }
@@ -133,9 +137,9 @@ pub async fn start(config: GrpcConfig) -> Result<GrpcServer, StartError> {
     let (health, health_service) = tonic_health::server::health_reporter();
     let guard = Arc::new(Guard::new(&config.guard()));
     let asks_for_token = guard.asks_for_token();
-    let door = Authenticator::new(&guard, &inner.registry);
+    let authenticator = Authenticator::new(&guard, &inner.registry);
     let admission = Admission::new(config.http.max_in_flight, config.http.max_in_flight_bytes);
-    admission.show(&inner.registry);
+    admission.register_gauges(&inner.registry);
     let bounded = arriving::bounded(Arc::clone(&guard), Arc::clone(&admission), config.http.body_timeout());
     let calls = Calls {
         guard,
@@ -175,11 +179,11 @@ pub async fn start(config: GrpcConfig) -> Result<GrpcServer, StartError> {
         .http2_keepalive_timeout(Some(Duration::from_secs(10)))
         .layer(MapRequestLayer::new(bounded))
         .add_service(health_service)
-        .add_service(InterceptedService::new(reflection_v1, door.clone()))
-        .add_service(InterceptedService::new(reflection_v1alpha, door.clone()))
+        .add_service(InterceptedService::new(reflection_v1, authenticator.clone()))
+        .add_service(InterceptedService::new(reflection_v1alpha, authenticator.clone()))
         .add_service(InterceptedService::new(
             IngestServiceServer::new(calls).max_decoding_message_size(MAX_MESSAGE_BYTES),
-            door,
+            authenticator,
         ));
     let lifecycle = inner.lifecycle.clone();
     let incoming = incoming::accept(listener, tls, &config.http, &inner.registry);
@@ -218,8 +222,7 @@ impl GrpcServer {
         self.asks_for_token
     }
 
-    /// Takes no new calls, answers those in work, and ends; at most `deadline` long. Says whether all were
-    /// answered.
+    /// Stops accepting calls and waits up to `deadline` for those in flight. Returns whether all of them finished.
     pub async fn shutdown(&self, deadline: Duration) -> bool {
         let until = Instant::now() + deadline;
         self.health.set_not_serving::<IngestServiceServer<Calls>>().await;
@@ -234,8 +237,11 @@ impl Handler for Inner {
         let started = Instant::now();
         let (route, answer) = match request.uri().path() {
             "/health" => ("/health", respond::healthy()),
-            // As with the gateway: a front door stays open when what lies behind is away.
-            "/ready" => ("/ready", respond::readiness(self.processor.met(Duration::from_secs(1)).await)),
+            // Like the gateway, this server stays ready through outages once its upstream has responded.
+            "/ready" => (
+                "/ready",
+                respond::readiness(self.processor.has_ever_responded(Duration::from_secs(1)).await),
+            ),
             "/metrics" => ("/metrics", respond::metrics(self.registry.render())),
             _ => (UNMATCHED, respond::not_found()),
         };
@@ -244,7 +250,7 @@ impl Handler for Inner {
     }
 }
 
-/// A body for the processor.
+/// Encodes a message as a request body for the processor.
 fn wire(message: &crate::wire::DataMessage) -> Bytes {
     let mut body = Vec::with_capacity(message.payload.len() * 2 + 256);
     message.write(&mut body);

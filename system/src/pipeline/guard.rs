@@ -15,11 +15,11 @@ mod tokens;
 use tokens::Tokens;
 pub(crate) use tokens::read as read_tokens;
 
-/// The door of one service.
+/// The token check and rate limiter of one service.
 #[derive(Debug)]
 pub(crate) struct Guard {
     config: GuardConfig,
-    /// None: everybody may come in.
+    /// `None` if no token is required.
     tokens: Option<Tokens>,
     limiter: Option<Mutex<RateLimiter>>,
 }
@@ -50,15 +50,15 @@ impl Guard {
         tokens.contain(token)
     }
 
-    /// Who sent a request that came from `peer`: itself, or whom a trusted proxy names.
+    /// The client address of a request from `peer`: the peer itself, or the address that a trusted proxy reports.
     pub(crate) fn client(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
         self.config.trusted_proxies.client(peer, headers)
     }
 
-    /// Takes one request's worth of the client's rate and of all clients'.
+    /// Charges one request to the client's rate limit and to the total one.
     ///
     /// # Errors
-    /// How long until there is one again.
+    /// How long to wait before the limits allow a request.
     pub(crate) fn within_rate(&self, client: IpAddr) -> Result<(), Duration> {
         match &self.limiter {
             None => Ok(()),

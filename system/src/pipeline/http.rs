@@ -21,12 +21,12 @@ pub(crate) mod tls;
 
 pub(crate) use queuebench_service::telemetry::requests as metrics;
 
-/// Why a service cannot listen, with the address that is taken or not ours.
+/// Adds the address to the error of a failed bind.
 pub(crate) fn cannot_listen(address: SocketAddr) -> impl Fn(std::io::Error) -> std::io::Error {
     move |error| std::io::Error::new(error.kind(), format!("cannot listen on {address}: {error}"))
 }
 
-/// What every service tells: figures of its process, its health, and its requests as they come.
+/// Creates the metrics that every service exports: process figures, health and HTTP requests.
 pub(crate) fn service_metrics() -> (Arc<Registry>, RequestMetrics) {
     let registry = Arc::new(Registry::default());
     process::register(&registry);

@@ -29,7 +29,7 @@ use super::stream;
 use super::stream::frame::RequestFrame;
 use super::stream::lane::LaneError;
 use super::stream::server::{Answers, StreamLimits, StreamService};
-use super::upstream::{CallError, Held, Upstream};
+use super::upstream::{CallError, SharedPermit, Upstream};
 use super::validation;
 use super::wire::{IngestRequest, write_message};
 use queuebench_service::telemetry::metrics::Registry;
@@ -73,7 +73,7 @@ pub async fn start(config: IngestConfig) -> io::Result<Ingest> {
         registry,
         config,
     });
-    inner.admission.show(&inner.registry);
+    inner.admission.register_gauges(&inner.registry);
     let address = listener::listen(
         &inner.config.server,
         None,
@@ -92,8 +92,7 @@ impl Ingest {
         self.address
     }
 
-    /// Takes no new requests, answers those in work, and ends; at most `deadline` long. Says whether all were
-    /// answered.
+    /// Stops accepting requests and waits up to `deadline` for those in flight. Returns whether all of them finished.
     pub async fn shutdown(&self, deadline: Duration) -> bool {
         let until = Instant::now() + deadline;
         let drained = self.inner.lifecycle.finish(until).await;
@@ -102,7 +101,7 @@ impl Ingest {
     }
 }
 
-/// What a client is told about its request.
+/// The response to an ingest request.
 struct Reply {
     status: StatusCode,
     retry_after_s: u16,
@@ -138,7 +137,7 @@ impl Reply {
         }
     }
 
-    /// The message fits here and not into the queue: no retry will help.
+    /// The message is within this service's limit but too large for the queue, so a retry will not help.
     fn too_large() -> Self {
         Self {
             status: StatusCode::PAYLOAD_TOO_LARGE,
@@ -189,19 +188,19 @@ impl Inner {
         valid.then_some(request)
     }
 
-    /// One request that came on its own. `held` is its share of what may be in work.
-    async fn ingest(&self, body: &[u8], context: &RequestContext, held: Held) -> Reply {
+    /// Handles one request and waits for the processor's response. `permit` is the request's admission permit.
+    async fn ingest(&self, body: &[u8], context: &RequestContext, permit: SharedPermit) -> Reply {
         let Some(request) = self.parse(body) else { return Reply::invalid() };
         self.counters.received.increment();
         let id = new_id();
         let mut message = Vec::with_capacity(body.len() * 2 + 128);
         write(&mut message, &id, &request);
-        // Whether it is in the queue is then known to nobody.
-        let gone = Abandoned::new(|| self.counters.fate(false));
+        // If the client disconnects, the message counts as failed, although it may be in the queue.
+        let gone = Abandoned::new(|| self.counters.record_message(false));
         let deadline = self.processor.deadline();
-        let answer = self.processor.post("/enqueue", context, message.into(), held, deadline).await;
-        gone.not();
-        let told = match answer {
+        let answer = self.processor.post("/enqueue", context, message.into(), permit, deadline).await;
+        gone.disarm();
+        let response = match answer {
             Ok(answer) => {
                 if answer.status != StatusCode::ACCEPTED.as_u16() {
                     tracing::debug!(status = answer.status, "message not taken by the processor");
@@ -213,13 +212,13 @@ impl Inner {
                 Reply::failed(u16::from(error.is_unsent()))
             }
         };
-        self.counters.fate(told.outcome == RequestStatus::Success);
-        told
+        self.counters.record_message(response.outcome == RequestStatus::Success);
+        response
     }
 
-    fn count(&self, method: &Method, told: &Reply, took: Duration) {
-        self.counters.record(told.outcome, took);
-        self.http.record(method, ROUTE, told.status, took);
+    fn count(&self, method: &Method, response: &Reply, took: Duration) {
+        self.counters.record(response.outcome, took);
+        self.http.record(method, ROUTE, response.status, took);
     }
 
     async fn post(&self, request: Request<&mut Incoming>, client: SocketAddr, started: Instant) -> Answer {
@@ -229,17 +228,17 @@ impl Inner {
             self.counters.record(RequestStatus::ClientGone, started.elapsed());
             self.http.record(&Method::POST, ROUTE, abandoned::status(), started.elapsed());
         });
-        let told = self.told(request, client, &context).await;
-        gone.not();
+        let response = self.read_and_ingest(request, client, &context).await;
+        gone.disarm();
         let took = started.elapsed();
-        let mut answer = match told {
-            Ok(told) => {
-                self.counters.record(told.outcome, took);
-                let answer = match told.status {
-                    StatusCode::OK => respond::json(StatusCode::OK, told.body),
-                    status => respond::plain_bytes(status, told.body),
+        let mut answer = match response {
+            Ok(response) => {
+                self.counters.record(response.outcome, took);
+                let answer = match response.status {
+                    StatusCode::OK => respond::json(StatusCode::OK, response.body),
+                    status => respond::plain_bytes(status, response.body),
                 };
-                match told.retry_after_s {
+                match response.retry_after_s {
                     0 => answer,
                     seconds => respond::retry_after(answer, Duration::from_secs(seconds.into())),
                 }
@@ -257,7 +256,7 @@ impl Inner {
         answer
     }
 
-    async fn told(
+    async fn read_and_ingest(
         &self,
         request: Request<&mut Incoming>,
         client: SocketAddr,
@@ -315,9 +314,9 @@ impl StreamService for Inner {
         for mut request in requests.drain(..) {
             let started = Instant::now();
             let id_on_stream = request.id;
-            let finish = |inner: &Self, told: &Reply| {
-                inner.count(&Method::POST, told, started.elapsed());
-                answers.send(id_on_stream, told.status, told.retry_after_s, &told.body);
+            let finish = |inner: &Self, response: &Reply| {
+                inner.count(&Method::POST, response, started.elapsed());
+                answers.send(id_on_stream, response.status, response.retry_after_s, &response.body);
             };
             let Some(permit) = self.admission.admit(request.body.len()) else {
                 self.counters.overloaded.increment();
@@ -326,20 +325,20 @@ impl StreamService for Inner {
             };
             let span = TraceSpan::of_request("ingest", &Method::POST, ROUTE, &mut request.context);
             let Some(parsed) = self.parse(&request.body) else {
-                let told = Reply::invalid();
-                finish(self, &told);
-                span.answered(told.status);
+                let response = Reply::invalid();
+                finish(self, &response);
+                span.answered(response.status);
                 continue;
             };
             let Some((lane, target)) = self.processor.lane() else {
-                // No stream yet, or none at all: this one request waits for its own answer.
+                // No stream to the processor is open, so a separate task sends this request and waits for it.
                 drop(parsed);
                 let (inner, answers) = (Arc::clone(self), answers.clone());
                 self.lifecycle.tasks.spawn(async move {
-                    let told = inner.ingest(&request.body, &request.context, permit.into()).await;
-                    inner.count(&Method::POST, &told, started.elapsed());
-                    answers.send(id_on_stream, told.status, told.retry_after_s, &told.body);
-                    span.answered(told.status);
+                    let response = inner.ingest(&request.body, &request.context, permit.into()).await;
+                    inner.count(&Method::POST, &response, started.elapsed());
+                    answers.send(id_on_stream, response.status, response.retry_after_s, &response.body);
+                    span.answered(response.status);
                 });
                 continue;
             };
@@ -348,16 +347,16 @@ impl StreamService for Inner {
             let (inner, answers) = (Arc::clone(self), answers.clone());
             let reply = Box::new(move |answer: Result<_, _>| {
                 target.record(answer.as_ref().err().map(|error| CallError::from(*error)).as_ref());
-                let told = match answer {
+                let response = match answer {
                     Ok(stream::frame::AnswerFrame { status, retry_after_s, .. }) => {
                         Reply::of_processor(status, retry_after_s, &id)
                     }
                     Err(error) => Reply::failed(u16::from(error == LaneError::Busy)),
                 };
-                inner.counters.fate(told.outcome == RequestStatus::Success);
-                inner.count(&Method::POST, &told, started.elapsed());
-                answers.send(id_on_stream, told.status, told.retry_after_s, &told.body);
-                span.answered(told.status);
+                inner.counters.record_message(response.outcome == RequestStatus::Success);
+                inner.count(&Method::POST, &response, started.elapsed());
+                answers.send(id_on_stream, response.status, response.retry_after_s, &response.body);
+                span.answered(response.status);
                 drop(permit);
             });
             lane.call(&request.context, |into| write(into, &id, &parsed), reply);

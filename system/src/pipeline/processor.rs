@@ -1,9 +1,9 @@
-//! The processor: takes messages into the queue and works them off.
+//! The processor: enqueues messages and runs the workers that process them.
 //!
-//! `/enqueue` answers 202 once the queue has acknowledged the message, to the durability that the queue
-//! promises. Workers acknowledge to the queue only after processing, so a crash loses nothing that a durable
-//! queue took. A message that fails is tried again with growing pauses and then becomes a dead letter; it holds
-//! up no other. Shutting down stops intake, works off what a volatile queue holds, and closes.
+//! `/enqueue` answers 202 once the queue has acknowledged the message, with the durability that the queue promises.
+//! Workers acknowledge a message only after processing it, so a crash loses nothing that a durable queue accepted. A
+//! failed message is retried with exponential back-off and then becomes a dead letter; it delays no other message.
+//! Shutdown stops intake, drains a volatile queue, and closes the queue.
 
 use std::io;
 use std::net::SocketAddr;
@@ -35,13 +35,13 @@ pub use processing::{Prefix, Processing, ProcessingError, ProcessingResult, Resu
 
 use service::Inner;
 
-/// How long a broker may take to say goodbye when nothing is left to be told.
+/// How long closing a durable queue may take when no publish waits for its outcome.
 const CLOSE_IDLE: Duration = Duration::from_secs(2);
 
 /// The processor could not be started.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// A setting cannot work.
+    /// A setting is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// The queue could not be opened.
@@ -52,7 +52,7 @@ pub enum StartError {
     Listen {
         /// Where.
         address: SocketAddr,
-        /// What the system said.
+        /// The I/O error.
         source: io::Error,
     },
 }
@@ -60,13 +60,13 @@ pub enum StartError {
 /// The processor stopped before everything was done.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ShutdownError {
-    /// Requests were still in work.
+    /// Requests were still in flight.
     #[error("requests were cut off at the deadline")]
     Requests,
     /// The queue did not close cleanly.
     #[error(transparent)]
     Queue(#[from] QueueError),
-    /// What was to go with the processor is still there.
+    /// An ephemeral queue was not removed in time.
     #[error("the queue was not removed before the deadline")]
     Removal,
 }
@@ -79,7 +79,7 @@ pub struct Parts<Q, P> {
     pub processing: P,
     /// Where messages go that cannot be processed; the most recent ones are kept in memory in any case.
     pub dead_letters: Option<Arc<dyn DeadLetterQueue>>,
-    /// Hears of every result.
+    /// Receives every result.
     pub results: Option<Arc<dyn ResultSink>>,
 }
 
@@ -97,11 +97,11 @@ impl<Q> Parts<Q, Prefix> {
 }
 
 impl Parts<AnyQueue, Prefix> {
-    /// The standard processing over the queue that `config` names, with a durable place for dead letters where
-    /// the queue is durable.
+    /// The standard processing over the queue that `config` names. A durable queue also gets a durable dead-letter
+    /// queue.
     ///
     /// # Errors
-    /// A setting cannot work, which is found before anything is connected, or a queue cannot be opened.
+    /// When a setting is invalid (checked before connecting) or a queue cannot be opened.
     pub async fn open(config: &ProcessorConfig) -> Result<Self, StartError> {
         config.validate()?;
         backend::open(config).await
@@ -120,7 +120,7 @@ impl std::fmt::Debug for Processor {
     }
 }
 
-/// What a handle needs of a service, whatever its queue.
+/// The operations that the handle needs, with the queue type erased.
 trait Control: Send + Sync {
     fn shutdown(self: Arc<Self>, until: Instant) -> BoxFuture<'static, Result<(), ShutdownError>>;
     fn dead_letters(&self) -> Vec<DeadLetter>;
@@ -129,16 +129,16 @@ trait Control: Send + Sync {
 /// Starts a processor over the queue that `config` names.
 ///
 /// # Errors
-/// When a setting cannot work, the queue cannot be opened or the address cannot be bound.
+/// When a setting is invalid, the queue cannot be opened or the address cannot be bound.
 pub async fn start(config: ProcessorConfig) -> Result<Processor, StartError> {
     let parts = Parts::open(&config).await?;
     start_with(config, parts).await
 }
 
-/// Starts a processor from its parts, for instance over a queue or with a processing of one's own.
+/// Starts a processor from its parts, such as a custom queue or processing.
 ///
 /// # Errors
-/// When a setting cannot work, the queue gives no publisher or subscriber, or the address cannot be bound.
+/// When a setting is invalid, a publisher or subscriber cannot be opened, or the address cannot be bound.
 pub async fn start_with<Q: Queue, P: Processing>(
     config: ProcessorConfig,
     parts: Parts<Q, P>,
@@ -159,11 +159,10 @@ impl Processor {
         self.control.dead_letters()
     }
 
-    /// Stops intake, answers requests in work, works off what a volatile queue holds, and closes the queue; at
-    /// most `deadline` long.
+    /// Stops intake, finishes requests in flight, drains a volatile queue and closes the queue, all within `deadline`.
     ///
     /// # Errors
-    /// When something was still open at the deadline; the processor has ended all the same.
+    /// When work was unfinished at the deadline. The processor has stopped anyway.
     pub async fn shutdown(&self, deadline: Duration) -> Result<(), ShutdownError> {
         Arc::clone(&self.control).shutdown(Instant::now() + deadline).await
     }
@@ -175,11 +174,11 @@ impl<Q: Queue> Control for Inner<Q> {
             let answered = self.lifecycle.finish(until).await;
             self.background.cancel();
             if self.queue.promise().durability > Durability::Volatile {
-                // What waits in a durable queue is safe there; only what is in hand is finished.
+                // A durable queue keeps its backlog, so the workers only finish the messages that they hold.
                 self.pool.stop(until).await;
             }
-            // The workers of a volatile queue go on until it is empty; that is what closing waits for. A broker that is
-            // away is not waited for when it has nothing to tell.
+            // Closing a volatile queue waits until the workers have emptied it. With no publish pending, do not wait
+            // long for a broker that is down.
             let mut left = until.saturating_duration_since(Instant::now());
             if self.queue.promise().durability > Durability::Volatile && self.intake.is_idle() {
                 left = left.min(CLOSE_IDLE);

@@ -18,7 +18,7 @@ use super::processor::{self, Processor};
 use super::{gateway, grpc, ingest};
 use queuebench_service::telemetry::logging;
 
-/// Longest wait for a collector when a program ends.
+/// Longest wait for the trace collector at exit.
 const MAX_EXPORT: Duration = Duration::from_secs(5);
 
 /// What a program is called and how it is used.
@@ -36,7 +36,7 @@ pub struct Program {
 
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// Settings in TOML; variables of the environment override them
+    /// TOML file with settings; environment variables override it
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Threads that serve requests
@@ -47,26 +47,26 @@ struct Arguments {
     shutdown_deadline: Option<u64>,
 }
 
-/// A service that runs.
+/// A running service.
 trait Running {
     /// Where it listens, in words.
     fn listens(&self) -> String;
-    /// What it lets everybody do who reaches it, where, and what closes that.
-    fn open_to_all(&self) -> Option<Open>;
-    /// Ends it; says what was left undone.
+    /// What unauthenticated clients can do; `None` if the service requires a token.
+    fn exposure(&self) -> Option<Exposure>;
+    /// Shuts the service down. The error says what was left unfinished.
     fn stop(&self, deadline: Duration) -> impl Future<Output = Result<(), String>>;
 }
 
-/// What a service lets strangers do.
-struct Open {
+/// What unauthenticated clients can do at an address, and what prevents it.
+struct Exposure {
     address: SocketAddr,
     may: &'static str,
     closed_by: &'static str,
 }
 
-impl Open {
-    /// One line of the log. What only this machine reaches is no reason to warn.
-    fn tell(&self) {
+impl Exposure {
+    /// Logs the exposure: as information for a loopback address, otherwise as a warning.
+    fn log(&self) {
         let Self { address, may, closed_by } = self;
         if address.ip().is_loopback() {
             tracing::info!(%address, "without a log-in, whoever is on this machine may {may}; {closed_by} closes that");
@@ -80,9 +80,9 @@ impl Open {
     }
 }
 
-/// What asks clients of the front doors who they are.
+/// The setting that turns on authentication in the gateway and the gRPC server.
 const TOKEN: &str = "API_BEARER_TOKEN_FILE";
-/// Services behind the front doors ask nobody.
+/// The only protection for ingest and the processor, which have no authentication.
 const NETWORK: &str = "a firewall or network policy";
 
 fn cut_off(drained: bool) -> Result<(), String> {
@@ -95,9 +95,9 @@ impl Running for gateway::Gateway {
         let metrics = self.metrics_address().map(|metrics| format!(" and, for metrics, http://{metrics}"));
         format!("http://{}{}{}", self.address(), tls.unwrap_or_default(), metrics.unwrap_or_default())
     }
-    fn open_to_all(&self) -> Option<Open> {
+    fn exposure(&self) -> Option<Exposure> {
         let may = "send messages and read status and metrics";
-        (!self.asks_for_token()).then(|| Open { address: self.address(), may, closed_by: TOKEN })
+        (!self.asks_for_token()).then(|| Exposure { address: self.address(), may, closed_by: TOKEN })
     }
     async fn stop(&self, deadline: Duration) -> Result<(), String> {
         cut_off(self.shutdown(deadline).await)
@@ -108,9 +108,9 @@ impl Running for ingest::Ingest {
     fn listens(&self) -> String {
         format!("http://{}", self.address())
     }
-    fn open_to_all(&self) -> Option<Open> {
+    fn exposure(&self) -> Option<Exposure> {
         let may = "send messages and read statistics and metrics";
-        Some(Open { address: self.address(), may, closed_by: NETWORK })
+        Some(Exposure { address: self.address(), may, closed_by: NETWORK })
     }
     async fn stop(&self, deadline: Duration) -> Result<(), String> {
         cut_off(self.shutdown(deadline).await)
@@ -121,9 +121,9 @@ impl Running for Processor {
     fn listens(&self) -> String {
         format!("http://{}", self.address())
     }
-    fn open_to_all(&self) -> Option<Open> {
+    fn exposure(&self) -> Option<Exposure> {
         let may = "put messages into the queue and read statistics, metrics and the ids of dead letters";
-        Some(Open { address: self.address(), may, closed_by: NETWORK })
+        Some(Exposure { address: self.address(), may, closed_by: NETWORK })
     }
     async fn stop(&self, deadline: Duration) -> Result<(), String> {
         self.shutdown(deadline).await.map_err(|error| error.to_string())
@@ -135,9 +135,9 @@ impl Running for grpc::GrpcServer {
         let tls = self.tls_address().map(|tls| format!(" and grpcs://{tls}")).unwrap_or_default();
         format!("grpc://{}{tls} and http://{}", self.address(), self.http_address())
     }
-    fn open_to_all(&self) -> Option<Open> {
+    fn exposure(&self) -> Option<Exposure> {
         let may = "send messages";
-        (!self.asks_for_token()).then(|| Open { address: self.address(), may, closed_by: TOKEN })
+        (!self.asks_for_token()).then(|| Exposure { address: self.address(), may, closed_by: TOKEN })
     }
     async fn stop(&self, deadline: Duration) -> Result<(), String> {
         cut_off(self.shutdown(deadline).await)
@@ -149,7 +149,7 @@ pub fn gateway(program: Program) -> ExitCode {
     gateway_with(program, std::env::args_os())
 }
 
-/// `api-gateway`, for a program that carries several; the first argument names the program.
+/// `api-gateway`, for a multi-call binary. The first argument is the program name.
 pub fn gateway_with(program: Program, arguments: impl Iterator<Item = OsString>) -> ExitCode {
     run(program, arguments, async |config: GatewayConfig| {
         gateway::start(config).await.map_err(|error| error.to_string())
@@ -161,7 +161,7 @@ pub fn ingest(program: Program) -> ExitCode {
     ingest_with(program, std::env::args_os())
 }
 
-/// `ingest`, for a program that carries several; the first argument names the program.
+/// `ingest`, for a multi-call binary. The first argument is the program name.
 pub fn ingest_with(program: Program, arguments: impl Iterator<Item = OsString>) -> ExitCode {
     run(program, arguments, async |config: IngestConfig| {
         ingest::start(config).await.map_err(|error| error.to_string())
@@ -173,7 +173,7 @@ pub fn processor(program: Program) -> ExitCode {
     processor_with(program, std::env::args_os())
 }
 
-/// `processor`, for a program that carries several; the first argument names the program.
+/// `processor`, for a multi-call binary. The first argument is the program name.
 pub fn processor_with(program: Program, arguments: impl Iterator<Item = OsString>) -> ExitCode {
     run(program, arguments, async |config: ProcessorConfig| {
         processor::start(config).await.map_err(|error| error.to_string())
@@ -204,8 +204,8 @@ fn run<C: Part, R: Running>(
         Ok(arguments) => arguments,
         Err(error) => error.exit(),
     };
-    // One thread needs no work stealing, and tasks that are ready together run one after another, which is
-    // what lets their frames share a write.
+    // A single thread needs no work stealing. Tasks that are ready together run one after another, which lets their
+    // frames share one write.
     let runtime = if arguments.threads == 1 {
         tokio::runtime::Builder::new_current_thread().enable_all().build()
     } else {
@@ -219,7 +219,7 @@ fn run<C: Part, R: Running>(
         Err(error) => return fail(program, &error.to_string()),
     };
     let code = runtime.block_on(serve(program, &arguments, start));
-    // What a second signal cut short is not waited for.
+    // Do not wait for tasks that a second signal interrupted.
     runtime.shutdown_background();
     code
 }
@@ -255,8 +255,8 @@ async fn serve<C: Part, R: Running>(
         Ok(running) => running,
         Err(error) => return fail(program, &error),
     };
-    if let Some(open) = running.open_to_all() {
-        open.tell();
+    if let Some(exposure) = running.exposure() {
+        exposure.log();
     }
     announce(program, &running.listens());
     tracing::info!(service = program.name, address = running.listens(), "ready");
@@ -276,9 +276,9 @@ async fn serve<C: Part, R: Running>(
             return cut_short(program);
         }
     };
-    // Traces get what is left of the deadline: nobody waits longer because a collector is away.
+    // Trace export gets only the rest of the deadline, so an unreachable collector cannot prolong shutdown.
     let left = until.saturating_duration_since(Instant::now()).min(MAX_EXPORT);
-    // The exporter's connection lives on this thread, which must not stand still while it sends the rest.
+    // The exporter's connection runs on this thread, so the blocking flush must run on another.
     tokio::select! {
         exported = tokio::task::spawn_blocking(move || guard.shutdown(left)) => {
             if let Err(error) = exported {

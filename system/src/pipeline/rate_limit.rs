@@ -1,12 +1,12 @@
 //! Token buckets: one for all requests, one per client.
 //!
-//! The limit of all is shared fairly. As long as several clients are there, each may use its part of the rate whatever
-//! the others do; what others leave over is for any client that wants more. For that, part of the common bucket is kept back for
-//! clients that are within their share.
+//! Clients share the total rate fairly. Each active client may use its equal share whatever the others do, and any
+//! client may use capacity that others leave. To guarantee the shares, part of the total bucket is reserved for clients
+//! within their share.
 //!
-//! Plain state, the caller brings the time. Bound: [`MAX_CLIENTS`] buckets; when they are used up, full ones
-//! (clients that were idle long enough to have their whole burst back) are forgotten, and if none is full,
-//! newcomers share one bucket.
+//! The limiter has no clock; the caller passes the time. It keeps at most [`MAX_CLIENTS`] client buckets. At that limit
+//! it evicts full buckets (clients idle long enough to regain their whole burst). If none is full, new clients share
+//! one bucket.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -18,11 +18,11 @@ pub const MAX_CLIENTS: usize = 10_000;
 /// How many requests are let through; zero means without limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct RateLimitConfig {
-    /// Requests a second of all clients together.
+    /// Requests per second for all clients together.
     pub total_per_s: f64,
-    /// Requests a second of each client.
+    /// Requests per second for each client.
     pub client_per_s: f64,
-    /// How many seconds' worth may come at once.
+    /// Burst size, in seconds of the rate.
     pub burst_s: f64,
 }
 
@@ -38,34 +38,34 @@ impl Bucket {
     }
 }
 
-/// How long a client is counted among those that share the rate.
-const PRESENT: Duration = Duration::from_secs(1);
-/// This part of the common bucket is kept for those within their share.
-const KEPT_BACK: f64 = 0.5;
+/// Length of the periods in which active clients are counted.
+const ACTIVE_PERIOD: Duration = Duration::from_secs(1);
+/// The fraction of the total bucket that is reserved for clients within their share.
+const RESERVED_FRACTION: f64 = 0.5;
 
 /// What is known of one client.
 #[derive(Clone, Copy, Debug)]
 struct Client {
     /// Its own limit.
     limit: Bucket,
-    /// Its part of everybody's.
+    /// Its share of the total rate.
     share: Bucket,
-    /// In which period it was seen last.
+    /// The period of its last request.
     period: u64,
 }
 
-/// How many clients there are: those of this period and, while it is young, of the one before.
+/// Counts the active clients of the current period and of the previous one.
 #[derive(Clone, Copy, Debug)]
-struct Present {
+struct ActiveClients {
     begun: Instant,
     period: u64,
     now: u32,
     before: u32,
 }
 
-impl Present {
+impl ActiveClients {
     fn advance(&mut self, now: Instant) {
-        let periods = now.saturating_duration_since(self.begun).as_nanos() / PRESENT.as_nanos();
+        let periods = now.saturating_duration_since(self.begun).as_nanos() / ACTIVE_PERIOD.as_nanos();
         let periods = u32::try_from(periods).unwrap_or(u32::MAX);
         if periods > 0 {
             self.before = if periods == 1 { self.now } else { 0 };
@@ -83,19 +83,19 @@ pub struct RateLimiter {
     total: Bucket,
     clients: HashMap<IpAddr, Client>,
     newcomers: Client,
-    present: Present,
+    active: ActiveClients,
     swept: Instant,
 }
 
 impl RateLimiter {
-    /// Full buckets.
+    /// Starts with full buckets.
     pub fn new(config: RateLimitConfig, now: Instant) -> Self {
         Self {
             config,
             total: Bucket { tokens: size(config.total_per_s, config.burst_s), at: now },
             clients: HashMap::new(),
             newcomers: Client::new(config, now),
-            present: Present { begun: now, period: 1, now: 0, before: 0 },
+            active: ActiveClients { begun: now, period: 1, now: 0, before: 0 },
             swept: now,
         }
     }
@@ -105,28 +105,28 @@ impl RateLimiter {
         self.config.total_per_s > 0.0 || self.config.client_per_s > 0.0
     }
 
-    /// Takes one token of each bucket, or none.
+    /// Admits a request by taking a token from each bucket. A refused request takes none.
     ///
     /// # Errors
-    /// How long until there would be one.
+    /// How long until a token is available.
     pub fn admit(&mut self, client: IpAddr, now: Instant) -> Result<(), Duration> {
         let RateLimitConfig { total_per_s, client_per_s, burst_s } = self.config;
-        self.present.advance(now);
-        let mut present = self.present;
+        self.active.advance(now);
+        let mut active = self.active;
         let total = self.total;
         let client = self.client(client, now);
-        if client.period != present.period {
-            client.period = present.period;
-            present.now += 1;
+        if client.period != active.period {
+            client.period = active.period;
+            active.now += 1;
         }
         let outcome = (|| {
             if client_per_s > 0.0 {
                 check(&client.limit, client_per_s, burst_s, now)?;
             }
             if total_per_s > 0.0 {
-                let share = total_per_s / f64::from(present.now.max(present.before));
+                let share = total_per_s / f64::from(active.now.max(active.before));
                 let is_within = check(&client.share, share, burst_s, now).is_ok();
-                let kept_back = if is_within { 0.0 } else { size(total_per_s, burst_s) * KEPT_BACK };
+                let kept_back = if is_within { 0.0 } else { size(total_per_s, burst_s) * RESERVED_FRACTION };
                 check_above(&total, kept_back, total_per_s, burst_s, now)?;
                 // A client that uses spare capacity is not charged for it later.
                 if is_within {
@@ -138,7 +138,7 @@ impl RateLimiter {
             }
             Ok(())
         })();
-        self.present = present;
+        self.active = active;
         if outcome.is_ok() && total_per_s > 0.0 {
             take(&mut self.total, total_per_s, burst_s, now);
         }
@@ -146,7 +146,7 @@ impl RateLimiter {
     }
 
     fn client(&mut self, client: IpAddr, now: Instant) -> &mut Client {
-        let (config, period) = (self.config, self.present.period);
+        let (config, period) = (self.config, self.active.period);
         let known = self.clients.contains_key(&client);
         // A sweep reads the whole table, so at most one a second.
         if !known && self.clients.len() >= MAX_CLIENTS && now - self.swept >= Duration::from_secs(1) {
@@ -161,13 +161,13 @@ impl RateLimiter {
 }
 
 impl Client {
-    /// One that comes with its whole burst.
+    /// A client with full buckets.
     fn new(config: RateLimitConfig, now: Instant) -> Self {
         let full = |rate| Bucket { tokens: size(rate, config.burst_s), at: now };
         Self { limit: full(config.client_per_s), share: full(config.total_per_s), period: 0 }
     }
 
-    /// Whether nothing is lost by forgetting it.
+    /// Whether the client can be evicted without changing its limits.
     fn is_idle(&self, config: RateLimitConfig, period: u64, now: Instant) -> bool {
         let full = size(config.client_per_s, config.burst_s);
         let has_all = self.limit.level(config.client_per_s, full, now) >= full;
@@ -184,7 +184,7 @@ fn check(bucket: &Bucket, rate: f64, burst_s: f64, now: Instant) -> Result<(), D
     check_above(bucket, 0.0, rate, burst_s, now)
 }
 
-/// Whether there is a token besides those that are kept back.
+/// Checks that a token is available above the reserve of `kept_back` tokens.
 fn check_above(
     bucket: &Bucket,
     kept_back: f64,
@@ -240,7 +240,7 @@ mod tests {
             }
         }
         assert!(modest >= 27, "{modest} of 30 requests");
-        // All that came in seven seconds, but for what is kept back at the end.
+        // The burst plus seven seconds of the rate, less the reserve at the end.
         assert!(greedy + modest >= 740, "what others leave is used: {greedy}");
         let now = start + Duration::from_secs(60);
         let alone = (0..200).filter(|_| limiter.admit(client(1), now).is_ok()).count();

@@ -1,7 +1,7 @@
-//! The spans that a service exports: one for each request it answers, one for each message it works off.
+//! The spans that a service exports: one per request and one per processed message.
 //!
-//! They follow OpenTelemetry's conventions for HTTP, RPC and messaging, and tell ids and outcomes, never contents. Where no traces are exported they are nothing and cost a look at
-//! a flag.
+//! They follow OpenTelemetry's conventions for HTTP, RPC and messaging. They record ids and outcomes, never message
+//! contents. Without a trace exporter, a span costs one flag check.
 
 use http::{Method, StatusCode};
 use opentelemetry::trace::{SpanContext, SpanId, TraceContextExt as _, TraceFlags, TraceId};
@@ -23,11 +23,11 @@ const SERVICE: &str = "diplom.v1.IngestService";
 #[derive(Debug)]
 pub(crate) struct TraceSpan {
     span: Span,
-    /// Somebody waits for an answer that was not given yet.
+    /// Whether a response is outstanding. Dropping the span then records `client_gone`.
     is_awaited: bool,
 }
 
-/// Where messages wait that are worked off, as the conventions for messaging name it.
+/// The queue that messages come from, in the terms of the messaging conventions.
 #[derive(Clone, Debug)]
 pub(crate) struct Source {
     /// `nats`, `kafka` …
@@ -37,7 +37,7 @@ pub(crate) struct Source {
 }
 
 impl TraceSpan {
-    /// Of an HTTP request. The context then names it as the parent of whatever comes next.
+    /// Starts the span of an HTTP request and makes it the parent in `context`.
     pub(crate) fn of_request(
         service: &'static str,
         method: &Method,
@@ -63,7 +63,7 @@ impl TraceSpan {
         Self::begin(span, context)
     }
 
-    /// Of a call of `IngestService`.
+    /// Starts the span of an `IngestService` call and makes it the parent in `context`.
     pub(crate) fn of_call(method: &'static str, context: &mut RequestContext) -> Self {
         if !is_exported() {
             return Self::none();
@@ -98,7 +98,7 @@ impl TraceSpan {
         Self { span, is_awaited: true }
     }
 
-    /// Of the work on a message that waited in a queue, under the request that put it there.
+    /// Starts the span for processing a message, as a child of the request that enqueued it.
     pub(crate) fn of_message(source: &Source, message: &Message) -> Self {
         if !is_exported() {
             return Self::none();
@@ -130,7 +130,7 @@ impl TraceSpan {
         Self { span: Span::none(), is_awaited: false }
     }
 
-    /// Ends it with the answer. A client's mistake is no error of the service.
+    /// Ends the span with an HTTP status. Only a 5xx marks it as an error.
     pub(crate) fn answered(mut self, status: StatusCode) {
         self.is_awaited = false;
         self.span.record("http.response.status_code", i64::from(status.as_u16()));
@@ -139,7 +139,7 @@ impl TraceSpan {
         }
     }
 
-    /// The same of a call.
+    /// Ends the span with a gRPC code. Only server-side failures mark it as an error.
     pub(crate) fn returned(mut self, code: Code) {
         self.is_awaited = false;
         self.span.record("rpc.grpc.status_code", i64::from(i32::from(code)));

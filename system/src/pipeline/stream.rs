@@ -1,12 +1,12 @@
-//! One persistent connection between two services that carries many requests at once.
+//! A persistent connection between two services that multiplexes many requests.
 //!
-//! It begins as an HTTP/1.1 upgrade on the service's own port ([`PATH`], [`PROTOCOL`]); a service that does not
-//! know it answers otherwise and is spoken to in plain HTTP. Requests and answers are frames with an id, so
-//! answers may come in any order and one failed message fails alone. Frames that are ready at the same time
-//! leave in one write: no timer, no added wait.
+//! It begins as an HTTP/1.1 upgrade on the service's own port ([`PATH`], [`PROTOCOL`]). If the service declines the
+//! upgrade, the client falls back to plain HTTP. Requests and responses are frames with an id, so responses may arrive
+//! in any order and each message fails on its own. Frames that are ready at the same time go out in one write, without
+//! a timer or added delay.
 //!
-//! Before a service stops it sends a farewell: the client opens no request after it, and what was sent before
-//! is still answered.
+//! Before a service stops, it sends a farewell frame, like HTTP/2's GOAWAY. The client then starts no new request, and
+//! the service still answers those already sent.
 
 pub(crate) mod frame;
 pub(crate) mod lane;
@@ -14,9 +14,9 @@ pub(crate) mod outbox;
 pub(crate) mod pending;
 pub(crate) mod server;
 
-/// Where a stream begins.
+/// The path of the upgrade request.
 pub(crate) const PATH: &str = "/internal/v1/stream";
 /// What the `Upgrade` header says.
 pub(crate) const PROTOCOL: &str = "queuebench-stream/1";
-/// Read and write buffers beyond this size are given back once they are empty.
+/// Read and write buffers larger than this shrink once they are empty.
 const KEEP_BUFFER_BYTES: usize = 1 << 20;

@@ -1,9 +1,9 @@
-//! The next service, as a caller sees it: one or several addresses, a stream to each where it can take one,
-//! plain HTTP where it cannot, and a circuit breaker in front of each.
+//! The client for an upstream service with one or more addresses. Each address has a circuit breaker, and uses a stream
+//! if it supports one and plain HTTP otherwise.
 //!
-//! A call tries each address at most once and only moves on when nothing was sent. Every wait is within the
-//! call's deadline; connections in the making are shared by the calls that need them. The addresses may change at
-//! any time (`site.rs`); a call keeps to those that it began with.
+//! A call tries each address at most once, and moves to the next only if nothing was sent. Every wait ends by the
+//! call's deadline. Concurrent calls share a connection attempt. The addresses may change at any time (`site.rs`); a
+//! call keeps those that it started with.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
@@ -61,7 +61,7 @@ impl CallError {
         matches!(self, Self::BreakerOpen(_) | Self::Unreachable(_) | Self::Busy)
     }
 
-    /// When trying again makes sense.
+    /// How long to wait before a retry.
     pub(crate) fn retry_after(&self) -> Duration {
         match self {
             Self::BreakerOpen(wait) => *wait,
@@ -88,28 +88,28 @@ pub(crate) struct Posted {
     pub(crate) body: Bytes,
 }
 
-/// What came back, and which way.
+/// A response, by the transport that carried it.
 #[derive(Debug)]
 pub(crate) enum Answered {
     OverStream(Posted),
     Plain(Response<Bytes>),
 }
 
-/// How a plain request begins.
+/// The method, path and headers of a plain HTTP request.
 pub(crate) type Head = (Method, PathAndQuery, HeaderMap);
 
-/// A request's share of what may be in work.
-pub(crate) type Held = Arc<Permit>;
+/// A request's admission permit, shared with the call that may outlive it.
+pub(crate) type SharedPermit = Arc<Permit>;
 
-/// The next service.
+/// The client for one upstream service.
 #[derive(Debug)]
 pub(crate) struct Upstream {
     service: &'static str,
     sites: Vec<Arc<Site>>,
-    /// Those of all sites.
+    /// The addresses of all sites.
     targets: ArcSwap<Vec<Arc<Target>>>,
     next: AtomicUsize,
-    has_met: AtomicBool,
+    has_responded: AtomicBool,
     plain: PlainClient,
     config: UpstreamConfig,
     tasks: TaskTracker,
@@ -128,7 +128,7 @@ impl Upstream {
             targets: ArcSwap::from_pointee(sites.iter().flat_map(|site| site.targets()).collect()),
             sites,
             next: AtomicUsize::new(0),
-            has_met: AtomicBool::new(false),
+            has_responded: AtomicBool::new(false),
             plain: PlainClient::new(config),
             config: config.clone(),
             tasks,
@@ -141,8 +141,8 @@ impl Upstream {
         upstream
     }
 
-    /// An open stream, if there is one and its breaker lets a call through: the way without any wait. An
-    /// address whose turn it is and that has none is connected in the background meanwhile.
+    /// The fast path: returns an open stream whose breaker admits a call, without waiting. Addresses that it skips for
+    /// lack of a stream are connected in the background.
     pub(crate) fn lane(&self) -> Option<(Arc<Lane>, Arc<Target>)> {
         let targets = self.targets.load();
         let found = self.rotation(&targets).find_map(|target| match target.open_lane() {
@@ -156,7 +156,7 @@ impl Upstream {
             }
         });
         if found.is_none() {
-            // The call takes its turn where it goes instead; with two turns a call one of two addresses gets nothing.
+            // The slow path advances the rotation too. Two steps per call would starve one of two addresses.
             self.next.fetch_sub(1, Ordering::Relaxed);
         }
         found
@@ -170,7 +170,7 @@ impl Upstream {
         self.tasks.spawn(async move {
             let watched = target.watch();
             match target.link(until).await {
-                // Whoever answered was heard already.
+                // `connect` has already reported a response to the breaker.
                 Ok(_) => {}
                 Err(error) => watched.record(Some(&error)),
             }
@@ -182,14 +182,14 @@ impl Upstream {
         Instant::now() + self.config.timeout()
     }
 
-    /// Posts `body` over a stream, or to `path` in plain HTTP. What was taken for it (`held`) is given back when it is
-    /// off our hands, even if the caller went away before.
+    /// Posts `body` over a stream, or to `path` in plain HTTP. On a stream, `permit` is held until the call ends, even
+    /// if the caller cancels earlier.
     pub(crate) async fn post(
         &self,
         path: &'static str,
         context: &RequestContext,
         body: Bytes,
-        held: Held,
+        permit: SharedPermit,
         deadline: Instant,
     ) -> Result<Posted, CallError> {
         let head = || {
@@ -197,7 +197,7 @@ impl Upstream {
             context.write(&mut headers);
             (Method::POST, PathAndQuery::from_static(path), headers)
         };
-        let answer = match self.send(Some(context), head, body, held, deadline).await? {
+        let answer = match self.send(Some(context), head, body, permit, deadline).await? {
             Answered::OverStream(posted) => return Ok(posted),
             Answered::Plain(answer) => answer,
         };
@@ -209,25 +209,25 @@ impl Upstream {
         Ok(Posted { status: answer.status().as_u16(), retry_after_s, body: answer.into_body() })
     }
 
-    /// Sends `body` over a stream, if it can go without a head and so comes with a context, and else as the plain
-    /// request that `head` begins.
+    /// Sends `body` over a stream if `streamed` has a context and the service supports streams. Otherwise it sends a
+    /// plain HTTP request with the head from `head`.
     pub(crate) async fn send(
         &self,
         streamed: Option<&RequestContext>,
         head: impl Fn() -> Head,
         body: Bytes,
-        held: Held,
+        permit: SharedPermit,
         deadline: Instant,
     ) -> Result<Answered, CallError> {
         if let Some(context) = streamed
             && let Some((lane, target)) = self.lane()
         {
-            return over(&lane, target, context, body, held, deadline).await;
+            return over(&lane, target, context, body, permit, deadline).await;
         }
         let (targets, mut last) = (self.targets.load_full(), CallError::InvalidUrl);
         for target in self.rotation(&targets) {
-            let (body, held) = (body.clone(), Arc::clone(&held));
-            match self.send_to(target, streamed, &head, body, held, deadline).await {
+            let (body, permit) = (body.clone(), Arc::clone(&permit));
+            match self.send_to(target, streamed, &head, body, permit, deadline).await {
                 Err(error) if error.is_unsent() => last = error,
                 outcome => return outcome,
             }
@@ -241,7 +241,7 @@ impl Upstream {
         streamed: Option<&RequestContext>,
         head: impl Fn() -> Head,
         body: Bytes,
-        held: Held,
+        permit: SharedPermit,
         deadline: Instant,
     ) -> Result<Answered, CallError> {
         let watched = target.watch();
@@ -254,7 +254,7 @@ impl Upstream {
         };
         if let Ok(Some((Transport::Stream(lane), context))) = linked {
             watched.hand_over();
-            return over(&lane, Arc::clone(target), context, body, held, deadline).await;
+            return over(&lane, Arc::clone(target), context, body, permit, deadline).await;
         }
         let request = linked.and_then(|_| {
             let (method, path, headers) = head();
@@ -279,9 +279,9 @@ impl Upstream {
         join_all(targets.iter().map(|target| self.probe(target, path, deadline))).await
     }
 
-    /// Whether one of the addresses has ever answered, whatever it said; if none has, why.
-    pub(crate) async fn met(&self, limit: Duration) -> Result<(), String> {
-        if self.has_met.load(Ordering::Relaxed) {
+    /// Succeeds if any address has ever responded to a health probe, with any status. Otherwise returns the last error.
+    pub(crate) async fn has_ever_responded(&self, limit: Duration) -> Result<(), String> {
+        if self.has_responded.load(Ordering::Relaxed) {
             return Ok(());
         }
         let (targets, deadline) = (self.targets.load_full(), Instant::now() + limit);
@@ -291,7 +291,7 @@ impl Upstream {
         while let Some(answer) = answers.next().await {
             match answer {
                 Ok(_) => {
-                    self.has_met.store(true, Ordering::Relaxed);
+                    self.has_responded.store(true, Ordering::Relaxed);
                     return Ok(());
                 }
                 Err(error) => reason = format!("{}: {error}", self.service),
@@ -300,7 +300,7 @@ impl Upstream {
         Err(reason)
     }
 
-    /// Whether one of the addresses is ready for work; if none is, why.
+    /// Succeeds if any address is ready. Otherwise returns the last reason.
     pub(crate) async fn ready(&self, limit: Duration) -> Result<(), String> {
         let (targets, deadline) = (self.targets.load_full(), Instant::now() + limit);
         let mut answers: FuturesUnordered<_> =
@@ -316,7 +316,7 @@ impl Upstream {
         Err(reason)
     }
 
-    /// Independent of the breaker, so that it sees the service as it is.
+    /// Sends a `GET` that bypasses the breaker, so that it shows the service's actual state.
     async fn probe(
         &self,
         target: &Target,
@@ -334,11 +334,11 @@ impl Upstream {
         beginning_at(self.next.fetch_add(1, Ordering::Relaxed), targets)
     }
 
-    /// Ends the streams: those that wait for answers get them, until `deadline`.
+    /// Closes the streams. Pending calls have until `deadline` to get their responses.
     pub(crate) async fn close(&self, deadline: Instant) {
         self.stop.cancel();
         self.tasks.close();
-        // What is left ends with the runtime; every call on it has its own time limit.
+        // Remaining tasks end with the runtime, and each of their calls has its own timeout.
         let _ = tokio::time::timeout_at(deadline, self.tasks.wait()).await;
     }
 }
@@ -347,7 +347,7 @@ fn beginning_at(start: usize, targets: &[Arc<Target>]) -> impl Iterator<Item = &
     (0..targets.len()).map(move |offset| &targets[start.wrapping_add(offset) % targets.len()])
 }
 
-/// Keeps the addresses up to date as long as there is somebody to use them.
+/// Resolves the hosts periodically until the upstream is dropped.
 async fn look_up(upstream: Weak<Upstream>, every: Duration) {
     let mut ticks = tokio::time::interval(every);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -362,19 +362,19 @@ async fn look_up(upstream: Weak<Upstream>, every: Duration) {
     }
 }
 
-/// Carries a body over a stream. The breaker hears how that ended, and what is held is kept until then, whether or not
-/// the caller still waits.
+/// Sends a body over a stream. Reports the outcome to the breaker and holds `permit` until then, even if the caller
+/// cancels.
 async fn over(
     lane: &Lane,
     target: Arc<Target>,
     context: &RequestContext,
     body: Bytes,
-    held: Held,
+    permit: SharedPermit,
     deadline: Instant,
 ) -> Result<Answered, CallError> {
     let ended = move |answer: &Result<AnswerFrame, LaneError>| {
         target.record(answer.as_ref().err().map(|error| CallError::from(*error)).as_ref());
-        drop(held);
+        drop(permit);
     };
     let answer = tokio::time::timeout_at(deadline, lane::call(lane, context, body, ended)).await;
     let AnswerFrame { status, retry_after_s, body, .. } = answer.unwrap_or(Err(LaneError::TimedOut))?;

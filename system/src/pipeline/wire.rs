@@ -1,10 +1,8 @@
-//! The JSON that travels: what clients post to the ingest service and what goes on to the processor, to NATS
-//! and to Kafka.
+//! The JSON formats: what clients post to the ingest service, and the messages sent to the processor, NATS and Kafka.
 //!
-//! Reading is as lenient as existing clients expect: field names in any case, unknown fields and bytes after
-//! the first value ignored, `null` for "nothing", U+FFFD for half of a surrogate pair. Memory is bounded by the
-//! size of the body; nothing is recursive, since unknown values are skipped by serde_json under its own depth
-//! limit.
+//! Parsing is as lenient as existing clients expect. Field names match in any case, unknown fields and bytes after the
+//! first value are ignored, `null` means absent, and a lone surrogate becomes U+FFFD. The size of the body bounds
+//! memory. Nothing is recursive, since serde_json skips unknown values under its own depth limit.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -17,12 +15,12 @@ use serde_json::value::RawValue;
 
 mod surrogates;
 
-use surrogates::mended;
+use surrogates::replace_lone_surrogates;
 
-/// Free labels, sorted by name; of two equal names the later one counts.
+/// Free-form labels, sorted by name. If a name repeats, the last value wins.
 pub type Metadata<'a> = BTreeMap<Cow<'a, str>, Cow<'a, str>>;
 
-/// A body that is not what it should be; the reason is for logs and never quotes the content.
+/// A malformed body. The error is for logs and never quotes the content.
 #[derive(Debug, thiserror::Error)]
 #[error("body is not a valid {what}: line {line}, column {column}")]
 pub struct WireError {
@@ -50,8 +48,8 @@ impl<'a> IngestRequest<'a> {
     pub fn parse(body: &'a [u8]) -> Result<Self, WireError> {
         const WHAT: &str = "ingest request";
         first_value(WHAT, body).or_else(|error| {
-            let mended = mended(body).ok_or(error)?;
-            first_value(WHAT, mended.as_bytes()).map(IngestRequest::into_owned)
+            let repaired = replace_lone_surrogates(body).ok_or(error)?;
+            first_value(WHAT, repaired.as_bytes()).map(IngestRequest::into_owned)
         })
     }
 
@@ -68,7 +66,7 @@ impl<'a> IngestRequest<'a> {
 /// One message between the services and in a broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DataMessage {
-    /// A random UUID when the pipeline made it; anything, even nothing, when a client did.
+    /// A random UUID if the pipeline created the message. A client's own id can be any text, even empty.
     pub id: String,
     /// Unix seconds.
     pub timestamp: i64,
@@ -87,7 +85,8 @@ impl DataMessage {
     /// When it is neither an object of the right types nor `null`, or the payload is not standard base64.
     pub fn parse(body: &[u8]) -> Result<Self, WireError> {
         const WHAT: &str = "data message";
-        first_value(WHAT, body).or_else(|error| first_value(WHAT, mended(body).ok_or(error)?.as_bytes()))
+        first_value(WHAT, body)
+            .or_else(|error| first_value(WHAT, replace_lone_surrogates(body).ok_or(error)?.as_bytes()))
     }
 
     /// Appends the wire form.
@@ -176,7 +175,7 @@ fn first_value<'a, T: Deserialize<'a> + Default>(what: &'static str, body: &'a [
     })
 }
 
-/// Which known field a name means, in any case.
+/// Finds the known field that matches `name`, ignoring case.
 fn known<'n>(name: &str, names: &[&'n str]) -> Option<&'n str> {
     names.iter().find(|known| known.eq_ignore_ascii_case(name)).copied()
 }

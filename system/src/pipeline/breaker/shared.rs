@@ -1,5 +1,5 @@
-//! A breaker that many calls share. It costs them a look at a flag while all is well, and the log tells when it opens
-//! and closes, and why.
+//! A circuit breaker shared by concurrent calls. While calls succeed, each one only reads an atomic flag. The breaker
+//! logs when it opens and closes, and why.
 
 use std::fmt::Display;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,23 +11,23 @@ use tokio::time::Instant;
 use super::{Breaker, BreakerConfig};
 use queuebench_service::telemetry::metrics::Counter;
 
-/// A caller that gives up sooner may only have been in a hurry: that is no failure.
-const HURRY: Duration = Duration::from_secs(1);
+/// A call that its caller cancels sooner than this does not count as a failure.
+const MIN_WAIT_FOR_FAILURE: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct SharedBreaker {
-    /// What it guards, for the log.
+    /// The upstream's name in the log.
     name: String,
     state: Mutex<State>,
-    /// Whether the breaker has anything to say; spares the lock while all is well.
-    troubled: AtomicBool,
+    /// Whether a call failed since the last success. While false, calls skip the lock.
+    has_failures: AtomicBool,
     opened: Counter,
 }
 
 #[derive(Debug)]
 struct State {
     breaker: Breaker,
-    /// Since when it has not been closed.
+    /// When the breaker opened; `None` while it is closed.
     since: Option<Instant>,
 }
 
@@ -36,7 +36,7 @@ impl SharedBreaker {
     pub(crate) fn new(name: String, config: BreakerConfig, timeout: Duration, opened: Counter) -> Self {
         let breaker = Breaker::new(config).with_probe_limit(timeout);
         let state = Mutex::new(State { breaker, since: None });
-        Self { name, state, troubled: AtomicBool::new(false), opened }
+        Self { name, state, has_failures: AtomicBool::new(false), opened }
     }
 
     /// Whether a call may go out now.
@@ -44,15 +44,15 @@ impl SharedBreaker {
     /// # Errors
     /// How long to wait before trying again.
     pub(crate) fn admit(&self) -> Result<(), Duration> {
-        if !self.troubled.load(Ordering::Relaxed) {
+        if !self.has_failures.load(Ordering::Relaxed) {
             return Ok(());
         }
         self.state.lock().breaker.admit(Instant::now().into_std())
     }
 
-    /// A call was answered.
+    /// Records a call that got a response.
     pub(crate) fn answered(&self) {
-        if !self.troubled.load(Ordering::Relaxed) || !self.troubled.swap(false, Ordering::Relaxed) {
+        if !self.has_failures.load(Ordering::Relaxed) || !self.has_failures.swap(false, Ordering::Relaxed) {
             return;
         }
         let mut state = self.state.lock();
@@ -64,14 +64,14 @@ impl SharedBreaker {
         }
     }
 
-    /// A call was not.
+    /// Records a call that got no response.
     pub(crate) fn failed(&self, reason: &dyn Display) {
         let mut state = self.state.lock();
         let before = state.breaker.times_opened();
         state.breaker.failed(Instant::now().into_std());
         self.opened.add(state.breaker.times_opened() - before);
-        self.troubled.store(true, Ordering::Relaxed);
-        // A probe that failed changes nothing that is worth another line.
+        self.has_failures.store(true, Ordering::Relaxed);
+        // Log only the first opening, not every failed probe.
         let opens = !state.breaker.is_closed() && state.since.is_none();
         if opens {
             state.since = Some(Instant::now());
@@ -86,11 +86,11 @@ impl SharedBreaker {
         }
     }
 
-    /// The caller went away after `waited`, before there was an answer.
+    /// Records a call that its caller cancelled after `waited`, before the response.
     pub(crate) fn abandoned(&self, waited: Duration) {
-        if waited >= HURRY {
+        if waited >= MIN_WAIT_FOR_FAILURE {
             self.failed(&"callers gave up waiting");
-        } else if self.troubled.load(Ordering::Relaxed) {
+        } else if self.has_failures.load(Ordering::Relaxed) {
             self.state.lock().breaker.abandoned(Instant::now().into_std());
         }
     }

@@ -1,7 +1,7 @@
 //! The environment as a value, so that tests need not change the process's own.
 //!
-//! Existing deployments rely on it that what is no number where one belongs changes nothing. So it still does, with a
-//! warning that says what holds instead; and so does a variable that nobody reads but that is nearly called like one.
+//! Existing deployments rely on a non-numeric value of a numeric variable being ignored. Such a value causes a warning
+//! that names the value used instead. An unknown variable whose name is close to a known one causes a warning too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -13,13 +13,13 @@ use parking_lot::Mutex;
 
 use super::ConfigError;
 
-/// What a port may be.
+/// Valid ports, for error messages.
 const PORT: &str = "a port from 0 to 65535";
-/// What another number may be that no rule of its own bounds.
+/// Valid values of a number without a range of its own, for error messages.
 const NUMBER: &str = "a smaller number, and none below 0";
-/// What a limit may be.
+/// Valid rate limits, for error messages.
 pub(super) const LIMIT: &str = "a number from 0 (no limit) to 1e9";
-/// What the programs read besides their settings.
+/// Variables that the programs read outside their settings.
 const OTHERS: [&str; 4] = ["SERVICE_THREADS", "SHUTDOWN_DEADLINE_S", "RUST_LOG", "LOG_FORMAT"];
 
 /// Variables by name.
@@ -29,23 +29,23 @@ pub struct Env {
     notes: Arc<Mutex<Notes>>,
 }
 
-/// What happened to the variables.
+/// Which variables were read, and warnings about ignored values.
 #[derive(Debug, Default)]
 struct Notes {
-    /// Names that somebody has asked for.
+    /// Names that were looked up.
     asked: BTreeSet<&'static str>,
     ignored: Vec<String>,
 }
 
 impl Env {
-    /// What this process was given; variables that are not UTF-8 are left out.
+    /// The environment of this process, without variables that are not UTF-8.
     pub fn of_process() -> Self {
         let variables =
             std::env::vars_os().filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?)));
         Self { variables: variables.collect(), ..Self::default() }
     }
 
-    /// Exactly these.
+    /// An environment with exactly these variables.
     pub fn of(variables: &[(&str, &str)]) -> Self {
         let owned = variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         Self { variables: owned.collect(), ..Self::default() }
@@ -57,18 +57,18 @@ impl Env {
         self.variables.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
-    /// Says what holds instead of a value that means nothing.
+    /// Records a warning that `value` is ignored and `holds` is used instead.
     fn ignore(&self, name: &str, value: &str, wanted: &str, holds: &dyn Display) {
         let complaint = format!("{name} is `{value}`, which is not {wanted}: {holds} holds");
         self.notes.lock().ignored.push(complaint);
     }
 
-    /// What was ignored, and what nobody read though it is nearly called like one of the names that `all` was asked for.
+    /// Warnings about ignored values, and about variables that look like misspellings of a name looked up in `all`.
     pub(super) fn complaints(&self, all: &Self) -> Vec<String> {
         let known: Vec<_> = all.notes.lock().asked.iter().copied().chain(OTHERS).collect();
         let mistyped = self.variables.keys().filter(|name| !known.contains(&name.as_str()));
         let mistyped = mistyped.filter_map(|name| {
-            let meant = known.iter().find(|known| is_nearly(name, known))?;
+            let meant = known.iter().find(|known| is_misspelling_of(name, known))?;
             Some(format!("{name} is set, and nobody reads it: {meant} is what is known here"))
         });
         self.notes.lock().ignored.iter().cloned().chain(mistyped).collect()
@@ -122,7 +122,7 @@ impl Env {
         Ok(())
     }
 
-    /// Whatever is no integer is ignored, and `holds` goes on; one out of range is refused.
+    /// Parses an integer. Ignores a non-integer, so that `holds` stays in effect. An integer out of range is an error.
     fn integer<T: FromStr>(
         &self,
         name: &'static str,
@@ -143,7 +143,7 @@ impl Env {
         }
     }
 
-    /// A mistyped limit must not mean that there is none.
+    /// Parses a rate limit. A malformed one is an error, because ignoring it could switch the limit off.
     pub(super) fn limit(&self, name: &'static str, into: &mut f64) -> Result<(), ConfigError> {
         let Some(value) = self.get(name) else { return Ok(()) };
         *into =
@@ -161,14 +161,14 @@ impl Env {
     }
 }
 
-/// Whether two names differ in a letter or two: added, left out, exchanged, or in their case.
-fn is_nearly(name: &str, known: &str) -> bool {
+/// Whether `name` differs from `known` only in case or by at most two edits (one for short names).
+fn is_misspelling_of(name: &str, known: &str) -> bool {
     let most = if known.len() < 10 { 1 } else { 2 };
     name.eq_ignore_ascii_case(known)
         || (name.len().abs_diff(known.len()) <= most && distance(name.as_bytes(), known.as_bytes()) <= most)
 }
 
-/// How many letters must be changed (Levenshtein).
+/// Levenshtein distance.
 fn distance(a: &[u8], b: &[u8]) -> usize {
     let mut row: Vec<usize> = (0..=b.len()).collect();
     for (i, a) in a.iter().enumerate() {

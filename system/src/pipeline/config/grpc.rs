@@ -16,8 +16,8 @@ use crate::rate_limit::RateLimitConfig;
 pub struct GrpcConfig {
     /// Where it listens.
     pub address: SocketAddr,
-    /// Where its metrics, health and readiness are served over HTTP. The bounds on connections, on work and on the time
-    /// for a body, here a message, hold for gRPC too.
+    /// The HTTP listener for metrics, health and readiness. Its limits on connections and requests in flight also apply
+    /// to gRPC, and its body timeout applies to each gRPC message.
     pub http: ServerConfig,
     /// Where messages go.
     pub processor: UpstreamConfig,
@@ -25,17 +25,17 @@ pub struct GrpcConfig {
     pub validate: bool,
     /// Streams that one connection may have open at once. Each keeps a buffer of its largest message until it ends.
     pub max_concurrent_streams: u32,
-    /// Messages a second of all clients together; 0 means without limit.
+    /// Messages per second for all clients together; 0 means no limit.
     pub rate_limit_total_per_s: f64,
-    /// Messages a second of each client address; 0 means without limit.
+    /// Messages per second for each client address; 0 means no limit.
     pub rate_limit_client_per_s: f64,
-    /// How many seconds' worth of messages may come at once.
+    /// Burst size, in seconds of the rate.
     pub rate_limit_burst_s: f64,
-    /// Proxies whose `X-Forwarded-For` says which client a call is of; else it is the connection's peer.
+    /// Proxies whose `X-Forwarded-For` identifies the client. For any other peer, the peer is the client.
     pub trusted_proxies: TrustedProxies,
     /// If set, calls other than those of the health service must carry `authorization: Bearer <token>`.
     pub bearer_token: Option<String>,
-    /// A file with such tokens, one a line, which may change while the program runs.
+    /// A file of bearer tokens, one per line. The server reloads it when it changes.
     pub bearer_token_file: Option<PathBuf>,
     /// If set, a second listener speaks TLS.
     pub tls: Option<TlsConfig>,

@@ -1,4 +1,4 @@
-//! Whom the front doors let in: the gateway's and the gRPC server's settings are named alike and read here.
+//! Authentication and rate-limit settings, which the gateway and the gRPC server share.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -12,10 +12,10 @@ use super::{ConfigError, Env, env};
 use crate::guard::read_tokens;
 use crate::rate_limit::RateLimitConfig;
 
-/// Proxies that one request may have come through.
+/// Most `X-Forwarded-For` entries that are examined.
 const MAX_PROXIES: usize = 32;
 
-/// What a front door asks of its clients.
+/// Tokens, rate limits and trusted proxies of one public service.
 #[derive(Clone, Debug)]
 pub(crate) struct GuardConfig {
     pub(crate) bearer_token: Option<String>,
@@ -25,8 +25,7 @@ pub(crate) struct GuardConfig {
 }
 
 impl GuardConfig {
-    /// Lets the environment override a front door's settings. Of the rates, that of all comes first, then that of
-    /// each client, then the burst.
+    /// Applies overrides from environment variables. `rates` holds the total rate, the per-client rate and the burst.
     pub(super) fn apply(
         env: &Env,
         rates: [&mut f64; 3],
@@ -63,12 +62,12 @@ impl GuardConfig {
     }
 }
 
-/// Whose word on where a request came from (`X-Forwarded-For`) is believed. Nobody's by default.
+/// Proxies whose `X-Forwarded-For` header is trusted. None by default.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(try_from = "String")]
 pub struct TrustedProxies(Vec<IpNet>);
 
-/// This is neither an address nor a network.
+/// An entry of the list is neither an IP address nor a network.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("`{0}` is neither an address nor a network such as 10.0.0.0/8")]
 pub struct ProxyError(String);
@@ -97,10 +96,10 @@ impl TryFrom<String> for TrustedProxies {
 }
 
 impl TrustedProxies {
-    /// Who sent a request that came from `peer`.
+    /// The client address of a request that arrived from `peer`.
     ///
-    /// Each proxy adds at the right end whom it had the request from. So that end is read first, and only as long as
-    /// the proxy that says it is trusted: what stands further to the left may be the client's own invention.
+    /// Each proxy appends the address of its own peer. This reads the entries from right to left and stops at the first
+    /// untrusted address, because the client may have forged the entries further left.
     pub(crate) fn client(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
         let mut client = peer.to_canonical();
         if self.0.is_empty() {
@@ -119,7 +118,7 @@ impl TrustedProxies {
     }
 }
 
-/// An address, with a port and in brackets where a proxy writes it so.
+/// Parses an IP address, with or without a port and brackets.
 fn address(entry: &[u8]) -> Option<IpAddr> {
     let text = std::str::from_utf8(entry).ok()?.trim();
     let bare = text.trim_start_matches('[').trim_end_matches(']');
@@ -145,17 +144,17 @@ mod tests {
     #[test]
     fn only_what_a_trusted_proxy_says_counts() {
         for (proxies, peer, forwarded, expected) in [
-            // Nobody is trusted, or not this one.
+            // No proxy is trusted, or this peer is not.
             ("", "10.0.0.1", &["1.1.1.1"][..], "10.0.0.1"),
             ("10.0.0.0/8", "9.9.9.9", &["1.1.1.1"], "9.9.9.9"),
             ("10.0.0.0/8", "10.0.0.1", &["1.1.1.1"], "1.1.1.1"),
-            // What the client made up stands to the left of what the proxy saw.
+            // Forged entries are to the left of the one that the proxy appended.
             ("10.0.0.0/8", "10.0.0.1", &["6.6.6.6, 1.1.1.1"], "1.1.1.1"),
             ("10.0.0.0/8", "10.0.0.1", &["6.6.6.6", "1.1.1.1"], "1.1.1.1"),
             ("10.0.0.0/8", "10.0.0.1", &["6.6.6.6, 1.1.1.1,10.0.0.7"], "1.1.1.1"),
             ("10.0.0.0/8, fd::1", "fd::1", &["[2001:db8::1]:443"], "2001:db8::1"),
             ("10.0.0.1", "::ffff:10.0.0.1", &["1.1.1.1:5000"], "1.1.1.1"),
-            // Nothing, or nothing that can be read: the proxy itself.
+            // Without a readable entry, the proxy is the client.
             ("10.0.0.0/8", "10.0.0.1", &[], "10.0.0.1"),
             ("10.0.0.0/8", "10.0.0.1", &["1.1.1.1, unknown"], "10.0.0.1"),
             ("10.0.0.0/8", "10.0.0.1", &[""], "10.0.0.1"),

@@ -1,4 +1,4 @@
-//! How the processor proves itself to Kafka, in the variables that the measuring program takes too.
+//! The processor's Kafka credentials and TLS settings. The benchmark harness reads the same variables.
 
 use std::path::PathBuf;
 
@@ -6,21 +6,21 @@ use serde::Deserialize;
 
 use super::{ConfigError, Env};
 
-/// A log-in and encryption; neither unless something is set.
+/// SASL login and TLS. Both are off by default.
 #[derive(Clone, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct KafkaAccess {
-    /// `PLAINTEXT`, `SSL`, `SASL_PLAINTEXT` or `SASL_SSL`. Follows from the others unless it is given.
+    /// `PLAINTEXT`, `SSL`, `SASL_PLAINTEXT` or `SASL_SSL`. If unset, it is derived from the other fields.
     pub security_protocol: Option<String>,
     /// `PLAIN`, `SCRAM-SHA-256` or `SCRAM-SHA-512`; `PLAIN` unless it is given.
     pub sasl_mechanism: Option<String>,
-    /// Who logs in.
+    /// SASL user name.
     pub username: Option<String>,
-    /// With which password.
+    /// SASL password.
     pub password: Option<String>,
-    /// Authorities to trust, PEM; those of the system unless it is given.
+    /// CA certificates to trust, PEM; the system's by default.
     pub authority: Option<PathBuf>,
-    /// Our own certificate, PEM, where the brokers ask for one.
+    /// Client certificate, PEM, for brokers that require one.
     pub certificate: Option<PathBuf>,
     /// Its key, PEM.
     pub key: Option<PathBuf>,
@@ -45,7 +45,7 @@ impl KafkaAccess {
         env.optional_path("KAFKA_SSL_KEY", &mut self.key);
     }
 
-    /// Whether to log in, and whether to encrypt. What asks for either and cannot have it is refused.
+    /// Returns whether to log in and whether to encrypt. Incomplete or contradictory settings are an error.
     pub(crate) fn wanted(&self) -> Result<(bool, bool), ConfigError> {
         let missing = |name, wanted| Err(ConfigError::Value { name, value: "unset".into(), wanted });
         let has_login = self.username.is_some() || self.password.is_some() || self.sasl_mechanism.is_some();

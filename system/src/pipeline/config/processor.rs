@@ -10,7 +10,7 @@ use super::{ConfigError, Env, KafkaAccess, Part, ServerConfig, Settings};
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ProcessorConfig {
-    /// Where it listens and what it refuses.
+    /// Listen address and limits.
     pub server: ServerConfig,
     /// Workers; at least one.
     pub workers: i64,
@@ -22,39 +22,39 @@ pub struct ProcessorConfig {
     pub max_attempts: u32,
     /// Wait before the second try; doubled before each further one, at most 64 times this.
     pub retry_delay_ms: u64,
-    /// How long the queue may take to acknowledge, and how long its client goes on sending; shorter than the
-    /// deadlines of the callers.
+    /// How long the queue may take to acknowledge a message, and how long its client keeps retrying. Shorter than the
+    /// callers' deadlines.
     pub publish_timeout_ms: u64,
     /// How many dead letters are kept for inspection.
     pub dead_letters: usize,
-    /// Messages that fit; memory queue only.
+    /// Queue capacity in messages; memory queue only.
     pub queue_size: i64,
     /// `memory`, `nats`, `kafka` or `composite`.
     pub queue_type: String,
-    /// Servers of NATS, separated by commas, with a log-in where they want one: `nats://user:password@host:4222`.
+    /// NATS servers, separated by commas, with credentials if needed: `nats://user:password@host:4222`.
     pub nats_url: String,
     /// NATS stream. Its subject is `diplom.messages` for the default name, `<stream>.messages` for another.
     pub nats_stream: String,
-    /// `NATS_REPLICAS`: servers that keep the stream. With 1, a stream that exists keeps its own number.
+    /// `NATS_REPLICAS`: replicas of the stream. With 1, an existing stream keeps its replica count.
     pub nats_replicas: u32,
     /// Brokers of Kafka, separated by commas.
     pub kafka_brokers: String,
     /// Kafka topic.
     pub kafka_topic: String,
-    /// Partitions that the topic is created with. One that is there keeps those it has, even one alone, as brokers
-    /// create it that are asked for a topic they do not know.
+    /// Partitions of a newly created topic. An existing topic keeps its partitions, even the single one of a topic that
+    /// a broker auto-created.
     pub kafka_partitions: u32,
     /// Kafka consumer group.
     pub kafka_consumer_group: String,
-    /// How it proves itself to Kafka.
+    /// Kafka credentials and TLS settings.
     pub kafka_access: KafkaAccess,
     /// Children of the composite, separated by commas.
     pub composite_providers: String,
     /// `fail-fast` or `best-effort`.
     pub composite_strategy: String,
-    /// Serve the feed of results at `/internal/v1/results`. It tells what messages hold, so it is off.
+    /// Serve the result feed at `/internal/v1/results`. Off by default, because it exposes message contents.
     pub result_feed: bool,
-    /// Delete the stream or topic, if starting created it, when the processor is shut down: for trials.
+    /// On shutdown, delete the stream or topic if this processor created it. Meant for trials.
     pub ephemeral: bool,
 }
 
@@ -118,10 +118,10 @@ impl Part for ProcessorConfig {
 }
 
 impl ProcessorConfig {
-    /// Says what cannot work, before anything is started.
+    /// Checks the ranges of the settings without starting anything.
     ///
     /// # Errors
-    /// Names the value and what would be right.
+    /// Names the invalid setting and its valid range.
     pub fn validate(&self) -> Result<(), ConfigError> {
         let within = |name, value: i64, range: std::ops::RangeInclusive<i64>, wanted| {
             if range.contains(&value) {

@@ -1,4 +1,4 @@
-//! How the names of services become addresses.
+//! Host name resolution for upstream services.
 
 use std::fmt;
 use std::future::Future;
@@ -10,12 +10,12 @@ use futures_util::future::BoxFuture;
 
 type Resolve = dyn Fn(String) -> BoxFuture<'static, io::Result<Vec<IpAddr>>> + Send + Sync;
 
-/// Looks up names of hosts; as the system does unless told otherwise.
+/// Resolves host names. The default uses the system resolver.
 #[derive(Clone)]
 pub struct Resolver(Arc<Resolve>);
 
 impl Resolver {
-    /// Another way: a registry of services, or a test's own list.
+    /// A custom resolver, such as a service registry or a fixed list in a test.
     pub fn new<F>(resolve: impl Fn(String) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = io::Result<Vec<IpAddr>>> + Send + 'static,

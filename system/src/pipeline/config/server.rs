@@ -1,4 +1,4 @@
-//! Where an HTTP service listens, and every bound it keeps against its clients.
+//! The listen address of an HTTP service and the limits that it enforces on clients.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use std::time::Duration;
@@ -11,30 +11,30 @@ use super::{ConfigError, Env};
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ServerConfig {
-    /// Address to bind; all interfaces by default, of IPv6 and IPv4.
+    /// Address to bind. The default is all IPv6 and IPv4 interfaces.
     pub host: IpAddr,
     /// Port to bind; 0 takes a free one.
     pub port: u16,
-    /// Connections at once; one more is answered 503 and closed.
+    /// Most open connections. A further one gets a 503 and is closed.
     pub max_connections: usize,
-    /// Connections at once from one address; 0 means no such bound.
+    /// Most open connections from one address; 0 means no limit.
     pub max_connections_per_client: usize,
-    /// Requests in work at once; one more is answered 503.
+    /// Most requests in flight. A further one gets a 503.
     pub max_in_flight: usize,
-    /// Bytes of request bodies in work at once; more is answered 503.
+    /// Most bytes of request bodies in flight. A request that exceeds them gets a 503.
     pub max_in_flight_bytes: usize,
-    /// Bytes of one request's body; more is answered 413.
+    /// Largest request body in bytes. A larger one gets a 413.
     pub max_body_bytes: usize,
-    /// Bytes of one request's head; more is answered 431, at the latest at twice as many, since reads are not cut to
-    /// measure. There may be 100 header lines.
+    /// Largest request head in bytes. A larger one gets a 431, but a head of up to twice this size may pass, because a
+    /// read can overshoot the limit. A head may have 100 header lines.
     pub max_head_bytes: usize,
-    /// How long a client may take for a request's head, and keep a connection without one.
+    /// How long a client may take to send a request head. Also the idle timeout of HTTP/1.1 connections.
     pub header_timeout_ms: u64,
     /// How long an HTTP/2 connection, or a stream from another service, may stay open without a request.
     pub idle_timeout_ms: u64,
-    /// How long a client may take for a request's body; answered 408.
+    /// How long a client may take to send a request body before it gets a 408.
     pub body_timeout_ms: u64,
-    /// How long a client may refuse to read its answers.
+    /// How long a write may stall because the client does not read.
     pub write_timeout_ms: u64,
 }
 
@@ -68,8 +68,8 @@ impl ServerConfig {
         let mut host = None;
         env.optional_text("BIND_HOST", &mut host);
         if let Some(host) = host {
-            // What cannot be understood must not mean all interfaces.
-            self.host = meaning(&host).ok_or(ConfigError::Value {
+            // An invalid host is an error: falling back to the default would bind all interfaces.
+            self.host = resolve_host(&host).ok_or(ConfigError::Value {
                 name: "BIND_HOST",
                 value: host,
                 wanted: "an address such as 127.0.0.1, or a name that this machine knows",
@@ -104,8 +104,8 @@ impl ServerConfig {
     }
 }
 
-/// The address of a host, of version 4 if it has one.
-fn meaning(host: &str) -> Option<IpAddr> {
+/// Resolves a host to one address, preferring IPv4.
+fn resolve_host(host: &str) -> Option<IpAddr> {
     if let Ok(address) = host.parse() {
         return Some(address);
     }

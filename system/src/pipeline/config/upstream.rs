@@ -7,26 +7,26 @@ use serde::Deserialize;
 use super::super::breaker::BreakerConfig;
 use super::{ConfigError, Resolver};
 
-/// The next service.
+/// Settings for calls to an upstream service.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct UpstreamConfig {
-    /// Base URLs, separated by commas, without a slash at the end; several share the work, as do the addresses of a
-    /// host that has several.
+    /// Base URLs without a trailing slash, separated by commas. Calls are balanced over all URLs and over all addresses
+    /// of each host.
     pub url: String,
     /// How long a call may take, waiting for a connection included.
     pub timeout_ms: u64,
     /// How long connecting may take.
     pub connect_timeout_ms: u64,
-    /// Failures in a row after which calls fail at once.
+    /// Consecutive failures that open the circuit breaker.
     pub breaker_failures: u32,
-    /// How long they do, before a probe.
+    /// How long the breaker stays open before a probe.
     pub breaker_cool_down_ms: u64,
-    /// Speak plain HTTP even to a service that could take a stream.
+    /// Use plain HTTP even if the service supports the stream protocol.
     pub plain: bool,
     /// How often hosts are looked up again, to find services that were added.
     pub resolve_interval_ms: u64,
-    /// How they are looked up.
+    /// Resolves the hosts.
     #[serde(skip)]
     pub resolver: Resolver,
 }
@@ -52,7 +52,7 @@ impl UpstreamConfig {
         }
     }
 
-    /// Refuses what looks usable and is not. What is no URL at all is told to each client, as existing ones expect.
+    /// Rejects `https://` URLs. A malformed URL passes and fails each request instead, as existing clients expect.
     pub(super) fn validate(&self, name: &'static str) -> Result<(), ConfigError> {
         let is_encrypted =
             |url: &str| url.trim().get(..8).is_some_and(|s| s.eq_ignore_ascii_case("https://"));

@@ -1,4 +1,4 @@
-//! A port for those who run the gateway: metrics and probes, without the token that its clients need.
+//! The admin port: serves metrics and probes to operators without a token.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ const MAX_CONNECTIONS: usize = 64;
 #[derive(Debug)]
 pub(super) struct AdminPort(pub(super) Arc<Inner>);
 
-/// The gateway's own limits, on another port.
+/// The gateway's server settings with the admin port and its lower connection limit.
 pub(super) fn server(port: u16, gateway: &ServerConfig) -> ServerConfig {
     ServerConfig { port, max_connections: MAX_CONNECTIONS, ..gateway.clone() }
 }

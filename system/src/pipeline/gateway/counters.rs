@@ -1,4 +1,4 @@
-//! What only the gateway counts.
+//! Metrics specific to the gateway.
 
 use queuebench_service::telemetry::metrics::{Counter, Registry};
 
@@ -18,7 +18,7 @@ impl UpstreamCounters {
         Self { success: counter("success"), error: counter("error") }
     }
 
-    /// No answer and 5xx are errors.
+    /// Counts a call. A missing response or a 5xx counts as an error.
     pub(super) fn record(&self, status: Option<u16>) {
         match status {
             Some(status) if status < 500 => self.success.increment(),

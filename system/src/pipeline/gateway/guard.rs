@@ -1,4 +1,4 @@
-//! What a request is told that may not pass: no token, or too many of them.
+//! The gateway's responses to requests without a valid token (401) or over the rate limit (429).
 
 use std::net::IpAddr;
 
@@ -9,7 +9,7 @@ use super::Inner;
 use crate::http::respond::{self, Answer};
 
 impl Inner {
-    /// The refusal of a request without the token, if one is configured.
+    /// A 401 response if a token is required and the request has no valid one.
     pub(super) fn unauthorized(&self, headers: &HeaderMap) -> Option<Answer> {
         if self.guard.is_authorized(headers) {
             return None;
@@ -20,7 +20,7 @@ impl Inner {
         Some(refusal)
     }
 
-    /// The refusal of a request over the rate, if one is configured.
+    /// A 429 response if the request exceeds a rate limit.
     pub(super) fn over_rate(&self, client: IpAddr) -> Option<Answer> {
         let wait = self.guard.within_rate(client).err()?;
         self.counters.rate_limited.increment();

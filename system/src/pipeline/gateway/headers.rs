@@ -1,4 +1,4 @@
-//! Which headers are passed on: all but those that belong to one connection.
+//! Header forwarding: the gateway forwards all but the hop-by-hop headers.
 
 use std::net::SocketAddr;
 
@@ -14,8 +14,8 @@ const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 const X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 
-/// Removes what belongs to this connection, named by the standard or by `Connection` itself. The body is
-/// passed on whole, so its length is written anew.
+/// Removes the standard hop-by-hop headers and those that `Connection` names. Also removes `Content-Length`, which is
+/// set again for the buffered body.
 pub(super) fn strip(headers: &mut HeaderMap) {
     let named: Vec<HeaderName> = headers
         .get_all(CONNECTION)
@@ -41,7 +41,7 @@ pub(super) fn strip(headers: &mut HeaderMap) {
     }
 }
 
-/// Says who asked, how, and for which host. After [`strip`], so that a client cannot have it removed.
+/// Adds `X-Forwarded-For`, `-Host` and `-Proto`. Call it after [`strip`], so that a client cannot have them removed.
 pub(super) fn forward(headers: &mut HeaderMap, client: SocketAddr, is_encrypted: bool) {
     let address = client.ip().to_string();
     let before = headers.get_all(X_FORWARDED_FOR).iter().filter_map(|value| value.to_str().ok());

@@ -1,4 +1,4 @@
-//! Passes a request on to the service that answers it.
+//! Forwards a request to its upstream service.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -21,11 +21,11 @@ use crate::http::respond::{self, Answer, X_REQUEST_ID};
 use crate::span::TraceSpan;
 use crate::upstream::{Answered, CallError, Posted};
 
-/// The end of an accepted answer on the route whose clients also look for a `message`.
+/// The suffix of a success response on the route whose clients expect a `message` field.
 const MESSAGE: &[u8] = b",\"message\":\"Data ingested successfully\"}";
 
 impl Inner {
-    /// `client` made the connection; `origin` is whose request it is.
+    /// Forwards one request. `client` is the connection's peer; `origin` is the client behind any trusted proxies.
     pub(super) async fn relay(
         &self,
         route: Route,
@@ -85,7 +85,7 @@ impl Inner {
         };
         let gone = Abandoned::new(|| counters.record(None));
         let sent = upstream.send(streamable.then_some(context), plain, body, permit.into(), deadline).await;
-        gone.not();
+        gone.disarm();
         let answer = match sent {
             Ok(Answered::OverStream(posted)) => over_stream(counters, posted),
             Ok(Answered::Plain(answer)) => in_plain_http(counters, answer),
@@ -97,7 +97,7 @@ impl Inner {
     }
 }
 
-/// What a client is told of an answer that came over a stream.
+/// Converts a response that arrived over a stream into the client's response.
 fn over_stream(counters: &UpstreamCounters, posted: Posted) -> Answer {
     let Posted { status, retry_after_s, body } = posted;
     counters.record(Some(status));
@@ -113,13 +113,13 @@ fn over_stream(counters: &UpstreamCounters, posted: Posted) -> Answer {
     }
 }
 
-/// The same of one that came as plain HTTP.
+/// Converts a plain HTTP response into the client's response.
 fn in_plain_http(counters: &UpstreamCounters, answer: Response<Bytes>) -> Answer {
     counters.record(Some(answer.status().as_u16()));
     let (mut head, body) = answer.into_parts();
     let length = head.headers.remove(CONTENT_LENGTH);
     headers::strip(&mut head.headers);
-    // Of the body that another method would have got.
+    // A response to `HEAD` has no body but keeps its `Content-Length`.
     if let Some(length) = length
         && body.is_empty()
     {
@@ -138,14 +138,13 @@ fn unavailable(counters: &UpstreamCounters, error: &CallError) -> Answer {
         }
         _ => {
             let answer = respond::plain(StatusCode::SERVICE_UNAVAILABLE, "Service unavailable");
-            // Advice to come back is given only where nothing was sent: a second try then makes no second
-            // message.
+            // Send `Retry-After` only if nothing was sent upstream, so that a retry cannot create a duplicate.
             if error.is_unsent() { respond::retry_after(answer, error.retry_after()) } else { answer }
         }
     }
 }
 
-/// Adds the message that some clients look for to an accepted answer.
+/// Adds the `message` field that some clients expect to a success response.
 async fn with_message(answer: Answer) -> Answer {
     use http_body_util::BodyExt as _;
     let (mut head, body) = answer.into_parts();

@@ -1,6 +1,6 @@
 //! The paths of the gateway. They match exactly.
 
-/// What a path means.
+/// The route that a path selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Route {
     Ingest { under: &'static str },
@@ -12,7 +12,7 @@ pub(super) enum Route {
     Unmatched,
 }
 
-/// The one whose answers also carry a `message`.
+/// The path whose responses also carry a `message` field.
 pub(super) const API_INGEST: &str = "/api/ingest";
 
 impl Route {
@@ -43,7 +43,7 @@ impl Route {
         }
     }
 
-    /// Whether another service answers it.
+    /// Whether the gateway forwards it to another service.
     pub(super) fn is_passed_on(self) -> bool {
         matches!(self, Self::Ingest { .. } | Self::Enqueue)
     }

@@ -1,6 +1,6 @@
-//! The state of the services behind: all are asked at once, each within two seconds. Several addresses of one service
-//! are shown as one. However many clients want to know, the services are asked ten times a second at most, and never
-//! twice at once: a request that comes meanwhile gets the next answer.
+//! The status endpoint: queries all upstream services concurrently, with a timeout of two seconds. It merges the
+//! addresses of one service into one entry. It queries at most ten times a second and never twice at once, however many
+//! clients ask. A request that arrives during a query gets the result of the next one.
 
 use std::time::Duration;
 
@@ -19,13 +19,13 @@ use crate::upstream::{CallError, Upstream};
 const LIMIT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// When the services were asked last, and what came of it. Locked while they are.
+/// Coalesces status queries. Holds the start time and result of the last one, and is locked while one runs.
 #[derive(Debug, Default)]
-pub(super) struct Questions(Mutex<Option<(Instant, Option<Bytes>)>>);
+pub(super) struct StatusQueries(Mutex<Option<(Instant, Option<Bytes>)>>);
 
-impl Questions {
-    /// An answer to a question that was put after this was called.
-    async fn put<F: Future<Output = Bytes>>(&self, ask: impl FnOnce() -> F) -> Bytes {
+impl StatusQueries {
+    /// Returns the result of a query that started no earlier than this call.
+    async fn run<F: Future<Output = Bytes>>(&self, ask: impl FnOnce() -> F) -> Bytes {
         let called = Instant::now();
         let mut last = self.0.lock().await;
         if let Some((asked, answer)) = &*last {
@@ -37,7 +37,7 @@ impl Questions {
             tokio::time::sleep_until(*asked + PAUSE).await;
         }
         let asked = Instant::now();
-        // A request counts even if its client leaves before the answer.
+        // The query counts toward the rate even if its client disconnects before the result.
         *last = Some((asked, None));
         let answer = ask().await;
         *last = Some((asked, Some(answer.clone())));
@@ -62,7 +62,7 @@ struct Dependency {
 
 impl Inner {
     pub(super) async fn status(&self) -> Answer {
-        respond::json(StatusCode::OK, self.questions.put(|| self.ask_all()).await)
+        respond::json(StatusCode::OK, self.status_queries.run(|| self.ask_all()).await)
     }
 
     async fn ask_all(&self) -> Bytes {
@@ -108,18 +108,18 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn many_questions_are_few_to_the_services_and_none_gets_an_old_answer() {
-        let (questions, asked) = (Questions::default(), Cell::new(0_u8));
+        let (status_queries, asked) = (StatusQueries::default(), Cell::new(0_u8));
         let ask = || async {
             asked.set(asked.get() + 1);
             tokio::time::sleep(Duration::from_millis(5)).await;
             Bytes::copy_from_slice(&[asked.get()])
         };
-        let answers = join_all((0..1_000).map(|_| questions.put(ask))).await;
+        let answers = join_all((0..1_000).map(|_| status_queries.run(ask))).await;
         assert!(asked.get() <= 2, "{}", asked.get());
         assert!(answers.iter().all(|answer| answer[0] >= 1));
         let (begun, before) = (Instant::now(), asked.get());
         for question in 1..=10 {
-            assert_eq!(questions.put(ask).await[0], before + question, "put after the last answer");
+            assert_eq!(status_queries.run(ask).await[0], before + question, "put after the last answer");
         }
         assert!(begun.elapsed() >= PAUSE * 9);
     }

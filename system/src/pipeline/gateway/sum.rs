@@ -1,12 +1,12 @@
-//! The statistics of several processors as those of one.
+//! Merges the statistics of several processors.
 
 use serde_json::Value;
 use serde_json::map::Entry;
 
-/// What processors over one broker all see the same of, as opposed to what each has done.
+/// Figures that describe a shared broker queue, so every processor reports the same quantity.
 const SEEN_BY_ALL: [&str; 3] = ["CurrentSize", "size", "capacity"];
 
-/// Adds up what each counted. A queue in memory is each processor's own; one at a broker is everybody's.
+/// Adds `more` to `total`. Figures of memory queues are summed; those of a shared broker queue take the maximum.
 pub(super) fn add(total: &mut Value, more: Value) {
     let is_own = total["queue"]["backend"] == "memory";
     merge(total, more, is_own);

@@ -1,4 +1,4 @@
-//! Messages that are still arriving: bounded as the bodies of HTTP are.
+//! Applies the limits of HTTP bodies to gRPC messages that are still arriving.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::admission::{Admission, Arriving, Permit};
 use crate::guard::Guard;
 use queuebench_service::arriving::{Account, Bounded, REFLECTION};
 
-/// What has come of a message that is not whole counts among the bytes in work, and to its client.
+/// Charges the received bytes of an incomplete message to the in-flight limit and to its client's share.
 #[derive(Debug)]
 pub(super) struct Unfinished {
     admission: Arc<Admission>,
@@ -22,7 +22,7 @@ pub(super) struct Unfinished {
     taken: Option<(Arriving, Permit)>,
 }
 
-/// Puts the bounds around the body of each call; a message has `limit` to arrive.
+/// Wraps the body of each call in these limits. Each message must arrive within `limit`.
 pub(super) fn bounded(
     guard: Arc<Guard>,
     admission: Arc<Admission>,
@@ -37,7 +37,7 @@ pub(super) fn bounded(
     }
 }
 
-/// All of these are failures that existing clients know.
+/// Reports every failure in the form that existing clients expect.
 impl Account for Unfinished {
     fn announced(&self, bytes: usize) -> Result<(), Status> {
         if bytes <= MAX_MESSAGE_BYTES {
@@ -60,7 +60,7 @@ impl Account for Unfinished {
     }
 
     fn settle(&mut self) {
-        // The service counts what is whole itself.
+        // The service takes its own permit for a complete message.
         self.taken = None;
     }
 }

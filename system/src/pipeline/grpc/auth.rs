@@ -1,4 +1,4 @@
-//! Lets in who has the token. The health service stands outside: probes have none.
+//! Checks the bearer token of gRPC calls. The health service is exempt, because probes carry no token.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Connections to the gRPC ports: a bounded number of both together, each of which must begin to speak HTTP/2 soon.
+//! Accepts connections on the gRPC ports. Both ports share one connection limit, and each client must send the HTTP/2
+//! preface in time.
 
 use std::io;
 use std::sync::Arc;
@@ -13,71 +14,71 @@ use tokio_util::either::Either;
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
 use crate::config::ServerConfig;
-use crate::http::opening::Opening;
-use crate::http::places::{Place, Places};
+use crate::http::opening::PrefaceTimeout;
+use crate::http::places::{ConnectionSlot, ConnectionSlots};
 use queuebench_service::telemetry::metrics::{Counter, Registry};
 
 /// A connection with or without encryption.
 pub(super) type Connection = Either<TcpStream, Box<TlsStream<TcpStream>>>;
 
-/// What the listeners accept within the bounds of `config`; one connection more is closed at once.
+/// The connections of both listeners. One that exceeds the limits of `config` is closed at once.
 pub(super) fn accept(
     listener: TcpListener,
     tls: Option<(TcpListener, Arc<rustls::ServerConfig>)>,
     config: &ServerConfig,
     registry: &Registry,
-) -> impl Stream<Item = io::Result<Opening<Connection>>> + use<> {
-    let places = Places::new(config.max_connections, config.max_connections_per_client);
+) -> impl Stream<Item = io::Result<PrefaceTimeout<Connection>>> + use<> {
+    let slots = ConnectionSlots::new(config.max_connections, config.max_connections_per_client);
     let refused = registry.counter("grpc_connections_refused_total", "Connections over the bounds.", &[]);
     let limit = config.header_timeout();
-    let counted = Arc::clone(&places);
+    let counted = Arc::clone(&slots);
     #[expect(clippy::cast_precision_loss, reason = "Prometheus numbers are floats")]
     registry.gauge_fn("grpc_connections", "Connections open.", &[], move || Some(counted.taken() as f64));
     let encrypted = match tls {
         None => stream::pending().left_stream(),
         Some((listener, tls)) => {
             let acceptor = TlsAcceptor::from(tls);
-            connections(listener, Arc::clone(&places), refused.clone())
-                .map(move |(stream, place)| {
+            connections(listener, Arc::clone(&slots), refused.clone())
+                .map(move |(stream, slot)| {
                     let from = stream.peer_addr().ok();
                     let log = move |error: &_| {
                         from.iter()
                             .for_each(|from| queuebench_service::certificates::log_refusal(from.ip(), error))
                     };
                     let handshake = tokio::time::timeout(limit, acceptor.accept(stream));
-                    async move { Some((handshake.await.ok()?.inspect_err(log).ok()?, place)) }
+                    async move { Some((handshake.await.ok()?.inspect_err(log).ok()?, slot)) }
                 })
-                // Each has a place, so one that is slow keeps no other waiting.
+                // Run as many handshakes as there are connection slots, so that a slow one delays no other.
                 .buffer_unordered(config.max_connections.max(1))
                 .filter_map(future::ready)
-                .map(move |(stream, place)| Opening::new(Either::Right(Box::new(stream)), place, limit))
+                .map(move |(stream, slot)| PrefaceTimeout::new(Either::Right(Box::new(stream)), slot, limit))
                 .right_stream()
         }
     };
-    let plain = connections(listener, places, refused)
-        .map(move |(stream, place)| Opening::new(Either::Left(stream), place, limit));
+    let plain = connections(listener, slots, refused)
+        .map(move |(stream, slot)| PrefaceTimeout::new(Either::Left(stream), slot, limit));
     stream::select(plain, encrypted).map(Ok)
 }
 
 fn connections(
     listener: TcpListener,
-    places: Arc<Places>,
+    slots: Arc<ConnectionSlots>,
     refused: Counter,
-) -> impl Stream<Item = (TcpStream, Arc<Place>)> {
-    stream::unfold((listener, places, refused), move |state| async move {
-        let (listener, places, refused) = &state;
+) -> impl Stream<Item = (TcpStream, Arc<ConnectionSlot>)> {
+    stream::unfold((listener, slots, refused), move |state| async move {
+        let (listener, slots, refused) = &state;
         let connection = loop {
             match listener.accept().await {
-                Ok((stream, client)) => match places.take(client.ip()) {
-                    Some(place) => {
-                        // Answers are small: waiting to fill a packet would only add delay.
+                Ok((stream, client)) => match slots.take(client.ip()) {
+                    Some(slot) => {
+                        // Responses are small, so Nagle's algorithm would only add latency.
                         let _ = stream.set_nodelay(true);
-                        break (stream, place);
+                        break (stream, slot);
                     }
                     None => refused.increment(),
                 },
                 Err(error) => {
-                    // Out of descriptors or a connection that died early: others must go on.
+                    // Out of file descriptors, or the connection died early. Keep accepting.
                     tracing::warn!(%error, "connection not accepted");
                     tokio::time::sleep(Duration::from_millis(10)).await;
                 }
@@ -87,7 +88,7 @@ fn connections(
     })
 }
 
-impl Connected for Opening<Connection> {
+impl Connected for PrefaceTimeout<Connection> {
     type ConnectInfo = TcpConnectInfo;
 
     fn connect_info(&self) -> Self::ConnectInfo {

@@ -25,7 +25,7 @@ use crate::upstream::Upstream;
 use crate::validation;
 use crate::wire::DataMessage;
 
-/// When a client that retries by itself may do so, in the trailers, as gRPC names it.
+/// The standard gRPC trailer that tells a client how long to wait before it retries.
 const PUSHBACK: &str = "grpc-retry-pushback-ms";
 
 #[derive(Debug)]
@@ -37,7 +37,7 @@ pub(super) struct Calls {
     pub(super) validate: bool,
 }
 
-/// Whose call it is.
+/// The client address of a call, resolved through trusted proxies.
 pub(super) fn client(guard: &Guard, extensions: &Extensions, headers: &HeaderMap) -> IpAddr {
     let peer = extensions.get::<TcpConnectInfo>().and_then(TcpConnectInfo::remote_addr);
     guard.client(peer.map_or(Ipv4Addr::UNSPECIFIED.into(), |address| address.ip()), headers)
@@ -83,7 +83,7 @@ impl Calls {
                 Err(failed(&reason, Duration::from_secs(answer.retry_after_s.into())))
             }
             Err(error) => {
-                // Advice to come back is given only where nothing was sent.
+                // Advise a retry only if nothing was sent, so that it cannot create a duplicate.
                 let wait = if error.is_unsent() { error.retry_after() } else { Duration::ZERO };
                 Err(failed(&error.to_string(), wait))
             }
@@ -107,24 +107,24 @@ impl Calls {
     }
 }
 
-/// How every failure begins that existing clients know.
+/// The prefix of failure messages that existing clients expect.
 const FAILED: &str = "failed to process message: ";
 
-/// A message that is not in the queue, as far as is known; `wait` is zero where trying again would not help or could
-/// make a second message.
+/// The status for a message that is not known to be in the queue. `wait` is zero if a retry would not help or could
+/// create a duplicate.
 pub(super) fn failed(reason: &str, wait: Duration) -> Status {
     let metadata = if wait.is_zero() { MetadataMap::new() } else { pushback(wait) };
     Status::with_metadata(Code::Internal, format!("{FAILED}{reason}"), metadata)
 }
 
-/// The same failure of a message in a stream.
+/// Adds the message's index in its stream to a failure.
 fn failed_at(index: u64, status: &Status) -> Status {
     let reason = status.message().trim_start_matches(FAILED);
     let reason = format!("failed to process message {index}: {reason}");
     Status::with_metadata(status.code(), reason, status.metadata().clone())
 }
 
-/// There is no room for a message now.
+/// The status for a message that exceeds the in-flight limits.
 pub(super) fn overloaded() -> Status {
     failed("service overloaded", Duration::from_secs(1))
 }
@@ -144,7 +144,7 @@ impl IngestService for Calls {
         let gone = Abandoned::new(|| self.metrics.record("Ingest", Code::Cancelled, started.elapsed()));
         let origin = self.origin(&request);
         let handed = self.hand_over(request.into_inner(), origin, &context).await;
-        gone.not();
+        gone.disarm();
         let code = handed.as_ref().map_or_else(Status::code, |_| Code::Ok);
         span.returned(code);
         self.metrics.record("Ingest", code, started.elapsed());
@@ -161,7 +161,7 @@ impl IngestService for Calls {
         let gone = Abandoned::new(|| self.metrics.record("IngestStream", Code::Cancelled, started.elapsed()));
         let origin = self.origin(&request);
         let handed = self.hand_over_all(request.into_inner(), origin, &context).await;
-        gone.not();
+        gone.disarm();
         let code = handed.as_ref().map_or_else(Status::code, |_| Code::Ok);
         span.returned(code);
         self.metrics.record("IngestStream", code, started.elapsed());

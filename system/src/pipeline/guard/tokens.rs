@@ -1,7 +1,8 @@
-//! The tokens that clients may carry: one from the settings, and those of a file, which is read again when it changes.
+//! The accepted bearer tokens: one from the settings, and those in a file that is reloaded when it changes.
 //!
-//! The file has a token a line, so that a new one can be added before the old one is taken out. It is looked at when
-//! somebody knocks, once a second at most. A file that is gone or empty later changes nothing: the tokens before it go on.
+//! The file has one token per line, so an operator can add a new token before removing the old one. Incoming requests
+//! trigger the reload, at most once a second. If the file later goes missing or is empty, the previous tokens stay
+//! valid.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -9,8 +10,8 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use queuebench_service::bearer::same;
 
-/// How often the file is looked at.
-const LOOK: Duration = Duration::from_secs(1);
+/// Shortest interval between two reads of the file.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Tokens {
@@ -18,7 +19,7 @@ pub(super) struct Tokens {
     file: Option<(PathBuf, Mutex<Read>)>,
 }
 
-/// What the file said last.
+/// The file's last valid tokens, and when it was last checked.
 struct Read {
     at: Instant,
     tokens: Vec<String>,
@@ -30,10 +31,10 @@ impl std::fmt::Debug for Read {
     }
 }
 
-/// The tokens of a file.
+/// Reads the tokens in a file.
 ///
 /// # Errors
-/// Why it has none.
+/// When the file cannot be read or holds no token.
 pub(crate) fn read(path: &Path) -> std::io::Result<Vec<String>> {
     let text = std::fs::read_to_string(path)?;
     let tokens: Vec<_> =
@@ -42,7 +43,7 @@ pub(crate) fn read(path: &Path) -> std::io::Result<Vec<String>> {
 }
 
 impl Tokens {
-    /// `None` where clients need none.
+    /// Returns `None` if no token is configured.
     pub(super) fn new(fixed: Option<&str>, file: Option<&Path>) -> Option<Self> {
         if fixed.is_none() && file.is_none() {
             return None;
@@ -57,12 +58,12 @@ impl Tokens {
         Some(Self { fixed: fixed.map(|token| token.trim_end_matches(['\r', '\n']).to_owned()), file })
     }
 
-    /// Whether this is one of them. Takes the same time for each of them, wherever the first difference lies.
+    /// Whether `given` is an accepted token. Compares it with every token in constant time.
     pub(super) fn contain(&self, given: &[u8]) -> bool {
         let mut found = self.fixed.as_ref().is_some_and(|token| same(given, token.as_bytes()));
         if let Some((path, known)) = &self.file {
             let mut known = known.lock();
-            if known.at.elapsed() >= LOOK {
+            if known.at.elapsed() >= RELOAD_INTERVAL {
                 known.at = Instant::now();
                 match read(path) {
                     Ok(tokens) if tokens != known.tokens => {
@@ -104,7 +105,7 @@ mod tests {
         for (text, valid) in [("old\r\nnew\r\n", [true, true]), ("new", [false, true]), ("", [false, true])] {
             std::fs::write(&path, text).unwrap();
             // As if a second had passed.
-            tokens.file.as_ref().unwrap().1.lock().at -= LOOK;
+            tokens.file.as_ref().unwrap().1.lock().at -= RELOAD_INTERVAL;
             assert_eq!([tokens.contain(b"old"), tokens.contain(b"new")], valid, "{text:?}");
         }
     }

@@ -1,8 +1,8 @@
-//! Clients that go away before their answer: the work on their request is then dropped where it stands.
+//! Detects clients that disconnect before their response, which drops the handler's future.
 
 use http::StatusCode;
 
-/// Does something if it is dropped before [`not`](Self::not) is called.
+/// Runs a callback if it is dropped before [`disarm`](Self::disarm) is called.
 #[derive(Debug)]
 pub(crate) struct Abandoned<F: FnOnce()>(Option<F>);
 
@@ -11,8 +11,8 @@ impl<F: FnOnce()> Abandoned<F> {
         Self(Some(then))
     }
 
-    /// There was an answer.
-    pub(crate) fn not(mut self) {
+    /// Cancels the callback, because the request got its response.
+    pub(crate) fn disarm(mut self) {
         self.0 = None;
     }
 }
@@ -25,7 +25,7 @@ impl<F: FnOnce()> Drop for Abandoned<F> {
     }
 }
 
-/// What such a request is counted as: 499, which proxies use for it and nobody is ever told.
+/// The status recorded for such a request: 499, as proxies use it. It is never sent to a client.
 pub(crate) fn status() -> StatusCode {
     StatusCode::from_u16(499).unwrap_or(StatusCode::REQUEST_TIMEOUT)
 }

@@ -1,4 +1,4 @@
-//! Whether a connection is used: an HTTP/2 client that only answers pings would keep its place for ever.
+//! Detects idle connections. Otherwise an HTTP/2 client that only answers pings would keep its slot forever.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,21 +6,21 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Requests in work on one connection, and when that last changed.
+/// The number of requests in flight on one connection, and when one last finished.
 #[derive(Clone, Debug)]
 pub(super) struct Activity(Arc<Mutex<(usize, Instant)>>);
 
-/// One request in work.
-pub(super) struct InWork(Activity);
+/// Counts one request as in flight until it is dropped.
+pub(super) struct ActiveRequest(Activity);
 
 impl Activity {
     pub(super) fn new() -> Self {
         Self(Arc::new(Mutex::new((0, Instant::now()))))
     }
 
-    pub(super) fn begin(&self) -> InWork {
+    pub(super) fn begin(&self) -> ActiveRequest {
         self.0.lock().0 += 1;
-        InWork(self.clone())
+        ActiveRequest(self.clone())
     }
 
     /// Returns once there was no request for `limit`.
@@ -38,7 +38,7 @@ impl Activity {
     }
 }
 
-impl Drop for InWork {
+impl Drop for ActiveRequest {
     fn drop(&mut self) {
         let mut state = self.0.0.lock();
         *state = (state.0 - 1, Instant::now());

@@ -1,4 +1,4 @@
-//! Reads a request's body within bounds of size and time, also one that nobody wants.
+//! Reads or discards a request body within size and time limits.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -12,12 +12,11 @@ use hyper::body::{Body as _, Incoming};
 use super::respond::{self, Answer};
 use crate::admission::Permit;
 
-/// How much is read of a body whose request is answered already, and for how long. A client that sends more finds
-/// the connection broken.
+/// How many bytes of a body are discarded after its response, and for how long. Beyond that the connection closes.
 const DISCARDED_BYTES: usize = 16 << 20;
 const DISCARDING: Duration = Duration::from_secs(2);
 
-/// Why there is no body.
+/// Why a body could not be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum BodyError {
     #[error("request body is over the limit")]
@@ -31,7 +30,7 @@ pub(crate) enum BodyError {
 }
 
 impl BodyError {
-    /// What the client is told. The connection ends with the body, the rest of which may still be coming.
+    /// The error response. It closes the connection, because the rest of the body may still be arriving.
     pub(crate) fn answer(self) -> Answer {
         let mut answer = match self {
             Self::TooLarge => respond::plain(StatusCode::PAYLOAD_TOO_LARGE, "Request body too large"),
@@ -47,8 +46,8 @@ impl BodyError {
     }
 }
 
-/// The whole body, at most `max_bytes` of it, within `timeout`; its bytes are charged to `permit`, and until it is
-/// whole to `client` too.
+/// Reads the whole body, at most `max_bytes`, within `timeout`. Charges its bytes to `permit`, and also to `client`
+/// while the body is incomplete.
 pub(crate) async fn read(
     body: &mut Incoming,
     client: IpAddr,
@@ -88,8 +87,8 @@ pub(crate) async fn read(
     tokio::time::timeout(timeout, reading).await.unwrap_or(Err(BodyError::TimedOut))
 }
 
-/// Reads what is left of a body after the answer. A connection that ends with bytes unread is reset, and many
-/// clients then never see what they were told.
+/// Discards the rest of a body after the response. Closing a connection with unread bytes resets it, and many clients
+/// then never see the response.
 pub(crate) async fn discard(mut body: Incoming) {
     let reading = async {
         let mut seen = 0;
@@ -99,6 +98,6 @@ pub(crate) async fn discard(mut body: Incoming) {
             seen += frame.data_ref().map_or(0, Bytes::len);
         }
     };
-    // Whether it came in time or not, nobody waits for it.
+    // Nothing depends on whether the body ended in time.
     let _ = tokio::time::timeout(DISCARDING, reading).await;
 }

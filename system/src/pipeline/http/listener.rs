@@ -1,9 +1,9 @@
-//! Accepts connections and serves requests on them until told to drain.
+//! Accepts connections and serves their requests until the service drains.
 //!
-//! Bounds: connections in all and per client address (one more gets a 503 and is closed), time for a head, time
-//! without a request, time without reading answers, size of a head. What a client sends after its answer is
-//! read to an end, within bounds too. Draining closes the listening socket first, lets requests in work finish,
-//! and ends what is left at the deadline.
+//! It limits connections in total and per client address (a further one gets a 503 and is closed) and the size of a
+//! request head. It has timeouts for a request head, for idle connections and for stalled writes. After a response it
+//! discards the unread rest of the body, also within limits. Draining closes the listening socket, lets requests in
+//! flight finish, and aborts the rest at the deadline.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -28,8 +28,8 @@ use tokio_util::task::TaskTracker;
 use super::activity::Activity;
 use super::body;
 use super::io::WriteTimeout;
-use super::opening::Opening;
-use super::places::{Place, Places};
+use super::opening::PrefaceTimeout;
+use super::places::{ConnectionSlot, ConnectionSlots};
 use super::respond::Answer;
 use crate::config::ServerConfig;
 use queuebench_service::telemetry::metrics::{Counter, Registry};
@@ -56,8 +56,7 @@ pub(crate) struct Lifecycle {
 }
 
 impl Lifecycle {
-    /// Asks all tasks to end and waits for them; at `deadline` they are ended. Says whether all ended by
-    /// themselves.
+    /// Asks all tasks to stop, waits for them, and aborts the rest at `deadline`. Returns whether all stopped in time.
     pub(crate) async fn finish(&self, deadline: Instant) -> bool {
         self.drain.cancel();
         self.tasks.close();
@@ -72,11 +71,11 @@ impl Lifecycle {
 
 struct Shared {
     config: ServerConfig,
-    places: Arc<Places>,
+    slots: Arc<ConnectionSlots>,
     refused: Counter,
 }
 
-/// Starts accepting; returns where.
+/// Starts accepting connections and returns the bound address.
 pub(crate) async fn listen<S: Handler>(
     config: &ServerConfig,
     tls: Option<Arc<rustls::ServerConfig>>,
@@ -88,16 +87,16 @@ pub(crate) async fn listen<S: Handler>(
     let address = listener.local_addr()?;
     let shared = Arc::new(Shared {
         config: config.clone(),
-        places: Places::new(config.max_connections, config.max_connections_per_client),
+        slots: ConnectionSlots::new(config.max_connections, config.max_connections_per_client),
         refused: registry.counter("http_connections_refused_total", "Connections over the bounds.", &[]),
     });
-    let places = Arc::clone(&shared.places);
+    let slots = Arc::clone(&shared.slots);
     #[expect(clippy::cast_precision_loss, reason = "Prometheus numbers are floats")]
     registry.gauge_fn(
         "http_connections",
         "Connections open.",
         &[("tls", if tls.is_some() { "true" } else { "false" })],
-        move || Some(places.taken() as f64),
+        move || Some(slots.taken() as f64),
     );
     let tasks = lifecycle.tasks.clone();
     tasks.spawn(accept(listener, tls, service, shared, lifecycle));
@@ -119,21 +118,21 @@ async fn accept<S: Handler>(
             accepted = listener.accept() => accepted,
         };
         let (stream, client) = match accepted {
-            // Over a socket for both families IPv4 addresses look like those of IPv6.
+            // A dual-stack socket reports IPv4 clients as IPv4-mapped IPv6 addresses.
             Ok((stream, client)) => (stream, SocketAddr::new(client.ip().to_canonical(), client.port())),
             Err(error) => {
-                // Out of descriptors or a connection that died early: others must go on.
+                // Out of file descriptors, or the connection died early. Keep accepting.
                 tracing::warn!(%error, "connection not accepted");
                 tokio::time::sleep(Duration::from_millis(10)).await;
                 continue;
             }
         };
-        let Some(place) = shared.places.take(client.ip()) else {
+        let Some(slot) = shared.slots.take(client.ip()) else {
             shared.refused.increment();
             refuse(stream);
             continue;
         };
-        // Answers are small: waiting to fill a packet would only add delay.
+        // Responses are small, so Nagle's algorithm would only add latency.
         let _ = stream.set_nodelay(true);
         let (service, lifecycle_of_task) = (Arc::clone(&service), lifecycle.clone());
         let config = shared.config.clone();
@@ -141,7 +140,7 @@ async fn accept<S: Handler>(
             None => {
                 let io = WriteTimeout::new(TokioIo::new(stream), config.write_timeout());
                 lifecycle.tasks.spawn(async move {
-                    serve_http1(io, client, &place, service, &config, &lifecycle_of_task).await;
+                    serve_http1(io, client, &slot, service, &config, &lifecycle_of_task).await;
                 });
             }
             Some(acceptor) => {
@@ -149,7 +148,7 @@ async fn accept<S: Handler>(
                     let handshake = tokio::time::timeout(config.header_timeout(), acceptor.accept(stream));
                     let log = |error: &_| queuebench_service::certificates::log_refusal(client.ip(), error);
                     if let Ok(Ok(stream)) = handshake.await.map(|ended| ended.inspect_err(log)) {
-                        let stream = Opening::new(stream, place, config.header_timeout());
+                        let stream = PrefaceTimeout::new(stream, slot, config.header_timeout());
                         let io = WriteTimeout::new(TokioIo::new(stream), config.write_timeout());
                         serve_any(io, client, service, &config, &lifecycle_of_task).await;
                     }
@@ -162,16 +161,16 @@ async fn accept<S: Handler>(
 async fn serve_http1<S: Handler, I: Read + Write + Unpin + Send + 'static>(
     io: I,
     client: SocketAddr,
-    place: &Arc<Place>,
+    slot: &Arc<ConnectionSlot>,
     service: Arc<S>,
     config: &ServerConfig,
     lifecycle: &Lifecycle,
 ) {
     let handler = service_fn(|mut request: Request<Incoming>| {
         let service = Arc::clone(&service);
-        // What follows an upgrade is still this client's connection.
+        // An upgraded connection keeps its slot.
         if request.extensions().get::<OnUpgrade>().is_some() {
-            request.extensions_mut().insert(Arc::clone(place));
+            request.extensions_mut().insert(Arc::clone(slot));
         }
         async move { Ok::<_, Infallible>(answer(service, request, client, &lifecycle.tasks).await) }
     });
@@ -197,7 +196,7 @@ async fn serve_http1<S: Handler, I: Read + Write + Unpin + Send + 'static>(
     }
 }
 
-/// What the service says. The connection goes on when the rest of the body is read.
+/// Calls the handler. A separate task discards any unread body, so that the connection can be reused.
 async fn answer<S: Handler>(
     service: Arc<S>,
     request: Request<Incoming>,
@@ -209,7 +208,7 @@ async fn answer<S: Handler>(
     let mut answer = service.respond(Request::from_parts(head, &mut body), client).await;
     if !body.is_end_stream() {
         if asks_first {
-            // It may keep the body to itself now, and what it sends next would be taken for it.
+            // After `Expect` the client may never send the body, and its next request would be read as the body.
             answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
         tasks.spawn(body::discard(body));
@@ -227,11 +226,11 @@ async fn serve_any<S: Handler, I: Read + Write + Unpin + Send + 'static>(
 ) {
     let activity = Activity::new();
     let handler = service_fn(|mut request: Request<Incoming>| {
-        let (service, in_work, tasks) = (Arc::clone(&service), activity.begin(), lifecycle.tasks.clone());
+        let (service, active, tasks) = (Arc::clone(&service), activity.begin(), lifecycle.tasks.clone());
         request.extensions_mut().insert(OverTls);
         async move {
             let answer = answer(service, request, client, &tasks).await;
-            drop(in_work);
+            drop(active);
             Ok::<_, Infallible>(answer)
         }
     });
@@ -274,7 +273,7 @@ async fn serve_any<S: Handler, I: Read + Write + Unpin + Send + 'static>(
     }
 }
 
-/// Tells a client that there is no room, without waiting for it to read.
+/// Writes a 503 to a connection over the limit, without waiting for the client to read it.
 fn refuse(stream: TcpStream) {
     const FULL: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nretry-after: 1\r\nconnection: close\r\n\
         content-type: text/plain; charset=utf-8\r\nx-content-type-options: nosniff\r\n\

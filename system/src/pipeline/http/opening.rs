@@ -1,7 +1,7 @@
-//! A connection whose client must say soon what it speaks.
+//! A timeout for the first bytes of a connection, which identify its protocol.
 //!
-//! HTTP/2 begins with 24 bytes that are always the same, and nobody else bounds the wait for them. A client that begins
-//! otherwise speaks HTTP/1.1, which has a time limit for heads.
+//! HTTP/2 begins with a fixed preface of 24 bytes, and no other layer limits the wait for it. A client that sends other
+//! bytes speaks HTTP/1.1, where the header timeout applies.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -12,22 +12,22 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
-use super::places::Place;
+use super::places::ConnectionSlot;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// Wraps a connection and keeps its place; costs nothing once the client has said it.
+/// Wraps a connection and holds its slot. Costs nothing once the protocol is known.
 #[derive(Debug)]
-pub(crate) struct Opening<T> {
+pub(crate) struct PrefaceTimeout<T> {
     inner: T,
-    /// How much of the preface is there, and how long the rest may take.
+    /// The preface bytes received so far, and the timeout for the rest.
     waiting: Option<(usize, Pin<Box<Sleep>>)>,
-    _place: Arc<Place>,
+    _slot: Arc<ConnectionSlot>,
 }
 
-impl<T> Opening<T> {
-    pub(crate) fn new(inner: T, place: Arc<Place>, limit: Duration) -> Self {
-        Self { inner, waiting: Some((0, Box::pin(tokio::time::sleep(limit)))), _place: place }
+impl<T> PrefaceTimeout<T> {
+    pub(crate) fn new(inner: T, slot: Arc<ConnectionSlot>, limit: Duration) -> Self {
+        Self { inner, waiting: Some((0, Box::pin(tokio::time::sleep(limit)))), _slot: slot }
     }
 
     pub(crate) fn get_ref(&self) -> &T {
@@ -35,7 +35,7 @@ impl<T> Opening<T> {
     }
 }
 
-impl<T: AsyncRead + Unpin> AsyncRead for Opening<T> {
+impl<T: AsyncRead + Unpin> AsyncRead for PrefaceTimeout<T> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -58,7 +58,7 @@ impl<T: AsyncRead + Unpin> AsyncRead for Opening<T> {
     }
 }
 
-impl<T: AsyncWrite + Unpin> AsyncWrite for Opening<T> {
+impl<T: AsyncWrite + Unpin> AsyncWrite for PrefaceTimeout<T> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.inner).poll_write(cx, buf)
     }

@@ -1,4 +1,4 @@
-//! How many connections there may be, in all and from one client address.
+//! Limits the number of connections, in total and per client address.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// The places of one listener.
+/// The connection slots of one listener.
 #[derive(Debug)]
-pub(crate) struct Places {
+pub(crate) struct ConnectionSlots {
     max: usize,
-    /// 0: no such bound.
+    /// 0 means no limit.
     max_per_client: usize,
     taken: Mutex<Taken>,
 }
@@ -21,20 +21,20 @@ struct Taken {
     by_client: HashMap<IpAddr, usize>,
 }
 
-/// A connection's place, given back when dropped. One that becomes a stream between services takes it along.
+/// One connection's slot, released when dropped. A connection that is upgraded to a stream keeps it.
 #[derive(Debug)]
-pub(crate) struct Place {
-    places: Arc<Places>,
+pub(crate) struct ConnectionSlot {
+    slots: Arc<ConnectionSlots>,
     client: IpAddr,
 }
 
-impl Places {
+impl ConnectionSlots {
     pub(crate) fn new(max: usize, max_per_client: usize) -> Arc<Self> {
         Arc::new(Self { max, max_per_client, taken: Mutex::default() })
     }
 
-    /// A place, if there is one for this client.
-    pub(crate) fn take(self: &Arc<Self>, client: IpAddr) -> Option<Arc<Place>> {
+    /// Takes a slot if both limits allow it.
+    pub(crate) fn take(self: &Arc<Self>, client: IpAddr) -> Option<Arc<ConnectionSlot>> {
         let mut taken = self.taken.lock();
         if taken.total >= self.max {
             return None;
@@ -45,18 +45,18 @@ impl Places {
         }
         *of_client += 1;
         taken.total += 1;
-        Some(Arc::new(Place { places: Arc::clone(self), client }))
+        Some(Arc::new(ConnectionSlot { slots: Arc::clone(self), client }))
     }
 
-    /// How many are taken.
+    /// The number of slots in use.
     pub(crate) fn taken(&self) -> usize {
         self.taken.lock().total
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        let mut taken = self.places.taken.lock();
+        let mut taken = self.slots.taken.lock();
         taken.total -= 1;
         if let Some(of_client) = taken.by_client.get_mut(&self.client) {
             *of_client -= 1;

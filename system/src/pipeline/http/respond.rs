@@ -1,4 +1,4 @@
-//! Answers in the form that existing clients know.
+//! Builds responses in the form that existing clients expect.
 
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ pub(crate) fn empty(status: StatusCode) -> Answer {
     answer
 }
 
-/// The same answer with advice on when to come back: whole seconds, at least one.
+/// Adds `Retry-After`, rounded up to whole seconds and at least one.
 pub(crate) fn retry_after(mut answer: Answer, wait: Duration) -> Answer {
     let seconds = wait.as_millis().div_ceil(1_000).max(1);
     if let Ok(value) = HeaderValue::from_str(&seconds.to_string()) {

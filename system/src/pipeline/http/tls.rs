@@ -1,4 +1,4 @@
-//! What a TLS listener speaks and shows.
+//! TLS configuration of a listener.
 
 use std::io;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use crate::config::TlsConfig;
 use queuebench_service::certificates::Certificate;
 use queuebench_service::telemetry::metrics::Registry;
 
-/// TLS 1.2 and 1.3 for these protocols, the preferred one first. A certificate that changes needs no new settings.
+/// TLS 1.2 and 1.3 with these ALPN protocols, the preferred one first. The certificate reloads when its files change.
 pub(crate) fn server_config(
     config: &TlsConfig,
     protocols: &[&str],

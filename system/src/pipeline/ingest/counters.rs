@@ -11,7 +11,7 @@ pub(super) enum RequestStatus {
     BadRequest,
     MethodNotAllowed,
     ServiceUnavailable,
-    /// Its client went away before the answer.
+    /// The client disconnected before the response.
     ClientGone,
 }
 
@@ -66,8 +66,8 @@ impl Counters {
         histogram.observe(took);
     }
 
-    /// The fate of a message that was received.
-    pub(super) fn fate(&self, sent: bool) {
+    /// Counts a received message as sent or failed.
+    pub(super) fn record_message(&self, sent: bool) {
         if sent { self.sent.increment() } else { self.failed.increment() }
     }
 

@@ -1,8 +1,8 @@
-//! The queue that the settings name, with the names and limits that existing deployments know, and a second
-//! one of the same kind for dead letters.
+//! Opens the configured queue, with the names and limits that existing deployments use, and a dead-letter queue of the
+//! same kind.
 //!
-//! All names are checked before anything is connected. A composite of one provider is that provider. A memory
-//! queue is no place for dead letters, so only the durable providers of a composite take them.
+//! All names are checked before connecting. A composite of one provider is that provider. Only the durable providers of
+//! a composite store dead letters; a memory queue does not.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,12 +23,12 @@ use queuebench_queue::message::Message;
 use queuebench_queue::nats::{NatsConfig, NatsRetention, take_login};
 use queuebench_queue::{AnyQueue, CompositeConfig, MemoryConfig, Producer, Queue, QueueConfig};
 
-/// Messages on their way to the dead letters.
+/// Most dead letters in flight to their queue.
 const DEAD_IN_FLIGHT: usize = 256;
 /// How long a queue may take to close when another one could not be opened.
 const CLOSE: Duration = Duration::from_secs(5);
 
-/// The stream that existing deployments know, and that has names of its own.
+/// The stream name of existing deployments. It has special subject and dead-letter names.
 const DEFAULT_STREAM: &str = "DIPLOM_STREAM";
 
 /// What this build can open.
@@ -47,7 +47,7 @@ const PROVIDERS: &str = match (cfg!(feature = "nats"), cfg!(feature = "kafka")) 
     (false, false) => "memory can be listed (this program was built without nats and kafka)",
 };
 
-/// Settings of the messages' queue and of the dead letters'.
+/// Settings of the message queue and of the dead-letter queue.
 #[derive(Debug)]
 struct Queues {
     messages: QueueConfig,
@@ -62,11 +62,11 @@ pub(super) async fn open(config: &ProcessorConfig) -> Result<Parts<AnyQueue, Pre
         let children = composite.children().map(str::to_owned).collect();
         composite.report_partials(Arc::new(Reporter::new(children)));
     }
-    // What ends with the processor needs no place that outlives it.
+    // An ephemeral processor needs no durable dead-letter queue.
     let Some(dead_letters) = dead_letters.filter(|_| !config.ephemeral) else {
         return Ok(Parts::over(queue));
     };
-    match Dead::open(dead_letters).await {
+    match DeadLetterProducer::open(dead_letters).await {
         Ok(dead) => Ok(Parts { dead_letters: Some(Arc::new(dead)), ..Parts::over(queue) }),
         Err(error) => {
             if let Err(close) = queue.close(CLOSE).await {
@@ -77,26 +77,26 @@ pub(super) async fn open(config: &ProcessorConfig) -> Result<Parts<AnyQueue, Pre
     }
 }
 
-/// Dead letters in a queue of their own, which lives as long as this.
-struct Dead {
+/// A dead-letter producer that keeps its queue open.
+struct DeadLetterProducer {
     producer: Producer<<AnyQueue as Queue>::Publisher>,
     _queue: AnyQueue,
 }
 
-impl Dead {
+impl DeadLetterProducer {
     async fn open(config: QueueConfig) -> Result<Self, queuebench_queue::QueueError> {
         let queue = config.open().await?;
         Ok(Self { producer: Producer::open(&queue, DEAD_IN_FLIGHT).await?, _queue: queue })
     }
 }
 
-impl DeadLetterQueue for Dead {
+impl DeadLetterQueue for DeadLetterProducer {
     fn put(&self, letter: Message) -> BoxFuture<'_, Result<(), String>> {
         self.producer.put(letter)
     }
 }
 
-/// Decides without connecting.
+/// Derives the settings of both queues without connecting.
 fn queues(config: &ProcessorConfig) -> Result<Queues, ConfigError> {
     let wrong = |name, value: &str, wanted| Err(ConfigError::Value { name, value: value.to_owned(), wanted });
     if config.queue_type != "composite" {
@@ -119,7 +119,7 @@ fn queues(config: &ProcessorConfig) -> Result<Queues, ConfigError> {
     }
     let mut dead_letters: Vec<QueueConfig> = Vec::new();
     for child in children.iter().filter_map(dead) {
-        // A provider that is listed twice still has one place for dead letters.
+        // A provider that is listed twice gets one dead-letter queue.
         if !dead_letters.contains(&child) {
             dead_letters.push(child);
         }
@@ -134,7 +134,7 @@ fn queues(config: &ProcessorConfig) -> Result<Queues, ConfigError> {
     Ok(Queues { messages, dead_letters: together(dead_letters) })
 }
 
-/// What messages are published to that lie in a stream of this name.
+/// The NATS subject for messages in `stream`.
 pub(super) fn subject(stream: &str) -> String {
     if stream == DEFAULT_STREAM { "diplom.messages".to_owned() } else { format!("{stream}.messages") }
 }
@@ -155,15 +155,15 @@ fn single(config: &ProcessorConfig, kind: &str) -> Result<Option<QueueConfig>, C
                 stream: config.nats_stream.clone(),
                 replicas: config.nats_replicas as usize,
                 subject: subject(&config.nats_stream),
-                // Existing deployments made it for all of `diplom`.
+                // In existing deployments the stream covers `diplom.*`.
                 stream_takes: (config.nats_stream == DEFAULT_STREAM).then(|| "diplom.*".to_owned()),
-                // They also let it drop what nobody had seen yet, and gave a message up after three deliveries.
+                // Their streams also drop unread messages and give up after three deliveries, so amend them.
                 amend: true,
                 consumer: Some("messages-consumer".to_owned()),
                 retention: NatsRetention::WorkQueue,
                 max_messages: Some(1_000_000),
                 max_age_ms: Some(24 * 60 * 60 * 1_000),
-                // A client that was told that a message is not in the queue must not find it there later.
+                // A message that was reported as not enqueued must not reach the queue later.
                 retry_for_ms: config.publish_timeout_ms,
                 ..NatsConfig::default()
             })))
@@ -174,10 +174,10 @@ fn single(config: &ProcessorConfig, kind: &str) -> Result<Option<QueueConfig>, C
             Some(QueueConfig::Kafka(Box::new(KafkaConfig {
                 partitions: config.kafka_partitions,
                 any_partitions: true,
-                // As many as the cluster gives its topics.
+                // Use the cluster's default replication factor.
                 replication: 0,
                 compression: Compression::Snappy,
-                // As with NATS.
+                // Stop retrying at the publish timeout, as with NATS.
                 delivery_timeout_ms: u32::try_from(config.publish_timeout_ms).unwrap_or(u32::MAX),
                 sasl: if login { Some(sasl(&config.kafka_access)?) } else { None },
                 tls: encryption.then(|| tls(&config.kafka_access)),
@@ -209,7 +209,7 @@ fn tls(access: &KafkaAccess) -> Tls {
     Tls { ca: authority, certificate, key, ..Tls::default() }
 }
 
-/// Where the dead letters of such a queue go.
+/// The settings of the dead-letter queue for `messages`.
 fn dead(messages: &QueueConfig) -> Option<QueueConfig> {
     match messages {
         #[cfg(feature = "nats")]
@@ -236,7 +236,7 @@ fn dead(messages: &QueueConfig) -> Option<QueueConfig> {
             partitions: 1,
             ..(**messages).clone()
         }))),
-        // No place for dead letters, or no queue that `single` makes.
+        // A memory queue stores no dead letters, and `single` returns no other kind.
         _ => None,
     }
 }

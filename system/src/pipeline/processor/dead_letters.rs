@@ -18,9 +18,9 @@ const MAX_KEPT_BYTES: usize = 16 << 20;
 /// One message that could not be processed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadLetter {
-    /// As it lay in the queue.
+    /// The message as it was in the queue.
     pub message: Message,
-    /// What the last attempt said.
+    /// The error of the last attempt.
     pub reason: String,
     /// How often it was tried; 0 when it could not even be read.
     pub attempts: u32,
@@ -28,9 +28,9 @@ pub struct DeadLetter {
     pub at: i64,
 }
 
-/// A durable place for dead letters.
+/// A durable store for dead letters.
 pub trait DeadLetterQueue: Send + Sync + 'static {
-    /// Returns once the letter is safe.
+    /// Returns once the letter is stored durably.
     fn put(&self, letter: Message) -> BoxFuture<'_, Result<(), String>>;
 }
 
@@ -67,7 +67,7 @@ impl DeadLetters {
     /// Keeps a letter.
     ///
     /// # Errors
-    /// When the queue of dead letters did not take it; the original must then stay where it is.
+    /// When the dead-letter queue did not accept it. The original must then stay in its queue.
     pub(super) async fn put(&self, letter: DeadLetter) -> Result<(), String> {
         if let Some(queue) = &self.queue {
             let mut copy = letter.message.clone();
@@ -91,7 +91,7 @@ impl DeadLetters {
         self.kept.lock().letters.iter().cloned().collect()
     }
 
-    /// Ids and reasons as JSON; contents stay inside.
+    /// Lists ids and reasons as JSON, without message contents.
     pub(super) fn listing(&self) -> String {
         let kept = self.kept.lock();
         let letters: Vec<_> = kept
@@ -110,7 +110,7 @@ impl DeadLetters {
     }
 }
 
-/// Headers of brokers take one line of printable text without space around it.
+/// Trims `reason` to what a broker header accepts: one line of printable text without surrounding spaces.
 fn header_text(reason: &str) -> Vec<u8> {
     let line: Vec<u8> = reason.bytes().filter(|byte| matches!(byte, 0x20..=0x7e)).take(256).collect();
     line.trim_ascii().to_vec()

@@ -1,7 +1,7 @@
-//! How much is in the queue, asked for at intervals and kept for scrapes.
+//! The queue depth, polled at intervals and cached for scrapes.
 //!
-//! One question at a time: a caller that asks meanwhile gets the same answer, so that a broker that hangs is not asked
-//! by a thread for each request.
+//! Only one query runs at a time, and concurrent callers share its result. A hung broker therefore does not block one
+//! thread per request.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -21,7 +21,7 @@ type Answer = Result<Option<u64>, String>;
 #[derive(Debug)]
 pub(super) struct KnownDepth {
     known: AtomicU64,
-    /// The last answer and when it came; locked while the queue is asked.
+    /// The last result and when it arrived. Locked while a query runs.
     last: Mutex<Option<(Instant, Answer)>>,
 }
 
@@ -32,7 +32,7 @@ impl Default for KnownDepth {
 }
 
 impl KnownDepth {
-    /// Asks the queue; whatever it does not know stays absent.
+    /// Queries the depth; `Ok(None)` if the queue does not know it.
     pub(super) async fn refresh<Q: Queue>(&self, queue: &Q) -> Answer {
         let asked = Instant::now();
         let mut last = self.last.lock().await;

@@ -1,12 +1,12 @@
-//! The feed of results: what was processed, sent to listeners, as it happens.
+//! The result feed: streams processing results to listeners as they are produced.
 //!
-//! A listener upgrades `GET /internal/v1/results` to `queuebench-results/1` and from then on reads frames, each
-//! a length (u32, big-endian) and then: success u8, length of the message id u8, message id, result. Listeners
-//! share the results, each result goes to one of them in turn; without a listener results are dropped, as they
-//! were before there was a feed. Off unless `PROCESSOR_RESULT_FEED` asks for it, since it tells contents.
+//! A listener upgrades `GET /internal/v1/results` to `queuebench-results/1` and then reads frames. A frame is a length
+//! (u32, big-endian), then: success u8, length of the message id u8, message id, result. Each result goes to one
+//! listener, round-robin; without a listener it is dropped. The feed exposes message contents, so it is off unless
+//! `PROCESSOR_RESULT_FEED` is set.
 //!
-//! Bounds: [`MAX_LISTENERS`], and per listener [`MAX_BEHIND_BYTES`] of unread results; one that falls further
-//! behind is cut off, which it sees, rather than left with a gap, which it would not.
+//! Limits: [`MAX_LISTENERS`], and [`MAX_BEHIND_BYTES`] of unread results per listener. The feed disconnects a listener
+//! that falls further behind, because a listener would not notice skipped results.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -22,7 +22,7 @@ use tokio::io::AsyncReadExt as _;
 
 use super::processing::{ProcessingResult, ResultSink};
 use crate::http::listener::Lifecycle;
-use crate::http::places::Place;
+use crate::http::places::ConnectionSlot;
 use crate::http::respond::{self, Answer};
 use crate::stream::outbox::Outbox;
 
@@ -33,21 +33,21 @@ pub(super) const PROTOCOL: &str = "queuebench-results/1";
 
 /// Listeners at once; one more is refused with 503.
 const MAX_LISTENERS: usize = 64;
-/// Results that a listener has not read yet.
+/// Most bytes of unread results per listener.
 const MAX_BEHIND_BYTES: usize = 64 << 20;
 /// How long a listener may refuse to read.
 const WRITE_LIMIT: Duration = Duration::from_secs(10);
 
-/// Everyone who listens.
+/// The connected listeners.
 #[derive(Debug, Default)]
 pub(super) struct Feed {
     listeners: RwLock<Vec<Arc<Outbox>>>,
     next: AtomicUsize,
-    /// Who listened before the feed was put in front.
+    /// A sink that also receives every result.
     also: Option<EmbedderSink>,
 }
 
-/// A sink that the embedding program brought.
+/// A sink that the embedding program supplied.
 struct EmbedderSink(Arc<dyn ResultSink>);
 
 impl std::fmt::Debug for EmbedderSink {
@@ -66,7 +66,7 @@ impl ResultSink for Feed {
             return;
         }
         let first = self.next.fetch_add(1, Ordering::Relaxed);
-        // A listener that is over takes nothing, and the next one gets the result.
+        // A closed listener refuses the result, and the next one gets it.
         let _ = (0..listeners.len()).any(|offset| {
             let listener = &listeners[(first + offset) % listeners.len()];
             listener.push_within(MAX_BEHIND_BYTES, |into| write(into, result))
@@ -79,7 +79,7 @@ impl Feed {
         Self { also: also.map(EmbedderSink), ..Self::default() }
     }
 
-    /// Answers an upgrade request and tells its client of results until one of them leaves.
+    /// Accepts an upgrade request and streams results to its client until either side closes.
     pub(super) fn listen(self: &Arc<Self>, request: Request<&mut Incoming>, lifecycle: &Lifecycle) -> Answer {
         let wanted = request.headers().get(UPGRADE).is_some_and(|value| value == PROTOCOL);
         if !wanted || lifecycle.drain.is_cancelled() {
@@ -95,18 +95,18 @@ impl Feed {
             listeners.push(Arc::clone(&outbox));
         }
         let (feed, of_task) = (Arc::clone(self), lifecycle.clone());
-        let place = request.extensions().get::<Arc<Place>>().cloned();
+        let slot = request.extensions().get::<Arc<ConnectionSlot>>().cloned();
         let upgraded = hyper::upgrade::on(request);
-        // Not among the tasks that a shutdown waits for: a feed lasts as long as there are results, and those
-        // come until the queue is closed. It ends with its client, at the latest with the process.
+        // Shutdown does not wait for this task, because results keep coming until the queue is closed. The task ends
+        // when its client disconnects, or with the process.
         tokio::spawn(async move {
-            let _place = place;
+            let _slot = slot;
             let telling = async {
                 let upgraded = upgraded.await?;
                 let (mut reader, mut writer) = tokio::io::split(TokioIo::new(upgraded));
                 let gone = async {
                     let mut nothing = [0; 16];
-                    // A listener says nothing; what is read is its leaving.
+                    // A listener sends nothing. Reading only detects that it has disconnected.
                     while reader.read(&mut nothing).await.is_ok_and(|read| read > 0) {}
                 };
                 tokio::select! {
@@ -134,7 +134,7 @@ impl Feed {
 }
 
 fn write(into: &mut Vec<u8>, result: &ProcessingResult) {
-    // An id of a foreign message may be longer than a frame can say; it then names nobody.
+    // A foreign message's id may exceed the 255 bytes of a frame. The frame then has an empty id.
     let id = if result.message_id.len() <= 255 { result.message_id.as_bytes() } else { &[] };
     let length = 2 + id.len() + result.result.len();
     into.put_u32(u32::try_from(length).unwrap_or(u32::MAX));

@@ -1,8 +1,8 @@
-//! Puts messages into the queue and reports each one's fate to the request that waits for it.
+//! Publishes messages to the queue and reports each outcome to the request that waits for it.
 //!
-//! Messages that arrive together are published together; each has its own answer. A message without an outcome
-//! in time is answered as failed, though it may still be taken. While a queue acknowledges nothing, messages are refused
-//! at once, all but one now and then that tries it. Bound: [`MAX_WAITING`] messages without an outcome.
+//! Messages that arrive together are published as a batch, but each gets its own response. A message without an outcome
+//! in time is reported as failed, although the queue may still accept it. While the queue acknowledges nothing, a
+//! circuit breaker refuses all messages but an occasional probe. At most [`MAX_WAITING`] messages wait for an outcome.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -28,10 +28,10 @@ pub(super) enum EnqueueError {
     Full,
     #[error("message is larger than the queue takes")]
     TooLarge,
-    /// The queue does not want it.
+    /// The queue rejected the message itself.
     #[error("{0}")]
     Refused(String),
-    /// Nobody took it.
+    /// The message was never sent to the queue.
     #[error("{0}")]
     NotTaken(String),
     /// It may be in the queue.
@@ -40,7 +40,7 @@ pub(super) enum EnqueueError {
 }
 
 impl EnqueueError {
-    /// Whether it can be sent again without becoming two messages, and with better hopes.
+    /// Whether a retry may succeed and cannot create a duplicate.
     pub(super) fn can_be_sent_again(&self) -> bool {
         matches!(self, Self::Full | Self::NotTaken(_))
     }
@@ -57,7 +57,7 @@ impl From<PublishError> for EnqueueError {
     }
 }
 
-/// Takes one message's fate.
+/// Callback for the outcome of one message.
 pub(super) type Reply = Box<dyn FnOnce(Result<(), EnqueueError>) + Send>;
 
 /// Messages that wait for their outcome, by token.
@@ -67,25 +67,25 @@ struct Waiting {
 }
 
 impl Waiting {
-    fn settle(&self, token: Token, fate: Result<(), EnqueueError>) {
+    fn settle(&self, token: Token, result: Result<(), EnqueueError>) {
         let reply = self.replies.lock().take(token.0);
         if let Some(reply) = reply {
-            self.tell(reply, fate);
+            self.report(reply, result);
         }
     }
 
-    fn tell(&self, reply: Reply, fate: Result<(), EnqueueError>) {
-        match &fate {
+    fn report(&self, reply: Reply, result: Result<(), EnqueueError>) {
+        match &result {
             Err(error @ (EnqueueError::NotTaken(_) | EnqueueError::Failed(_))) => self.breaker.failed(error),
             _ => self.breaker.answered(),
         }
-        reply(fate);
+        reply(result);
     }
 }
 
 impl Completions for Waiting {
     fn complete(&self, token: Token, outcome: Outcome) {
-        let fate = match outcome {
+        let result = match outcome {
             Outcome::Acknowledged => Ok(()),
             Outcome::Rejected(RejectReason::Full) => Err(EnqueueError::Full),
             Outcome::Rejected(RejectReason::TooLarge) => Err(EnqueueError::TooLarge),
@@ -95,11 +95,11 @@ impl Completions for Waiting {
             Outcome::Rejected(reason) => Err(EnqueueError::Refused(reason.to_string())),
             Outcome::Unknown(reason) => Err(EnqueueError::Failed(reason.to_string())),
         };
-        self.settle(token, fate);
+        self.settle(token, result);
     }
 }
 
-/// The way into the queue.
+/// The processor's publisher and its pending messages.
 pub(super) struct Intake<P> {
     publisher: P,
     waiting: Arc<Waiting>,
@@ -118,12 +118,12 @@ impl<P: Publisher> Intake<P> {
         Ok(Self { publisher, waiting, timeout })
     }
 
-    /// One message.
+    /// Publishes one message and waits for its outcome.
     pub(super) async fn enqueue(&self, message: Message) -> Result<(), EnqueueError> {
         let (sender, receiver) = tokio::sync::oneshot::channel();
-        let reply: Reply = Box::new(move |fate| {
-            // A caller that went away needs no answer.
-            let _ = sender.send(fate);
+        let reply: Reply = Box::new(move |result| {
+            // Fails only if the caller has gone.
+            let _ = sender.send(result);
         });
         let Some(token) = self.register(reply) else { return receiver.await.unwrap_or_else(|_| Err(busy())) };
         match tokio::time::timeout(self.timeout, self.publisher.publish(message, token)).await {
@@ -135,7 +135,7 @@ impl<P: Publisher> Intake<P> {
         receiver.await.unwrap_or_else(|_| Err(late()))
     }
 
-    /// Many messages, in order; waits until the client has taken or refused all of them.
+    /// Publishes messages in order. Returns once the queue's client has accepted or refused all of them.
     pub(super) async fn enqueue_all(&self, messages: impl Iterator<Item = (Message, Reply)>) {
         let mut batch: VecDeque<(Message, Token)> =
             messages.filter_map(|(message, reply)| Some((message, self.register(reply)?))).collect();
@@ -155,11 +155,11 @@ impl<P: Publisher> Intake<P> {
         }
     }
 
-    /// Answers what got no outcome in time; to be called now and then.
+    /// Fails the messages whose outcome is overdue. Call it periodically.
     pub(super) fn expire(&self) {
         let expired = self.waiting.replies.lock().expire(Instant::now());
         for reply in expired {
-            self.waiting.tell(reply, Err(late()));
+            self.waiting.report(reply, Err(late()));
         }
     }
 
@@ -188,7 +188,7 @@ fn late() -> EnqueueError {
     EnqueueError::Failed("the queue did not answer in time".to_owned())
 }
 
-/// More messages wait for the broker than may: the client should come back later.
+/// Too many messages wait for the broker. The client should retry later.
 fn busy() -> EnqueueError {
     EnqueueError::Full
 }

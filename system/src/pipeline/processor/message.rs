@@ -1,4 +1,4 @@
-//! Between the wire form and the queue's form of a message.
+//! Converts a message from its wire form to the queue's form.
 
 use bytes::Bytes;
 
@@ -7,8 +7,8 @@ use crate::wire::{DataMessage, WireError};
 use queuebench_queue::message::{Message, MessageId, fits_a_header};
 use queuebench_service::telemetry::trace_context::{TRACEPARENT, TRACESTATE};
 
-/// Reads a body and makes the queue's message of it: known fields only, written anew, so that what lies in a
-/// broker has one form and shares no memory with the connection it came from.
+/// Parses a body into a queue message. It re-encodes only the known fields, so every message in a broker has one format
+/// and shares no memory with its connection's buffer.
 pub(super) fn of_body(body: &[u8], context: &RequestContext) -> Result<Message, WireError> {
     let parsed = DataMessage::parse(body)?;
     let mut wire = Vec::with_capacity(body.len() + 16);
@@ -18,7 +18,7 @@ pub(super) fn of_body(body: &[u8], context: &RequestContext) -> Result<Message, 
     let key = Bytes::copy_from_slice(id.as_bytes());
     let mut headers = Vec::with_capacity(4);
     let mut add = |name: &'static str, value: Bytes| {
-        // What no broker carries is in the body anyway.
+        // Skip a value that a broker header cannot carry. The source is in the body anyway.
         if !value.is_empty() && fits_a_header(&value) {
             headers.push((Bytes::from_static(name.as_bytes()), value));
         }

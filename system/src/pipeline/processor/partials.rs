@@ -1,4 +1,4 @@
-//! Says which children of a composite have a message, when not all do.
+//! Logs which children of a composite queue stored a message when not all of them did.
 
 use std::time::{Duration, Instant};
 

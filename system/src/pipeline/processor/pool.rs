@@ -1,9 +1,8 @@
-//! The workers: take messages in batches, process them, acknowledge.
+//! The workers: they receive messages in batches, process them and acknowledge them.
 //!
-//! Workers share one subscription, so work is shared whatever the number of partitions. A batch is as large as
-//! what a worker finishes in about a millisecond, so slow messages are not piled up in one worker's hands.
-//! Bounds: workers, batch, and unacknowledged messages (the subscription's prefetch), which also bounds the
-//! messages that wait for another attempt.
+//! Workers share one subscription, so the load spreads regardless of the number of partitions. A batch holds about a
+//! millisecond of work, so slow messages do not pile up at one worker. The pool limits workers, batch size and
+//! unacknowledged messages (the subscription's prefetch). The prefetch also limits the messages that wait for a retry.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,9 +23,9 @@ use queuebench_service::telemetry::metrics::{Counter, Gauge, Histogram, Registry
 
 mod attempt;
 
-/// What a batch should take.
+/// Target processing time of one batch.
 const BATCH_TIME: Duration = Duration::from_millis(1);
-/// Pause before a failed subscription is made anew.
+/// Pause before resubscribing after a failure.
 const RESUBSCRIBE: Duration = Duration::from_millis(500);
 
 /// What the workers count.
@@ -81,7 +80,7 @@ struct Shared<Q: Queue, P> {
     results: Option<Arc<dyn ResultSink>>,
     subscriber: Mutex<Q::Subscriber>,
     options: SubscribeOptions,
-    /// As many attempts at once as there are workers, repeated ones included.
+    /// Limits concurrent attempts, retries included, to the number of workers.
     permits: Semaphore,
     counters: PoolCounters,
     dead_letters: Arc<DeadLetters>,
@@ -145,8 +144,7 @@ impl Pool {
         &self.dead_letters
     }
 
-    /// Lets the workers finish what they hold, at most until `deadline`; what is then still in hand goes back
-    /// to the queue.
+    /// Lets the workers finish the messages that they hold, until `deadline`. Unfinished ones go back to the queue.
     pub(super) async fn stop(&self, deadline: Instant) {
         self.stop.cancel();
         self.tasks.close();
@@ -186,43 +184,44 @@ async fn work<Q: Queue, P: Processing>(shared: Arc<Shared<Q, P>>) {
             tokio::select! {
                 biased;
                 () = attempt::first(&shared, delivery) => {}
-                // What is dropped here goes back to the queue.
+                // Dropped deliveries go back to the queue.
                 () = shared.abort.cancelled() => break,
             }
         }
         shared.counters.active.add(-1.0);
         mean = (mean * 7 + begun.elapsed() / count.max(1)) / 8;
-        // Cheap processing over a queue that is never empty must not keep others from the thread.
+        // Yield, so that cheap processing of a busy queue does not starve other tasks.
         tokio::task::yield_now().await;
     }
 }
 
 /// The queue is closed and nothing is left in it.
-struct Over;
+struct QueueClosed;
 
-/// Waits for messages. A subscription that fails is made anew by the worker that holds it: the other workers wait for it here.
+/// Waits for messages. If the subscription fails, the worker that holds it resubscribes while the others wait for the
+/// lock.
 async fn take<Q: Queue, P>(
     shared: &Shared<Q, P>,
     max: usize,
     batch: &mut Vec<<Q::Subscriber as Subscriber>::Delivery>,
-) -> Result<(), Over> {
+) -> Result<(), QueueClosed> {
     let mut subscriber = shared.subscriber.lock().await;
     loop {
         match subscriber.recv_batch(max, batch).await {
             Ok(_) => return Ok(()),
-            Err(SubscribeError::Closed) => return Err(Over),
+            Err(SubscribeError::Closed) => return Err(QueueClosed),
             Err(error) => tracing::warn!(%error, "subscription failed and is made anew"),
         }
         *subscriber = resubscribe(shared).await?;
     }
 }
 
-async fn resubscribe<Q: Queue, P>(shared: &Shared<Q, P>) -> Result<Q::Subscriber, Over> {
+async fn resubscribe<Q: Queue, P>(shared: &Shared<Q, P>) -> Result<Q::Subscriber, QueueClosed> {
     loop {
         tokio::time::sleep(RESUBSCRIBE).await;
         match shared.queue.subscriber(shared.options.clone()).await {
             Ok(new) => return Ok(new),
-            Err(QueueError::Closed(_)) => return Err(Over),
+            Err(QueueError::Closed(_)) => return Err(QueueClosed),
             Err(error) => tracing::warn!(%error, "no subscription yet"),
         }
     }

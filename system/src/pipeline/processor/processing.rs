@@ -5,18 +5,18 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::wire::DataMessage;
 
-/// What became of a message.
+/// The result of processing one message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProcessingResult {
-    /// Which one.
+    /// The message's id.
     pub message_id: String,
     /// Unix seconds.
     pub processed_at: i64,
     /// Whether it was processed.
     pub success: bool,
-    /// Why not.
+    /// The error if processing failed; otherwise empty.
     pub error: String,
-    /// What came out.
+    /// The output of processing.
     pub result: Vec<u8>,
 }
 
@@ -26,14 +26,14 @@ pub enum ProcessingError {
     /// Another attempt may succeed.
     #[error("{0}")]
     Retry(String),
-    /// No attempt will.
+    /// No retry can succeed.
     #[error("{0}")]
     Fatal(String),
 }
 
 /// Processes one message; may be called again for the same one, since delivery is at least once.
 pub trait Processing: Send + Sync + 'static {
-    /// Returns what came out. Panics and overlong runs count as failed attempts.
+    /// Returns the output. A panic or a timeout counts as a failed attempt.
     fn process(&self, message: &DataMessage)
     -> impl Future<Output = Result<Vec<u8>, ProcessingError>> + Send;
 }
@@ -48,9 +48,9 @@ impl Processing for Prefix {
     }
 }
 
-/// Hears of every result, on the worker that made it; must not block.
+/// Receives every result, on the worker that produced it. Must not block.
 pub trait ResultSink: Send + Sync + 'static {
-    /// One message is done, well or not.
+    /// Called when a message is done, whether it succeeded or failed.
     fn result(&self, result: &ProcessingResult);
 }
 

@@ -37,7 +37,7 @@ use queuebench_service::telemetry::metrics::{Counter, Registry};
 const ROUTE: &str = "/enqueue";
 /// How often overdue messages are answered.
 const EXPIRY: Duration = Duration::from_millis(100);
-/// How often the depth is asked for.
+/// How often the queue depth is polled.
 const DEPTH: Duration = Duration::from_secs(1);
 /// How long a queue may take to close when the service over it could not be started.
 const CLOSE: Duration = Duration::from_secs(5);
@@ -105,7 +105,7 @@ impl<Q: Queue> Inner<Q> {
             config,
         });
         inner.register_gauges();
-        inner.admission.show(&inner.registry);
+        inner.admission.register_gauges(&inner.registry);
         let server = &inner.config.server;
         let listening =
             listener::listen(server, None, Arc::clone(&inner), &inner.registry, inner.lifecycle.clone())
@@ -166,7 +166,7 @@ impl<Q: Queue> Inner<Q> {
             Ok(answer) => answer,
             Err(error) => error.answer(),
         };
-        gone.not();
+        gone.disarm();
         span.answered(answer.status());
         answer.headers_mut().insert(X_REQUEST_ID, context.request_id_header());
         answer
@@ -183,20 +183,20 @@ impl<Q: Queue> Inner<Q> {
             return Err(BodyError::Busy);
         };
         let server = &self.config.server;
-        // What becomes of a body at the limit of a front door is a third larger, and holds an id and a time.
+        // Base64 makes a body at the gateway's limit a third larger, and ingest adds an id and a timestamp.
         let limit = server.max_body_bytes.saturating_mul(2);
         let timeout = server.body_timeout();
         let body = body::read(request.into_body(), client.ip(), limit, timeout, &mut permit).await?;
-        let fate = match self.read(&body, context) {
+        let result = match self.read(&body, context) {
             Some(message) => self.intake.enqueue(message).await,
             None => return Ok(respond::plain(StatusCode::BAD_REQUEST, "Invalid request body")),
         };
-        let told = self.told(&fate);
-        if told.status == StatusCode::ACCEPTED {
-            return Ok(respond::empty(told.status));
+        let response = self.response_for(&result);
+        if response.status == StatusCode::ACCEPTED {
+            return Ok(respond::empty(response.status));
         }
-        let answer = respond::plain_bytes(told.status, Bytes::from_static(told.body));
-        Ok(match told.retry_after_s {
+        let answer = respond::plain_bytes(response.status, Bytes::from_static(response.body));
+        Ok(match response.retry_after_s {
             0 => answer,
             seconds => respond::retry_after(answer, Duration::from_secs(seconds.into())),
         })
@@ -206,8 +206,8 @@ impl<Q: Queue> Inner<Q> {
         message::of_body(body, context).inspect_err(|error| tracing::debug!(%error, "refused")).ok()
     }
 
-    fn told(&self, fate: &Result<(), EnqueueError>) -> EnqueueAnswer {
-        match fate {
+    fn response_for(&self, result: &Result<(), EnqueueError>) -> EnqueueAnswer {
+        match result {
             Ok(()) => EnqueueAnswer { status: StatusCode::ACCEPTED, retry_after_s: 0, body: b"" },
             Err(EnqueueError::Full) => {
                 self.full.increment();
@@ -225,7 +225,7 @@ impl<Q: Queue> Inner<Q> {
             Err(error) => {
                 tracing::debug!(%error, "message not in the queue");
                 let body = b"Failed to enqueue message\n";
-                // Advice to come back is given only where a second try makes no second message.
+                // Send `Retry-After` only if a retry cannot create a duplicate.
                 let retry_after_s = u16::from(error.can_be_sent_again());
                 EnqueueAnswer { status: StatusCode::INTERNAL_SERVER_ERROR, retry_after_s, body }
             }
@@ -240,28 +240,28 @@ impl<Q: Queue> Inner<Q> {
     }
 
     async fn stats(&self) -> String {
-        // A broker that does not answer leaves the depth out; the counters are ours.
+        // If the broker does not respond, omit the depth. The counters are local.
         let depth = self.depth.refresh(&*self.queue).await.ok().flatten();
         let (backend, counted) = (self.queue.backend(), self.queue.statistics());
         stats::body(backend, &counted, depth, self.pool.counters(), self.config.workers)
     }
 }
 
-/// What the sender of one message is told.
+/// The response to one enqueue request.
 struct EnqueueAnswer {
     status: StatusCode,
     retry_after_s: u16,
     body: &'static [u8],
 }
 
-/// Refuses messages at once while the queue acknowledges none, so that clients do not wait for what cannot come.
+/// A circuit breaker that refuses messages while the queue acknowledges none, so that clients fail fast.
 fn queue_breaker(backend: &str, timeout: Duration, registry: &Registry) -> SharedBreaker {
     let config = BreakerConfig { failures: 5, cool_down: Duration::from_millis(500) };
     let opened = registry.counter("queue_breaker_opened_total", "Times the queue took no messages.", &[]);
     SharedBreaker::new(format!("queue {backend}"), config, timeout, opened)
 }
 
-/// Ends a queue over which no service could be started.
+/// Closes the queue after the service failed to start.
 async fn abandon<Q: Queue>(queue: &Q) {
     if let Err(error) = queue.close(CLOSE).await {
         tracing::warn!(%error, "closing the queue after a failed start");
@@ -273,7 +273,7 @@ async fn answer_overdue<Q: Queue>(inner: Arc<Inner<Q>>) {
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tokio::select! {
-            // Goes on while requests drain, since it answers the overdue ones.
+            // Keep running while requests drain, because this task fails the overdue ones.
             () = inner.lifecycle.drain.cancelled(), if inner.admission.in_flight() == 0 => return,
             () = inner.background.cancelled() => return,
             _ = ticks.tick() => inner.intake.expire(),
@@ -324,7 +324,7 @@ impl<Q: Queue> Handler for Inner<Q> {
             }
             stream::PATH => {
                 let server = &self.config.server;
-                // The gRPC server takes four times what the others do.
+                // The gRPC server accepts messages four times as large as the HTTP services do.
                 let limits = StreamLimits::of(server, server.max_body_bytes.saturating_mul(8));
                 (stream::PATH, stream::server::upgrade(request, Arc::clone(&self), limits, &self.lifecycle))
             }
@@ -346,9 +346,9 @@ impl<Q: Queue> StreamService for Inner<Q> {
 
     async fn take(self: &Arc<Self>, requests: &mut Vec<RequestFrame>, answers: &Answers) {
         let started = Instant::now();
-        let finish = move |inner: &Self, answers: &Answers, id, told: &EnqueueAnswer| {
-            inner.http.record(&Method::POST, ROUTE, told.status, started.elapsed());
-            answers.send(id, told.status, told.retry_after_s, told.body);
+        let finish = move |inner: &Self, answers: &Answers, id, response: &EnqueueAnswer| {
+            inner.http.record(&Method::POST, ROUTE, response.status, started.elapsed());
+            answers.send(id, response.status, response.retry_after_s, response.body);
         };
         let messages = requests.drain(..).filter_map(|mut request| {
             let id = request.id;
@@ -376,10 +376,10 @@ impl<Q: Queue> StreamService for Inner<Q> {
                 return None;
             };
             let (inner, answers) = (Arc::clone(self), answers.clone());
-            let reply: Reply = Box::new(move |fate| {
-                let told = inner.told(&fate);
-                finish(&inner, &answers, id, &told);
-                span.answered(told.status);
+            let reply: Reply = Box::new(move |result| {
+                let response = inner.response_for(&result);
+                finish(&inner, &answers, id, &response);
+                span.answered(response.status);
                 drop(permit);
             });
             Some((message, reply))

@@ -1,4 +1,4 @@
-//! The body of `/stats`: one object that holds the keys of every client there is.
+//! The body of `/stats`: one object with the keys that every existing client reads.
 
 use serde_json::{Map, Value, json};
 
@@ -42,11 +42,11 @@ pub(super) fn body(
     .to_string()
 }
 
-/// `processed` of the messages are known to have been taken out.
+/// The figures of one queue. `processed` is a lower bound on the dequeued messages.
 fn figures(statistics: &Statistics, depth: Option<u64>, processed: u64) -> Map<String, Value> {
     let mut figures = Map::new();
     figures.insert("TotalEnqueued".into(), statistics.acknowledged.into());
-    // A message that is delivered again was taken out once, though maybe by another process.
+    // A redelivered message counts once, although another process may have had its first delivery.
     let dequeued = statistics.delivered.saturating_sub(statistics.redelivered);
     figures.insert("TotalDequeued".into(), dequeued.max(processed).into());
     if let Some(depth) = depth {

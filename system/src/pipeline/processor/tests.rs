@@ -1,4 +1,4 @@
-//! The processor over a broker that says nothing.
+//! Tests of the processor over a broker that never responds.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -18,11 +18,11 @@ use queuebench_queue::{
 
 type MemorySubscriber = <Memory<Message> as Queue>::Subscriber;
 
-/// Takes every message, never says what became of it, and does not answer questions.
+/// Accepts every message, never reports an outcome, and never answers a depth query.
 #[derive(Debug)]
 struct Silent {
     memory: Memory<Message>,
-    /// Subscriptions so far, and how many of the first ones are of no use.
+    /// The number of subscriptions so far. The first `broken` ones fail.
     subscriptions: AtomicU32,
     broken: u32,
 }

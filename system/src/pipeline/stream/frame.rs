@@ -5,15 +5,15 @@
 //! | request | id u64, flags u8 (1: trace present, 2: sampled, 4: trace state present), [trace id u128, span id u64], [length of trace state u16, trace state], length of request id u8, request id, body |
 //! | answer | id u64, status u16, retry after (seconds, 0: none) u16, body |
 //!
-//! The answer with id `u64::MAX` is the farewell. A request over the limit is thrown away as it comes, and answered
-//! by its id; an answer over the limit ends the connection.
+//! The answer with id `u64::MAX` is the farewell. The server discards an oversized request as it arrives and answers it
+//! by its id. An oversized answer closes the connection.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 
 use crate::context::{MAX_TRACE_STATE, RequestContext};
 use queuebench_service::telemetry::trace_context::TraceContext;
 
-/// Id of the answer that says that no further request will be read.
+/// Id of the farewell frame, which tells the client to send no further request.
 pub(crate) const FAREWELL: u64 = u64::MAX;
 
 /// Bytes of a frame besides its body: the most that the fields above add up to.
@@ -32,14 +32,14 @@ pub(crate) struct RequestFrame {
     pub(crate) body: Bytes,
 }
 
-/// What stands at the front of what was read.
+/// What the read buffer starts with.
 #[derive(Debug)]
 pub(crate) enum Front {
     /// A whole request.
     Request(RequestFrame),
-    /// A request over the limit, of which so many bytes are still to come and to be thrown away.
+    /// An oversized request. `rest` more bytes of it will arrive and must be discarded.
     TooLarge { id: u64, rest: usize },
-    /// Less than a request.
+    /// An incomplete request, or nothing.
     Part,
 }
 
@@ -152,14 +152,14 @@ fn take(frame: &mut Bytes, length: usize) -> Result<Bytes, FrameError> {
     if frame.len() < length { Err(FrameError) } else { Ok(frame.split_to(length)) }
 }
 
-/// Id and length, prefix included, of the request at the front, as far as they are there.
+/// The id and length (prefix included) of the first request in `buffer`, once both have arrived.
 pub(crate) fn announced(buffer: &[u8]) -> Option<(u64, usize)> {
     let length = usize::try_from(u32::from_be_bytes(*buffer.first_chunk()?)).ok()?;
     let id = u64::from_be_bytes(*buffer[4..].first_chunk()?);
     Some((id, length.saturating_add(4)))
 }
 
-/// The same of a request that is over the limit.
+/// The id and length of the first request, if it is over the limit.
 fn oversized(buffer: &[u8], max_body_bytes: usize) -> Option<(u64, usize)> {
     let limit = max_body_bytes.saturating_add(MAX_HEAD_BYTES).saturating_add(4);
     announced(buffer).filter(|(_, length)| *length > limit)
@@ -192,7 +192,7 @@ mod tests {
         write_request(&mut sent, 7, &context, |into| into.resize(into.len() + 10 * MAX, b'x'));
         let large = sent.len();
         write_request(&mut sent, 8, &context, |into| into.extend_from_slice(b"small"));
-        // Known from its first bytes, before memory is set aside for it.
+        // The first bytes reveal the size, before any memory is reserved.
         let mut buffer = BytesMut::from(&sent[..12]);
         let Ok(Front::TooLarge { id: 7, rest }) = next_request(&mut buffer, MAX) else { panic!() };
         assert_eq!((rest, buffer.len()), (large - 12, 0));

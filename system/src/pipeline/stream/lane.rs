@@ -1,8 +1,8 @@
-//! The client's side of a stream: sends requests, hands each answer to the caller that waits for it.
+//! The client side of a stream: sends requests and passes each response to its caller.
 //!
-//! Bounds: [`MAX_PENDING`] calls, one time limit for all of them. A call that gets no answer in time fails, and
-//! if the peer was silent all that time the connection is given up, so a dead peer is noticed. When the
-//! connection ends, every waiting call fails at once.
+//! At most [`MAX_PENDING`] calls are pending, all with the same timeout. A call fails when it times out. If the peer
+//! sent nothing in all that time, the client also closes the connection, which detects a dead peer. When the connection
+//! closes, every pending call fails at once.
 
 use std::io;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ const SWEEP: Duration = Duration::from_millis(50);
 /// Answers are small; a larger one is a broken peer.
 const MAX_ANSWER_BYTES: usize = 1 << 20;
 
-/// Why a call has no answer. What was sent may still have been done.
+/// Why a call got no response. The peer may still have executed a request that was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum LaneError {
     #[error("no answer in time")]
@@ -37,7 +37,7 @@ pub(crate) enum LaneError {
     Busy,
 }
 
-/// Takes the fate of one call.
+/// Callback for the outcome of one call.
 pub(crate) type Reply = Box<dyn FnOnce(Result<AnswerFrame, LaneError>) + Send>;
 
 /// One stream.
@@ -45,7 +45,7 @@ pub(crate) struct Lane {
     outbox: Outbox,
     pending: Mutex<Pending<Reply>>,
     timeout: Duration,
-    /// No call may begin: the peer said farewell, or the connection is over.
+    /// Cancelled once no new call may start: the peer sent its farewell, or the connection closed.
     closed: CancellationToken,
 }
 
@@ -84,8 +84,7 @@ impl Lane {
         }
     }
 
-    /// Carries requests and answers over `reader` and `writer` until the connection ends or `stop` is asked
-    /// for and nothing waits any more.
+    /// Drives the connection until it closes, or until `stop` is cancelled and no call is pending.
     pub(crate) async fn run(
         self: Arc<Self>,
         mut reader: impl AsyncRead + Unpin + Send,
@@ -160,7 +159,7 @@ impl Lane {
     }
 }
 
-/// An answer as a future. `ended` is told of the call's fate in any case, also when nobody waits for it any more.
+/// Sends a request and awaits its response. `ended` always gets the outcome, even if this future is dropped.
 pub(crate) async fn call(
     lane: &Lane,
     context: &RequestContext,
@@ -170,10 +169,10 @@ pub(crate) async fn call(
     let (sender, receiver) = tokio::sync::oneshot::channel();
     let reply: Reply = Box::new(move |answer| {
         ended(&answer);
-        // A caller that went away needs no answer.
+        // Fails only if the caller has gone.
         let _ = sender.send(answer);
     });
-    // The outbox has it then; two copies of each body that waits would be one too many.
+    // The closure drops the body once it is copied into the outbox, so a pending call holds no second copy.
     lane.call(context, move |into| into.extend_from_slice(&body), reply);
     receiver.await.unwrap_or(Err(LaneError::Lost))
 }

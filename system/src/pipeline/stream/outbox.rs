@@ -1,7 +1,7 @@
-//! What is about to be written to a connection: frames are appended from any task, one task writes them.
+//! The write buffer of a connection. Any task appends frames, and one task writes them.
 //!
-//! Everything appended since the last write leaves in one write. Bound: the callers' own (each frame belongs to
-//! an admitted request); a peer that stops reading ends the connection after the write limit.
+//! Everything appended since the last write goes out in one write. The callers' admission limits bound its size, since
+//! each frame belongs to an admitted request. If the peer stops reading, the write timeout closes the connection.
 
 use std::io;
 use std::time::Duration;
@@ -26,13 +26,13 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
-    /// Appends what `write` writes, unless the connection is over; says whether it was appended.
+    /// Appends the output of `write` unless the outbox is closed. Returns whether it was appended.
     pub(crate) fn push(&self, write: impl FnOnce(&mut Vec<u8>)) -> bool {
         self.push_within(usize::MAX, write)
     }
 
-    /// As [`push`](Self::push), but a peer that has let more than `max_bytes` pile up is given up: it gets what
-    /// was appended before, and no more.
+    /// Like [`push`](Self::push), but closes the outbox if more than `max_bytes` are buffered. The peer still gets what
+    /// was appended before.
     pub(crate) fn push_within(&self, max_bytes: usize, write: impl FnOnce(&mut Vec<u8>)) -> bool {
         let mut state = self.state.lock();
         if state.buffer.len() > max_bytes {
@@ -61,13 +61,13 @@ impl Outbox {
         self.state.lock().closed
     }
 
-    /// No more; the writer ends once everything is written.
+    /// Refuses further frames. The writer stops once everything is written.
     pub(crate) fn close(&self) {
         self.state.lock().closed = true;
         self.wake.notify_one();
     }
 
-    /// The connection is over: nobody will write what is left.
+    /// Closes the outbox and discards its contents, after the connection has closed.
     pub(crate) fn abandon(&self) {
         *self.state.lock() = State { buffer: Vec::new(), closed: true };
     }

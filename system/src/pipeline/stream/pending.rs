@@ -1,8 +1,8 @@
 //! Calls that wait for an answer, by number.
 //!
-//! Numbers rise by one, so the calls lie in a ring: adding, answering and expiring cost no search. All calls of
-//! one ring have the same time limit, so the oldest expires first, which also bounds the answered ones behind it.
-//! Bound: `max` calls that wait.
+//! Numbers are consecutive, so the calls sit in a ring buffer, and insert, take and expire need no search. All calls
+//! have the same timeout, so the oldest expires first. That also bounds the empty slots behind it. At most `max` calls
+//! are pending.
 
 use std::collections::VecDeque;
 
@@ -68,12 +68,12 @@ impl<T> Pending<T> {
         self.slots.drain(..).flatten().map(|(_, call)| call).collect()
     }
 
-    /// How many wait.
+    /// The number of pending calls.
     pub(crate) fn len(&self) -> usize {
         self.waiting
     }
 
-    /// The front is always a waiting call.
+    /// Drops empty slots until the front is a pending call.
     fn trim(&mut self) {
         while let Some(None) = self.slots.front() {
             self.slots.pop_front();

@@ -1,13 +1,13 @@
-//! The service's side of a stream: reads requests in batches, writes answers as they come.
+//! The server side of a stream: reads requests in batches and writes responses as they become ready.
 //!
-//! All whole frames of one read are handed over together; the next read waits until they were taken, so a slow
-//! service slows its callers down instead of filling up. A request over the limit is answered 413 and thrown away
-//! as it comes, so that the others on the stream do not suffer from it. On `drain` the farewell is sent and what
-//! was already sent is still answered; the client then closes.
+//! All complete frames of one read go to the service together. The next read waits until the service has taken them, so
+//! a slow service applies back-pressure to its callers. An oversized request gets a 413 and is discarded as it arrives,
+//! without affecting the other requests on the stream. On `drain` the server sends the farewell and still answers
+//! requests already sent; the client then closes.
 //!
-//! Bounds: a stream keeps the place of the connection that it began as; a request must arrive whole in time, and a
-//! large one that is still arriving counts among the bytes in work; a stream without requests gets the farewell; a
-//! peer that does not read its answers is given up.
+//! Limits: a stream keeps its connection's slot. A request must arrive in time, and a large one counts toward the bytes
+//! in flight while it arrives. An idle stream gets the farewell. A peer that does not read its responses is
+//! disconnected.
 
 use std::future::Future;
 use std::io;
@@ -28,19 +28,19 @@ use super::{KEEP_BUFFER_BYTES, PROTOCOL};
 use crate::admission::Admission;
 use crate::config::ServerConfig;
 use crate::http::listener::Lifecycle;
-use crate::http::places::Place;
+use crate::http::places::ConnectionSlot;
 use crate::http::respond::{self, Answer};
 
-/// Answers that a peer has not read yet. As many as may wait for one at once take less.
+/// Most bytes of responses that a peer may leave unread. The responses to all its pending calls need less.
 const MAX_UNREAD_BYTES: usize = 16 << 20;
-/// What a request may take up before it is whole without counting among the bytes in work.
+/// An incomplete request up to this size does not count toward the bytes in flight.
 const FREE_BYTES: usize = 64 * 1024;
-/// How often a stream is looked after.
+/// How often a stream's timeouts are checked.
 const CHECK: Duration = Duration::from_millis(250);
 
 /// Answers the requests of a stream.
 pub(crate) trait StreamService: Send + Sync + 'static {
-    /// The bounds on what is in work.
+    /// The service's in-flight limits.
     fn admission(&self) -> &Arc<Admission>;
 
     /// Takes all of `requests`; each is answered through `answers`, now or later.
@@ -56,7 +56,7 @@ pub(crate) trait StreamService: Send + Sync + 'static {
 pub(crate) struct Answers(Arc<Outbox>);
 
 impl Answers {
-    /// Answers one request. If the connection is over, nobody waits for it.
+    /// Sends the response to one request, or drops it if the connection has closed.
     pub(crate) fn send(&self, id: u64, status: StatusCode, retry_after_s: u16, body: &[u8]) {
         self.0.push_within(MAX_UNREAD_BYTES, |into| {
             frame::write_answer(into, id, status.as_u16(), retry_after_s, body);
@@ -70,13 +70,13 @@ pub(crate) struct StreamLimits {
     max_body_bytes: usize,
     /// How long a request may take to arrive.
     body_timeout: Duration,
-    /// How long there may be none.
+    /// How long the stream may be without a request.
     idle_timeout: Duration,
     write_timeout: Duration,
 }
 
 impl StreamLimits {
-    /// Those of a service, with a limit on bodies of its own.
+    /// The timeouts of `server`, with a separate body size limit.
     pub(crate) fn of(server: &ServerConfig, max_body_bytes: usize) -> Self {
         Self {
             max_body_bytes,
@@ -99,10 +99,10 @@ pub(crate) fn upgrade<S: StreamService>(
         return respond::not_found();
     }
     let of_task = lifecycle.clone();
-    let place = request.extensions().get::<Arc<Place>>().cloned();
+    let slot = request.extensions().get::<Arc<ConnectionSlot>>().cloned();
     let upgraded = hyper::upgrade::on(request);
     lifecycle.tasks.spawn(async move {
-        let _place = place;
+        let _slot = slot;
         let upgraded = tokio::select! {
             upgraded = upgraded => upgraded,
             () = of_task.abort.cancelled() => return,
@@ -142,9 +142,9 @@ async fn read<S: StreamService>(
     let mut requests = Vec::new();
     let mut said_farewell = false;
     let mut unwanted = 0;
-    // Of a large request that is not whole yet.
+    // The admission permit of a large, incomplete request.
     let mut arriving = None;
-    // When the last whole request came, or the first bytes of the one that is not whole.
+    // When the last complete request arrived, or the first bytes of the incomplete one.
     let mut since = Instant::now();
     let mut check = tokio::time::interval(CHECK);
     check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -166,7 +166,7 @@ async fn read<S: StreamService>(
                 if !is_between || said_farewell {
                     return Err(io::ErrorKind::TimedOut.into());
                 }
-                // The client opens a new stream when it needs one; a peer that is gone does not even close this one.
+                // The client reconnects when needed. A dead peer never closes, so time out once more.
                 said_farewell = true;
                 since = Instant::now();
                 answers.0.push(|into| frame::write_answer(into, FAREWELL, 0, 0, &[]));

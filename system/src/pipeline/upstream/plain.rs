@@ -26,7 +26,7 @@ const MAX_ANSWER_BYTES: usize = 8 << 20;
 #[derive(Clone, Debug)]
 pub(super) struct PlainClient(Client<HttpConnector<Names>, Full<Bytes>>);
 
-/// The settings' resolver in the form that the client wants.
+/// Adapts the configured resolver to hyper's client.
 #[derive(Clone, Debug)]
 struct Names(Resolver);
 
@@ -58,8 +58,7 @@ impl PlainClient {
         Self(
             Client::builder(TokioExecutor::new())
                 .pool_timer(TokioTimer::new())
-                // Shorter than the 5 s after which the processor closes an idle connection, else a request could meet
-                // its end.
+                // Shorter than the processor's idle timeout of 5 s, so that a request cannot race with the close.
                 .pool_idle_timeout(Duration::from_secs(3))
                 .pool_max_idle_per_host(100)
                 .build(connector),
@@ -87,7 +86,7 @@ impl PlainClient {
     }
 }
 
-/// An error with its causes, which is where hyper puts what matters.
+/// Formats an error with its sources, where hyper puts the details.
 fn describe(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();

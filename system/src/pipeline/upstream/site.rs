@@ -1,9 +1,8 @@
-//! One URL of the settings and the addresses that its host stands for.
+//! One configured URL and the addresses that its host resolves to.
 //!
-//! A name with several addresses is several services that share the work: replicas of a compose service, or the pods
-//! behind a headless service of Kubernetes. It is looked up again at a steady interval, so that an address that is added gets
-//! work and one that is gone gets none. A name with one address, or with one of each version, is connected by name.
-//! Bound: [`MAX_ADDRESSES`] for each URL.
+//! Each address of a name counts as one instance of the service: a replica of a compose service, or a pod behind a
+//! headless Kubernetes service. The name is resolved periodically, so new addresses get calls and removed ones do not.
+//! A name with one address, or one per IP version, is connected by name. Each URL uses at most [`MAX_ADDRESSES`].
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -25,7 +24,7 @@ pub(super) struct Site {
     service: &'static str,
     url: String,
     base: Base,
-    /// The host, where it is a name and no address.
+    /// The host, unless it is an IP address.
     name: Option<String>,
     targets: Mutex<Vec<Arc<Target>>>,
     opened: Counter,
@@ -35,7 +34,7 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// Looks nothing up yet: until then it is one address, connected by name.
+    /// Starts with one target that connects by name, until the first lookup.
     pub(super) fn new(
         service: &'static str,
         url: &str,
@@ -90,7 +89,7 @@ impl Site {
         self.targets.lock().clone()
     }
 
-    /// Looks the name up and says whether it stands for other addresses now. If that fails, the known ones stay.
+    /// Resolves the name and returns whether its addresses changed. A failed lookup keeps the known ones.
     pub(super) async fn look_up(&self) -> bool {
         let Some(name) = &self.name else { return false };
         let found = match self.config.resolver.resolve(name).await {
@@ -115,11 +114,11 @@ impl Site {
     }
 }
 
-/// One entry for each service that is to get work; `None` is the host by its name.
+/// One entry per instance of the service. `None` means connecting by host name.
 fn wanted(mut found: Vec<IpAddr>) -> Vec<Option<IpAddr>> {
     found.sort_unstable();
     found.dedup();
-    // A service with an address of each version must not pass for two.
+    // Use one IP version only, so that a dual-stack instance does not count twice.
     let (four, six): (Vec<_>, Vec<_>) = found.into_iter().partition(IpAddr::is_ipv4);
     let mut several = if six.len() > four.len() { six } else { four };
     several.truncate(MAX_ADDRESSES);

@@ -24,30 +24,30 @@ use crate::stream;
 use crate::stream::lane::Lane;
 use queuebench_service::telemetry::metrics::Counter;
 
-/// How long a service that took no stream is spoken to in plain HTTP before it is asked again.
+/// How long to use plain HTTP after a declined upgrade before trying the upgrade again.
 const PLAIN_FOR: Duration = Duration::from_secs(5);
-/// How long a service may take to say whether it takes a stream.
+/// Timeout of the upgrade handshake.
 const HANDSHAKE: Duration = Duration::from_millis(500);
 /// Pause between attempts to connect in the background.
 const RETRY: Duration = Duration::from_millis(500);
 /// How long a stream's peer may refuse to read.
 const WRITE_LIMIT: Duration = Duration::from_secs(10);
 
-/// How to reach it now.
+/// The transport currently used for an address.
 #[derive(Clone, Debug)]
 pub(super) enum Transport {
     Stream(Arc<Lane>),
     Plain,
 }
 
-/// What the URL says.
+/// A parsed base URL.
 #[derive(Clone, Debug)]
 pub(super) enum Base {
     Usable {
         authority: Authority,
         prefix: String,
     },
-    /// Parses, but names no host to speak HTTP with.
+    /// Parses, but is not an `http://` URL with a host.
     Unusable,
     Invalid,
 }
@@ -56,7 +56,7 @@ pub(super) enum Base {
 #[derive(Debug)]
 pub(crate) struct Target {
     base: Base,
-    /// The one of its host's addresses that this is; `None`: whichever can be reached.
+    /// The resolved address. `None` connects by host name to any address that is reachable.
     address: Option<IpAddr>,
     breaker: SharedBreaker,
     link: Mutex<Option<(Transport, Instant)>>,
@@ -69,12 +69,12 @@ pub(crate) struct Target {
     resolver: Resolver,
     tasks: TaskTracker,
     stop: CancellationToken,
-    /// Its stream ends when no call needs it and it is no longer among the addresses.
+    /// Cancels `stop` on drop, so the stream closes once the address is removed and no call uses it.
     _in_use: DropGuard,
 }
 
 impl Target {
-    /// `name` is for the log; `stop` must be its own.
+    /// `name` is for the log. `stop` must not be shared, because dropping the target cancels it.
     pub(super) fn new(
         name: String,
         base: Base,
@@ -114,12 +114,12 @@ impl Target {
         self.breaker.admit().map_err(CallError::BreakerOpen)
     }
 
-    /// Tells the breaker how a call ended that was let through.
+    /// Reports the outcome of an admitted call to the breaker.
     pub(crate) fn record(&self, failure: Option<&CallError>) {
         match failure {
             None => self.breaker.answered(),
-            // These say nothing of the service. An address that cannot be used is said to be so, however often it is
-            // asked for.
+            // These say nothing about the service's health. An invalid URL must keep its own error instead of opening
+            // the breaker.
             Some(
                 CallError::BreakerOpen(_) | CallError::Busy | CallError::InvalidUrl | CallError::UnusableUrl,
             ) => {}
@@ -127,7 +127,7 @@ impl Target {
         }
     }
 
-    /// Watches a call until its outcome is [recorded](Watched::record); a caller that goes away before counts too.
+    /// Tracks a call until its outcome is [recorded](Watched::record). An earlier drop counts as a cancelled call.
     pub(super) fn watch(self: &Arc<Self>) -> Watched {
         Watched { target: Some(Arc::clone(self)), since: Instant::now() }
     }
@@ -153,7 +153,7 @@ impl Target {
         due
     }
 
-    /// The way to speak to it: the one there is, or a new one.
+    /// Returns the current transport, or connects.
     pub(super) async fn link(&self, deadline: Instant) -> Result<Transport, CallError> {
         self.admit()?;
         if let Some(link) = self.current() {
@@ -218,12 +218,12 @@ impl Target {
                 self.breaker.answered();
                 Ok(Transport::Plain)
             }
-            // It hangs on a path that it does not know, or hangs altogether: whether it answers, a request will tell.
+            // The service hangs on unknown paths, or hangs altogether. A plain request will show which.
             Ok(Err(_)) | Err(_) => Ok(Transport::Plain),
         }
     }
 
-    /// Where it may be reached, to be tried in turn.
+    /// The socket addresses to try, in order.
     async fn addresses(&self, authority: &Authority) -> io::Result<Vec<SocketAddr>> {
         let host = self.base.host().unwrap_or_default();
         let addresses = match self.address.or_else(|| host.parse().ok()) {
@@ -276,7 +276,7 @@ impl Target {
     }
 }
 
-/// One call whose fate the breaker is to hear.
+/// A call whose outcome must be reported to the breaker.
 #[derive(Debug)]
 pub(super) struct Watched {
     target: Option<Arc<Target>>,
@@ -290,7 +290,7 @@ impl Watched {
         }
     }
 
-    /// Somebody else records it.
+    /// Stops tracking, because other code reports the outcome.
     pub(super) fn hand_over(mut self) {
         self.target = None;
     }
@@ -308,7 +308,7 @@ fn port(authority: &Authority) -> u16 {
     authority.port_u16().unwrap_or(80)
 }
 
-/// Asks for a stream; `None` when the service knows none.
+/// Requests the upgrade to a stream. Returns `None` if the service declines.
 async fn handshake(
     stream: TcpStream,
     authority: &Authority,

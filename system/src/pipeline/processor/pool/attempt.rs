@@ -1,5 +1,4 @@
-//! One message from delivery to acknowledgement: attempts, pauses between them, and the end as a result or a
-//! dead letter.
+//! Handles one message from delivery to acknowledgement: attempts, back-off, and finally a result or a dead letter.
 
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
@@ -18,35 +17,35 @@ use crate::wire::DataMessage;
 use queuebench_queue::message::Message;
 use queuebench_queue::{Delivery, Queue};
 
-/// Longest run of one attempt. Shorter than the time after which a broker delivers again.
+/// Timeout of one attempt. Shorter than a broker's redelivery timeout.
 const MAX_ATTEMPT: Duration = Duration::from_secs(20);
-/// A message that was delivered so many times for each attempt it may have, and never answered, is given up unseen.
+/// A message with this many unacknowledged deliveries per allowed attempt becomes a dead letter without another
+/// attempt.
 const DELIVERIES_PER_ATTEMPT: u32 = 10;
 /// Pauses double up to this many times the first one.
 const MAX_BACK_OFF: u32 = 64;
 
-/// A message in work. The delivery is still to be answered, but need not hold the message any more.
+/// A message being processed, and the delivery to acknowledge afterwards.
 struct Job<D> {
     delivery: D,
     message: Message,
     span: TraceSpan,
 }
 
-/// Tries a message that was just delivered. If it fails and may be tried again, a task of its own waits for
-/// that, and the worker goes on.
+/// Makes the first attempt at a delivered message. Retries run in a separate task, so the worker can continue.
 pub(super) async fn first<Q: Queue, P: Processing, D: Delivery>(shared: &Arc<Shared<Q, P>>, mut delivery: D) {
     let message = delivery.take_message();
-    // A message that kills the process must not come back for ever. But brokers count deliveries, not attempts: one
-    // that waited for a worker too long, or when a processor was stopped, was delivered and never tried.
+    // A message that crashes the process must not be redelivered forever. But brokers count deliveries, not attempts: a
+    // message that waited too long for a worker, or during a shutdown, was delivered and never tried.
     let before = delivery.attempt().unwrap_or(1).saturating_sub(1);
     let job = Job { delivery, span: TraceSpan::of_message(&shared.source, &message), message };
     let data = match DataMessage::parse(&job.message.payload) {
         Ok(data) => data,
-        Err(error) => return bury(shared, job, String::new(), 0, error.to_string()).await,
+        Err(error) => return dead_letter(shared, job, String::new(), 0, error.to_string()).await,
     };
     if before >= shared.max_attempts.saturating_mul(DELIVERIES_PER_ATTEMPT) {
         let reason = format!("delivered {} times without an answer", before + 1);
-        return bury(shared, job, data.id, before, reason).await;
+        return dead_letter(shared, job, data.id, before, reason).await;
     }
     match run(shared, &data).await {
         Ok(result) => finish(shared, job, data.id, result).await,
@@ -62,11 +61,11 @@ fn again<'s, Q: Queue, P: Processing, D: Delivery>(
     attempts: u32,
     error: ProcessingError,
 ) -> Pin<Box<dyn Future<Output = ()> + Send + 's>> {
-    // Boxed because a later attempt ends here again.
+    // Boxed because the future is recursive.
     Box::pin(async move {
         let hopeless = matches!(error, ProcessingError::Fatal(_)) || attempts >= shared.max_attempts;
         if hopeless {
-            return bury(shared, job, data.id, attempts, error.to_string()).await;
+            return dead_letter(shared, job, data.id, attempts, error.to_string()).await;
         }
         let pause = shared.retry_delay * (1 << (attempts - 1).min(31)).min(MAX_BACK_OFF);
         let of_task = Arc::clone(shared);
@@ -81,14 +80,14 @@ fn again<'s, Q: Queue, P: Processing, D: Delivery>(
             };
             tokio::select! {
                 () = retry => {}
-                // Dropped unanswered, so it goes back to the queue.
+                // The unacknowledged delivery is dropped and goes back to the queue.
                 () = of_task.abort.cancelled() => {}
             }
         });
     })
 }
 
-/// One attempt, in time and without a panic reaching the worker.
+/// Runs one attempt with a timeout, and catches panics.
 async fn run<Q: Queue, P: Processing>(
     shared: &Shared<Q, P>,
     data: &DataMessage,
@@ -131,8 +130,8 @@ async fn finish<Q: Queue, P: Processing, D: Delivery>(
     shared.counters.logical.increment();
 }
 
-/// Ends a message that cannot be processed.
-async fn bury<Q: Queue, P: Processing, D: Delivery>(
+/// Stores a message as a dead letter and acknowledges it. If storing fails, it returns the message to the queue.
+async fn dead_letter<Q: Queue, P: Processing, D: Delivery>(
     shared: &Shared<Q, P>,
     job: Job<D>,
     message_id: String,
