@@ -1,4 +1,4 @@
-//! The command line: what can be said, and which exit code follows.
+//! The command line: its subcommands, options and exit codes.
 //!
 //! Results go to standard output, progress and logs to standard error.
 
@@ -20,10 +20,10 @@ mod capacity;
 mod compare;
 mod faults;
 mod gates;
-mod guests;
 mod pipeline;
 mod plan;
 mod profiles;
+mod remote_servers;
 mod report;
 mod runs;
 mod serve;
@@ -33,13 +33,13 @@ mod signals;
 mod up;
 mod verify;
 
-use servers::{Class, ServerOptions};
+use servers::{DurabilityArg, ServerOptions};
 
-/// Compares message queues on this machine: starts the real systems, replays load, proves what arrived.
+/// Compares message queues on this machine: starts the real systems, replays load, verifies delivery.
 #[derive(Debug, Parser)]
 #[command(name = "queuebench", version, max_term_width = 100)]
 pub struct Cli {
-    /// What to do.
+    /// The subcommand.
     #[command(subcommand)]
     command: Command,
 }
@@ -51,37 +51,37 @@ enum Command {
     Compare(Compare),
     /// Run a profile on the subjects that it names
     Run {
-        /// The profile's file, an OpenMessaging workload (.yaml) or options of k6 (.json)
+        /// A profile file, an OpenMessaging workload (.yaml) or k6 options (.json)
         file: PathBuf,
         #[command(flatten)]
         options: RunOptions,
     },
-    /// Find the highest rate that holds an objective
+    /// Find the highest rate that meets an objective
     Capacity(capacity::Capacity),
-    /// Draw a run again, put several side by side, or hold one against gates
+    /// Render a run's report again, compare several runs, or check a run against gates
     Report(report::Report),
     /// List the stored runs, the latest first
     Runs(runs::Runs),
-    /// Draw a metric over the stored runs, and mark where it changed
+    /// Chart a metric over the stored runs, and mark where it changed
     History(runs::History),
-    /// What can be started here, how, and which version; and why not
+    /// List the backends that can start here, with provisioner and version, and why others cannot
     Backends(backends::Backends),
     /// Start one subject's servers and print the address, until Ctrl-C
     Up(up::Up),
-    /// Judge a recorded history of a store: is it linearizable?
+    /// Check whether a store's recorded history is linearizable
     Verify(verify::Verify),
-    /// The built-in profiles
+    /// List, print and check profiles
     #[command(subcommand)]
     Profiles(profiles::Profiles),
     #[command(hide = true)]
     Serve(serve::Serve),
     #[command(hide = true)]
     Victim,
-    /// Print what `shard` needs to know of a trial, for a scheduler that starts shards
+    /// Print a trial's specification, for a scheduler that starts `shard` processes
     Plan(plan::Plan),
     /// Run one shard of a trial in this process (for schedulers and for queuebench itself)
     Shard(shard::Shard),
-    /// Join what all shards of a trial left into one result
+    /// Merge the output of all shards of a trial into one result
     Merge(shard::Merge),
     /// A node of our own store, for comparisons that start one
     #[command(hide = true)]
@@ -91,17 +91,17 @@ enum Command {
     Clusternode(Box<queuebench_system::cluster::program::Args>),
 }
 
-/// A node of ours, with a log and an exit code of its own.
+/// A node of our own store or cluster. It sets up its own logging and returns its own exit code.
 #[derive(Debug)]
 pub enum Node {
-    /// Of the key-value store.
+    /// A node of the key-value store.
     Store(Box<queuebench_system::kv::program::Args>),
-    /// Of a coordination cluster.
+    /// A node of a coordination cluster.
     Cluster(Box<queuebench_system::cluster::program::Args>),
 }
 
 impl Node {
-    /// Runs it until it is asked to stop or fails.
+    /// Runs the node until it is asked to stop or fails.
     pub fn run(self) -> std::process::ExitCode {
         match self {
             Self::Store(args) => queuebench_system::kv::program::run(*args),
@@ -130,7 +130,7 @@ enum Compare {
     },
     /// The HTTP pipeline (gateway, ingest, processor) over each queue
     Pipeline {
-        /// Queues that it runs over, separated by commas
+        /// Queues to run the pipeline over, separated by commas
         #[arg(
             long,
             value_delimiter = ',',
@@ -142,7 +142,7 @@ enum Compare {
         #[arg(long, value_name = "NAME|FILE", default_value = "pipeline")]
         profile: String,
         #[command(flatten)]
-        shape: pipeline::Shape,
+        shape: pipeline::PipelineOptions,
         #[command(flatten)]
         options: RunOptions,
     },
@@ -159,19 +159,19 @@ enum Compare {
     },
 }
 
-/// What every run understands.
+/// Options shared by `compare`, `run` and `capacity`.
 #[derive(Debug, Args)]
 struct RunOptions {
-    /// Passes over each subject, instead of the profile's; `auto` goes on until the main comparisons are decided
+    /// Trials per subject, overriding the profile; `auto` continues until the main comparisons are decided
     #[arg(long, value_name = "N|auto", value_parser = trials)]
     trials: Option<u32>,
-    /// How long a run goes on whose trials are `auto` [default: the profile's, 10m]
+    /// Time limit of a run with `auto` trials [default: the profile's, 10m]
     #[arg(long, value_name = "SPAN")]
     budget: Option<Span>,
-    /// Processes that load a subject at once, instead of the profile's
+    /// Processes that load a subject at once, overriding the profile
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=64))]
     shards: Option<u16>,
-    /// Break the servers during the longest measured phase, instead of the profile's faults
+    /// Inject this fault during the longest measured phase, instead of the profile's faults
     #[arg(long, value_enum, value_name = "NAME")]
     faults: Option<crate::profile::Scenario>,
     /// Check everything and print the timeline of a trial; start nothing
@@ -179,14 +179,14 @@ struct RunOptions {
     dry_run: bool,
     /// How servers may be started
     #[arg(long, value_enum, default_value = "auto")]
-    via: Way,
+    via: ViaArg,
     #[command(flatten)]
     place: ServerOptions,
-    /// Of payloads, keys, arrivals and trial order
+    /// Seed for payloads, keys, arrivals and trial order
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Subjects and servers that must not be missing, separated by commas; `all` for every one. Unless given, those
-    /// that QUEUEBENCH_REQUIRE lists, as far as the run needs them
+    /// Subjects and servers that must start, separated by commas, or `all`. Defaults to the entries of
+    /// QUEUEBENCH_REQUIRE that this run uses
     #[arg(long, value_delimiter = ',', value_name = "LIST")]
     require: Vec<String>,
     /// Where run folders go
@@ -200,7 +200,7 @@ struct RunOptions {
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum Way {
+enum ViaArg {
     /// An external address, else docker, else native
     Auto,
     /// Containers only
@@ -209,27 +209,27 @@ enum Way {
     Native,
 }
 
-impl From<Way> for Via {
-    fn from(way: Way) -> Self {
+impl From<ViaArg> for Via {
+    fn from(way: ViaArg) -> Self {
         match way {
-            Way::Auto => Self::Auto,
-            Way::Docker => Self::Docker,
-            Way::Native => Self::Native,
+            ViaArg::Auto => Self::Auto,
+            ViaArg::Docker => Self::Docker,
+            ViaArg::Native => Self::Native,
         }
     }
 }
 
 impl Cli {
-    /// Whether it installs a log of its own: a service of the pipeline does.
+    /// Whether the command sets up its own logging, as a pipeline service does.
     #[must_use]
     pub fn logs_itself(&self) -> bool {
         matches!(self.command, Command::Serve(_))
     }
 
-    /// What to be instead of the command line: a node of our own.
+    /// Returns the node to run if the command is `kvnode` or `clusternode`.
     ///
     /// # Errors
-    /// Gives the command line back where it is one.
+    /// Returns the command line unchanged for any other command.
     pub fn node(self) -> Result<Node, Box<Self>> {
         match self.command {
             Command::Kvnode(args) => Ok(Node::Store(args)),
@@ -238,7 +238,7 @@ impl Cli {
         }
     }
 
-    /// Does what was asked. Errors are printed here, so that the program ends in one place.
+    /// Runs the command. Errors are printed here, so that the program has one exit path.
     #[must_use]
     pub fn run(self) -> Exit {
         let result = match self.command {
@@ -276,20 +276,20 @@ impl Cli {
     }
 }
 
-/// Bad input is the user's to mend (2); anything else failed (1).
+/// Bad input exits with 2, any other error with 1.
 fn exit_of(error: &anyhow::Error) -> Exit {
     let is_usage = error.chain().any(|cause| {
         cause.is::<Usage>()
             || cause.is::<ProfileError>()
             || cause.is::<GateError>()
             || cause.is::<crate::subject::SettingsError>()
-            || cause.downcast_ref().is_some_and(is_no_run)
+            || cause.downcast_ref().is_some_and(is_unreadable_run)
     });
     if is_usage { Exit::Usage } else { Exit::Failed }
 }
 
-/// Whether what was named as a run is none that can be read.
-fn is_no_run(error: &FolderError) -> bool {
+/// Whether the error means that the user named something that is not a readable run.
+fn is_unreadable_run(error: &FolderError) -> bool {
     matches!(
         error,
         FolderError::Missing { .. }
@@ -300,7 +300,7 @@ fn is_no_run(error: &FolderError) -> bool {
     )
 }
 
-/// Something on the command line is wrong.
+/// A mistake on the command line.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 struct Usage(String);
@@ -327,12 +327,12 @@ fn trials(text: &str) -> Result<u32, String> {
     number.or(auto).ok_or_else(|| format!("`{text}` is neither a number from 1 to 1000 nor `{AUTO}`"))
 }
 
-/// As it is written.
+/// Formats a trial count as the user writes it: a number or `auto`.
 fn trials_word(trials: u32) -> String {
     if trials == Profile::AUTO_TRIALS { AUTO.to_owned() } else { trials.to_string() }
 }
 
-/// `text` as one word of a shell, for the command that repeats a run.
+/// Quotes `text` as one shell word, for the command that repeats a run.
 fn quoted(text: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./,:=@%+".contains(c);
     if !text.is_empty() && text.chars().all(is_plain) {
@@ -341,7 +341,7 @@ fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
 
-/// A runtime for what is not load.
+/// A runtime for everything except load generation.
 fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {
     Ok(tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?)
 }
@@ -363,7 +363,7 @@ fn warn(line: &str) {
 
 fn print(text: &str) {
     use std::io::Write as _;
-    // A reader that has gone (`| head`) wants no more.
+    // Ignore write errors: the reader may have closed the pipe (`| head`).
     let _ = writeln!(std::io::stdout(), "{}", crate::ui::printable(text.trim_end()));
 }
 

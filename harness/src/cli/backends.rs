@@ -1,4 +1,4 @@
-//! `queuebench backends`: what can be started here, by which way, and why not.
+//! `queuebench backends`: lists which backends can start here, with which provisioner, and why others cannot.
 
 use clap::Args;
 use queuebench_testcontainers::{Availability, Server, StartOptions, survey};
@@ -8,7 +8,7 @@ use crate::exit::Exit;
 use crate::own::with_own_program;
 use crate::subject::Backend;
 
-/// A survey of this machine.
+/// Arguments of `queuebench backends`.
 #[derive(Debug, Args)]
 pub(super) struct Backends {
     /// Print JSON

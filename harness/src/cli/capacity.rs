@@ -1,4 +1,4 @@
-//! `queuebench capacity`: the highest rate that holds an objective.
+//! `queuebench capacity`: finds the highest rate that meets an objective.
 
 use clap::Args;
 use queuebench_reports::gate::Slo;
@@ -11,35 +11,36 @@ use crate::run::{CapacityTask, Gates, Task};
 use crate::subject::{Backend, SubjectRequest};
 use crate::units::{Rate, Span};
 
-/// A search.
+/// Arguments of `queuebench capacity`.
 #[derive(Debug, Args)]
 pub(super) struct Capacity {
-    /// What has to hold, like `response_p99_us < 5ms`; may be given more than once. Every acknowledged message
-    /// has to arrive as well
+    /// The objective, like `response_p99_us < 5ms`; may be given more than once. Every acknowledged message must also
+    /// arrive
     #[arg(long, value_name = "EXPR", required = true)]
     slo: Vec<Slo>,
     /// Subjects, separated by commas
     #[arg(long, value_delimiter = ',', value_name = "LIST", default_value = "memory,nats,kafka,composite")]
     backends: Vec<Backend>,
-    /// A built-in profile or a file: its workload is taken, its phases are not
+    /// A built-in profile or a file; only its workload is used, not its phases
     #[arg(long, value_name = "NAME|FILE", default_value = "standard")]
     profile: String,
-    /// The first rate
+    /// The first rate to try
     #[arg(long, value_name = "RATE", default_value = "1k/s")]
     from: Rate,
-    /// No higher rate is tried
+    /// The highest rate to try
     #[arg(long, value_name = "RATE", default_value = "2M/s")]
     to: Rate,
-    /// Factor from one rate to the next while it holds
+    /// Factor by which the rate grows while the objective is met
     #[arg(long, value_name = "FACTOR", default_value_t = 2.0)]
     growth: f64,
-    /// How closely the limit is to be known
+    /// How precisely to locate the limit
     #[arg(long, value_name = "PERCENT", default_value_t = 5.0)]
     precision: f64,
-    /// Length of a trial's measured phase; longer at low rates, so that the judged percentile has messages beyond it
+    /// Length of a trial's measured phase; extended at low rates, so that there are samples beyond the objective's
+    /// percentile
     #[arg(long, value_name = "SPAN", default_value = "3s")]
     step: Span,
-    /// The time for the search as a whole; what was found by then is confirmed
+    /// Time limit of the whole search; the rate found by then is still confirmed
     #[arg(long, value_name = "SPAN", default_value = "15m")]
     limit: Span,
     #[command(flatten)]
@@ -78,7 +79,7 @@ impl Capacity {
             time_limit: self.limit.0,
         };
         let command = self.command();
-        compare::conduct("capacity", subjects, profile, command, self.options, gates, Task::Capacity(task))
+        compare::run_task("capacity", subjects, profile, command, self.options, gates, Task::Capacity(task))
     }
 
     fn check(&self) -> Result<(), String> {
@@ -95,7 +96,7 @@ impl Capacity {
         }
     }
 
-    /// What repeats the search, as far as it is not every run's.
+    /// The command that repeats the search, without the options that all runs share.
     fn command(&self) -> String {
         let names: Vec<_> = self.backends.iter().map(|b| b.name()).collect();
         let mut command = "capacity".to_owned();

@@ -1,4 +1,4 @@
-//! `queuebench compare queues` and `kv`, `queuebench run FILE`, and what every comparison shares.
+//! `queuebench compare queues` and `kv`, `queuebench run FILE`, and the code that all comparisons share.
 
 use std::path::Path;
 
@@ -8,7 +8,8 @@ use queuebench_reports::record::DeliveryVerdict;
 use queuebench_testcontainers::{External, Server, Via};
 
 use super::{
-    RunOptions, Usage, Way, faults, guests, load_profile, print, quoted, runtime, say, stop_on_signal,
+    RunOptions, Usage, ViaArg, faults, load_profile, print, quoted, remote_servers, runtime, say,
+    stop_on_signal,
 };
 use crate::exit::Exit;
 use crate::profile::Profile;
@@ -24,7 +25,7 @@ pub(super) fn queues(backends: &[Backend], profile: &str, options: RunOptions) -
         _ if backend.is_store() => Err(Usage(format!("{backend} is a store, see `queuebench compare kv`"))),
         _ => Ok(backend),
     };
-    among("queues", backends, queue, profile, options)
+    compare_backends("queues", backends, queue, profile, options)
 }
 
 /// Compares stores under one profile.
@@ -33,10 +34,10 @@ pub(super) fn stores(backends: &[Backend], profile: &str, options: RunOptions) -
         true => Ok(backend),
         false => Err(Usage(format!("{backend} is no store; there are kv and etcd"))),
     };
-    among("kv", backends, store, profile, options)
+    compare_backends("kv", backends, store, profile, options)
 }
 
-fn among(
+fn compare_backends(
     compared: &str,
     backends: &[Backend],
     subject: impl Fn(Backend) -> Result<Backend, Usage>,
@@ -64,7 +65,7 @@ fn among(
     execute(compared, subjects, profile, command, options)
 }
 
-/// Runs a profile on the subjects that it names, or on all.
+/// Runs a profile on the subjects that it names, or on the default subjects if it names none.
 pub(super) fn file(file: &Path, options: RunOptions) -> anyhow::Result<Exit> {
     let name = file.display().to_string();
     let profile = load_profile(&name, &options)?;
@@ -93,7 +94,7 @@ pub(super) fn file(file: &Path, options: RunOptions) -> anyhow::Result<Exit> {
     execute(compared, subjects, profile, format!("run {}", quoted(&name)), options)
 }
 
-/// Runs and shows it.
+/// Checks the gates, runs the comparison and prints the result.
 pub(super) fn execute(
     compared: &str,
     subjects: Vec<SubjectRequest>,
@@ -105,11 +106,12 @@ pub(super) fn execute(
     let names: Vec<_> = subjects.iter().map(|s| s.name.as_str()).collect();
     let phases: Vec<_> = profile.phases.iter().filter(|p| p.measured).map(|p| p.name.as_str()).collect();
     gates.check_names(&names, &phases).map_err(|e| Usage(e.to_string()))?;
-    conduct(compared, subjects, profile, command, options, gates, Task::Rounds)
+    run_task(compared, subjects, profile, command, options, gates, Task::Rounds)
 }
 
-/// What `compare`, `run` and `capacity` have in common. `command` is theirs without the program and these options.
-pub(super) fn conduct(
+/// Validates and runs a task of `compare`, `run` or `capacity`. `command` is the command line that repeats it, without
+/// the program name and `options`.
+pub(super) fn run_task(
     compared: &str,
     mut subjects: Vec<SubjectRequest>,
     mut profile: Profile,
@@ -133,10 +135,11 @@ pub(super) fn conduct(
     faults::check(&profile, &subjects, options.via)?;
     check_users(&profile, &subjects)?;
     check_servers(&options, &subjects)?;
-    // Whatever is wrong is found before a server is started for it.
+    // Find bad files and settings before any server starts.
     let (longest, _) = profile.check_files_telling(&mut say)?;
     for subject in &subjects {
-        let is_external = |server| Deployment::of(subject).at.is_some() || given(&options, server).is_some();
+        let is_external =
+            |server| Deployment::of(subject).at.is_some() || external_server(&options, server).is_some();
         let external =
             subject.backend.servers().iter().copied().filter(|server| is_external(*server)).collect();
         let config = configure_at(subject, &profile, &Endpoints { running: Vec::new(), external }, "probe")?;
@@ -154,7 +157,7 @@ pub(super) fn conduct(
         print(&faults::timeline(&profile, &subjects));
         return Ok(Exit::Done);
     }
-    // By its alias, since a clone has the program on no path.
+    // Use the cargo alias, since the program is not on the PATH in a clone.
     let program = match profile.users.is_empty() {
         _ if subjects.iter().any(|subject| subject.backend.is_custom()) => "cargo run --release -- ",
         true => "cargo queuebench ",
@@ -186,11 +189,11 @@ pub(super) fn conduct(
     let mut of_environment = Vec::new();
     for server in Server::ALL {
         let is_used = subjects.iter().any(|subject| subject.backend.servers().contains(&server));
-        if let Some(external) = given(&options, server).filter(|_| is_used) {
+        if let Some(external) = external_server(&options, server).filter(|_| is_used) {
             if !options.place.servers.iter().any(|(named, _)| *named == server) {
                 of_environment.push((server, external.clone()));
             }
-            // Without the password that an address may carry.
+            // `shown` omits any password in the address.
             command.push_str(&format!(" --at {}", quoted(&format!("{server}={}", external.shown()))));
         }
     }
@@ -214,7 +217,7 @@ pub(super) fn conduct(
     let ui = Ui::detect();
     let report = runtime()?.block_on(async {
         let stop = stop_on_signal();
-        if !guests::announce(&of_environment, &spec.profile, &stop).await {
+        if !remote_servers::announce(&of_environment, &spec.profile, &stop).await {
             return Ok(None);
         }
         Box::pin(run::run(spec, &ui, &stop)).await.map(Some)
@@ -224,8 +227,8 @@ pub(super) fn conduct(
     Ok(exit(&report))
 }
 
-/// The subjects and servers that must start: those of the flag, else those of the environment. The flag speaks of
-/// this run, so each of its words must be about it; the environment speaks of all that is run on a machine.
+/// The subjects and servers that must start: from `--require`, else from `QUEUEBENCH_REQUIRE`. Every entry of the flag
+/// must match this run. The variable covers all runs on a machine, so its entries need not.
 fn required(flag: &[String], subjects: &[SubjectRequest]) -> Result<Vec<String>, Usage> {
     let environment = std::env::var("QUEUEBENCH_REQUIRE").unwrap_or_default();
     let words: Vec<_> = match flag {
@@ -250,11 +253,11 @@ fn required(flag: &[String], subjects: &[SubjectRequest]) -> Result<Vec<String>,
         if servers.any(|server| server.name() == word) {
             required.push(word.to_owned());
         }
-        // Tests read the same variable, where a way to start servers can be required too.
+        // Tests read the same variable, and it may name a provisioner for them.
         if required.len() > known || flag.is_empty() && ["docker", "native"].contains(&word) {
             continue;
         }
-        // A word that requires nothing would let a run pass without what it was meant to require.
+        // Reject an entry that matches nothing: otherwise the run could pass without the subject that was meant.
         kind.map_err(|error| Usage(format!("--require: {error}")))?;
         if !flag.is_empty() {
             return Err(Usage(format!(
@@ -265,7 +268,7 @@ fn required(flag: &[String], subjects: &[SubjectRequest]) -> Result<Vec<String>,
     Ok(required)
 }
 
-/// Users visit a pipeline, and only a program that was built with them has any.
+/// Simulated users need a pipeline subject and a build with the `journeys` feature.
 fn check_users(profile: &Profile, subjects: &[SubjectRequest]) -> Result<(), Usage> {
     if profile.users.is_empty() {
         return Ok(());
@@ -286,14 +289,14 @@ fn check_users(profile: &Profile, subjects: &[SubjectRequest]) -> Result<(), Usa
     )))
 }
 
-/// Where a server is used that runs already, with the settings that somebody else gave it.
-fn given(options: &RunOptions, server: Server) -> Option<External> {
-    let of_environment = || External::from_env(server).filter(|_| matches!(options.via, Way::Auto));
+/// The external server given by `--at` or the environment, if any. Its settings are not under our control.
+fn external_server(options: &RunOptions, server: Server) -> Option<External> {
+    let of_environment = || External::from_env(server).filter(|_| matches!(options.via, ViaArg::Auto));
     let last = options.place.servers.iter().rev().find(|(given, _)| *given == server);
     last.map(|(_, at)| at.clone()).or_else(of_environment)
 }
 
-/// A server that was given by address is there to be used.
+/// Rejects an `--at` that conflicts with `--via` or that no subject uses.
 fn check_servers(options: &RunOptions, subjects: &[SubjectRequest]) -> Result<(), Usage> {
     let Some((first, _)) = options.place.servers.first() else { return Ok(()) };
     let via: Via = options.via.into();
@@ -345,7 +348,7 @@ fn exit(report: &RunReport) -> Exit {
         reasons.push(Exit::Missing);
     }
     let measured = report.run.subjects.iter().any(|s| !s.trials.is_empty());
-    // What is not proved does not pass, here as in `verify`.
+    // An undecided consistency check fails the run, as it does in `verify`.
     if !report.failures.is_empty() || !measured || consistency == Some("undecided") {
         reasons.push(Exit::Failed);
     }

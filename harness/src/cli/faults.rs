@@ -1,18 +1,18 @@
-//! Before a run with faults: whether this machine can do them, and the timeline that `--dry-run` prints.
+//! Checks that this machine can inject a profile's faults, and formats the timeline that `--dry-run` prints.
 
 use std::time::Duration;
 
 use queuebench_testcontainers::Disk;
 
-use super::{Usage, Way, guests};
+use super::{Usage, ViaArg, remote_servers};
 use crate::profile::Profile;
 use crate::subject::{Backend, Deployment, SubjectRequest};
 use crate::units::Span;
 
-pub(super) fn check(profile: &Profile, subjects: &[SubjectRequest], via: Way) -> Result<(), Usage> {
+pub(super) fn check(profile: &Profile, subjects: &[SubjectRequest], via: ViaArg) -> Result<(), Usage> {
     let has_members =
         subjects.iter().any(|subject| subject.backend.is_store() || subject.backend == Backend::Cluster);
-    if matches!(via, Way::Docker) && (profile.breaks_disks() || has_members && profile.degrades_links()) {
+    if matches!(via, ViaArg::Docker) && (profile.breaks_disks() || has_members && profile.degrades_links()) {
         return Err(Usage(
             "--via docker: these faults need the servers as child processes; use --via native".to_owned(),
         ));
@@ -31,7 +31,7 @@ pub(super) fn timeline(profile: &Profile, subjects: &[SubjectRequest]) -> String
     });
     let (mut events, mut at) = (Vec::new(), Duration::ZERO);
     for phase in &profile.phases {
-        events.push((at, format!("phase {}: {}", phase.name, guests::load(phase))));
+        events.push((at, format!("phase {}: {}", phase.name, remote_servers::load(phase))));
         at += phase.duration.0;
     }
     events.extend(profile.faults.iter().map(|fault| (fault.at.0, format!("fault: {fault}"))));

@@ -1,4 +1,4 @@
-//! `--gate` and `--baseline`, for a run that is about to be made and for one that is there.
+//! `--gate` and `--baseline`, for both new and stored runs.
 
 use std::path::PathBuf;
 
@@ -12,24 +12,23 @@ use crate::run::Gates;
 /// Conditions on a run.
 #[derive(Clone, Debug, Default, Args)]
 pub(super) struct GateOptions {
-    /// A condition like `kafka.steady.response_p95_us < 5ms`; may be given more than once. Exit code 3 when
-    /// one does not hold
+    /// A condition like `kafka.steady.response_p95_us < 5ms`; may be given more than once. Exit code 3 when one fails
     #[arg(long = "gate", value_name = "EXPR")]
     gates: Vec<String>,
     /// An earlier run, for gates like `*.*.response_p95_us <= 1.1x baseline`
     #[arg(long, value_name = "RUN")]
     baseline: Option<PathBuf>,
-    /// Take a baseline of another load, machine or durability
+    /// Accept a baseline with a different load, machine or durability
     #[arg(long)]
     any_baseline: bool,
 }
 
 impl GateOptions {
-    /// Reads the expressions, those of the profile among them, and the baseline.
+    /// Parses the gates of the profile and of the command line, and reads the baseline.
     ///
     /// # Errors
-    /// Bad usage: an expression that is none, one that needs a baseline where there is none, or a baseline
-    /// that cannot be read.
+    /// A usage error if an expression is invalid, if a gate needs a baseline and none is given, or if the baseline
+    /// cannot be read.
     pub(super) fn read(&self, of_profile: &[String]) -> anyhow::Result<Gates> {
         let gates = of_profile
             .iter()
@@ -46,7 +45,7 @@ impl GateOptions {
         Ok(gates)
     }
 
-    /// As they were written, for the command that repeats the run.
+    /// Formats these options for the command that repeats the run.
     pub(super) fn words(&self) -> String {
         let mut words = String::new();
         for gate in &self.gates {

@@ -1,5 +1,5 @@
-//! `queuebench compare pipeline`: over several queues, with one or several processors, under a profile's load or
-//! an even one for a long time.
+//! `queuebench compare pipeline`: runs the pipeline over several queues, with one or more processors, under a profile
+//! or as a soak test.
 
 use std::time::Duration;
 
@@ -13,14 +13,14 @@ use crate::units::Span;
 /// The profile of `--soak`.
 const SOAK: &str = "pipeline-soak";
 
-/// What a pipeline is made of, and for how long it is loaded.
+/// The pipeline's processor counts and soak duration.
 #[derive(Clone, Debug, Default, Args)]
-pub(super) struct Shape {
+pub(super) struct PipelineOptions {
     /// Processors that share the work; several counts, separated by commas, are compared
     #[arg(long, value_delimiter = ',', value_name = "LIST", value_parser = clap::value_parser!(u16).range(1..=64))]
     processors: Vec<u16>,
-    /// Minutes of an even load, after which memory, tasks or open files that grew fail the run (exit code 3), as
-    /// lost messages do (4)
+    /// Run a steady load for this many minutes. The run fails if memory, tasks or open files grow (exit code 3) or
+    /// messages are lost (4)
     #[arg(long, value_name = "MINUTES", conflicts_with = "profile",
           value_parser = clap::value_parser!(u64).range(1..=10_000))]
     soak: Option<u64>,
@@ -30,7 +30,7 @@ pub(super) struct Shape {
 pub(super) fn compare(
     backends: &[Backend],
     profile: &str,
-    shape: &Shape,
+    shape: &PipelineOptions,
     options: RunOptions,
 ) -> anyhow::Result<Exit> {
     let (name, said) = match shape.soak {
@@ -71,7 +71,7 @@ pub(super) fn compare(
     super::compare::execute("pipeline", subjects, profile, command, options)
 }
 
-/// The pipeline over a queue, whether the queue or the pipeline was named.
+/// The pipeline backend for `backend`, which may name either the queue or the pipeline.
 fn over(backend: Backend) -> Result<Backend, Usage> {
     match backend.of_pipeline() {
         Some(_) => Ok(backend),

@@ -1,4 +1,4 @@
-//! `queuebench plan`: one trial written down, for shards that a scheduler starts.
+//! `queuebench plan`: prints a trial's specification, for shards that a scheduler starts.
 
 use std::time::Duration;
 
@@ -14,10 +14,10 @@ use crate::run::uuid_seed;
 use crate::shard::ShardSpec;
 use crate::subject::{Addresses, Deployment, SubjectRequest, configure};
 
-/// How long a server at a given address may take to answer.
-const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+/// How long an external server may take to respond.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// One trial.
+/// Arguments of `queuebench plan`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  \
     queuebench plan kafka --at kafka=broker:9092 --profile mine.toml > trial.json\n  \
@@ -32,7 +32,7 @@ pub(super) struct Plan {
     profile: String,
     #[command(flatten)]
     place: ServerOptions,
-    /// Of payloads, keys and arrivals
+    /// Seed for payloads, keys and arrivals
     #[arg(long, default_value_t = 1)]
     seed: u64,
 }
@@ -60,7 +60,7 @@ impl Plan {
             };
             let options = StartOptions {
                 external: Some(external),
-                time_limit: ANSWER_LIMIT,
+                time_limit: RESPONSE_TIMEOUT,
                 ..StartOptions::from_env(server)
             };
             match runtime()?.block_on(start(server, options)) {
@@ -76,7 +76,7 @@ impl Plan {
         let name = format!("qb-{:06x}-{}", trial_id & 0xff_ffff, request.plain_name());
         let config = configure(&request, &profile, addresses, &name)?;
         let spec = ShardSpec::new(&request, config, profile, self.seed, trial_id);
-        // It may hold a password, and the shell has made its file readable for all.
+        // The specification may hold a password, and the shell creates a redirect's file world-readable.
         let out = std::io::stdout();
         if fstat(&out).is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode).is_file()) {
             let _ = fchmod(&out, Mode::RUSR | Mode::WUSR);

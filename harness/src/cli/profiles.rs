@@ -1,4 +1,4 @@
-//! `queuebench profiles`: the built-in profiles, to list, print and check.
+//! `queuebench profiles`: lists, prints and checks profiles.
 
 use std::path::PathBuf;
 
@@ -12,16 +12,16 @@ use crate::units::Span;
 /// The built-in profiles.
 #[derive(Debug, Subcommand)]
 pub(super) enum Profiles {
-    /// Name, length and purpose of each
+    /// List the built-in profiles with their length and purpose
     List,
-    /// The text of one, to change and to pass as --profile FILE
+    /// Print a profile, to edit and pass as --profile FILE
     Show {
-        /// A built-in profile, or a file: complete with defaults, an OpenMessaging workload (.yaml) or options of
-        /// k6 (.json) as a profile
+        /// A built-in profile or a file. A profile file is printed with its defaults; an OpenMessaging workload (.yaml)
+        /// or k6 options (.json) are converted
         #[arg(value_name = "NAME|FILE")]
         name: String,
     },
-    /// Whether a file is a profile, and if not, why
+    /// Check that a file is a valid profile, and say why if it is not
     Check {
         /// The file
         file: PathBuf,

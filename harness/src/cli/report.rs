@@ -1,4 +1,4 @@
-//! `queuebench report`: draws a run again, puts several side by side, or holds one against gates.
+//! `queuebench report`: renders a run again, compares several runs, or checks a run against gates.
 
 use std::path::{Path, PathBuf};
 
@@ -14,10 +14,10 @@ use super::{Usage, print, say};
 use crate::exit::Exit;
 use crate::run::Gates;
 
-/// A run drawn again.
+/// Arguments of `queuebench report`.
 #[derive(Debug, Args)]
 pub(super) struct Report {
-    /// One run's folder, or up to four to put side by side, each against the first
+    /// A run's folder, or up to four to compare, each against the first
     #[arg(required = true, num_args = 1..=render::RUNS_MAX, value_name = "RUN")]
     runs: Vec<PathBuf>,
     /// Print in this format instead of writing the report's files
@@ -25,8 +25,8 @@ pub(super) struct Report {
     format: Option<String>,
     #[command(flatten)]
     gates: GateOptions,
-    /// The file to write instead: the page of several runs [default: comparison.html], one run's page or format; for
-    /// hgrm a folder, which gets a file for each distribution
+    /// Write to this file instead: the page of several runs [default: comparison.html], or one run's page or format.
+    /// For hgrm, a folder that gets one file per distribution
     #[arg(long, value_name = "PATH")]
     out: Option<PathBuf>,
 }
@@ -47,8 +47,8 @@ impl Report {
         if !gates.is_empty() && folders.len() > 1 {
             return Err(Usage("--gate goes with one run; another one is its --baseline".to_owned()).into());
         }
-        let hold = match &folders[..] {
-            // Judged first, so that what is drawn shows it.
+        let gates_passed = match &folders[..] {
+            // Check the gates first, so that the report shows their results.
             [folder] => judge(&gates, folder)?,
             _ => true,
         };
@@ -68,7 +68,7 @@ impl Report {
             }
             ([folder], None, None) => {
                 let page = render::write_all(folder).map_err(|error| match error {
-                    // What is wrong with the run itself is the user's to mend.
+                    // Unwrap the folder error, so that an unreadable run exits as a usage error.
                     RenderError::Folder(error) => anyhow::Error::from(error),
                     other => other.into(),
                 })?;
@@ -90,13 +90,13 @@ impl Report {
                 print(&out.display().to_string());
             }
         }
-        Ok(if hold { Exit::Done } else { Exit::Gate })
+        Ok(if gates_passed { Exit::Done } else { Exit::Gate })
     }
 }
 
-/// Writes `SUBJECT/PHASE/KIND.hgrm` below `out`: HdrHistogram's plotter wants a distribution per file.
+/// Writes `SUBJECT/PHASE/KIND.hgrm` below `out`, because HdrHistogram's plotter needs one distribution per file.
 fn write_distributions(folder: &RunFolder, out: &Path) -> anyhow::Result<()> {
-    // Names of subjects are the user's own and may hold what leaves a folder.
+    // Subject names come from the user, so sanitize them against path traversal.
     let plain = |name: &str| name.replace(|c: char| !(c.is_alphanumeric() || "-_.".contains(c)), "-");
     for (name, text) in export::hgrm_files(&folder.histograms()?) {
         let parts: Vec<String> = name.split('/').map(plain).map(|part| part.replace("..", "-")).collect();
@@ -109,7 +109,7 @@ fn write_distributions(folder: &RunFolder, out: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Holds a run against the gates and writes down what came of it.
+/// Checks a run against the gates and stores the results in its record. Returns whether all passed.
 fn judge(gates: &Gates, folder: &RunFolder) -> anyhow::Result<bool> {
     if gates.is_empty() {
         return Ok(true);

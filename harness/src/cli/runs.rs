@@ -1,4 +1,4 @@
-//! `queuebench runs` and `queuebench history`: the stored runs, and a metric over them.
+//! `queuebench runs` and `queuebench history`: list the stored runs, and chart a metric over them.
 
 use std::path::PathBuf;
 
@@ -12,9 +12,9 @@ use queuebench_reports::stored::{self, Filter, StoredRun};
 use super::{Usage, print, say, warn};
 use crate::exit::Exit;
 
-/// Which runs.
+/// Selects stored runs.
 #[derive(Debug, Args)]
-struct Which {
+struct RunSelection {
     /// Where the run folders are
     #[arg(long = "in", value_name = "DIR", default_value = "reports/runs")]
     folder: PathBuf,
@@ -24,7 +24,7 @@ struct Which {
     /// Only runs that measured this subject
     #[arg(long, value_name = "NAME")]
     subject: Option<String>,
-    /// Only runs on machines whose processor is called so, in part or whole
+    /// Only runs on machines whose processor name contains this text
     #[arg(long, value_name = "TEXT")]
     machine: Option<String>,
     /// Only runs from this day on, like 2026-11-20
@@ -32,8 +32,8 @@ struct Which {
     since: Option<String>,
 }
 
-impl Which {
-    /// The latest first.
+impl RunSelection {
+    /// Reads the matching runs, the latest first.
     fn read(&self) -> anyhow::Result<Vec<StoredRun>> {
         if !self.folder.is_dir() {
             let message =
@@ -62,8 +62,8 @@ impl Which {
 #[derive(Debug, Args)]
 pub(super) struct Runs {
     #[command(flatten)]
-    which: Which,
-    /// How many, the latest first; the page has all
+    which: RunSelection,
+    /// How many runs to list, the latest first; the page always lists all
     #[arg(long, value_name = "N", default_value_t = 20)]
     limit: usize,
     /// Print them as JSON
@@ -101,14 +101,14 @@ impl Runs {
 #[derive(Debug, Args)]
 pub(super) struct History {
     #[command(flatten)]
-    which: Which,
+    which: RunSelection,
     /// Key of the metric, as in gates
     #[arg(long, value_name = "METRIC", default_value = "response_p95_us", value_parser = metric)]
     metric: Metric,
     /// Only this phase
     #[arg(long, value_name = "NAME")]
     phase: Option<String>,
-    /// Draw it as a page into this file
+    /// Write the chart as an HTML page to this file
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
 }

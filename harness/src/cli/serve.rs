@@ -1,6 +1,6 @@
-//! `queuebench serve`: one service of the pipeline, as this program carries it.
+//! `queuebench serve`: runs one pipeline service from this binary.
 //!
-//! `compare pipeline` starts its services this way; the programs of the same names do the same.
+//! `compare pipeline` starts its services this way. They behave like the standalone programs of the same names.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -10,10 +10,10 @@ use queuebench_system::pipeline::program::{self, Program};
 
 use crate::exit::Exit;
 
-/// Run one service of the pipeline, set up by the environment (for `compare pipeline` itself)
+/// Run one pipeline service, configured by the environment (used by `compare pipeline`)
 #[derive(Debug, Args)]
 pub(super) struct Serve {
-    /// Which
+    /// The service to run
     #[arg(value_enum)]
     service: ServiceName,
 }

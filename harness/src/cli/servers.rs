@@ -1,4 +1,4 @@
-//! Where a subject's servers are, and what their acknowledgements shall survive.
+//! Options for a subject's servers: addresses, durability class and replicas.
 
 use clap::{Args, ValueEnum};
 use queuebench_system::queue::Durability;
@@ -7,27 +7,28 @@ use queuebench_testcontainers::{External, Server};
 use super::{Usage, warn};
 use crate::subject::SubjectRequest;
 
-/// What every load on queues understands.
+/// Server options shared by `compare`, `run`, `capacity` and `plan`.
 #[derive(Debug, Args)]
 pub(super) struct ServerOptions {
-    /// A server that runs already, like `nats=nats://10.0.0.1:4222` or `kafka=a:9092,b:9092`; may be given more than
-    /// once. A subject's name gives that subject a server of its own. Credentials come from the environment
-    /// (`NATS_USER`, `KAFKA_SSL_CA`, …)
+    /// Use a running server, like `nats=nats://10.0.0.1:4222` or `kafka=a:9092,b:9092`; may be given more than once.
+    /// With a subject's name as SERVER, only that subject uses it. Credentials come from the environment (`NATS_USER`,
+    /// `KAFKA_SSL_CA`, …)
     #[arg(long, value_name = "SERVER=ADDRESS")]
     at: Vec<String>,
-    /// Those of them that name a kind of server.
+    /// The `--at` entries that name a kind of server rather than a subject.
     #[arg(skip)]
     pub(super) servers: Vec<(Server, External)>,
     /// What an acknowledgement must survive
     #[arg(long, value_enum, value_name = "CLASS")]
-    pub(super) durability: Option<Class>,
-    /// Servers that keep each queue, for subjects whose profile table names no number
+    pub(super) durability: Option<DurabilityArg>,
+    /// Replicas of each queue, for subjects whose profile table sets no `replicas`
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=5))]
     pub(super) replicas: Option<u8>,
 }
 
 impl ServerOptions {
-    /// Reads `--at` and `--replicas` into `servers` and the subjects. Clap does not: its errors would show a password.
+    /// Parses `--at` and `--replicas` into `servers` and the subjects. Clap does not parse the addresses, because its
+    /// errors would print a password.
     pub(super) fn apply(&mut self, subjects: &mut [SubjectRequest]) -> Result<(), Usage> {
         for text in &self.at {
             let (name, address) = text.split_once('=').unwrap_or_default();
@@ -72,24 +73,24 @@ fn server_at(text: &str) -> Result<(Server, External), String> {
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-pub(super) enum Class {
-    /// Nothing: memory of a process
+pub(super) enum DurabilityArg {
+    /// Nothing: messages are only in a process's memory
     Volatile,
-    /// The death of the server process
+    /// A crash of the server process
     ProcessCrash,
     /// The loss of power
     PowerLoss,
-    /// The death of one node with its disk; three replicas unless --replicas is given
+    /// The loss of one node and its disk; three replicas unless --replicas is given
     NodeLoss,
 }
 
-impl From<Class> for Durability {
-    fn from(class: Class) -> Self {
+impl From<DurabilityArg> for Durability {
+    fn from(class: DurabilityArg) -> Self {
         match class {
-            Class::Volatile => Self::Volatile,
-            Class::ProcessCrash => Self::ProcessCrash,
-            Class::PowerLoss => Self::PowerLoss,
-            Class::NodeLoss => Self::NodeLoss,
+            DurabilityArg::Volatile => Self::Volatile,
+            DurabilityArg::ProcessCrash => Self::ProcessCrash,
+            DurabilityArg::PowerLoss => Self::PowerLoss,
+            DurabilityArg::NodeLoss => Self::NodeLoss,
         }
     }
 }

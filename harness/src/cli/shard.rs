@@ -1,4 +1,4 @@
-//! `queuebench shard`.
+//! `queuebench shard` and `queuebench merge`.
 
 use std::path::PathBuf;
 
@@ -15,18 +15,18 @@ use crate::shard::{self, ShardSpec};
 /// One shard of one trial.
 #[derive(Debug, Args)]
 pub(super) struct Shard {
-    /// What to run, as `queuebench plan` prints it
+    /// The trial's specification, as `queuebench plan` prints it
     spec: PathBuf,
-    /// Which part of the plan, from 0
+    /// This shard's index, from 0
     #[arg(long, default_value_t = 0)]
     index: u16,
-    /// How many parts there are
+    /// The number of shards
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=256))]
     of: u16,
     /// Where the record, the histograms and the ledger go
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
-    /// End when the process that started this one ends
+    /// Exit when the parent process exits
     #[arg(long, hide = true)]
     with_parent: bool,
     /// Wait for orders on standard input, one JSON object a line, before each phase and at the end
@@ -37,7 +37,7 @@ pub(super) struct Shard {
 impl Shard {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         if self.with_parent {
-            // Nobody is left to take what it measures.
+            // Without the parent, no process would collect the results.
             let kill = rustix::process::Signal::KILL;
             rustix::process::set_parent_process_death_signal(Some(kill))
                 .context("cannot follow the parent")?;
@@ -50,7 +50,7 @@ impl Shard {
         let spec: ShardSpec = serde_json::from_str(&text)
             .map_err(|e| Usage(format!("{} is no shard specification: {e}", self.spec.display())))?;
         if self.with_parent {
-            // It may hold passwords, and the folder of a run that is killed stays.
+            // The file may hold passwords, and a killed run leaves its folder behind.
             std::fs::remove_file(&self.spec).context("cannot remove the specification")?;
         }
         // Signals need a runtime that lives as long as the trial.
@@ -62,13 +62,13 @@ impl Shard {
     }
 }
 
-/// The process of a client that a fault kills.
+/// Runs the client process that a fault kills.
 pub(super) fn victim() -> anyhow::Result<Exit> {
     runtime()?.block_on(crate::victim::Victim::serve()).map(|()| Exit::Done)
 }
 
-/// Orders from standard input; the channel closes with it. The thread that reads ends with the input, at the
-/// latest with the process.
+/// Reads orders from standard input on a thread. The channel closes and the thread ends at end of input; otherwise the
+/// thread lives until the process exits.
 fn orders() -> mpsc::Receiver<Order> {
     let (sender, orders) = mpsc::channel(16);
     std::thread::spawn(move || {
@@ -82,13 +82,13 @@ fn orders() -> mpsc::Receiver<Order> {
     orders
 }
 
-/// Joins the shards of a trial.
+/// Merges the shards of a trial.
 #[derive(Debug, Args)]
 pub(super) struct Merge {
-    /// Folders that the shards left, all of them
+    /// The output folders of all shards
     #[arg(required = true, num_args = 1.., value_name = "DIR")]
     folders: Vec<PathBuf>,
-    /// Where the joined record and histograms go
+    /// Where the merged record and histograms go
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
 }
@@ -106,7 +106,7 @@ impl Merge {
         Ok(if delivery.violations.is_empty() { Exit::Done } else { Exit::Violated })
     }
 
-    /// The same as a run of one trial, which `queuebench report` draws.
+    /// Also writes the result as a run of one trial, so that `queuebench report` can render it.
     fn write_run(&self, result: &shard::ShardResult) -> anyhow::Result<()> {
         let mut run = crate::merge::as_run(result);
         run.started_at = jiff::Timestamp::now().to_string();

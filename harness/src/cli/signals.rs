@@ -1,4 +1,5 @@
-//! Signals: the first asks for an orderly end, the second ends at once. A terminal that hangs up asks as well.
+//! Signal handling: the first signal starts a graceful shutdown, the second exits at once. SIGHUP only starts the
+//! shutdown.
 
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
@@ -27,7 +28,7 @@ pub(super) fn cancel_on_signal(stop: CancellationToken) {
             _ = interrupt.recv() => {}
             _ = terminate.recv() => {}
         }
-        // Children and containers are tied to this process or swept by the next start.
+        // Child processes and containers either end with this process or are cleaned up by the next start.
         std::process::exit(i32::from(Exit::Interrupted.code()));
     });
 }

@@ -1,17 +1,17 @@
-//! `queuebench up`: one subject's servers, until Ctrl-C.
+//! `queuebench up`: runs one subject's servers until Ctrl-C.
 
 use std::time::Duration;
 
 use clap::Args;
 use queuebench_testcontainers::{Provisioner, Running, Server, StartOptions, start, start_cluster};
 
-use super::{Class, Usage, Way, print, runtime, say, stop_on_signal};
+use super::{DurabilityArg, Usage, ViaArg, print, runtime, say, stop_on_signal};
 use crate::exit::Exit;
 use crate::own::with_own_program;
 use crate::subject::Backend;
 use crate::ui::Ui;
 
-/// Members unless told otherwise.
+/// The default number of members.
 const NODES: u8 = 3;
 /// How long servers may take to stop.
 const STOP_DEADLINE: Duration = Duration::from_secs(15);
@@ -21,13 +21,13 @@ const STOP_DEADLINE: Duration = Duration::from_secs(15);
 pub(super) struct Up {
     /// nats, kafka or composite (both); kv, etcd or cluster
     subject: Backend,
-    /// How they may be started
+    /// How servers may be started
     #[arg(long, value_enum, default_value = "auto")]
-    via: Way,
+    via: ViaArg,
     /// What an acknowledgement must survive
     #[arg(long, value_enum, value_name = "CLASS", default_value = "process-crash")]
-    durability: Class,
-    /// The clients' port, where there is one server; a free one unless given
+    durability: DurabilityArg,
+    /// The client port, for a subject with one server; defaults to a free port
     #[arg(long, value_name = "PORT")]
     port: Option<u16>,
     /// Members of a store or a cluster [default: 3]
@@ -37,7 +37,7 @@ pub(super) struct Up {
 
 impl Up {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
-        if matches!(self.durability, Class::NodeLoss) {
+        if matches!(self.durability, DurabilityArg::NodeLoss) {
             return Err(Usage(
                 "--durability node-loss needs replicas, and `up` starts single brokers".to_owned(),
             )
@@ -65,17 +65,17 @@ impl Up {
             Some(_) if self.port.is_some() => {
                 Err(Usage("--port is of one server; each member has a free one".to_owned()).into())
             }
-            Some(backend) => runtime()?.block_on(self.hold_members(backend)),
+            Some(backend) => runtime()?.block_on(self.run_members(backend)),
             None if servers.is_empty() => {
                 print(&format!("{} needs no server", self.subject));
                 Ok(Exit::Done)
             }
-            None => runtime()?.block_on(self.hold()),
+            None => runtime()?.block_on(self.run_servers()),
         }
     }
 
-    /// A store or a cluster: one address a line.
-    async fn hold_members(self, backend: Server) -> anyhow::Result<Exit> {
+    /// Runs a store or a cluster and prints one member address per line.
+    async fn run_members(self, backend: Server) -> anyhow::Result<Exit> {
         let ui = Ui::detect();
         let stop = stop_on_signal();
         let nodes = usize::from(self.nodes.unwrap_or(NODES));
@@ -107,7 +107,7 @@ impl Up {
         Ok(Exit::Done)
     }
 
-    async fn hold(self) -> anyhow::Result<Exit> {
+    async fn run_servers(self) -> anyhow::Result<Exit> {
         let ui = Ui::detect();
         let stop = stop_on_signal();
         let mut running: Vec<Running> = Vec::new();

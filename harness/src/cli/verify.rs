@@ -1,4 +1,4 @@
-//! `queuebench verify`: judges a recorded history.
+//! `queuebench verify`: checks a recorded history for linearizability.
 
 use std::path::PathBuf;
 
@@ -8,12 +8,12 @@ use super::{Usage, print};
 use crate::consistency::{STEPS_MAX, Verdict, history, judge};
 use crate::exit::Exit;
 
-/// A history to judge.
+/// Arguments of `queuebench verify`.
 #[derive(Debug, Args)]
 pub(super) struct Verify {
-    /// JSON lines, as a comparison of stores leaves them in `histories/`
+    /// A JSON lines file, as `compare kv` writes to `histories/`
     history: PathBuf,
-    /// Steps of search for each key before it counts as undecided
+    /// Search steps per key before the key counts as undecided
     #[arg(long, value_name = "N", default_value_t = STEPS_MAX)]
     steps: u64,
     /// Print JSON
@@ -46,7 +46,7 @@ impl Verify {
                 print(&format!("  {finding}"));
             }
         }
-        // Undecided is not proved, so it does not pass.
+        // An undecided history is not proven linearizable, so it fails.
         Ok(match judged.verdict {
             Verdict::Linearizable => Exit::Done,
             Verdict::Undecided => Exit::Failed,

@@ -1,5 +1,5 @@
-//! Before load goes to somebody else's server that nobody named for this run: an address in the environment may have
-//! been left there for something else.
+//! Warns before loading a remote server whose address came from the environment. The variable may have been set for
+//! another purpose.
 
 use std::io::IsTerminal as _;
 use std::time::Duration;
@@ -11,11 +11,11 @@ use tokio_util::sync::CancellationToken;
 use super::say;
 use crate::profile::{Model, Phase, Profile};
 
-/// How long a person has to say no.
-const THINK: Duration = Duration::from_secs(10);
+/// How long the user has to cancel the run.
+const CANCEL_WINDOW: Duration = Duration::from_secs(10);
 
-/// Names each of these servers of the environment that is not on this machine, and what will be done to it. A person at
-/// a terminal may stop the run then; returns whether it goes on.
+/// Prints a warning for each server that is not on this machine, with the load that it will get. On a terminal, waits
+/// so that the user can cancel. Returns whether the run continues.
 pub(super) async fn announce(
     servers: &[(Server, External)],
     profile: &Profile,
@@ -29,9 +29,9 @@ pub(super) async fn announce(
     if warnings.is_empty() || !std::io::stderr().is_terminal() {
         return true;
     }
-    say(&format!("Ctrl-C within {} seconds stops it", THINK.as_secs()));
+    say(&format!("Ctrl-C within {} seconds stops it", CANCEL_WINDOW.as_secs()));
     tokio::select! {
-        () = tokio::time::sleep(THINK) => true,
+        () = tokio::time::sleep(CANCEL_WINDOW) => true,
         () = stop.cancelled() => false,
     }
 }
