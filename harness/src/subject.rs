@@ -1,5 +1,4 @@
-//! What is measured: which subjects there are, how one is described to a trial's process, and the null
-//! subject.
+//! The systems under test: the kinds of subject, the settings passed to a trial's process, and the null subject.
 
 use std::fmt;
 use std::str::FromStr;
@@ -29,10 +28,10 @@ pub use open::{Task, with_queues};
 pub use settings::{Addresses, configure};
 pub(crate) use settings::{Endpoints, configure_at};
 
-/// The queues that are compared unless told otherwise, but for the composite of them, which stand first in every list.
-const COMPARED_ALONE: usize = 3;
+/// How many single-backend queues come first in every list. They and their composite are compared by default.
+const LEADING_QUEUES: usize = 3;
 
-/// The kinds of subject that are no queue of one backend, which stand after those. The other queues come last.
+/// The backends that are not a single queue. Lists show them after the leading queues and before the remaining ones.
 const OTHERS: [&str; 9] = [
     "composite",
     "null",
@@ -45,7 +44,7 @@ const OTHERS: [&str; 9] = [
     "cluster",
 ];
 
-/// Those that the pipeline runs over, and what it is called then.
+/// Each queue that the pipeline can run over, with the resulting pipeline backend.
 const UNDER_PIPELINE: [(Backend, Backend); 4] = [
     (Backend::Memory, Backend::PipelineMemory),
     (Backend::Nats, Backend::PipelineNats),
@@ -53,11 +52,11 @@ const UNDER_PIPELINE: [(Backend, Backend); 4] = [
     (Backend::Composite, Backend::PipelineComposite),
 ];
 
-/// A place for each server, for lists of one.
+/// Static storage for the one-element slices that `Backend::servers` returns.
 static SERVERS: [Server; Server::ALL.len()] = Server::ALL;
 
-/// A kind of subject: a word that [`FromStr`] reads. Each queue that has a [`Client`](queuebench_system::queue::Client)
-/// is one.
+/// A kind of subject, parsed from its name by [`FromStr`]. Every queue that has a
+/// [`Client`](queuebench_system::queue::Client) is a backend.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Backend(&'static str);
 
@@ -71,15 +70,15 @@ impl Backend {
     pub const Kafka: Self = Self("kafka");
     /// NATS and Kafka at once.
     pub const Composite: Self = Self("composite");
-    /// Answers at once: the harness's own cost.
+    /// Acknowledges at once, to measure the harness's own overhead.
     pub const Null: Self = Self("null");
     /// Gateway, ingest service and processor over the in-process queue.
     pub const PipelineMemory: Self = Self("pipeline-memory");
-    /// The same over NATS JetStream.
+    /// The pipeline over NATS JetStream.
     pub const PipelineNats: Self = Self("pipeline-nats");
-    /// The same over Apache Kafka.
+    /// The pipeline over Apache Kafka.
     pub const PipelineKafka: Self = Self("pipeline-kafka");
-    /// The same over NATS and Kafka at once.
+    /// The pipeline over NATS and Kafka at once.
     pub const PipelineComposite: Self = Self("pipeline-composite");
     /// Our own key-value store, three nodes.
     pub const Kv: Self = Self("kv");
@@ -95,10 +94,10 @@ impl Backend {
         let mut all = [Self(""); QueueConfig::SINGLE.len() + OTHERS.len()];
         let mut index = 0;
         while index < all.len() {
-            all[index] = Self(if index < COMPARED_ALONE {
+            all[index] = Self(if index < LEADING_QUEUES {
                 QueueConfig::SINGLE[index]
-            } else if index < COMPARED_ALONE + OTHERS.len() {
-                OTHERS[index - COMPARED_ALONE]
+            } else if index < LEADING_QUEUES + OTHERS.len() {
+                OTHERS[index - LEADING_QUEUES]
             } else {
                 QueueConfig::SINGLE[index - OTHERS.len()]
             });
@@ -107,13 +106,13 @@ impl Backend {
         all
     };
 
-    /// What `compare queues` compares unless told otherwise.
+    /// The default backends of `compare queues`.
     pub const COMPARED: [Self; 4] = [Self::Memory, Self::Nats, Self::Kafka, Self::Composite];
 
-    /// What `compare kv` compares unless told otherwise.
+    /// The default backends of `compare kv`.
     pub const STORES: [Self; 2] = [Self::Kv, Self::Etcd];
 
-    /// The word for it everywhere.
+    /// The name used on the command line, in profiles and in records.
     pub fn name(self) -> &'static str {
         self.0
     }
@@ -123,7 +122,7 @@ impl Backend {
         matches!(self, Self::Memory | Self::Null)
     }
 
-    /// Whether it is a store, which is operated on rather than published to.
+    /// Whether it is a key-value store, which takes operations instead of messages.
     pub fn is_store(self) -> bool {
         Self::STORES.contains(&self)
     }
@@ -133,25 +132,25 @@ impl Backend {
         !Self::ALL.contains(&self)
     }
 
-    /// Whether it is a queue that several servers can keep, or a pipeline over one.
+    /// Whether it is a queue that can be replicated over several servers, or a pipeline over one.
     pub fn has_replicas(self) -> bool {
         let servers = self.servers();
         !servers.is_empty() && servers.iter().all(|server| server.has_replicas())
     }
 
-    /// Whether its processes are our own, fresh for every trial.
+    /// Whether it runs as our own processes, started anew for every trial.
     pub fn has_own_processes(self) -> bool {
         self == Self::Cluster || self.of_pipeline().is_some()
     }
 
-    /// Whether all of a trial's load comes from one process: the subject lives in it, or it keeps there what
-    /// the trial is judged by (a store's history, a pipeline's ids, the message ids that a composite knows
-    /// copies by).
+    /// Whether one process must generate all of a trial's load. That is so if the subject is embedded, or if the
+    /// process holds state that the verdict needs: a store's history, a pipeline's ids, or the message ids by which a
+    /// composite detects duplicates.
     pub fn takes_one_shard(self) -> bool {
         self.is_embedded() || self.is_store() || self.has_own_processes() || self == Self::Composite
     }
 
-    /// The servers that it needs; a cluster's nodes are its own.
+    /// The servers that it needs. Empty for a cluster, which starts its own nodes.
     pub fn servers(self) -> &'static [Server] {
         match self.of_pipeline().unwrap_or(self) {
             Self::Composite => &Server::QUEUES,
@@ -163,12 +162,12 @@ impl Backend {
         }
     }
 
-    /// The whole pipeline over this queue; `None` for what is no queue of the pipeline.
+    /// The pipeline over this queue, or `None` if the pipeline does not support it.
     pub fn under_pipeline(self) -> Option<Self> {
         UNDER_PIPELINE.iter().find(|(queue, _)| *queue == self).map(|(_, pipeline)| *pipeline)
     }
 
-    /// The queue that this pipeline runs over; `None` if it is no pipeline.
+    /// The queue that this pipeline runs over, or `None` if it is not a pipeline.
     pub fn of_pipeline(self) -> Option<Self> {
         UNDER_PIPELINE.iter().find(|(_, pipeline)| *pipeline == self).map(|(queue, _)| *queue)
     }
@@ -216,19 +215,19 @@ impl FromStr for Backend {
 pub struct SubjectRequest {
     /// Unique in the run.
     pub name: String,
-    /// What it is.
+    /// The kind of subject.
     pub backend: Backend,
-    /// What its acknowledgement shall survive.
+    /// The requested durability class.
     pub durability: Option<Durability>,
-    /// From the profile.
+    /// The settings that the profile overrides.
     pub overrides: toml::Table,
 }
 
 impl SubjectRequest {
-    /// A backend under its own name, with what the profile sets for that name.
+    /// Builds the subject `name` with the profile's overrides for that name.
     ///
     /// # Errors
-    /// When the profile's table names a backend that does not exist, with its line.
+    /// When the backend does not exist. The error names the profile's line, if there is one.
     pub fn new(
         name: &str,
         profile: &crate::profile::Profile,
@@ -247,7 +246,7 @@ impl SubjectRequest {
         Ok(Self { name: name.to_owned(), backend, durability, overrides })
     }
 
-    /// Its name in letters, digits and dashes only: good in a file name, a stream's and a topic's.
+    /// Its name reduced to letters, digits and dashes, safe in file, stream and topic names.
     pub(crate) fn plain_name(&self) -> String {
         self.name.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '-' }).collect()
     }
@@ -256,20 +255,20 @@ impl SubjectRequest {
 /// Why a subject's settings cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum SettingsError {
-    /// A key is unknown or a value impossible.
+    /// A key is unknown or a value is invalid.
     #[error("{place}: {reason}")]
     Override {
-        /// The key, with the file and the line where it stands.
+        /// The key, with its file and line.
         place: String,
         /// What is wrong.
         reason: String,
     },
-    /// The queue itself refuses them.
+    /// The queue rejects the settings.
     #[error("subject `{subject}`: {source}")]
     Queue {
-        /// Whose.
+        /// The subject's name.
         subject: String,
-        /// What it said.
+        /// The queue's error.
         source: QueueError,
     },
 }

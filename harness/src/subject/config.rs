@@ -14,9 +14,9 @@ use super::pipeline::PipelineConfig;
 const NULL: &str = "null";
 const PIPELINE: &str = "pipeline";
 
-/// A subject's settings, ready to open. As JSON one table named after the backend.
+/// A subject's settings, ready to open. In JSON, one object keyed by the backend's name.
 ///
-/// The backends of the first release keep their own variants; [`queue`](Self::queue) treats all alike.
+/// Some backends have their own variant; [`queue`](Self::queue) returns any queue's settings in one form.
 #[derive(Clone, Debug, PartialEq)]
 pub enum SubjectConfig {
     /// The null subject.
@@ -48,7 +48,7 @@ impl SubjectConfig {
         }
     }
 
-    /// Whether a message's id keeps a second copy of it away.
+    /// Whether the subject deduplicates messages by id.
     pub fn knows_ids(&self) -> bool {
         self.queue().is_some_and(|queue| queue.knows_ids())
     }

@@ -1,7 +1,7 @@
 //! Backends that a user's program adds through [`Harness::with`](crate::Harness::with).
 //!
-//! The list belongs to the process, because names are parsed where nothing can be passed in: in flags and profiles.
-//! A trial's process is the same program and so has the same list.
+//! The list is global, because the parsers of flags and profiles that read backend names take no context. A trial's
+//! process runs the same program and so has the same list.
 
 use parking_lot::Mutex;
 use queuebench_system::queue::client::{Client, Place};
@@ -14,7 +14,7 @@ use crate::shard::{Pass, PassResult};
 
 static ADDED: Mutex<Vec<Custom>> = Mutex::new(Vec::new());
 
-/// A backend's own code, compiled for its own types.
+/// A custom backend's entry points, monomorphized for its types.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Custom {
     pub(crate) name: &'static str,
@@ -50,7 +50,7 @@ pub(crate) fn find(name: &str) -> Option<Custom> {
     all().into_iter().find(|custom| custom.name == name)
 }
 
-/// The one whose settings `config` holds.
+/// The custom backend whose settings `config` holds.
 pub(crate) fn of_config(config: &Value) -> Option<Custom> {
     find(config.as_object()?.keys().next()?)
 }

@@ -1,4 +1,4 @@
-//! Which servers a subject gets: the keys of `[subjects.NAME]` that are not its client's.
+//! The keys of `[subjects.NAME]` that choose a subject's servers rather than configure its client.
 
 use std::path::PathBuf;
 
@@ -15,7 +15,7 @@ const REPLICAS_MAX: i64 = 5;
 /// Subjects with equal deployments share their servers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Deployment {
-    /// The address of a server that runs already.
+    /// The address of a running server.
     pub(crate) at: Option<String>,
     pub(crate) image: Option<String>,
     pub(crate) program: Option<PathBuf>,
@@ -27,7 +27,7 @@ pub(crate) struct Deployment {
 impl Deployment {
     pub(super) const KEYS: [&str; 4] = ["at", "image", "program", "replicas"];
 
-    /// Leaves out what [`check`](Self::check) refuses.
+    /// Reads the deployment keys, ignoring values that [`check`](Self::check) rejects.
     pub(crate) fn of(request: &SubjectRequest) -> Self {
         let table = &request.overrides;
         let text = |key| table.get(key)?.as_str().map(str::to_owned);
@@ -50,7 +50,7 @@ impl Deployment {
         this
     }
 
-    /// The class where nobody asks for one.
+    /// The default durability class for this number of replicas.
     pub(crate) fn usual_durability(&self) -> Durability {
         if self.replicas >= REPLICAS_FOR_NODE_LOSS { Durability::NodeLoss } else { Durability::ProcessCrash }
     }

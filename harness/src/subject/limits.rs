@@ -1,4 +1,4 @@
-//! The longest message that a subject takes, as far as that is known before it is there.
+//! The longest message that a subject accepts, as far as that is known before its servers start.
 
 use queuebench_system::kv::service::REQUEST_BYTES_MAX;
 use queuebench_testcontainers::{MAX_PAYLOAD_BYTES, Server};
@@ -8,17 +8,17 @@ use serde_json::Value;
 use super::pipeline::PipelinePublisher;
 use super::{Backend, SubjectConfig};
 
-/// What stands around a value in a store's request: its key, above all.
-const AROUND_VALUE: usize = 1024;
+/// The allowance for everything but the value in a store's request, mostly the key.
+const REQUEST_OVERHEAD_BYTES: usize = 1024;
 
-/// In bytes, of the subject that `config` describes; `None` where there is no limit or somebody else set it:
-/// `is_given` says whether a server was given by address.
+/// The longest message, in bytes, that the subject in `config` accepts. `None` if there is no limit or an external
+/// server sets it. `is_given` says whether a server was given by address.
 pub fn longest_message(backend: Backend, config: &Value, is_given: impl Fn(Server) -> bool) -> Option<usize> {
     let of_ours = |server, limit| (!is_given(server)).then_some(limit);
     match backend {
-        // Both have the same limit unless told otherwise.
-        Backend::Kv => return of_ours(Server::Kv, REQUEST_BYTES_MAX - AROUND_VALUE),
-        Backend::Etcd => return of_ours(Server::Etcd, REQUEST_BYTES_MAX - AROUND_VALUE),
+        // Both stores have the same default limit.
+        Backend::Kv => return of_ours(Server::Kv, REQUEST_BYTES_MAX - REQUEST_OVERHEAD_BYTES),
+        Backend::Etcd => return of_ours(Server::Etcd, REQUEST_BYTES_MAX - REQUEST_OVERHEAD_BYTES),
         _ => {}
     }
     match SubjectConfig::deserialize(config).ok()? {

@@ -1,9 +1,9 @@
-//! The null subject: answers at once, delivers at once.
+//! The null subject, which acknowledges and delivers at once.
 //!
-//! What it measures is the harness itself: pacer, producer, envelope, ledger, recorder and consumer, with
-//! the cheapest possible hand-over in between. A bounded inbox per consumer group (65,536 messages; at the
-//! bound publishing waits), no acknowledgement state, no redelivery: at most once. What is sent before anybody has
-//! subscribed waits for the first group.
+//! It measures the harness itself: pacer, producer, envelope, ledger, recorder and consumer, with the cheapest possible
+//! hand-over in between. Each consumer group has an inbox of 65,536 messages, and publishers wait when it is full.
+//! There is no acknowledgement state and no redelivery, so delivery is at most once. Messages sent before any group has
+//! subscribed go to the first group.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -24,19 +24,19 @@ mod inbox;
 
 use inbox::{CAPACITY, Inbox, Offered};
 
-/// After a batch this large a consumer stays awake: messages come faster than it could be woken, and waking it
-/// would cost the publisher more than the message.
+/// After a batch this large the consumer spins instead of sleeping. Messages then arrive faster than it could be woken,
+/// and a wake-up would cost the publisher more than the message.
 const EAGER_BATCH: usize = 16;
 
-/// How often it then looks for a whole chunk, a bounded number of pauses, before it takes what there is. At
-/// the heels of a publisher it would fight with it over the lock for every few messages, which cost half the rate.
-const LOOKS: u32 = 64;
+/// How many times a spinning consumer polls for a full chunk before it takes a partial one. Without this wait it would
+/// contend with the publisher for the lock every few messages, which halves the rate.
+const SPIN_POLLS: u32 = 64;
 
-/// Pauses of the processor between two looks, which leave a core that both threads share to the publisher.
+/// CPU pause instructions between two polls. They let the publisher run if both threads share a core.
 const PAUSES: u32 = 16;
 
-/// Under this name stands what waits for the first group.
-const NOBODY: &str = "";
+/// The group name that holds messages until the first group subscribes.
+const UNCLAIMED_GROUP: &str = "";
 
 /// The null subject.
 #[derive(Debug, Default)]
@@ -48,14 +48,15 @@ pub struct Null {
 #[derive(Debug, Default)]
 struct Group {
     inbox: CachePadded<Mutex<Inbox>>,
-    /// Whether a whole chunk waits: to be looked at without disturbing a publisher.
-    has_whole: CachePadded<AtomicBool>,
+    /// Whether a full chunk is ready. Consumers poll this instead of taking the publisher's lock.
+    has_full_chunk: CachePadded<AtomicBool>,
     filled: Notify,
     emptied: Notify,
     delivered: AtomicU64,
 }
 
-/// Sends to every group that has subscribed before this publisher was made; if none had, to the first that does.
+/// Publishes to every group that subscribed before this publisher was created. If there was none, it publishes to the
+/// first group that subscribes.
 #[derive(Clone)]
 pub struct NullPublisher {
     groups: Arc<[Arc<Group>]>,
@@ -73,8 +74,8 @@ impl std::fmt::Debug for NullPublisher {
 #[derive(Debug)]
 pub struct NullSubscriber {
     group: Arc<Group>,
-    /// How often it looks for a whole chunk before it takes less.
-    looks: u32,
+    /// Remaining polls for a full chunk before it takes a partial one.
+    polls_left: u32,
 }
 
 /// A message of the null subject.
@@ -101,7 +102,7 @@ impl Queue for Null {
     async fn publisher(&self, completions: Arc<dyn Completions>) -> Result<NullPublisher, QueueError> {
         let mut groups = self.groups.write();
         if groups.is_empty() {
-            groups.insert(NOBODY.to_owned(), Arc::default());
+            groups.insert(UNCLAIMED_GROUP.to_owned(), Arc::default());
         }
         Ok(NullPublisher {
             groups: groups.values().cloned().collect(),
@@ -112,9 +113,9 @@ impl Queue for Null {
 
     async fn subscriber(&self, options: SubscribeOptions) -> Result<NullSubscriber, QueueError> {
         let mut groups = self.groups.write();
-        let waiting = groups.remove(NOBODY);
+        let waiting = groups.remove(UNCLAIMED_GROUP);
         let group = groups.entry(options.group).or_insert_with(|| waiting.unwrap_or_default());
-        Ok(NullSubscriber { group: Arc::clone(group), looks: 0 })
+        Ok(NullSubscriber { group: Arc::clone(group), polls_left: 0 })
     }
 
     async fn depth(&self) -> Result<Depth, QueueError> {
@@ -160,39 +161,39 @@ impl Group {
         }
     }
 
-    /// Hands a message over, or gives it back with what tells of room.
+    /// Enqueues a message. If the inbox is full, returns the message and a future that resolves when there is room.
     fn offer(&self, message: Message) -> Result<Option<(Message, Notified<'_>)>, PublishError> {
         let mut inbox = self.inbox.lock();
         match inbox.offer(NullDelivery(message)) {
-            Offered::Taken { somebody_waits, whole } => {
-                if whole {
-                    self.has_whole.store(true, Ordering::Relaxed);
+            Offered::Taken { should_wake, filled_chunk } => {
+                if filled_chunk {
+                    self.has_full_chunk.store(true, Ordering::Relaxed);
                 }
                 drop(inbox);
-                if somebody_waits {
+                if should_wake {
                     self.filled.notify_waiters();
                 }
                 Ok(None)
             }
-            // Made under the lock: a consumer that makes room afterwards is heard.
+            // Create the future under the lock, so that no consumer's notification is missed.
             Offered::Full(NullDelivery(message)) => Ok(Some((message, self.emptied.notified()))),
             Offered::Closed => Err(PublishError::Closed),
         }
     }
 
-    /// Takes what is there, up to `max`.
+    /// Takes up to `max` messages without waiting.
     fn take(&self, max: usize, into: &mut Vec<NullDelivery>) -> usize {
         let before = into.len();
         let mut emptied = None;
         loop {
             let room = max - (into.len() - before);
-            let (chunk, somebody_waits) = {
+            let (chunk, should_wake) = {
                 let mut inbox = self.inbox.lock();
                 let taken = inbox.take(room, emptied.take());
-                self.has_whole.store(inbox.has_whole(), Ordering::Relaxed);
+                self.has_full_chunk.store(inbox.has_full_chunk(), Ordering::Relaxed);
                 taken
             };
-            if somebody_waits {
+            if should_wake {
                 self.emptied.notify_waiters();
             }
             let Some(mut chunk) = chunk else { break };
@@ -206,7 +207,7 @@ impl Group {
         taken
     }
 
-    /// What tells of the next message, if there is none now.
+    /// If the inbox is empty, returns a future that resolves when a message arrives.
     fn wait(&self) -> Result<Option<Notified<'_>>, SubscribeError> {
         let mut inbox = self.inbox.lock();
         match inbox.wait() {
@@ -254,13 +255,13 @@ impl Subscriber for NullSubscriber {
         into: &mut Vec<NullDelivery>,
     ) -> Result<usize, SubscribeError> {
         loop {
-            while self.looks > 0 && !self.group.has_whole.load(Ordering::Relaxed) {
-                self.looks -= 1;
+            while self.polls_left > 0 && !self.group.has_full_chunk.load(Ordering::Relaxed) {
+                self.polls_left -= 1;
                 (0..PAUSES).for_each(|_| std::hint::spin_loop());
             }
             let taken = self.group.take(max, into);
             if taken > 0 {
-                self.looks = if taken >= EAGER_BATCH { LOOKS } else { 0 };
+                self.polls_left = if taken >= EAGER_BATCH { SPIN_POLLS } else { 0 };
                 return Ok(taken);
             }
             if let Some(filled) = self.group.wait()? {

@@ -1,7 +1,7 @@
-//! Opens a subject's queue and does something with it, whichever kind it is.
+//! Opens a subject's queues, of any backend, and runs a task on them.
 //!
-//! The backend is settled once per trial: inside, everything is compiled for the one backend, so the measured path has no
-//! dispatch; only a composite's children are dispatched by kind, per message.
+//! The backend is chosen once per trial and the task is monomorphized for it, so the measured path has no dispatch.
+//! Only a composite dispatches per message, to its children.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,20 +14,20 @@ use super::null::Null;
 use super::pipeline::Pipeline;
 use super::{SettingsError, SubjectConfig};
 
-/// Something to do with any queue.
+/// Work that is generic over the queue type.
 pub trait Task {
-    /// What comes out.
+    /// The task's result.
     type Output;
 
-    /// Does it. There is a queue for each topic, at least one.
+    /// Runs the task. `topics` has one queue per topic, and at least one.
     fn run<Q: Queue>(self, topics: Vec<Arc<Q>>) -> Self::Output;
 }
 
-/// How long closing and removing what was opened in vain may take.
-const UNDO_DEADLINE: Duration = Duration::from_secs(5);
+/// The time limit to close, and to remove, each opened queue after a later one fails to open.
+const CLEANUP_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Opens the queue that `config` describes, once for each number in `topics`, and gives them to `task`. Connections
-/// that opening makes live on `runtime`.
+/// Opens the queue that `config` describes, once for each number in `topics`, and passes the queues to `task`. Their
+/// connections run on `runtime`.
 ///
 /// # Errors
 /// When a queue cannot be opened; those opened before it are closed and removed again.
@@ -53,7 +53,7 @@ pub fn with_queues<T: Task>(
     .map_err(failed)
 }
 
-/// A task, and what its queues are opened with.
+/// A task, with the topics and runtime for opening its queues.
 pub(crate) struct Opening<'a, T> {
     pub(crate) topics: Range<u16>,
     pub(crate) runtime: &'a tokio::runtime::Runtime,
@@ -90,10 +90,10 @@ fn open<Q: Queue>(
             Ok(queue) => opened.push(Arc::new(queue)),
             Err(error) => {
                 for queue in opened {
-                    // The first error is the one to tell.
+                    // Ignore cleanup errors and report the original one.
                     runtime.block_on(async {
-                        let _ = queue.close(UNDO_DEADLINE).await;
-                        let _ = tokio::time::timeout(UNDO_DEADLINE, queue.remove()).await;
+                        let _ = queue.close(CLEANUP_DEADLINE).await;
+                        let _ = tokio::time::timeout(CLEANUP_DEADLINE, queue.remove()).await;
                     });
                 }
                 return Err(error);

@@ -1,5 +1,5 @@
-//! What a profile sets of a subject, over the subject's defaults: one key after the other, so that a wrong one is
-//! refused by its name, with the line where it stands.
+//! Applies a profile's overrides to a subject's defaults. Keys are applied one at a time, so that an error names the
+//! wrong key and its line.
 
 use queuebench_system::queue::QueueError;
 use serde::Deserialize as _;
@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::{Backend, Deployment, SettingsError, SubjectConfig, SubjectRequest};
 use crate::profile::{Profile, with_suggestion};
 
-/// Where refusals come from.
+/// The subject and profile that the overrides come from, to locate errors.
 #[derive(Clone, Copy)]
 pub(super) struct Source<'a> {
     pub(super) request: &'a SubjectRequest,
@@ -37,12 +37,12 @@ impl Source<'_> {
         SettingsError::Override { place, reason: with_suggestion(reason) }
     }
 
-    /// Puts the profile's settings over `settings`, which are a table, and reads them.
+    /// Applies the profile's overrides to the JSON object `settings` and deserializes the result.
     pub(super) fn read_over<T: DeserializeOwned>(self, settings: Value) -> Result<T, SettingsError> {
         self.lay_over(settings).map(|(_, read)| read)
     }
 
-    /// The same, and the table too, which still has the secrets that `T` may not write.
+    /// Like `read_over`, but also returns the JSON, which keeps the secrets that `T` may not serialize.
     pub(super) fn lay_over<T: DeserializeOwned>(
         self,
         mut settings: Value,
@@ -55,8 +55,8 @@ impl Source<'_> {
         Ok((settings, read))
     }
 
-    /// Puts the profile's settings over a queue's. In a composite's table, `nats` and `kafka` are tables for its
-    /// children.
+    /// Applies the profile's overrides to a queue's settings. In a composite's table, the `nats` and `kafka` tables
+    /// apply to its children.
     pub(super) fn overlay(self, value: &mut Value) -> Result<(), SettingsError> {
         let Self { request, .. } = self;
         for (key, setting) in self.settings() {
@@ -91,18 +91,19 @@ impl Source<'_> {
         Ok(())
     }
 
-    /// Lets the queue itself look at its settings.
+    /// Runs the queue's own validation.
     pub(super) fn validate(self, value: &Value) -> Result<(), SettingsError> {
         let queue = SubjectConfig::deserialize(value).map_err(|e| self.refuse(e))?.queue();
         queue.map_or(Ok(()), |queue| queue.validate()).map_err(|error| self.refuse_setting(error))
     }
 
-    /// The profile's settings for the client, without those that say where its servers are.
+    /// The profile's client settings, without the deployment keys.
     fn settings(&self) -> impl Iterator<Item = (&String, &toml::Value)> {
         self.request.overrides.iter().filter(|(key, _)| !Deployment::KEYS.contains(&key.as_str()))
     }
 
-    /// What a queue refuses is the profile's if it stands there; else a flag or an address asks for it.
+    /// Attributes a rejected setting to the profile if the profile sets it. Otherwise it came from a flag or an
+    /// address.
     pub(super) fn refuse_setting(self, error: QueueError) -> SettingsError {
         let QueueError::Setting { backend, setting, reason } = &error else {
             return SettingsError::Queue { subject: self.request.name.clone(), source: error };

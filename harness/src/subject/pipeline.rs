@@ -1,13 +1,13 @@
-//! The whole pipeline as a subject: what is published goes in at the gateway over HTTP, what is received comes
-//! out of the processor's feed of results.
+//! The whole pipeline as a subject. Publishers post to the gateway over HTTP, and subscribers read the processors'
+//! result feeds.
 //!
-//! A publisher is an HTTP client (`client`): the accepted answer is the acknowledgement, so *response* is
-//! from due to accepted and *end to end* from due to processed. A subscriber reads the feeds of all processors
-//! (`feed`). Bodies are the messages of the plan in base64, so the ledger's envelope and checksum travel
-//! through the pipeline; besides, every message id of an accepted answer is held against the id under which
-//! the same bytes were processed (`ids`), and closing fails when one does not fit.
+//! A publisher is an HTTP client (`client`). The gateway's "accepted" response is the acknowledgement, so *response*
+//! time runs from due to accepted and *end to end* from due to processed. A subscriber reads the feeds of all
+//! processors (`feed`). Request bodies carry the plan's messages in base64, so the ledger's envelope and checksum
+//! travel through the pipeline. The message id in each response is also compared with the id under which the same bytes
+//! were processed (`ids`), and `close` fails on a mismatch.
 //!
-//! Bounds: connections per producer, one request at a time on each; time for an answer.
+//! Bounds: a fixed number of connections per producer, one request at a time on each, and a response timeout.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,16 +23,16 @@ use tokio_util::sync::CancellationToken;
 use super::Backend;
 
 mod client;
-mod door;
 mod feed;
+mod gateway_api;
 mod ids;
 mod response;
 
 pub use client::PipelinePublisher;
 pub(crate) use client::get;
-#[cfg(feature = "journeys")]
-pub(crate) use door::{Answer, GatewayAccess, PATH};
 pub use feed::{PipelineDelivery, PipelineSubscriber};
+#[cfg(feature = "journeys")]
+pub(crate) use gateway_api::{Answer, GatewayAccess, PATH};
 use ids::Ids;
 
 /// A pipeline's settings.
@@ -45,16 +45,16 @@ pub struct PipelineConfig {
     pub processors: u16,
     /// Workers of each processor.
     pub workers: u16,
-    /// Messages that the in-process queue of a processor holds.
+    /// Capacity of a processor's in-process queue, in messages.
     pub queue_size: u32,
     /// Connections to the gateway, per producer; each carries one request at a time.
     pub connections: u32,
-    /// How long an answer may take before the request counts as unknown.
+    /// The response timeout, after which a request's outcome counts as unknown.
     pub timeout_ms: u64,
-    /// Where the gateway listens, without a scheme; filled in when it does.
+    /// The gateway's address, without a scheme. Filled in once the gateway listens.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub gateway: String,
-    /// Where the processors listen; filled in when they do.
+    /// The processors' addresses. Filled in once they listen.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub feeds: Vec<String>,
 }
@@ -68,17 +68,17 @@ impl PipelineConfig {
             workers: 4,
             queue_size: 10_000,
             connections: 64,
-            // Longer than the gateway's own deadline, so that its answer comes through.
+            // Longer than the gateway's own deadline, so that its response still arrives.
             timeout_ms: 5_000,
             gateway: String::new(),
             feeds: Vec::new(),
         }
     }
 
-    /// What is wrong with it, in a sentence.
+    /// Checks the settings.
     ///
     /// # Errors
-    /// Names the setting and what would be right.
+    /// Names the invalid setting and its valid values.
     pub fn validate(&self) -> Result<(), String> {
         let within = |name, value: u64, most| match value {
             1.. if value <= most => Ok(()),
@@ -100,7 +100,7 @@ impl PipelineConfig {
     }
 }
 
-/// A pipeline that runs.
+/// A handle to a running pipeline.
 #[derive(Debug)]
 pub struct Pipeline {
     config: PipelineConfig,
@@ -109,7 +109,7 @@ pub struct Pipeline {
     stop: CancellationToken,
 }
 
-/// What client and feed count.
+/// Counters that the client and the feed update.
 #[derive(Debug, Default)]
 struct Counters {
     accepted: AtomicU64,
@@ -146,7 +146,7 @@ impl Pipeline {
         Ok(Self { config, counters: Arc::default(), ids: Arc::default(), stop: CancellationToken::new() })
     }
 
-    /// Its front door, for users who bring their own client; `None` where `queue` is no pipeline.
+    /// Gateway access for simulated users, who have their own HTTP client. `None` if `queue` is not a pipeline.
     #[cfg(feature = "journeys")]
     pub(crate) fn door_of<Q: Queue>(queue: &Q) -> Option<GatewayAccess> {
         let pipeline = (queue as &dyn std::any::Any).downcast_ref::<Self>()?;
@@ -170,8 +170,8 @@ impl Queue for Pipeline {
         self.config.name()
     }
 
-    /// While no service is killed, nothing that was accepted is lost; workers and processors work side by
-    /// side, so there is no order.
+    /// No accepted message is lost unless a service is killed. Workers and processors run concurrently, so order is not
+    /// preserved.
     fn promise(&self) -> Promise {
         Promise {
             delivery: DeliveryPromise::AtLeastOnce,
@@ -213,7 +213,7 @@ impl Queue for Pipeline {
                 .map_err(|error| self.failed(format!("/stats of the processor at {address}: {error}")))?;
             let size = stats["queue"]["CurrentSize"].as_u64();
             total = match (self.config.queue, total, size) {
-                // Each processor has a queue of its own in its memory; a broker's queue is one.
+                // In-memory queues are per processor, so sum them. A broker's queue is shared.
                 (Backend::Memory, Some(before), Some(size)) => Some(before + size),
                 (_, before, size) => before.max(size),
             };

@@ -1,4 +1,4 @@
-//! From a request, the profile and the servers' addresses to a queue's settings.
+//! Builds a subject's settings from its request, the profile and the servers' addresses.
 
 use queuebench_system::queue::client::Place;
 use queuebench_system::queue::composite::CompositeConfig;
@@ -22,7 +22,7 @@ pub struct Addresses<'a> {
     pub kafka: Option<&'a Running>,
     /// The members of a store, or any other servers.
     pub members: &'a [Running],
-    /// Whether a NATS server whose address is still to come is somebody else's, and so tells no figures.
+    /// Whether a NATS server whose address is not known yet is external, and so has no monitoring endpoint for us.
     pub foreign_nats: bool,
 }
 
@@ -40,22 +40,22 @@ impl<'a> Endpoints<'a> {
         self.running.iter().copied().filter(move |running| running.backend() == server)
     }
 
-    /// Their addresses, as clients take a list.
+    /// Their addresses as a comma-separated list.
     pub(crate) fn addresses(&self, server: Server) -> String {
         self.of(server).map(Running::address).collect::<Vec<_>>().join(",")
     }
 }
 
-/// Stands for the address of a server's figures until it runs.
-const MONITORING_TO_COME: &str = "http://127.0.0.1:8222";
+/// Stands in for a server's monitoring URL until the server runs.
+const MONITORING_PLACEHOLDER: &str = "http://127.0.0.1:8222";
 
 /// The settings of `request` for one trial, as JSON that [`SubjectConfig`] reads. Everything the trial
 /// creates on a server carries `name`.
 ///
-/// JSON rather than the type itself, because a typed configuration does not write its secrets.
+/// It returns JSON because the typed configuration does not serialize its secrets.
 ///
 /// # Errors
-/// When an override is unknown or impossible.
+/// When an override is unknown or invalid.
 pub fn configure(
     request: &SubjectRequest,
     profile: &Profile,
@@ -84,7 +84,7 @@ pub(crate) fn configure_at(
         return configure_cluster(request, profile, name);
     }
     if let Some(queue) = request.backend.of_pipeline() {
-        // The processor takes a foreign stream or topic as it finds it, so nothing would prove the replicas.
+        // The processor uses an external server's stream or topic as it is, so the replica count cannot be verified.
         let is_foreign = !endpoints.external.is_empty()
             || endpoints.running.iter().any(|it| it.external_access().is_some());
         if deployment.replicas > 1 && is_foreign {
@@ -125,20 +125,20 @@ pub(crate) fn configure_at(
             QueueConfig::admit(backend, settings, &external.credentials);
         }
     }
-    // What a queue would refuse is found before anything is started for it.
+    // Find invalid settings before any server starts.
     source.validate(&value)?;
     Ok(value)
 }
 
-/// The settings of a queue of one backend; `None` for what is none.
+/// The default settings of a single-backend queue, or `None` if `backend` is not one.
 fn queue(backend: Backend, endpoints: &Endpoints<'_>, place: Place<'_>) -> Option<QueueConfig> {
     let server = backend.servers().first().copied();
     let running: Vec<_> = server.into_iter().flat_map(|server| endpoints.of(server)).collect();
     let monitoring = match running.first() {
         Some(running) => running.monitoring_url(),
-        None => {
-            server.filter(|server| !endpoints.external.contains(server)).map(|_| MONITORING_TO_COME.into())
-        }
+        None => server
+            .filter(|server| !endpoints.external.contains(server))
+            .map(|_| MONITORING_PLACEHOLDER.into()),
     };
     let address = server.map(|server| endpoints.addresses(server)).unwrap_or_default();
     let address = Some(address.as_str()).filter(|address| !address.is_empty());
@@ -199,8 +199,8 @@ fn configure_store(
     Ok(serde_json::json!({ "store": typed }))
 }
 
-/// The settings of a cluster, as JSON that [`ClusterConfig`] reads, under the key `cluster`. Where its nodes
-/// are is filled in when they run.
+/// The settings of a cluster, as JSON that [`ClusterConfig`] reads, under the key `cluster`. The nodes' addresses are
+/// filled in when they run.
 fn configure_cluster(
     request: &SubjectRequest,
     profile: &Profile,

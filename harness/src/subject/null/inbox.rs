@@ -1,8 +1,8 @@
-//! What waits for one group of the null subject.
+//! The pending messages of one consumer group of the null subject.
 //!
-//! Messages change hands in chunks: a publisher fills the last one, a consumer takes whole ones by their
-//! pointers and empties them outside the lock. So the two threads meet once per chunk rather than once per
-//! message, and the consumer reads messages one after another from memory that is its own.
+//! Messages are handed over in chunks. A publisher fills the last chunk; a consumer takes full chunks by pointer and
+//! empties them outside the lock. The two threads therefore contend once per chunk rather than once per message, and
+//! the consumer reads sequentially from memory that it owns.
 
 use std::collections::VecDeque;
 
@@ -10,46 +10,46 @@ use queuebench_system::message::Message;
 
 use super::NullDelivery;
 
-/// The most messages that wait.
+/// The most messages that an inbox holds.
 pub(super) const CAPACITY: usize = 65_536;
 
-/// Messages of a full chunk: some 16 KB.
+/// Messages in a full chunk, about 16 KB.
 const CHUNK: usize = 128;
 
-/// Waiting publishers are told of room when this many messages are left.
-const ROOM_AT: usize = CAPACITY - CAPACITY / 16;
+/// Waiting publishers are woken when the inbox has drained to this many messages.
+const WAKE_PUBLISHERS_AT: usize = CAPACITY - CAPACITY / 16;
 
 type Chunk = Vec<NullDelivery>;
 
 #[derive(Debug, Default)]
 pub(super) struct Inbox {
-    /// None is empty; all but the last are full, or were taken from.
+    /// No chunk is empty. Every chunk but the last is full or partly consumed.
     chunks: VecDeque<Chunk>,
-    /// Emptied, to be filled again; as many as were ever needed at once.
+    /// Empty chunks for reuse. The pool grows to the peak number in use.
     spare: Vec<Chunk>,
     len: usize,
     /// A consumer waits for a message.
-    hungry: bool,
+    consumer_waiting: bool,
     /// A publisher waits for room.
-    wanted: bool,
+    publisher_waiting: bool,
     closed: bool,
 }
 
-/// What became of an offered message.
+/// The result of offering a message.
 pub(super) enum Offered {
-    /// It is in.
+    /// The message was enqueued.
     Taken {
-        /// Consumers are to be told.
-        somebody_waits: bool,
-        /// It made a chunk whole.
-        whole: bool,
+        /// A consumer is waiting and must be woken.
+        should_wake: bool,
+        /// The message filled a chunk.
+        filled_chunk: bool,
     },
-    /// No room; a consumer signals when it has made some.
+    /// The inbox is full. A consumer signals when there is room.
     Full(NullDelivery),
     Closed,
 }
 
-/// Nothing is left, and nothing will come.
+/// The inbox is closed and empty.
 #[derive(Debug)]
 pub(super) struct Closed;
 
@@ -64,36 +64,37 @@ impl Inbox {
             return Offered::Closed;
         }
         if self.len == CAPACITY {
-            self.wanted = true;
+            self.publisher_waiting = true;
             return Offered::Full(message);
         }
         self.len += 1;
-        let whole = match self.chunks.back_mut() {
+        let filled_chunk = match self.chunks.back_mut() {
             Some(last) if last.len() < CHUNK => {
                 last.push(message);
                 last.len() == CHUNK
             }
             _ => {
                 let mut chunk = self.spare.pop().unwrap_or_else(|| Vec::with_capacity(CHUNK));
-                claim(&mut chunk);
+                prefetch_for_write(&mut chunk);
                 chunk.push(message);
                 self.chunks.push_back(chunk);
                 false
             }
         };
-        Offered::Taken { somebody_waits: std::mem::take(&mut self.hungry), whole }
+        Offered::Taken { should_wake: std::mem::take(&mut self.consumer_waiting), filled_chunk }
     }
 
     /// Whether there is a chunk that no publisher writes to any more.
-    pub(super) fn has_whole(&self) -> bool {
+    pub(super) fn has_full_chunk(&self) -> bool {
         self.chunks.len() > 1 || self.chunks.front().is_some_and(|only| only.len() == CHUNK)
     }
 
-    /// The first chunk, or as much of it as is wanted, and whether publishers are to be told of room. Takes
-    /// an emptied one back on the way; after that, only a whole one is given out: the next is being written to.
+    /// Returns up to `most` messages of the first chunk, and whether to wake publishers. Recycles `emptied`. A caller
+    /// that passes `emptied` gets messages only if a full chunk is ready, because publishers are still writing the last
+    /// one.
     pub(super) fn take(&mut self, most: usize, emptied: Option<Chunk>) -> (Option<Chunk>, bool) {
-        let being_written = emptied.is_some() && !self.has_whole();
-        // What a part of a chunk was taken with is too short to be worth keeping.
+        let being_written = emptied.is_some() && !self.has_full_chunk();
+        // The vector of a partial take is too small to reuse.
         self.spare.extend(emptied.filter(|chunk| chunk.capacity() >= CHUNK));
         let chunk = match self.chunks.front_mut() {
             None => None,
@@ -102,12 +103,12 @@ impl Inbox {
             Some(_) => self.chunks.pop_front(),
         };
         self.len -= chunk.as_ref().map_or(0, Vec::len);
-        let somebody_waits = self.wanted && self.len <= ROOM_AT;
-        self.wanted &= !somebody_waits;
-        (chunk, somebody_waits)
+        let should_wake = self.publisher_waiting && self.len <= WAKE_PUBLISHERS_AT;
+        self.publisher_waiting &= !should_wake;
+        (chunk, should_wake)
     }
 
-    /// Whether the caller has to wait for a message; it will be told.
+    /// Returns whether the caller must wait for a message, and if so registers it for a wake-up.
     pub(super) fn wait(&mut self) -> Result<bool, Closed> {
         if self.len > 0 {
             return Ok(false);
@@ -115,20 +116,20 @@ impl Inbox {
         if self.closed {
             return Err(Closed);
         }
-        self.hungry = true;
+        self.consumer_waiting = true;
         Ok(true)
     }
 
-    /// Lets nothing more in.
+    /// Rejects all further messages.
     pub(super) fn close(&mut self) {
         self.closed = true;
     }
 }
 
-/// Writes to all of an empty chunk, so that the core that goes on to fill it has its cache lines at once: one by
-/// one, each message would wait until the core that emptied it has given them up, a quarter of a microsecond where
-/// the two share no cache.
-fn claim(chunk: &mut Chunk) {
+/// Writes to the whole empty chunk, so that the publisher's core acquires all its cache lines at once. Otherwise each
+/// message would wait for the consumer's core to release a line, which takes a quarter of a microsecond if the cores
+/// share no cache.
+fn prefetch_for_write(chunk: &mut Chunk) {
     for place in chunk.spare_capacity_mut() {
         place.write(NullDelivery(Message::default()));
     }
@@ -166,15 +167,15 @@ mod tests {
     fn at_the_bound_a_publisher_waits_for_a_sixteenth_to_be_free() {
         let mut inbox = Inbox::default();
         for n in 0..CAPACITY {
-            assert!(matches!(inbox.offer(numbered(n)), Offered::Taken { somebody_waits: false, .. }));
+            assert!(matches!(inbox.offer(numbered(n)), Offered::Taken { should_wake: false, .. }));
         }
         assert!(matches!(inbox.offer(numbered(0)), Offered::Full(_)));
         let mut taken = 0;
         loop {
-            let (chunk, told) = inbox.take(CHUNK, None);
+            let (chunk, woken) = inbox.take(CHUNK, None);
             taken += chunk.map_or(0, |chunk| chunk.len());
-            assert_eq!(told, taken == CAPACITY / 16);
-            if told {
+            assert_eq!(woken, taken == CAPACITY / 16);
+            if woken {
                 break;
             }
         }
@@ -182,11 +183,11 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_is_told_of_the_first_message_or_of_the_end() {
+    fn a_waiting_consumer_is_woken_by_the_first_message_or_by_close() {
         let mut inbox = Inbox::default();
         assert!(inbox.wait().unwrap());
-        assert!(matches!(inbox.offer(numbered(0)), Offered::Taken { somebody_waits: true, .. }));
-        assert!(matches!(inbox.offer(numbered(1)), Offered::Taken { somebody_waits: false, .. }));
+        assert!(matches!(inbox.offer(numbered(0)), Offered::Taken { should_wake: true, .. }));
+        assert!(matches!(inbox.offer(numbered(1)), Offered::Taken { should_wake: false, .. }));
         inbox.close();
         assert!(!inbox.wait().unwrap(), "what is there is still delivered");
         assert_eq!(inbox.take(9, None).0.map(|chunk| chunk.len()), Some(2));

@@ -1,10 +1,10 @@
-//! A lean HTTP/1.1 client for load: kept-alive connections, one request at a time on each, written by the
-//! thread that publishes and read, stamped and settled on the thread that connected.
+//! A minimal HTTP/1.1 load client with keep-alive connections and one request at a time on each. The publishing thread
+//! writes requests. The thread that connected reads, timestamps and settles responses.
 //!
-//! A request is written straight into the socket, so it is on its way when publishing returns; only what the
-//! socket does not take at once is left to the connection's task. When every connection has a request in work,
-//! publishing waits for one: that is the client's bound, and in an open phase the wait shows as schedule lag.
-//! A connection that breaks, or whose answer is overdue, leaves its request unknown and is made anew.
+//! A request is written straight to the socket, so it is on its way when `publish` returns. The connection's task
+//! writes only the bytes that the socket did not accept at once. When every connection is busy, `publish` waits. That
+//! is the client's in-flight bound, and in an open phase the wait shows as schedule lag. If a connection breaks or its
+//! response times out, the request's outcome is unknown and the client reconnects.
 
 use std::collections::VecDeque;
 use std::io;
@@ -27,14 +27,14 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::door::{self, Answer};
+use super::gateway_api::{self, Answer};
 use super::ids::Ids;
 use super::{Counters, PipelineConfig, response};
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
-/// Between attempts to connect again.
+/// The delay between reconnection attempts.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
-/// How often overdue answers are looked for.
+/// How often requests are checked for timeouts.
 const SWEEP: Duration = Duration::from_millis(100);
 
 /// Publishes by posting to the gateway.
@@ -47,7 +47,7 @@ impl std::fmt::Debug for PipelinePublisher {
     }
 }
 
-/// What a client is given.
+/// The state that a client shares with its pipeline and its caller.
 pub(super) struct Parts {
     pub(super) counters: Arc<Counters>,
     pub(super) ids: Arc<Ids>,
@@ -57,11 +57,11 @@ pub(super) struct Parts {
 
 struct Shared {
     address: String,
-    /// Everything of a request before the length of its body.
+    /// The request head up to the value of `content-length`.
     head: Vec<u8>,
     timeout: Duration,
     connections: Vec<Connection>,
-    /// Connections without a request, and as many permits: taken together, given back together.
+    /// Idle connections. `permits` has one permit for each; they are taken and returned together.
     idle: ArrayQueue<u32>,
     permits: Semaphore,
     parts: Parts,
@@ -71,39 +71,39 @@ struct Shared {
 #[derive(Default)]
 struct Connection {
     state: Mutex<State>,
-    /// Something is left to write, or the connection is to be given up.
-    bell: Notify,
+    /// Wakes the connection's task to write the rest of a request, or to drop the connection after a timeout.
+    wake: Notify,
 }
 
 #[derive(Default)]
 struct State {
-    /// Where requests go; answers are read by the connection's task.
+    /// The write half. The connection's task owns the read half.
     stream: Option<OwnedWriteHalf>,
-    waiting: Option<Waiting>,
+    waiting: Option<PendingRequest>,
     /// The request, and how much of it the socket has taken.
     request: Vec<u8>,
     written: usize,
     overdue: bool,
 }
 
-/// A request without an answer.
-struct Waiting {
+/// A request that awaits its response.
+struct PendingRequest {
     token: Token,
-    /// Of the message's bytes.
+    /// The hash of the payload.
     hash: u64,
     sent: Instant,
 }
 
 impl PipelinePublisher {
-    /// What the gateway takes: a payload grows by a third, and something stands around it.
+    /// The largest payload that fits the gateway's limit after base64 adds a third and JSON wraps it.
     pub(in crate::subject) const MAX_PAYLOAD_BYTES: usize = 700 << 10;
 
-    /// Makes all connections; they live on the runtime this is called on.
+    /// Opens all connections. Their tasks run on the current runtime.
     pub(super) async fn connect(config: &PipelineConfig, parts: Parts) -> io::Result<Self> {
         let count = config.connections;
         let head = format!(
             "POST {} HTTP/1.1\r\nhost: {}\r\ncontent-type: application/json\r\ncontent-length: ",
-            door::PATH,
+            gateway_api::PATH,
             config.gateway
         );
         let shared = Arc::new(Shared {
@@ -120,7 +120,7 @@ impl PipelinePublisher {
             let (reader, writer) = open(&shared.address).await?.into_split();
             shared.connections[number as usize].state.lock().stream = Some(writer);
             tasks.spawn(serve(Arc::clone(&shared), number, reader));
-            shared.give_back(number);
+            shared.release(number);
         }
         tokio::spawn(sweep(Arc::clone(&shared), tasks));
         Ok(Self(shared))
@@ -166,10 +166,10 @@ impl Publisher for PipelinePublisher {
     async fn flush(&self, deadline: Duration) -> usize {
         let shared = &*self.0;
         let count = u32::try_from(shared.connections.len()).unwrap_or(u32::MAX);
-        // Holding every permit for a moment means that no request is in work.
+        // Acquiring every permit proves that no request is in flight.
         match tokio::time::timeout(deadline, shared.permits.acquire_many(count)).await {
             Ok(Ok(_)) => 0,
-            // Overdue, or given up when the pipeline was closed.
+            // The deadline passed or the pipeline was closed.
             _ => shared.connections.len() - shared.permits.available_permits(),
         }
     }
@@ -181,13 +181,14 @@ impl Shared {
         let mut state = connection.state.lock();
         let State { stream, waiting, request, written, overdue } = &mut *state;
         *overdue = false;
-        *waiting = Some(Waiting { token, hash: xxhash_rust::xxh3::xxh3_64(payload), sent: Instant::now() });
+        *waiting =
+            Some(PendingRequest { token, hash: xxhash_rust::xxh3::xxh3_64(payload), sent: Instant::now() });
         self.write_request(request, payload);
-        // What cannot be written now, the connection's task writes; a broken one it makes anew.
+        // The connection's task writes any remainder, and reconnects if the connection is broken.
         *written = stream.as_ref().and_then(|stream| stream.try_write(request).ok()).unwrap_or(0);
         if *written < request.len() {
             drop(state);
-            connection.bell.notify_one();
+            connection.wake.notify_one();
         }
     }
 
@@ -195,47 +196,47 @@ impl Shared {
         into.clear();
         into.extend_from_slice(&self.head);
         // Writing to a vector cannot fail.
-        let _ = io::Write::write_fmt(into, format_args!("{}\r\n\r\n", door::body_len(payload.len())));
-        door::write_body(into, payload);
+        let _ = io::Write::write_fmt(into, format_args!("{}\r\n\r\n", gateway_api::body_len(payload.len())));
+        gateway_api::write_body(into, payload);
     }
 
-    fn give_back(&self, number: u32) {
+    fn release(&self, number: u32) {
         self.idle.push(number).expect("there is a place for every connection");
         self.permits.add_permits(1);
     }
 
     /// Settles the request of a connection, which is then free for another.
-    fn settle(&self, number: u32, waiting: &Waiting, outcome: Outcome) {
+    fn settle(&self, number: u32, waiting: &PendingRequest, outcome: Outcome) {
         let counters = &self.parts.counters;
         Counters::add(match outcome {
             Outcome::Acknowledged => &counters.acknowledged,
             Outcome::Rejected(_) => &counters.rejected,
             Outcome::Unknown(_) => &counters.unknown,
         });
-        self.give_back(number);
+        self.release(number);
         self.parts.completions.complete(waiting.token, outcome);
     }
 }
 
-/// Reads the answers of one connection, and makes it anew when it ends, for as long as the client lives.
+/// Reads one connection's responses and reconnects whenever it ends, for as long as the client lives.
 async fn serve(shared: Arc<Shared>, number: u32, mut stream: OwnedReadHalf) {
     let connection = &shared.connections[number as usize];
     loop {
-        let ended = answers(&shared, number, stream).await;
+        let ended = read_responses(&shared, number, stream).await;
         let waiting = {
             let mut state = connection.state.lock();
             state.stream = None;
             let overdue = std::mem::take(&mut state.overdue);
             let reason = if overdue { UnknownReason::TimedOut } else { UnknownReason::Disconnected };
-            // What has not gone out is as good as new on the next connection.
+            // A request with no bytes written can safely go out on the next connection.
             let is_out = overdue || state.written > 0;
             state.waiting.take_if(|_| is_out).map(|waiting| (waiting, reason))
         };
         if let Err(error) = ended {
             tracing::debug!(%error, "connection to the gateway");
         }
-        // The request is settled before the connection is there again, so it may be asked for meanwhile;
-        // what is then sent on it waits for the connection.
+        // Settling releases the connection before it is reconnected. A request that takes it in the meantime is written
+        // after the reconnect.
         if let Some((waiting, reason)) = waiting {
             shared.settle(number, &waiting, Outcome::Unknown(reason));
         }
@@ -251,21 +252,21 @@ async fn serve(shared: Arc<Shared>, number: u32, mut stream: OwnedReadHalf) {
     }
 }
 
-/// Answers of one connection until it ends. An answer costs one wake-up and one system call: a read that leaves
-/// room in the buffer has taken all there was, which the stream then knows without asking again.
-async fn answers(shared: &Shared, number: u32, mut stream: OwnedReadHalf) -> io::Result<()> {
+/// Reads responses until the connection ends. A response costs one wake-up and one system call: after a read that does
+/// not fill the buffer, the stream knows that the socket is drained without reading again.
+async fn read_responses(shared: &Shared, number: u32, mut stream: OwnedReadHalf) -> io::Result<()> {
     let connection = &shared.connections[number as usize];
-    // What was sent while there was no connection.
+    // Write a request that was published while the connection was down.
     write_rest(connection, stream.as_ref()).await?;
     let mut buffer = BytesMut::with_capacity(4 << 10);
-    // Made anew when it has rung, not for every answer.
-    let mut bell = pin!(connection.bell.notified());
+    // Recreate the future only after it fires, not for every response.
+    let mut wake = pin!(connection.wake.notified());
     loop {
         tokio::select! {
             biased;
             read = stream.read_buf(&mut buffer) => if read? == 0 { return Ok(()) },
-            () = &mut bell => {
-                bell.set(connection.bell.notified());
+            () = &mut wake => {
+                wake.set(connection.wake.notified());
                 write_rest(connection, stream.as_ref()).await?;
                 continue;
             }
@@ -273,13 +274,13 @@ async fn answers(shared: &Shared, number: u32, mut stream: OwnedReadHalf) -> io:
         let Some(answer) = response::parse(&buffer)? else { continue };
         let waiting = {
             let mut state = connection.state.lock();
-            // It came after all, if only just.
+            // The response arrived before the timeout took effect.
             state.overdue = false;
             state.waiting.take()
         };
         let waiting = waiting.ok_or_else(|| io::Error::other("an answer to no request"))?;
         let meant = Answer { status: answer.status, refused: answer.refused, body: answer.body };
-        let outcome = door::outcome(meant, waiting.hash, &shared.parts.ids);
+        let outcome = gateway_api::outcome(meant, waiting.hash, &shared.parts.ids);
         let (length, close) = (answer.length, answer.close);
         if length != buffer.len() {
             shared.settle(number, &waiting, outcome);
@@ -287,7 +288,7 @@ async fn answers(shared: &Shared, number: u32, mut stream: OwnedReadHalf) -> io:
         }
         buffer.clear();
         if close {
-            // Not to be used again, so the next request on it must find no stream.
+            // The server is closing the connection, so the next request must not be written to it.
             connection.state.lock().stream = None;
         }
         shared.settle(number, &waiting, outcome);
@@ -297,7 +298,7 @@ async fn answers(shared: &Shared, number: u32, mut stream: OwnedReadHalf) -> io:
     }
 }
 
-/// Writes what publishing left over, unless the answer is overdue already.
+/// Writes the rest of the pending request. Fails if the request has timed out.
 async fn write_rest(connection: &Connection, stream: &TcpStream) -> io::Result<()> {
     loop {
         {
@@ -320,12 +321,12 @@ async fn write_rest(connection: &Connection, stream: &TcpStream) -> io::Result<(
         }
         tokio::select! {
             writable = stream.writable() => writable?,
-            () = connection.bell.notified() => {}
+            () = connection.wake.notified() => {}
         }
     }
 }
 
-/// Gives up connections whose answer is overdue, and in the end all of them.
+/// Periodically marks timed-out requests so that their connections are dropped. On stop, ends all connections.
 async fn sweep(shared: Arc<Shared>, mut tasks: JoinSet<()>) {
     let mut ticks = tokio::time::interval(SWEEP);
     loop {
@@ -337,11 +338,11 @@ async fn sweep(shared: Arc<Shared>, mut tasks: JoinSet<()>) {
             let mut state = connection.state.lock();
             if state.waiting.as_ref().is_some_and(|waiting| waiting.sent.elapsed() >= shared.timeout) {
                 state.overdue = true;
-                connection.bell.notify_one();
+                connection.wake.notify_one();
             }
         }
     }
-    // Nobody gives a connection back any more.
+    // No connection will be released again, so wake the waiting publishers.
     shared.permits.close();
     tasks.shutdown().await;
 }
@@ -354,7 +355,7 @@ async fn open(address: &str) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// The body of one `GET`.
+/// Sends one `GET` and returns the response body.
 pub(crate) async fn get(address: &str, path: &str, limit: Duration) -> io::Result<Vec<u8>> {
     let asking = async {
         let mut stream = open(address).await?;

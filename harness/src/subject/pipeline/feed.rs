@@ -1,7 +1,7 @@
-//! What was processed, as the processors' feeds tell it.
+//! Reads processed messages from the processors' result feeds.
 //!
-//! One connection to each processor, read on the consumer's own thread: a batch is what has arrived. A feed
-//! that ends while it is wanted is an error, since a gap could not be seen otherwise.
+//! There is one connection per processor, read on the consumer's own thread. A batch is whatever has arrived. A feed
+//! that ends while the pipeline is open is an error, since the gap would otherwise go unnoticed.
 
 use std::io;
 use std::sync::Arc;
@@ -21,19 +21,19 @@ use super::ids::Ids;
 use super::{Counters, PipelineConfig, response};
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
-/// What the standard processing puts before the payload.
+/// The prefix that the standard processing adds to the payload.
 const PREFIX: &[u8] = b"PROCESSED_";
-/// The largest frame; a payload in base64 and its head.
+/// The largest frame: a base64 payload and its header.
 const MAX_FRAME_BYTES: usize = 16 << 20;
-/// Room for one read.
+/// The buffer space for one read.
 const READ_BYTES: usize = 64 << 10;
 
-/// Receives what was processed.
+/// Receives processed messages.
 #[derive(Debug)]
 pub struct PipelineSubscriber {
     backend: &'static str,
     feeds: Vec<Feed>,
-    /// The feed that is looked at first, so that none is starved.
+    /// The feed to poll first. It rotates so that no feed is starved.
     next: usize,
     counters: Arc<Counters>,
     ids: Arc<Ids>,
@@ -66,8 +66,8 @@ impl PipelineSubscriber {
         Ok(Self { backend, feeds, next: 0, counters, ids, stop: Box::pin(stop.cancelled_owned()) })
     }
 
-    /// Frames that are whole, from all feeds; reads what has arrived first. Cancel-safe: what was read stays
-    /// in the feeds' buffers until it is taken.
+    /// Takes up to `max` complete frames from all feeds, reading whatever has arrived. Cancel-safe: bytes stay in the
+    /// feeds' buffers until their frame is taken.
     fn poll_batch(
         &mut self,
         cx: &mut Context<'_>,
@@ -110,11 +110,11 @@ impl PipelineSubscriber {
         let (id, result) = rest.split_at_checked(id_length.into())?;
         Counters::add(&self.counters.delivered);
         if success == 0 {
-            // A dead letter: not processed, which the ledger will count as lost.
+            // A dead letter was not processed, so the ledger will count it as lost.
             Counters::add(&self.counters.failed);
             return None;
         }
-        // What is not as it should be goes on as it is: the checksum in it will not fit.
+        // Pass a malformed result on unchanged; it will fail the checksum.
         let payload = result
             .strip_prefix(PREFIX)
             .and_then(|text| STANDARD.decode(text).ok())
@@ -157,7 +157,7 @@ impl Feed {
         Ok(Self { stream, buffer })
     }
 
-    /// One whole frame off the front.
+    /// Takes the next complete frame from the buffer.
     fn next(&mut self) -> io::Result<Option<BytesMut>> {
         let Some(prefix) = self.buffer.first_chunk::<4>() else { return Ok(None) };
         let length = u32::from_be_bytes(*prefix) as usize;
@@ -198,7 +198,7 @@ impl Subscriber for PipelineSubscriber {
     }
 }
 
-/// What was processed is processed: there is nothing to answer.
+/// The message is already processed, so `ack` and `nack` do nothing.
 impl Delivery for PipelineDelivery {
     fn message(&self) -> &Message {
         &self.0

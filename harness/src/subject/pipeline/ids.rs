@@ -1,14 +1,14 @@
-//! Holds the id of each accepted answer against the id under which the same bytes were processed.
+//! Checks that each id that the gateway accepted was processed with the same bytes.
 //!
-//! Whichever side comes first waits in a map; the other one takes it out, so what is remembered is what only
-//! one side has seen: messages on their way, and at the end those that are missing on one side.
+//! The side that sees an id first inserts it into a map, and the other side removes it. The map therefore holds only
+//! messages in flight and, at the end, those that one side never saw.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-/// So many locks that producers and consumers seldom meet at one.
+/// Enough locks that producers and consumers seldom contend.
 const SHARDS: usize = 16;
 
 /// Ids that one side has seen.
@@ -28,11 +28,11 @@ enum Side {
 #[derive(Clone, Copy, Debug)]
 struct Seen {
     side: Side,
-    /// Of the message's bytes.
+    /// The hash of the payload.
     hash: u64,
 }
 
-/// What came of it.
+/// The counts of the id check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Tally {
     /// Ids that both sides named for the same bytes.
@@ -41,7 +41,7 @@ pub(super) struct Tally {
     pub(super) mismatched: u64,
     /// Accepted and not processed.
     pub(super) accepted_only: u64,
-    /// Processed, and never named in an answer that came; a second processing of one message counts here.
+    /// Processed, but never named in a response that arrived. A message's second processing also counts here.
     pub(super) processed_only: u64,
 }
 

@@ -1,24 +1,24 @@
-//! Reads HTTP/1.1 answers off a connection: status, the few headers that matter, and a body of stated length.
+//! Parses HTTP/1.1 responses: the status, the few headers that matter, and a body with `Content-Length`.
 
 use std::io;
 
-/// The most bytes of one answer.
+/// The size limit of a response's head, and of its body.
 const MAX_BYTES: usize = 1 << 20;
 
-/// One whole answer.
+/// One complete response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Response<'b> {
     pub(super) status: u16,
-    /// The server says when to come back, which it does only if it certainly did not take the request.
+    /// The response has `Retry-After`, which the server sends only if it certainly did not accept the request.
     pub(super) refused: bool,
-    /// The server ends the connection after this answer.
+    /// The server closes the connection after this response.
     pub(super) close: bool,
     pub(super) body: &'b [u8],
-    /// Bytes that it took up.
+    /// The length of head and body in bytes.
     pub(super) length: usize,
 }
 
-/// The answer at the front of `bytes`; `None` while it is not whole.
+/// Parses the response at the start of `bytes`. `None` if it is incomplete.
 pub(super) fn parse(bytes: &[u8]) -> io::Result<Option<Response<'_>>> {
     let malformed = |what| io::Error::new(io::ErrorKind::InvalidData, what);
     let Some(end) = bytes.windows(4).position(|window| window == b"\r\n\r\n") else {

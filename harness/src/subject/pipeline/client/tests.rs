@@ -1,4 +1,4 @@
-//! One connection to a gateway that does as it is told.
+//! Tests of one connection against a scripted gateway.
 
 use std::sync::OnceLock;
 
@@ -14,13 +14,13 @@ use crate::subject::Backend;
 const ANSWER: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}";
 const LAST_ANSWER: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\nconnection: close\r\n\r\n{}";
 
-/// Tells of outcomes; the first one can be followed by another message before anything else happens.
-struct Told {
+/// Forwards outcomes to a channel. If `next` is set, the first outcome publishes another message from the callback.
+struct OutcomeSink {
     outcomes: mpsc::UnboundedSender<(u64, Outcome)>,
     next: OnceLock<PipelinePublisher>,
 }
 
-impl Completions for Told {
+impl Completions for OutcomeSink {
     fn complete(&self, token: Token, outcome: Outcome) {
         let _ = self.outcomes.send((token.0, outcome));
         if let (0, Some(publisher)) = (token.0, self.next.get()) {
@@ -30,7 +30,7 @@ impl Completions for Told {
     }
 }
 
-/// A gateway that answers each request on its connections with what is listed for them, the later ones as the last.
+/// A gateway that answers every request on connection n with `answers[n]`, or with the last entry beyond the list.
 async fn gateway(listener: TcpListener, answers: &'static [&'static [u8]]) {
     for number in 0_usize.. {
         let (mut stream, _) = listener.accept().await.unwrap();
@@ -49,11 +49,11 @@ async fn gateway(listener: TcpListener, answers: &'static [&'static [u8]]) {
 
 type Outcomes = mpsc::UnboundedReceiver<(u64, Outcome)>;
 
-/// A client with one connection to it.
+/// A client with one connection to such a gateway.
 async fn client(
     timeout_ms: u64,
     answers: &'static [&'static [u8]],
-) -> (Pipeline, PipelinePublisher, Arc<Told>, Outcomes) {
+) -> (Pipeline, PipelinePublisher, Arc<OutcomeSink>, Outcomes) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     tokio::spawn(gateway(listener, answers));
@@ -66,14 +66,14 @@ async fn client(
     });
     let pipeline = pipeline.unwrap();
     let (outcomes, heard) = mpsc::unbounded_channel();
-    let told = Arc::new(Told { outcomes, next: OnceLock::new() });
-    let publisher = pipeline.publisher(Arc::clone(&told) as Arc<dyn Completions>).await.unwrap();
-    (pipeline, publisher, told, heard)
+    let sink = Arc::new(OutcomeSink { outcomes, next: OnceLock::new() });
+    let publisher = pipeline.publisher(Arc::clone(&sink) as Arc<dyn Completions>).await.unwrap();
+    (pipeline, publisher, sink, heard)
 }
 
 #[tokio::test]
 async fn long_requests_go_out_whole_one_after_another() {
-    let (_pipeline, publisher, _told, mut heard) = client(5_000, &[ANSWER]).await;
+    let (_pipeline, publisher, _sink, mut heard) = client(5_000, &[ANSWER]).await;
     for token in 0..3 {
         let message = Message::new(vec![7; PipelinePublisher::MAX_PAYLOAD_BYTES]);
         let _ = publisher.publish(message, Token(token)).await.unwrap();
@@ -83,7 +83,7 @@ async fn long_requests_go_out_whole_one_after_another() {
 
 #[tokio::test]
 async fn an_overdue_answer_costs_its_own_request_only() {
-    let (_pipeline, publisher, _told, mut heard) = client(300, &[b"", ANSWER]).await;
+    let (_pipeline, publisher, _sink, mut heard) = client(300, &[b"", ANSWER]).await;
     let wanted = [Outcome::Unknown(UnknownReason::TimedOut), Outcome::Acknowledged];
     for (token, outcome) in (0..).zip(wanted) {
         let _ = publisher.publish(Message::new("kWh"), Token(token)).await.unwrap();
@@ -96,17 +96,17 @@ async fn an_overdue_answer_ends_a_request_that_is_still_going_out() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_send_buffer_size(4 << 10).unwrap();
-    // Nobody reads at the other end.
+    // The peer never reads.
     let stream = socket.connect(listener.local_addr().unwrap()).await.unwrap();
     let connection = Connection::default();
     {
         let mut state = connection.state.lock();
-        state.waiting = Some(Waiting { token: Token(0), hash: 0, sent: Instant::now() });
+        state.waiting = Some(PendingRequest { token: Token(0), hash: 0, sent: Instant::now() });
         state.request = vec![7; 64 << 20];
     }
     let overdue = async {
         connection.state.lock().overdue = true;
-        connection.bell.notify_one();
+        connection.wake.notify_one();
     };
     let (written, ()) = tokio::join!(write_rest(&connection, &stream), overdue);
     assert_eq!(written.unwrap_err().kind(), io::ErrorKind::TimedOut);
@@ -115,8 +115,8 @@ async fn an_overdue_answer_ends_a_request_that_is_still_going_out() {
 
 #[tokio::test]
 async fn what_is_sent_while_a_connection_ends_goes_out_on_the_next() {
-    let (_pipeline, publisher, told, mut heard) = client(5_000, &[LAST_ANSWER, ANSWER]).await;
-    assert!(told.next.set(publisher.clone()).is_ok());
+    let (_pipeline, publisher, sink, mut heard) = client(5_000, &[LAST_ANSWER, ANSWER]).await;
+    assert!(sink.next.set(publisher.clone()).is_ok());
     let _ = publisher.publish(Message::new("last"), Token(0)).await.unwrap();
     assert_eq!(heard.recv().await, Some((0, Outcome::Acknowledged)));
     assert_eq!(heard.recv().await, Some((1, Outcome::Acknowledged)));
@@ -124,7 +124,7 @@ async fn what_is_sent_while_a_connection_ends_goes_out_on_the_next() {
 
 #[tokio::test]
 async fn closing_ends_the_wait_for_a_connection() {
-    let (pipeline, publisher, _told, _heard) = client(600_000, &[b""]).await;
+    let (pipeline, publisher, _sink, _heard) = client(600_000, &[b""]).await;
     let _ = publisher.publish(Message::new("first"), Token(0)).await.unwrap();
     let second = publisher.publish(Message::new("second"), Token(1));
     let (second, closed) = tokio::join!(second, pipeline.close(Duration::ZERO));

@@ -1,5 +1,5 @@
-//! The front door: what a request to the gateway says, and what its answer means. Shared by our own client and by
-//! whoever brings another.
+//! The gateway's ingest API: builds request bodies and maps responses to outcomes. Our own client and the simulated
+//! users' client both use it.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -8,7 +8,7 @@ use queuebench_system::queue::{Outcome, RejectReason, UnknownReason};
 use super::ids::Ids;
 use super::response;
 
-/// Where records go.
+/// The path that records are posted to.
 pub(crate) const PATH: &str = "/api/v1/ingest";
 
 const BEFORE: &[u8] = b"{\"source\":\"queuebench\",\"data\":\"";
@@ -30,17 +30,16 @@ pub(super) fn write_body(into: &mut Vec<u8>, payload: &[u8]) {
     into.extend_from_slice(AFTER);
 }
 
-/// An answer, as far as it matters.
+/// The parts of a response that determine the outcome.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Answer<'b> {
     pub(crate) status: u16,
-    /// The server says when to come back, which it does only if it certainly did not take the request.
+    /// The response has `Retry-After`, which the server sends only if it certainly did not accept the request.
     pub(crate) refused: bool,
     pub(crate) body: &'b [u8],
 }
 
-/// What an answer means for the message whose bytes have this hash; its id is held against the one under which
-/// they are processed.
+/// Maps a response to the outcome of the message with this payload hash. Records an accepted message's id in `ids`.
 pub(super) fn outcome(answer: Answer<'_>, hash: u64, ids: &Ids) -> Outcome {
     match answer.status {
         200 | 202 => {
@@ -50,7 +49,7 @@ pub(super) fn outcome(answer: Answer<'_>, hash: u64, ids: &Ids) -> Outcome {
             Outcome::Acknowledged
         }
         413 => Outcome::Rejected(RejectReason::TooLarge),
-        // A service that gave up on a slow client, or on the service behind it, cannot say what became of it.
+        // A service that timed out on a slow client or on its upstream cannot know the request's outcome.
         408 => Outcome::Unknown(UnknownReason::TimedOut),
         400..=499 => Outcome::Rejected(RejectReason::Refused),
         _ if answer.refused => Outcome::Rejected(RejectReason::Full),
@@ -58,13 +57,13 @@ pub(super) fn outcome(answer: Answer<'_>, hash: u64, ids: &Ids) -> Outcome {
     }
 }
 
-/// The way in for an HTTP client that is not ours.
+/// Gateway access for a third-party HTTP client.
 #[cfg(feature = "journeys")]
 #[derive(Clone, Debug)]
 pub(crate) struct GatewayAccess {
-    /// `http://` and where the gateway listens.
+    /// The gateway's base URL, with `http://`.
     pub(crate) url: String,
-    /// How long an answer may take.
+    /// The response timeout.
     pub(crate) timeout: std::time::Duration,
     pub(super) ids: std::sync::Arc<Ids>,
 }
@@ -78,7 +77,7 @@ impl GatewayAccess {
         body
     }
 
-    /// What an answer to `payload` means.
+    /// Maps the response for `payload` to an outcome.
     pub(crate) fn outcome(&self, payload: &[u8], answer: Answer<'_>) -> Outcome {
         outcome(answer, xxhash_rust::xxh3::xxh3_64(payload), &self.ids)
     }
