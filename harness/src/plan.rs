@@ -1,8 +1,8 @@
-//! Who sends what when: fixed before the start, from the profile and a seed.
+//! The send plan: each message's due time, key and body, computed from the profile and a seed before a trial starts.
 //!
-//! A plan is a pure function of (profile, seed, shard): slot *n* of a phase has one due time, one key and
-//! one body, whichever producer sends it and however late. Shard *i* of *k* owns the slots `i, i + k, i + 2k, …` of
-//! every open phase and its share of the messages in flight of every closed one, so shards need not talk.
+//! A plan is a pure function of (profile, seed, shard): slot *n* of a phase has one due time, one key and one body,
+//! whichever producer sends it and however late. Shard *i* of *k* owns the slots `i, i + k, i + 2k, …` of every open
+//! phase and its share of the messages in flight of every closed one, so shards need not communicate.
 
 use std::time::Duration;
 
@@ -22,9 +22,9 @@ pub use schedule::Schedule;
 /// One part of a plan that is cut into `of` parts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Shard {
-    /// From 0.
+    /// The shard's index, from 0.
     pub index: u16,
-    /// How many there are.
+    /// The number of shards.
     pub of: u16,
 }
 
@@ -38,7 +38,7 @@ impl Shard {
 pub struct Plan {
     /// Names of the keys, by index.
     pub keys: Vec<Bytes>,
-    /// In order of time.
+    /// The phases, in time order.
     pub phases: Vec<PhasePlan>,
 }
 
@@ -56,8 +56,8 @@ pub struct PhasePlan {
 }
 
 impl PhasePlan {
-    /// When the phase ends that starts at `start` and is planned to last `duration`. A late schedule may catch
-    /// up for half as long again, at least 2 and at most 30 seconds; then what is unsent stays so.
+    /// The latest end of a phase that starts at `start` and is planned to last `duration`. A late schedule gets half
+    /// the duration to catch up, at least 2 and at most 30 seconds. Slots that remain then are never sent.
     pub fn end_ns(&self, start: Nanos, duration: Duration) -> Nanos {
         let span = clock::nanos(duration);
         let overrun = match self.schedule {
@@ -67,7 +67,7 @@ impl PhasePlan {
         start + span + overrun
     }
 
-    /// The share of the messages in flight of each of `of` senders.
+    /// Each sender's share of the messages in flight, given `of` senders.
     pub fn in_flight_each(&self, of: u16) -> u32 {
         self.in_flight.div_ceil(u32::from(of)).max(1)
     }
@@ -126,13 +126,13 @@ fn key_names(keys: Keys, trace: Option<&Recording>) -> Vec<Bytes> {
     }
 }
 
-/// The part of `total` that falls to a shard; the parts sum to `total`, but none is zero.
+/// A shard's share of `total`. The shares sum to `total`, except that each is at least 1.
 fn share(total: u32, shard: Shard) -> u32 {
     let (index, of) = (u32::from(shard.index), u32::from(shard.of));
     (total / of + u32::from(index < total % of)).max(1)
 }
 
-/// A well-spread number from two (the finalizer of SplitMix64; Steele, Lea, Flood 2014).
+/// Hashes two numbers into one (the finalizer of SplitMix64; Steele, Lea, Flood 2014).
 pub(crate) fn mix(seed: u64, n: u64) -> u64 {
     let mut z = seed.wrapping_add(n.wrapping_mul(0x9e37_79b9_7f4a_7c15)).wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

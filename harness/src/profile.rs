@@ -1,7 +1,7 @@
-//! A load, in TOML: what is sent, by how many, in which phases.
+//! Profiles: loads described in TOML as a workload and its phases.
 //!
-//! A profile is parsed, checked and completed with defaults in one go; what [`Profile::parse`] returns can
-//! be run. Every refusal names the line, the key and what would be right ([`ProfileError`]).
+//! [`Profile::parse`] parses a profile, fills in defaults and validates it, so its result is ready to run. Every error
+//! names the line, the key and the valid values ([`ProfileError`]).
 
 use std::sync::Arc;
 
@@ -55,14 +55,14 @@ pub struct Profile {
     /// One line for `queuebench profiles`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
-    /// Passes over each subject; three at least for intervals and comparisons. [`Self::AUTO_TRIALS`], written
-    /// `"auto"`: until the main comparisons are decided.
+    /// Trials per subject. Intervals and comparisons need at least three. [`Self::AUTO_TRIALS`], written `"auto"`,
+    /// continues until the main comparisons are decided.
     #[serde(default = "default_trials", with = "trials")]
     pub trials: u32,
-    /// How long a run goes on whose trials are `"auto"`, from its start.
+    /// The time limit of a run with `"auto"` trials, counted from its start.
     #[serde(default = "default_budget")]
     pub budget: Span,
-    /// How long a subject may carry load before it is measured, until it stops getting faster.
+    /// The longest warm-up of a subject before it is measured. Warm-up ends earlier when it stops getting faster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warm_up: Option<Span>,
     /// Processes that load a subject at once, each with all of the workload's producers and consumers and its
@@ -78,35 +78,36 @@ pub struct Profile {
     /// How long consumers may take, after the last phase, to receive what was acknowledged.
     #[serde(default = "default_drain_deadline")]
     pub drain_deadline: Span,
-    /// What is sent, and by how many.
+    /// The messages, producers and consumers.
     pub workload: Workload,
-    /// In order of time.
+    /// The phases, in time order.
     #[serde(rename = "phase")]
     pub phases: Vec<Phase>,
-    /// Whether memory, open files and tasks of the subject may not grow while the load stays the same; a run
-    /// whose subject grows fails its gate. For subjects whose processes can be watched.
+    /// Whether the run fails its gate if the subject's memory, open files or tasks grow under constant load. Applies to
+    /// subjects whose processes can be monitored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub judge_growth: bool,
-    /// Conditions like `*.steady.response_p95_us < 100ms` that every run of this load is held against, beside
-    /// those of the command line.
+    /// Conditions like `*.steady.response_p95_us < 100ms` that every run of this profile must meet, in addition to
+    /// those on the command line.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gates: Vec<String>,
-    /// Kinds of users who make the load, with time to think, in place of the plan's slots; for pipelines.
+    /// Kinds of simulated users with think times, who generate the load instead of the plan's slots. For pipelines
+    /// only.
     #[serde(default, rename = "user", skip_serializing_if = "Vec::is_empty")]
     pub users: Vec<User>,
-    /// What is broken meanwhile, in any order.
+    /// Faults to inject during the load, in any order.
     #[serde(default, rename = "fault", skip_serializing_if = "Vec::is_empty")]
     pub faults: Vec<Fault>,
     /// Settings of subjects, by name, where they differ from the subject's own defaults. `queuebench run`
     /// takes its subjects from here.
     #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
     pub subjects: IndexMap<String, toml::Table>,
-    /// Where it was written down.
+    /// The text that the profile was parsed from.
     #[serde(skip)]
     pub(crate) source: error::Source,
 }
 
-/// Windows of a trial, at most: the record of days of load still has to be read and drawn.
+/// The most windows per trial, so that the record of a load that lasts days can still be read and rendered.
 const WINDOWS_MAX: u32 = 20_000;
 
 fn default_trials() -> u32 {
@@ -126,19 +127,19 @@ fn default_window() -> Span {
 }
 
 fn default_drain_deadline() -> Span {
-    // A killed NATS server delivers what was on its way again after thirty seconds.
+    // A killed NATS server redelivers messages that were in flight after thirty seconds.
     Span(std::time::Duration::from_secs(45))
 }
 
-/// The longest warm-up that nobody asked for.
+/// The cap on the default warm-up.
 const WARM_UP_MAX: std::time::Duration = std::time::Duration::from_secs(60);
 
 impl Profile {
-    /// As many trials as it takes.
+    /// The `trials` value for `"auto"`: run until the main comparisons are decided.
     pub const AUTO_TRIALS: u32 = u32::MAX;
 
-    /// How long a subject may warm up: as long as its trials, at most a minute, unless the profile says. A run of
-    /// fewer than three trials compares nothing, and does not wait.
+    /// How long a subject may warm up. Defaults to the total length of its trials, at most a minute. A run of fewer
+    /// than three trials compares nothing, so by default it has no warm-up.
     pub fn warm_up_limit(&self) -> std::time::Duration {
         match self.warm_up {
             Some(span) => span.0,
@@ -174,8 +175,8 @@ impl Profile {
         }
     }
 
-    /// Reads the trace and the payload files that it names, to find before a run what would end its trials. Returns
-    /// the length of the longest message.
+    /// Reads the profile's trace and payload files, to find errors before a run starts. Returns the length of the
+    /// longest message.
     ///
     /// # Errors
     /// The first file that cannot be read, with the line where that is known.
@@ -183,7 +184,7 @@ impl Profile {
         self.check_files_telling(&mut |_| ()).map(|(longest, _)| longest)
     }
 
-    /// The same, with what was found out about its trace. What takes long is told to `say`.
+    /// Like `check_files`, but also returns a summary of the trace. Reports progress and warnings to `say`.
     ///
     /// # Errors
     /// As [`check_files`](Self::check_files).
@@ -201,7 +202,7 @@ impl Profile {
         Ok((longest, trace.map(|trace| trace.summary())))
     }
 
-    /// The trace that it names, if it names one. It is read once.
+    /// The profile's trace, if it has one. The first read is cached.
     pub(crate) fn read_trace(
         &self,
         say: &mut dyn FnMut(&str),
@@ -225,15 +226,16 @@ impl Profile {
         Ok(Some(trace))
     }
 
-    /// Writes its trace down in a form that needs no parsing, for the processes of its trials to read, and forgets it.
+    /// Writes the trace to `folder` in a binary form that the trials' processes load without parsing. Points the
+    /// profile at that file and drops the cached trace.
     ///
     /// # Errors
-    /// When the trace cannot be read, or its copy not written.
+    /// When the trace cannot be read or the copy cannot be written.
     pub(crate) fn share_trace(&mut self, folder: &std::path::Path) -> Result<(), ProfileError> {
         let Some(trace) = self.read_trace(&mut |_| ())? else { return Ok(()) };
         let path = folder.join("trace.recording");
         std::fs::create_dir_all(folder).and_then(|()| trace.write(&path)).map_err(|e| {
-            ProfileError::of_whole(&path.display().to_string(), format!("cannot be written: {e}"))
+            ProfileError::without_line(&path.display().to_string(), format!("cannot be written: {e}"))
         })?;
         self.source.trace = Arc::default();
         if let Some(source) = &mut self.workload.trace {
@@ -242,9 +244,8 @@ impl Profile {
         Ok(())
     }
 
-    /// A built-in profile by its name, or the profile in a file: ours, a workload of the OpenMessaging Benchmark
-    /// (`.yaml`) or options of k6 (`.json`). What could not be taken over from those as it is goes to `remark`, a
-    /// sentence at a time.
+    /// Loads a built-in profile by name, or a file: a TOML profile, an OpenMessaging Benchmark workload (`.yaml`) or k6
+    /// options (`.json`). `remark` gets one sentence for each setting that an import ignored or changed.
     ///
     /// # Errors
     /// When there is neither such a name nor such a file, or the text is not a profile.
@@ -268,7 +269,7 @@ impl Profile {
         Ok(profile)
     }
 
-    /// The same load from wherever its text will be read: with absolute paths.
+    /// Makes all paths absolute, so that the profile works wherever its text is saved.
     #[must_use]
     pub fn with_absolute_paths(mut self) -> Self {
         self.resolve_paths(std::env::current_dir().ok().as_deref());
@@ -290,13 +291,13 @@ impl Profile {
         }
     }
 
-    /// The largest number of messages that any phase lets be in flight.
+    /// The largest in-flight bound of any phase.
     pub fn max_in_flight(&self) -> u32 {
         self.phases.iter().map(Phase::in_flight).max().unwrap_or(1)
     }
 
-    /// A subject's setting by its whole name, after the file and the line where it stands, if it does: how an error
-    /// begins that is found when the profile is used.
+    /// The prefix for an error about a subject's setting: the key's full path, preceded by file and line if the profile
+    /// has them.
     pub(crate) fn place_of(&self, subject: &str, keys: &[&str]) -> String {
         let path = [&["subjects", subject], keys].concat();
         if self.subjects.contains_key(subject) {
@@ -306,17 +307,18 @@ impl Profile {
         }
     }
 
-    /// Whether a fault breaks links between the members of a subject.
+    /// Whether any fault cuts or degrades links between a subject's members.
     pub fn cuts(&self) -> bool {
         self.faults.iter().any(|fault| fault.kind.of_links().is_some())
     }
 
-    /// Whether a fault needs the servers' data on a disk of ours.
+    /// Whether any fault needs the servers' data on a fault-injecting disk.
     pub fn breaks_disks(&self) -> bool {
         self.faults.iter().any(|fault| fault.kind.of_disk().is_some() || fault.kind.cuts_power())
     }
 
-    /// Whether a fault needs proxies between members: taking a container off its network only cuts it off alone.
+    /// Whether any fault needs proxies between members. Disconnecting a container from its network can only isolate
+    /// that one member.
     pub(crate) fn degrades_links(&self) -> bool {
         self.faults.iter().any(|fault| match fault.kind {
             FaultKind::Cut => matches!(fault.target, Some(FaultTarget::Minority | FaultTarget::Majority)),
@@ -330,7 +332,7 @@ impl Profile {
         clock::nanos(self.window.0.max(least))
     }
 
-    /// How long the phases last by plan.
+    /// The planned duration of all phases together.
     pub fn planned_duration(&self) -> std::time::Duration {
         self.phases.iter().map(|p| p.duration.0).sum()
     }

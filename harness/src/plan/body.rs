@@ -1,4 +1,4 @@
-//! What each message carries after its envelope.
+//! Message bodies: the bytes that follow the envelope.
 
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
@@ -16,7 +16,7 @@ use crate::units::Size;
 /// within a batch; few enough to stay in the cache at usual sizes.
 const POOL: usize = 64;
 
-/// The bodies of a phase, all there before it starts.
+/// The bodies of a phase, built before it starts.
 #[derive(Clone, Debug)]
 pub struct Bodies {
     form: Form,
@@ -26,8 +26,8 @@ pub struct Bodies {
 #[derive(Clone, Debug)]
 enum Form {
     Pool(Arc<[Bytes]>),
-    /// Those of a trace, in the size of the profile if it has one. `all` is made when somebody asks for whole
-    /// bodies.
+    /// A trace's bodies, cut or repeated to the profile's `size` if it sets one. `all` is filled on the first call of
+    /// `of_slot`.
     Recorded {
         trace: Arc<Recording>,
         size: Option<Size>,
@@ -83,8 +83,8 @@ impl Bodies {
         }
     }
 
-    /// The body of the shard's slot `n`, as bytes that can be shared. The first call makes those of a whole trace, so
-    /// [`body`](Self::body) is for sending.
+    /// The body of the shard's slot `n`, as shareable bytes. The first call copies every body of a trace, so use
+    /// [`body`](Self::body) for sending.
     pub fn of_slot(&self, n: u64) -> &Bytes {
         let n = self.slot(n);
         match &self.form {
@@ -128,7 +128,7 @@ fn random(len: usize, random_ratio: f64, seed: u64) -> Bytes {
     Bytes::from(body)
 }
 
-/// A JSON document of exactly `len` bytes (padded with spaces), with the repetitions that JSON has.
+/// A JSON document of exactly `len` bytes (padded with spaces), as repetitive as typical JSON.
 fn json(len: usize, seed: u64) -> Bytes {
     use std::fmt::Write as _;
     let mut text = String::from("{\"readings\":[");

@@ -44,7 +44,7 @@ impl KeyChoice {
         match &self.form {
             Form::None => 0,
             Form::Uniform(count) => {
-                // Multiply and shift instead of a remainder: even, and no division.
+                // Multiply and shift instead of a remainder: uniform, and needs no division.
                 let high = (u128::from(mix(self.seed, n)) * u128::from(*count)) >> 64;
                 u32::try_from(high).expect("below a 32-bit count")
             }

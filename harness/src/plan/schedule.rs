@@ -23,9 +23,9 @@ pub struct Schedule {
 enum Form {
     /// Pieces of linear rate; due times by inverting the cumulative count.
     Pieces(Vec<Piece>),
-    /// Written out, of all shards.
+    /// Precomputed due times of all shards.
     Listed(Vec<u64>),
-    /// A trace's own times at a speed, one pass after the other.
+    /// A trace's own timestamps, scaled by `speed` and repeated pass after pass.
     Recorded { trace: Arc<Recording>, speed: f64, count: u64 },
 }
 
@@ -97,8 +97,8 @@ impl Schedule {
                 reason = "positive, and bounded by a billion a second for a week"
             )]
             Form::Pieces(pieces) => {
-                // A message is due at the very start, however low the rate; one at the very end belongs to the next
-                // phase, and so it does where rounding puts the end a little late.
+                // A message is due at the very start, however low the rate. A message at the very end belongs to the
+                // next phase, even if rounding puts the end slightly late.
                 let total = pieces.last().map_or(0.0, |p| p.before + p.count());
                 (total * (1.0 - 1e-14) - 1e-6).ceil().max(1.0) as u64
             }
@@ -198,8 +198,7 @@ fn pieces(shape: &RateShape, span: Duration) -> Vec<Piece> {
         .collect()
 }
 
-/// A Poisson process with the pieces' rate: unit-rate arrivals on the axis of cumulative count, put back on
-/// the axis of time.
+/// Draws a Poisson process with the pieces' rate: unit-rate arrivals in cumulative count, mapped back to time.
 fn draw(pieces: &[Piece], span: Duration, seed: u64) -> Vec<u64> {
     let mut random = Pcg64Mcg::seed_from_u64(seed);
     let total = pieces.last().map_or(0.0, |p| p.before + p.count());
@@ -226,11 +225,11 @@ fn draw(pieces: &[Piece], span: Duration, seed: u64) -> Vec<u64> {
     }
 }
 
-/// How many messages of a trace at `speed` are due within `span`, if it begins again at its end or does not.
+/// How many messages of a trace at `speed` are due within `span`. With `repeat`, the trace loops.
 fn replayed(trace: &Recording, speed: f64, repeat: bool, span: Duration) -> u64 {
     let span_ns = clock::nanos(span);
     let period = trace.period_ns(speed);
-    // All of a whole period is due within it.
+    // Every record of a complete pass is due within the span.
     let passes = if repeat { span_ns / period } else { 0 };
     passes * trace.len() as u64 + trace.due_before(span_ns - passes * period, speed) as u64
 }

@@ -1,4 +1,4 @@
-//! A plan is pure, complete and even.
+//! Tests that plans are deterministic, complete and evenly spread.
 
 use std::time::Duration;
 
@@ -151,7 +151,7 @@ fn a_phase_may_have_a_payload_and_a_choice_of_keys_of_its_own() {
 }
 
 proptest! {
-    /// The shards of a plan are the plan, slot for slot: due times and keys.
+    /// The shards together have exactly the whole plan's due times and keys.
     #[test]
     fn shards_add_up_to_the_whole(of in 1_u16..7, from in 1.0_f64..2_000.0, to in 1.0_f64..2_000.0, seed in any::<u64>()) {
         let shape = RateShape::Ramp { from: rate(from), to: rate(to) };

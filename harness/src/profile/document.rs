@@ -1,5 +1,5 @@
-//! The text in which another tool describes a load, YAML or JSON, which is YAML too. Lines are remembered for what
-//! is said about the keys.
+//! Parses another tool's load description, in YAML or JSON (a subset of YAML). Keeps line numbers for errors and
+//! remarks.
 
 use std::cell::RefCell;
 use std::str::FromStr;
@@ -11,19 +11,19 @@ use super::error::did_you_mean;
 use super::import::Import;
 use super::{Profile, ProfileError};
 
-/// What [`Document::parse`] is told of a text in JSON.
+/// The `language` to pass to [`Document::parse`] for JSON.
 pub(super) const JSON: &str = "JSON";
 const WHOLE: &str = "must be a whole number from 0 to 4294967295";
 
-/// No load is described deeper than this; a text of brackets alone would otherwise use up the stack.
+/// The nesting limit. No real load is deeper, and without it a text of brackets would overflow the stack.
 const MAX_DEPTH: usize = 32;
 
-/// A table of keys at its root, and what was noted about them.
+/// A parsed root table, with the remarks collected about its keys.
 pub(super) struct Document<'a> {
     origin: &'a str,
     root: Entries,
     remarks: RefCell<Vec<String>>,
-    /// Those of the remarks that may explain an error: a misspelt key lacks elsewhere.
+    /// The remarks about unknown keys. They may explain an error, since a misspelt key shows up as a missing one.
     unknown: RefCell<Vec<String>>,
 }
 
@@ -35,18 +35,18 @@ struct Node {
     value: Value,
 }
 
-/// Types of single values follow from their keys.
+/// Scalars stay text; the code that reads a key decides its type.
 enum Value {
     One(String),
     Many(Vec<Node>),
     Table(Entries),
 }
 
-/// A table of the document, which speaks of its keys by their whole path.
+/// A table of the document. Its messages name keys by their full path.
 #[derive(Clone)]
 pub(super) struct Table<'a> {
     document: &'a Document<'a>,
-    /// Of the root: empty, and in no line.
+    /// Empty for the root, which also has no line.
     path: String,
     line: Option<usize>,
     entries: &'a Entries,
@@ -59,10 +59,10 @@ pub(super) enum Item<'a> {
 }
 
 impl<'a> Document<'a> {
-    /// `language` is what the text should be, for errors.
+    /// `language` names the expected format in errors.
     pub(super) fn parse(text: &str, origin: &'a str, language: &str) -> Result<Self, ProfileError> {
-        // JSON is YAML but for its escapes of characters beyond the first 65,536.
-        let text = if language == JSON { relaxed(text) } else { text.to_owned() };
+        // The YAML parser reads JSON, except for comments and surrogate-pair escapes.
+        let text = if language == JSON { normalize_json(text) } else { text.to_owned() };
         let mut events = Events { parser: Parser::new_from_str(&text), origin, language };
         loop {
             match events.next()? {
@@ -79,7 +79,7 @@ impl<'a> Document<'a> {
         Table { document: self, path: String::new(), line: None, entries: &self.root }
     }
 
-    /// What the document became, with the remarks on the way, or why it became nothing.
+    /// Attaches the remarks to the imported profile, or the unknown keys to the error.
     pub(super) fn finish(self, read: Result<Profile, ProfileError>) -> Result<Import, ProfileError> {
         match read {
             Ok(profile) => Ok(Import { profile, remarks: self.remarks.into_inner() }),
@@ -97,21 +97,21 @@ impl<'a> Table<'a> {
         self.entries.contains_key(key)
     }
 
-    /// What is to be said of a key, with its line; of a key that is missing, with that of its table.
+    /// An error about `key`, at its line. If the key is missing, the error has the table's line.
     pub(super) fn about(&self, key: &str, message: &str) -> ProfileError {
         let message = format!("`{}` {message}", self.path_of(key));
         match self.entries.get(key).map(|node| node.line).or(self.line) {
             Some(line) => ProfileError::at(self.document.origin, line, message),
-            None => ProfileError::of_whole(self.document.origin, message),
+            None => ProfileError::without_line(self.document.origin, message),
         }
     }
 
-    /// Notes what becomes of a key that cannot be taken over as it is.
+    /// Records a remark about a key that cannot be imported unchanged.
     pub(super) fn remark(&self, key: &str, message: &str) {
         self.document.remarks.borrow_mut().push(self.about(key, message).to_string());
     }
 
-    /// Notes every key that is none of `known`.
+    /// Records a remark for every key that is not in `known`.
     pub(super) fn remark_unknown(&self, known: &[&str]) {
         for key in self.keys().filter(|key| !known.contains(key)) {
             let hint = did_you_mean(key, known.iter().copied());
@@ -121,8 +121,8 @@ impl<'a> Table<'a> {
         }
     }
 
-    /// Notes at once which keys of `idle` are given.
-    pub(super) fn remark_idle(&self, idle: &[&str]) {
+    /// Records one remark that lists the keys of `idle` that are present.
+    pub(super) fn remark_no_effect(&self, idle: &[&str]) {
         let mut given = self.keys().filter(|key| idle.contains(key));
         let Some(first) = given.next() else { return };
         let others: Vec<_> = given.map(|key| format!("`{key}`")).collect();
@@ -152,7 +152,7 @@ impl<'a> Table<'a> {
         }
     }
 
-    /// What a list holds; nothing where it is not given, and a single value is a list of one.
+    /// The items of a list. A missing key is an empty list, and a single value is a list of one.
     pub(super) fn items(&self, key: &str) -> Result<Vec<Item<'a>>, ProfileError> {
         let Some(node) = self.entries.get(key) else { return Ok(Vec::new()) };
         let nodes = if let Value::Many(nodes) = &node.value { nodes } else { std::slice::from_ref(node) };
@@ -172,7 +172,7 @@ impl<'a> Table<'a> {
         #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "whole and in range")]
         let whole = |number: f64| {
             let fits = number.fract() == 0.0 && (0.0..=f64::from(u32::MAX)).contains(&number);
-            // As other tools do, `100.0` and `1e3` are taken for what they are.
+            // Accept `100.0` and `1e3` as whole numbers, as the other tools do.
             if fits { Ok(number as u32) } else { Err(self.about(key, WHOLE)) }
         };
         number.map(whole).transpose()
@@ -187,7 +187,7 @@ impl<'a> Table<'a> {
     }
 
     pub(super) fn flag(&self, key: &str) -> Result<bool, ProfileError> {
-        // YAML has them in any case, and older YAML as words.
+        // Accept any case, and the yes/no and on/off of older YAML.
         match self.text(key)?.map(str::to_ascii_lowercase).as_deref() {
             None | Some("false" | "no" | "off") => Ok(false),
             Some("true" | "yes" | "on") => Ok(true),
@@ -210,9 +210,9 @@ impl<'a> Table<'a> {
     }
 }
 
-/// JSON as people write it: without comments, which keep their lines, and with each character instead of the two
-/// escapes that JSON has for the rarer ones.
-fn relaxed(text: &str) -> String {
+/// Prepares JSON for the YAML parser. Strips comments but keeps their line breaks, and replaces escaped surrogate pairs
+/// with their characters.
+fn normalize_json(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
     let mut quote = None;
@@ -220,7 +220,7 @@ fn relaxed(text: &str) -> String {
         let mut length = next.len_utf8();
         match quote {
             Some(open) => {
-                if let Some((character, escape)) = pair(rest) {
+                if let Some((character, escape)) = surrogate_pair(rest) {
                     out.push(character);
                     rest = &rest[escape..];
                     continue;
@@ -250,8 +250,9 @@ fn relaxed(text: &str) -> String {
     out
 }
 
-/// The character that a text begins with as two escapes, and their length. Half a pair is a replacement character.
-fn pair(text: &str) -> Option<(char, usize)> {
+/// Decodes an escaped surrogate pair at the start of `text` and returns the character and the escape's length. A lone
+/// surrogate becomes the replacement character.
+fn surrogate_pair(text: &str) -> Option<(char, usize)> {
     let unit = |at: usize| {
         let digits = text.get(at..at + 6)?.strip_prefix("\\u")?;
         u16::from_str_radix(digits, 16).ok()
@@ -276,11 +277,11 @@ impl<'t> Events<'t, '_> {
                 let message = format!("is no {}: {}", self.language, error.info());
                 Err(ProfileError::at(self.origin, error.marker().line(), message))
             }
-            None => Err(ProfileError::of_whole(self.origin, "ends too early")),
+            None => Err(ProfileError::without_line(self.origin, "ends too early")),
         }
     }
 
-    /// The rest of a table that has begun.
+    /// Reads the entries of a table whose start event has been consumed.
     fn entries(&mut self, depth: usize) -> Result<Entries, ProfileError> {
         let mut entries = Entries::new();
         loop {
@@ -290,7 +291,7 @@ impl<'t> Events<'t, '_> {
                 (_, line) => return Err(ProfileError::at(self.origin, line, "has a key that is no word")),
             };
             let first = self.next()?;
-            // A key without a value is one that was not given, as it is to the tools.
+            // A key without a value counts as absent, as it does in the other tools.
             let Some(value) = self.value(first, depth)? else { continue };
             if entries.contains_key(&key) {
                 return Err(ProfileError::at(self.origin, line, format!("`{key}` is given twice")));
@@ -299,7 +300,7 @@ impl<'t> Events<'t, '_> {
         }
     }
 
-    /// The value whose first event this is, whole; `None` if it is null.
+    /// Reads the whole value that starts with the event `first`. `None` if it is null.
     fn value(&mut self, first: (Event<'t>, usize), depth: usize) -> Result<Option<Value>, ProfileError> {
         let (event, line) = first;
         if depth == MAX_DEPTH {

@@ -1,4 +1,4 @@
-//! Refusals of a profile, with line and reason.
+//! Profile errors, with line and reason.
 
 use std::fmt::Write as _;
 use std::sync::{Arc, OnceLock};
@@ -17,16 +17,16 @@ pub struct ProfileError {
 
 impl ProfileError {
     pub(crate) fn unreadable(origin: &str, message: &str) -> Self {
-        Self::of_whole(origin, format!("cannot be read: {message}"))
+        Self::without_line(origin, format!("cannot be read: {message}"))
     }
 
-    /// About a line, counted from 1.
+    /// An error at a line, counted from 1.
     pub(super) fn at(origin: &str, line: usize, message: impl Into<String>) -> Self {
-        Self { line: Some(line), ..Self::of_whole(origin, message) }
+        Self { line: Some(line), ..Self::without_line(origin, message) }
     }
 
-    /// About what stands in no line.
-    pub(super) fn of_whole(origin: &str, message: impl Into<String>) -> Self {
+    /// An error that has no line.
+    pub(super) fn without_line(origin: &str, message: impl Into<String>) -> Self {
         Self { origin: origin.to_owned(), line: None, message: message.into() }
     }
 
@@ -47,7 +47,7 @@ impl ProfileError {
         }
     }
 
-    /// The same, with remarks that may be its cause.
+    /// Appends remarks that may explain the error.
     pub(super) fn explained_by(mut self, remarks: &[String]) -> Self {
         for remark in remarks {
             self.message = format!("{}; {remark}", self.message);
@@ -61,17 +61,17 @@ impl ProfileError {
     }
 }
 
-/// The text that a profile was read from, for what is found to be wrong with it later.
+/// The text that a profile was parsed from, kept to locate errors that are found later.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Source {
     origin: String,
     text: Arc<str>,
-    /// Its trace, once somebody read it, with where it was read from and whether with times.
+    /// The cached trace, with its source and whether timestamps were required.
     pub(super) trace: Arc<OnceLock<(TraceSource, bool, Arc<Recording>)>>,
 }
 
 impl PartialEq for Source {
-    /// Where a load is written down makes no difference to it.
+    /// The source text does not affect a profile's equality.
     fn eq(&self, _: &Self) -> bool {
         true
     }
@@ -82,14 +82,14 @@ impl Source {
         Self { origin: origin.to_owned(), text: text.into(), trace: Arc::default() }
     }
 
-    /// Whether a key of a table is written down; otherwise it has its default.
+    /// Whether the text sets `key` in `table` explicitly.
     pub(super) fn has(&self, table: &str, key: &str) -> bool {
         let parsed = toml::de::DeTable::parse(&self.text).ok();
         let table = parsed.as_ref().and_then(|parsed| parsed.get_ref().get(table)?.get_ref().as_table());
         table.is_some_and(|table| table.contains_key(key))
     }
 
-    /// The name of a key, after the file and the line where it stands.
+    /// The key's full path, preceded by file and line if they are known.
     pub(super) fn place_of(&self, path: &[&str]) -> String {
         let path: Vec<_> = path.iter().map(|key| Step::Key((*key).to_owned())).collect();
         match locate(&self.text, &path) {
@@ -119,7 +119,7 @@ fn dotted(path: &[Step]) -> String {
     out
 }
 
-/// The line of the value at `path`, or of the nearest thing around it that is written down.
+/// The line of the value at `path`, or of its nearest ancestor that is in the text.
 fn locate(text: &str, path: &[Step]) -> Option<usize> {
     let table = toml::de::DeTable::parse(text).ok()?;
     let mut offset = None;
@@ -138,7 +138,7 @@ fn locate(text: &str, path: &[Step]) -> Option<usize> {
     offset.map(|offset| line_of(text, offset))
 }
 
-/// What a reader of TOML or JSON says, with the word that was probably meant.
+/// Appends a spelling suggestion to a TOML or JSON deserializer's error message.
 pub(crate) fn with_suggestion(message: String) -> String {
     let suggestion = suggestion(&message).unwrap_or_default();
     message + &suggestion
@@ -153,7 +153,7 @@ fn suggestion(message: &str) -> Option<String> {
     Some(did_you_mean(found.split('`').nth(1)?, expected.split('`').skip(1).step_by(2)))
 }
 
-/// Asks whether the one of `known` words was meant that is written most like `wrong`; empty if none is like it.
+/// A "did you mean" hint for the `known` word closest to `wrong`. Empty if none is close.
 pub(crate) fn did_you_mean<'a>(wrong: &str, known: impl IntoIterator<Item = &'a str>) -> String {
     let nearest = known
         .into_iter()

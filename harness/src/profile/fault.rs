@@ -1,4 +1,4 @@
-//! Something to break while the load goes on.
+//! Faults that are injected while the load runs.
 
 use std::fmt;
 
@@ -17,17 +17,17 @@ pub(crate) use scenario::Scenario;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "table::FaultTable", into = "table::FaultTable")]
 pub struct Fault {
-    /// From the start of the load, warm-up included.
+    /// When it starts, counted from the start of the load, warm-up included.
     pub at: Span,
-    /// What is done.
+    /// The kind of fault.
     pub kind: FaultKind,
-    /// To which server; to all of the subject's unless given.
+    /// The server that it hits. Defaults to all of the subject's servers.
     pub target: Option<FaultTarget>,
     /// How long until it is undone.
     pub duration: Option<Span>,
 }
 
-/// What is done to a server or a client. Serde reads and writes the word alone.
+/// What a fault does to a server or a client. Serde reads and writes only the variant's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FaultKind {
@@ -35,14 +35,14 @@ pub enum FaultKind {
     Kill,
     /// Frozen for the duration: connections stay open and nothing answers.
     Pause,
-    /// Stopped in order and started again at once.
+    /// Stopped gracefully and started again at once.
     Restart,
     /// Cut off from the other members of its cluster for the duration, in both directions; clients still reach
     /// it.
     Cut,
-    /// One server after the other restarts, each when all are in sync again.
+    /// The servers restart one at a time, each once all are in sync again.
     RollingRestart,
-    /// The other members do not hear it, while it still hears them.
+    /// Its messages to the other members are dropped, while theirs still reach it.
     CutOneWay,
     /// Its links to the other members are slow or lossy.
     SlowLink(#[serde(skip)] Degradation),
@@ -54,18 +54,18 @@ pub enum FaultKind {
     FullDisk,
     /// Writes and flushes fail. The server is restarted afterwards.
     FailingDisk,
-    /// Killed, and what it had not flushed is gone.
+    /// Killed, and its unflushed writes are lost.
     PowerCut,
-    /// The same, but some of the unflushed sectors survive.
+    /// A power cut in which some of the unflushed sectors survive.
     TornPowerCut,
-    /// One more consumer joins the first group and is killed before it acknowledges what it took.
+    /// An extra consumer joins the first group and is killed before it acknowledges the messages that it received.
     KillConsumer,
-    /// One more producer connects and is killed while it publishes.
+    /// An extra producer connects and is killed while it publishes.
     KillProducer,
 }
 
 impl FaultKind {
-    /// The word for it everywhere.
+    /// The name used in profiles and records.
     pub fn name(self) -> &'static str {
         match self {
             Self::Kill => "kill",
@@ -120,7 +120,7 @@ impl FaultKind {
     }
 }
 
-/// Which server is broken: `nats`, `kafka` and every other server of queues by its name, or members of a cluster.
+/// The target of a fault: a queue server by name, such as `nats` or `kafka`, or cluster members by role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FaultTarget {
     /// This server with all its replicas, also as a composite's child.
@@ -131,7 +131,7 @@ pub enum FaultTarget {
     Leader,
     /// One member, chosen from the run's seed.
     Random,
-    /// As many members as are fewer than half, the leader among them.
+    /// The largest minority of the members, including the leader.
     Minority,
     /// More than half of the members, followers first.
     Majority,
@@ -151,7 +151,7 @@ impl FaultTarget {
     const MEMBERS: [Self; 6] =
         [Self::Follower, Self::Leader, Self::Random, Self::Minority, Self::Majority, Self::All];
 
-    /// The word for it everywhere.
+    /// The name used in profiles and records.
     pub fn name(self) -> &'static str {
         match self {
             Self::Server(server) => server.name(),
@@ -164,7 +164,7 @@ impl FaultTarget {
         }
     }
 
-    /// None for a member of many, which is no server of its own kind.
+    /// The named server, or `None` if the target is a member role.
     fn server(self) -> Option<Server> {
         if let Self::Server(server) = self { Some(server) } else { None }
     }
@@ -200,12 +200,12 @@ impl fmt::Display for Fault {
 }
 
 impl Fault {
-    /// Whether it is meant for this server, whichever member leads.
+    /// Whether it hits this server, regardless of which member leads.
     pub fn hits(&self, server: Server) -> bool {
         self.member().is_none() && self.victims(server, if server.has_members() { 3 } else { 1 }) > 0
     }
 
-    /// How many it hits of `count` such servers. A server that is alone leads, and has no links.
+    /// How many of `count` such servers it hits. A single server counts as the leader and has no links.
     pub(crate) fn victims(&self, server: Server, count: usize) -> usize {
         match self.target.unwrap_or(FaultTarget::All) {
             _ if self.kind.hits_client() || count == 1 && self.kind.of_links().is_some() => 0,
@@ -218,16 +218,16 @@ impl Fault {
         }
     }
 
-    /// Which member of a store or a cluster it is meant for, if it is for one.
+    /// The member role that it targets, if it targets one.
     pub fn member(&self) -> Option<FaultTarget> {
         self.target.filter(|target| target.server().is_none())
     }
 
-    /// Whether both could be at work on one server at a time.
+    /// Whether both faults could be active on the same server at the same time.
     pub(super) fn overlaps(&self, other: &Self) -> bool {
         let end = |fault: &Self| fault.at.0 + fault.duration.map(|d| d.0).unwrap_or_default();
-        // One member of a cluster at a time: who leads after the first is not known, and each has figures of
-        // its own.
+        // Faults on members may never overlap: the leader after the first fault is unknown, and each fault is measured
+        // separately.
         let members = self.member().is_some() || other.member().is_some();
         let same = self.target.is_none() || other.target.is_none() || self.target == other.target || members;
         same && self.at.0 <= end(other) && other.at.0 <= end(self)

@@ -1,4 +1,4 @@
-//! Loads that were described for other tools, as profiles.
+//! Imports other tools' load descriptions as profiles.
 
 use std::path::Path;
 
@@ -14,11 +14,11 @@ use crate::units::Span;
 #[derive(Debug)]
 pub(super) struct Import {
     pub(super) profile: Profile,
-    /// What was passed over or changed, each with its key and line.
+    /// The settings that were ignored or changed, each with its key and line.
     pub(super) remarks: Vec<String>,
 }
 
-/// Reads what the file `path` holds, if its ending says that another tool reads it: our own profiles are TOML.
+/// Imports `text` if the extension of `path` belongs to another tool. Returns `None` for our own TOML profiles.
 pub(super) fn import(text: &str, path: &str) -> Option<Result<Import, ProfileError>> {
     match Path::new(path).extension()?.to_str()?.to_ascii_lowercase().as_str() {
         "yaml" | "yml" => Some(omb::import(text, path)),
@@ -27,10 +27,10 @@ pub(super) fn import(text: &str, path: &str) -> Option<Result<Import, ProfileErr
     }
 }
 
-/// A profile without phases. It has one trial, as other tools run a load; `--trials` asks for more.
+/// A profile without phases. It has one trial, because the other tools run a load once; `--trials` asks for more.
 pub(super) fn profile(name: &str, description: String, workload: Workload) -> Profile {
     Profile {
-        name: name_of_words(name, 60),
+        name: slug(name, 60),
         description: Some(description),
         trials: 1,
         budget: super::default_budget(),
@@ -74,14 +74,14 @@ fn phase(name: &str, model: Model, duration: Span) -> Phase {
     }
 }
 
-/// The file's name without its folder and ending.
+/// The file's name without its folder and extension.
 pub(super) fn stem(path: &str) -> String {
     Path::new(path).file_stem().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// `1 topic / 16 partitions` as `1-topic-16-partitions`: names are parts of folders' names and of gates.
-pub(super) fn name_of_words(name: &str, most: usize) -> String {
-    let is_kept = |c: char| c != '-' && validate::is_of_name(c);
+/// Turns `1 topic / 16 partitions` into `1-topic-16-partitions`, because names appear in folder names and gates.
+pub(super) fn slug(name: &str, most: usize) -> String {
+    let is_kept = |c: char| c != '-' && validate::is_name_char(c);
     let words: Vec<&str> = name.split(|c| !is_kept(c)).filter(|word| !word.is_empty()).collect();
     let name: String = words.join("-").trim_start_matches('.').chars().take(most).collect();
     if name.is_empty() { "imported".to_owned() } else { name }

@@ -1,7 +1,7 @@
-//! Options of k6 in their JSON form, read as profiles.
+//! Imports k6 options, in their JSON form, as profiles.
 //!
-//! Scenarios become phases, thresholds become gates. What a script does is not in its options, so an iteration is
-//! a message here. What has no counterpart is refused or remarked upon, by key and line. See
+//! Scenarios become phases, and thresholds become gates. The options do not say what the script does, so one iteration
+//! becomes one message. A setting without a counterpart causes an error or a remark with its key and line. See
 //! `docs/decisions/0008-k6-options.md`.
 
 use std::time::Duration;
@@ -16,9 +16,9 @@ use crate::units::{Size, Span};
 mod scenario;
 mod thresholds;
 
-/// Keys that describe load, where no `scenarios` do.
+/// Top-level keys that describe the load if there are no `scenarios`.
 const SHORTCUTS: [&str; 4] = ["vus", "duration", "iterations", "stages"];
-/// Known keys about what a script does, how it speaks HTTP, and what k6 prints.
+/// Known keys without effect here: they configure the script, HTTP or k6's output.
 const WITHOUT_EFFECT: [&str; 36] = [
     "batch",
     "batchPerHost",
@@ -57,7 +57,7 @@ const WITHOUT_EFFECT: [&str; 36] = [
     "userAgent",
     "vusMax",
 ];
-/// As in the profiles that come with the program.
+/// The message size, as in the built-in profiles.
 const MESSAGE: Size = Size(256);
 
 /// Reads the options in the file `path`.
@@ -73,8 +73,8 @@ fn profile(options: &Table<'_>, path: &str) -> Result<Profile, ProfileError> {
         return Err(options.about(key, "is of a result; give the options that the test was run with"));
     }
     options.remark_unknown(&[&SHORTCUTS[..], &["scenarios", "thresholds"], &WITHOUT_EFFECT].concat());
-    options.remark_idle(&WITHOUT_EFFECT);
-    let scenarios = in_time(scenarios(options)?)?;
+    options.remark_no_effect(&WITHOUT_EFFECT);
+    let scenarios = in_sequence(scenarios(options)?)?;
 
     let name = import::stem(path);
     let workload = Workload {
@@ -97,7 +97,7 @@ fn profile(options: &Table<'_>, path: &str) -> Result<Profile, ProfileError> {
     }
 }
 
-/// As k6 finds them: shortcuts stand for one scenario, and not beside others.
+/// Reads the scenarios as k6 does: the shortcut keys define one scenario and cannot be combined with `scenarios`.
 fn scenarios<'a>(options: &Table<'a>) -> Result<Vec<Scenario<'a>>, ProfileError> {
     let Some(scenarios) = options.table("scenarios")? else {
         return Ok(vec![Scenario::of_shortcuts(options)?]);
@@ -117,8 +117,8 @@ fn scenarios<'a>(options: &Table<'a>) -> Result<Vec<Scenario<'a>>, ProfileError>
     names.into_iter().map(|name| Scenario::read(&scenarios, name)).collect()
 }
 
-/// Phases follow one another, so scenarios have to.
-fn in_time(mut scenarios: Vec<Scenario<'_>>) -> Result<Vec<Scenario<'_>>, ProfileError> {
+/// Sorts scenarios by start and rejects overlaps, because phases run one after another.
+fn in_sequence(mut scenarios: Vec<Scenario<'_>>) -> Result<Vec<Scenario<'_>>, ProfileError> {
     scenarios.sort_by_key(|scenario| scenario.start);
     let (mut end, mut last) = (Duration::ZERO, "");
     for scenario in &scenarios {
@@ -141,7 +141,7 @@ fn in_time(mut scenarios: Vec<Scenario<'_>>) -> Result<Vec<Scenario<'_>>, Profil
     Ok(scenarios)
 }
 
-/// A rule of profiles that the options break, told of the scenario behind it.
+/// Reports a broken profile rule at the scenario that caused it.
 fn of_problem(problem: &Problem, scenarios: &[Scenario<'_>], options: &Table<'_>) -> ProfileError {
     let message = &problem.message;
     let mut phases = scenarios.iter().flat_map(|of| of.phases.iter().map(move |phase| (of, phase)));

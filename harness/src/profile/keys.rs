@@ -30,7 +30,7 @@ fn default_exponent() -> f64 {
 }
 
 impl Keys {
-    /// How many there are, where the profile says so.
+    /// The number of keys, if the profile states it.
     pub fn count(&self) -> Option<u32> {
         match self {
             Self::Uniform { count } | Self::Zipf { count, .. } => Some(*count),

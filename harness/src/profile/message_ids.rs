@@ -2,13 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Whether messages carry an id, by which a backend knows a copy.
+/// Whether messages carry an id that the backend can deduplicate by.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum MessageIds {
     /// Every message has one.
     Unique,
-    /// None has; what a backend sends again after a lost connection it cannot recognise. A composite gives
-    /// ids of its own.
+    /// No message has one, so the backend cannot detect a resend after a lost connection. A composite assigns its own
+    /// ids.
     None,
 }

@@ -1,9 +1,8 @@
-//! Workloads of the OpenMessaging Benchmark (OMB), read as profiles.
+//! Imports workloads of the OpenMessaging Benchmark (OMB) as profiles.
 //!
-//! Keys, units and defaults are those of its `Workload` class, and of Redpanda's fork where a file has keys that
-//! only the fork knows. What has no counterpart here is refused or remarked upon, by key and line: OMB itself
-//! passes over a misspelt key in silence and then runs another load. See
-//! `docs/decisions/0007-openmessaging-workloads.md`.
+//! Keys, units and defaults follow OMB's `Workload` class, or Redpanda's fork if a file has keys that only the fork
+//! knows. A setting without a counterpart causes an error or a remark with its key and line. OMB itself silently
+//! ignores a misspelt key and then runs a different load. See `docs/decisions/0007-openmessaging-workloads.md`.
 
 use std::time::Duration;
 
@@ -47,7 +46,7 @@ const FORK_KEYS: [&str; 5] = [
 /// OMB's distributors cycle through a pool of this many keys.
 const KEY_COUNT: u32 = 10_000;
 
-/// Reads the workload in the file `path`; looks for its payload file, too.
+/// Reads the workload in the file `path` and locates its payload file.
 pub(super) fn import(text: &str, path: &str) -> Result<Import, ProfileError> {
     let document = Document::parse(text, path, "YAML")?;
     let read = profile(&document.root(), path);
@@ -75,10 +74,10 @@ fn profile(table: &Table<'_>, path: &str) -> Result<Profile, ProfileError> {
 }
 
 fn workload(table: &Table<'_>, path: &str) -> Result<Workload, ProfileError> {
-    // What is out of a profile's range is refused with the rest of its rules.
+    // Profile validation rejects out-of-range values later.
     let count = |key| table.number(key).map(|count| count.unwrap_or(0));
     let narrow = |count: u32| u16::try_from(count).unwrap_or(u16::MAX);
-    // Clients are threads here. Where a workload has more, as many as there may be send its messages between them.
+    // Clients are threads here, so their number is capped. The remaining clients share the workload's messages.
     let shared = |key, count: u32, most: u32, what: &str| {
         if count > most {
             let message = format!("is {count}, and {most} {what}: the rate and the messages stay the same");
@@ -115,7 +114,7 @@ fn workload(table: &Table<'_>, path: &str) -> Result<Workload, ProfileError> {
         producers: narrow(producers),
         consumers: narrow(consumers),
         groups: narrow(groups),
-        // None, where a server has none, is one.
+        // Zero, as used for servers without partitions, becomes one.
         partitions: narrow(count("partitionsPerTopic")?.max(1)),
         keys: match table.text("keyDistributor")?.unwrap_or("NO_KEY").to_ascii_uppercase().as_str() {
             "NO_KEY" => Keys::None,
@@ -130,7 +129,7 @@ fn workload(table: &Table<'_>, path: &str) -> Result<Workload, ProfileError> {
     })
 }
 
-/// The workload's key behind a rule of profiles.
+/// The OMB key that corresponds to a broken profile rule.
 fn key_of(problem: &Problem) -> &'static str {
     let last = problem.path.iter().rev().find_map(|step| match step {
         Step::Key(key) => Some(key.as_str()),

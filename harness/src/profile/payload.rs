@@ -21,46 +21,46 @@ use crate::units::Size;
 pub enum Payload {
     /// Seeded bytes, the same in every message.
     Fixed {
-        /// Bytes a message.
+        /// Bytes per message.
         size: Size,
     },
-    /// Seeded bytes, one of a pool of different bodies; `random_ratio` of each is random, the rest is zeros,
-    /// which sets how far it compresses.
+    /// Seeded bytes from a pool of different bodies. `random_ratio` of each body is random and the rest is zeros, which
+    /// sets how well it compresses.
     Random {
-        /// Bytes a message.
+        /// Bytes per message.
         size: Size,
         /// Share of random bytes, 0 to 1.
         random_ratio: f64,
     },
     /// Looks like a JSON document, compresses like one.
     Json {
-        /// Bytes a message.
+        /// Bytes per message.
         size: Size,
     },
     /// The content of a file, the same in every message.
     File {
         /// Relative to the profile's file.
         path: PathBuf,
-        /// Bytes a message, to which the content is cut or repeated; without it, the content as it is.
+        /// Bytes per message; the content is cut or repeated to fit. By default the content is sent as it is.
         #[serde(skip_serializing_if = "Option::is_none")]
         size: Option<Size>,
     },
     /// As recorded in the trace.
     Trace {
-        /// Where that is, when no `[workload.trace]` says more of it. A profile that was read has it there.
+        /// The trace's path, as a shorthand for `[workload.trace]`. Parsing moves it there.
         #[serde(skip_serializing_if = "Option::is_none")]
         path: Option<PathBuf>,
-        /// Bytes a message, to which each recorded payload is cut or repeated; without it, each as it is.
+        /// Bytes per message; each recorded payload is cut or repeated to fit. By default each is sent as it is.
         #[serde(skip_serializing_if = "Option::is_none")]
         size: Option<Size>,
     },
 }
 
 impl Payload {
-    /// The length of the longest message that has it, envelope included. Reads its file.
+    /// The length of the longest message with this payload, envelope included. Reads the payload file.
     ///
     /// # Errors
-    /// When that cannot be read or is too long for a message.
+    /// When the file cannot be read or is too long for a message.
     pub(super) fn longest(&self, trace: Option<&Recording>) -> Result<Size, ProfileError> {
         let body = match self {
             Self::Fixed { size }
@@ -77,7 +77,7 @@ impl Payload {
         Ok(Size((body + envelope::LEN) as u64))
     }
 
-    /// The content of its file, if it has one, in the length that it has in a message.
+    /// The content of the payload file, if there is one, fitted to the message size.
     ///
     /// # Errors
     /// When it cannot be read or is too long for a message.
@@ -85,7 +85,7 @@ impl Payload {
         let Self::File { path, size } = self else { return Ok(None) };
         let unreadable = |reason: &str| ProfileError::unreadable(&path.display().to_string(), reason);
         if let Some(size) = size {
-            // No more is read than goes into a message.
+            // Read no more than one message's worth.
             let mut content = Vec::new();
             let file = std::fs::File::open(path).map_err(|e| unreadable(&e.to_string()))?;
             file.take(size.0).read_to_end(&mut content).map_err(|e| unreadable(&e.to_string()))?;
@@ -104,7 +104,7 @@ impl Payload {
     }
 }
 
-/// The content as it is in a message of `size`: cut, or repeated as often as it takes. Nothing is repeated as nothing.
+/// Cuts or repeats `content` to fill a message of `size`. Empty content stays empty.
 pub(crate) fn fitted(content: &[u8], size: Option<Size>) -> Cow<'_, [u8]> {
     let Some(size) = size else { return content.into() };
     let length = usize::try_from(size.0).unwrap_or(usize::MAX).saturating_sub(envelope::LEN);

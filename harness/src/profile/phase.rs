@@ -26,24 +26,24 @@ pub struct Phase {
     pub in_flight: Option<u32>,
     /// How long it lasts.
     pub duration: Span,
-    /// Whether its figures count; a warm-up's do not.
+    /// Whether its measurements count. A warm-up's do not.
     #[serde(default = "yes")]
     pub measured: bool,
-    /// Whether consumers take messages meanwhile.
+    /// Whether consumers receive messages during this phase.
     #[serde(default, deserialize_with = "any_case::word")]
     pub consumers: Consumers,
-    /// What is done to a subject that is operated on, a store for instance; queues have no use for it.
+    /// The operation to run on a store or a cluster. Queues do not use it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<String>,
     /// What is sent in this phase, where it differs from the workload's payload.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub payload: Option<Payload>,
-    /// How this phase chooses among the workload's keys, where it does so differently.
+    /// This phase's distribution over the workload's keys, if it differs from the workload's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<Keys>,
 }
 
-/// The bound of an open phase that names none: two seconds of 10,000 messages/s.
+/// The default in-flight bound of an open phase: two seconds at 10,000 messages/s.
 const OPEN_IN_FLIGHT: u32 = 20_000;
 
 impl Phase {
@@ -61,9 +61,9 @@ fn yes() -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Model {
-    /// Messages are due on a schedule that waits for nobody.
+    /// Messages are due on a fixed schedule, regardless of responses.
     Open,
-    /// A fixed number in flight: as fast as it goes.
+    /// A fixed number of messages is in flight, so the subject sets the rate.
     Closed,
 }
 
@@ -74,7 +74,7 @@ pub enum Arrivals {
     /// Evenly.
     #[default]
     Constant,
-    /// As independent users do: exponentially distributed gaps, from the seed.
+    /// Exponentially distributed gaps drawn from the seed, as from independent users.
     Poisson,
 }
 
@@ -82,11 +82,11 @@ pub enum Arrivals {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Consumers {
-    /// They do.
+    /// Consumers receive messages.
     #[default]
     Running,
-    /// They do not: a backlog builds.
+    /// Consumers are subscribed but receive nothing, so a backlog builds.
     Paused,
-    /// They have not subscribed yet, so the server has no consumer to tell of each message: a backlog builds too.
+    /// Consumers have not subscribed yet. A backlog builds, and the server has no consumer to notify of each message.
     Absent,
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::units::{Rate, Span};
 
-/// How the rate runs over a phase.
+/// How the rate changes over a phase.
 #[derive(Clone, Debug, PartialEq)]
 pub enum RateShape {
     /// The same all the time: `"10k/s"`.
@@ -24,9 +24,9 @@ pub enum RateShape {
     Steps(Vec<Rate>),
     /// A burst on a base: `{ base = "1k/s", peak = "10k/s", at = "2s", lasts = "1s" }`.
     Spike {
-        /// Before and after.
+        /// The rate before and after the spike.
         base: Rate,
-        /// Meanwhile.
+        /// The rate during the spike.
         peak: Rate,
         /// When it begins, from the phase's start.
         at: Span,
@@ -40,13 +40,13 @@ pub enum RateShape {
 /// How a recorded trace is replayed.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct TracePace {
-    /// Recorded time divided by this is replayed time.
+    /// The speed-up: replayed time is recorded time divided by this.
     pub speed: f64,
-    /// Begin again at the end, until the phase is over.
+    /// Whether to loop the trace until the phase ends.
     pub repeat: bool,
 }
 
-/// A table of a rate, as written; exactly one of the four forms.
+/// The TOML table of a rate. Its keys must make exactly one of the four forms.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Table {

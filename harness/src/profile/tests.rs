@@ -1,4 +1,4 @@
-//! Profiles as users write them, and the refusals they read.
+//! Tests of profile parsing and its error messages.
 
 use super::*;
 
@@ -51,7 +51,7 @@ fn a_payload_may_name_a_file_or_a_trace_and_a_size() {
         assert_eq!(profile.check_files().unwrap().0, bodies.max_message_bytes() as u64);
         String::from_utf8(bodies.of_slot(0).to_vec()).unwrap()
     };
-    // 48 bytes of every message are its proof of origin.
+    // The envelope takes 48 bytes of every message.
     for (payload, body) in [
         ("{ kind = \"trace\", path = \"t.jsonl\" }", "abc"),
         ("{ kind = \"trace\", path = \"t.jsonl\", size = \"53B\" }", "abcab"),

@@ -1,4 +1,4 @@
-//! Text files as people, Windows and spreadsheets save them: in UTF-8 with or without a byte order mark, or in UTF-16.
+//! Reads text files in UTF-8, with or without a byte order mark, or in UTF-16, as Windows and spreadsheets save them.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
@@ -6,7 +6,7 @@ use std::path::Path;
 
 const BLOCK: usize = 64 << 10;
 
-/// The file's text in UTF-8, without its mark.
+/// Opens the file as UTF-8 text, without its byte order mark.
 pub(super) fn open(path: &Path) -> io::Result<Box<dyn BufRead>> {
     let mut file = BufReader::with_capacity(BLOCK, File::open(path)?);
     let (mark_len, utf16) = match file.fill_buf()? {
@@ -41,7 +41,7 @@ pub(super) fn read(path: &Path) -> io::Result<String> {
 struct Utf16<R> {
     file: R,
     unit: fn([u8; 2]) -> u16,
-    /// The first half of a character whose second half is in the next block.
+    /// A high surrogate whose low surrogate is in the next block.
     high: Option<u16>,
     text: Vec<u8>,
     /// How much of `text` was read.
@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn marks_and_utf_16_make_no_difference() {
-        // Longer than a block, with characters of two units across its border.
+        // Longer than a block, with a surrogate pair across the block boundary.
         let text = format!("a{}\u{e9}", "\u{1f680}".repeat(40_000));
         let units = |unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
         let file = tempfile::NamedTempFile::new().unwrap();

@@ -1,8 +1,8 @@
-//! A recorded trace: when something happened, to which key, with what content.
+//! Recorded traces: records with a timestamp, a key and a payload.
 //!
-//! JSON lines, a JSON array, or a table with a header. How it is written is found out in one place ([`recording`]);
-//! what may mean two things stops the run with the line, the value and the key of the profile that decides. A trace is
-//! read whole before the load starts, into a compact form.
+//! A trace is JSON lines, a JSON array, or a table with a header. [`recording`] drives all format detection. An
+//! ambiguous value stops the run with an error that names the line, the value and the profile key that resolves it. The
+//! whole trace is read into a compact form before the load starts.
 
 use std::path::{Path, PathBuf};
 
@@ -30,8 +30,8 @@ pub struct TraceSource {
     pub format: TraceFormat,
     /// Field with the time of the record. Records may lack it where no phase replays them at their own pace.
     pub timestamp: String,
-    /// `unix-s`, `unix-ms`, `unix-us`, `unix-ns`, `spreadsheet-days`, `rfc3339`, or a pattern like `%Y/%m/%d %H:%M`;
-    /// without `%z` it is of UTC. `auto` finds out.
+    /// `unix-s`, `unix-ms`, `unix-us`, `unix-ns`, `spreadsheet-days`, `rfc3339`, or a pattern like `%Y/%m/%d %H:%M`,
+    /// which is in UTC unless it has `%z`. `auto` detects the format.
     pub time_format: String,
     /// Field with the key; without one, messages carry no key.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -41,7 +41,7 @@ pub struct TraceSource {
     pub payload: Option<String>,
 }
 
-/// A source as a profile has it.
+/// The TOML form of a `TraceSource`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Written {
@@ -61,7 +61,7 @@ impl TryFrom<Written> for TraceSource {
 
     fn try_from(written: Written) -> Result<Self, String> {
         let Written { path, format, timestamp, time_format, key, payload } = written;
-        let format = format.or_else(|| TraceFormat::of_ending(&path)).ok_or_else(|| {
+        let format = format.or_else(|| TraceFormat::of_extension(&path)).ok_or_else(|| {
             format!("the ending of {} does not say the trace's `format`: jsonl, json or csv", path.display())
         })?;
         Ok(Self { path, format, timestamp, time_format, key, payload })
@@ -80,16 +80,16 @@ fn auto() -> String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum TraceFormat {
-    /// A JSON object a line.
+    /// One JSON object per line.
     Jsonl,
     /// A JSON array of objects.
     Json,
-    /// A table with a header line, parted by commas, semicolons, tabs or bars.
+    /// A table with a header line, separated by commas, semicolons, tabs or bars.
     Csv,
 }
 
 impl TraceFormat {
-    fn of_ending(path: &Path) -> Option<Self> {
+    fn of_extension(path: &Path) -> Option<Self> {
         match path.extension()?.to_str()?.to_ascii_lowercase().as_str() {
             "jsonl" | "ndjson" => Some(Self::Jsonl),
             "json" => Some(Self::Json),
@@ -104,7 +104,7 @@ impl TraceFormat {
 pub struct Trace {
     /// The distinct keys, in order of first appearance; one empty key where the source names no field.
     pub keys: Vec<Bytes>,
-    /// In order of time.
+    /// The records, in time order.
     pub records: Vec<TraceRecord>,
 }
 
@@ -120,12 +120,12 @@ pub struct TraceRecord {
 }
 
 impl TraceSource {
-    /// A trace with the fields `timestamp`, `payload` and, with keys, `key`. None if its ending does not say
-    /// how it is written.
+    /// A source with the default fields `timestamp`, `payload` and, if `has_keys`, `key`. `None` if the extension does
+    /// not identify a format.
     pub(super) fn at(path: &Path, has_keys: bool) -> Option<Self> {
         Some(Self {
             path: path.to_owned(),
-            format: TraceFormat::of_ending(path)?,
+            format: TraceFormat::of_extension(path)?,
             timestamp: timestamp(),
             time_format: auto(),
             key: has_keys.then(|| "key".to_owned()),

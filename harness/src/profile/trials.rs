@@ -1,4 +1,4 @@
-//! `trials = 3`, or `trials = "auto"`: as many as it takes.
+//! Serde support for `trials = 3` and `trials = "auto"`.
 
 use std::fmt;
 

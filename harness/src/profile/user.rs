@@ -1,4 +1,4 @@
-//! Users: each sends a record, thinks, and sends the next, instead of the plan's slots.
+//! Simulated users, who replace the plan's slots. Each sends a record, waits for a think time, and sends the next.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use super::{Consumers, Model, Payload, Profile};
 use crate::envelope;
 use crate::units::{Size, Span};
 
-/// One kind of user. How many there are of all kinds together is each phase's `in_flight`.
+/// One kind of simulated user. A phase's `in_flight` is the total number of users of all kinds.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct User {
@@ -17,7 +17,7 @@ pub struct User {
     /// Its share of the users, in relation to the other kinds.
     #[serde(default = "one")]
     pub weight: u16,
-    /// How long it thinks between an answer and its next record.
+    /// The think time between a response and the user's next record.
     #[serde(default)]
     pub think: Think,
     /// The body of its records, where it differs from the workload's.
@@ -25,7 +25,7 @@ pub struct User {
     pub payload: Option<Payload>,
 }
 
-/// A time between two bounds, evenly spread.
+/// A time drawn uniformly between two bounds.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Think {
@@ -45,7 +45,7 @@ fn one() -> u16 {
     1
 }
 
-/// The rules that users and what they meet must keep; `check` takes whether one is kept, where, and its words.
+/// Validates a profile that has users. `check` takes whether a rule holds, the key's path, and the error message.
 pub(super) fn rules(profile: &Profile, check: &mut dyn FnMut(bool, &[&str], &str)) {
     if profile.users.is_empty() {
         return;
@@ -64,7 +64,7 @@ pub(super) fn rules(profile: &Profile, check: &mut dyn FnMut(bool, &[&str], &str
         check(user.weight >= 1, &at("weight"), "must be at least 1");
         check(user.think.from <= user.think.to, &at("think"), "must not have `from` over `to`");
         let sized = match user.payload {
-            // What was recorded has a place in the plan, and users have none.
+            // Trace records are tied to the plan's slots, which users do not have.
             None => !matches!(workload.payload, Payload::Trace { .. }),
             Some(Payload::File { size: None, .. }) => true,
             Some(

@@ -1,4 +1,4 @@
-//! The rules a profile must keep beyond its syntax. Pure: looks at no file.
+//! Validates a profile beyond its syntax. Reads no files.
 
 use queuebench_reports::gate::Gate;
 
@@ -6,7 +6,7 @@ use super::{Arrivals, Consumers, FaultKind, Keys, Model, Payload, Phase, Profile
 use crate::envelope;
 use crate::units::{Size, Span};
 
-/// A broken rule and where.
+/// A broken rule and the path of its key.
 pub(super) struct Problem {
     pub(super) path: Vec<Step>,
     pub(super) message: String,
@@ -18,16 +18,16 @@ pub(super) enum Step {
     Index(usize),
 }
 
-/// A message with its envelope.
+/// The largest message, envelope included.
 pub(super) const MAX_PAYLOAD_BYTES: u64 = 16 << 20;
-/// Order is proven per producer and key at eight bytes a pair and consumer.
+/// The order check costs eight bytes per pair of producer and key in each consumer.
 pub(super) const MAX_PRODUCER_KEYS: u64 = 4_000_000;
 /// Every producer and every consumer is a thread or two with a client of its own.
 pub(super) const MAX_PRODUCERS: u32 = 256;
 pub(super) const MAX_CONSUMERS: u32 = 512;
 const MAX_GROUPS: u32 = 64;
 const MAX_PARTITIONS: u32 = 10_000;
-/// Messages of a phase whose due times are written out before it, which Poisson arrivals are, at eight bytes each.
+/// The most messages in a phase with Poisson arrivals, whose due times are precomputed at eight bytes each.
 const MAX_LISTED: u32 = 20_000_000;
 
 /// Every broken rule, in the order of the document.
@@ -44,7 +44,7 @@ pub(super) fn problems(profile: &Profile) -> Vec<Problem> {
     let name_ok = !profile.name.is_empty()
         && profile.name.chars().count() <= 60
         && !profile.name.starts_with('.')
-        && profile.name.chars().all(is_of_name);
+        && profile.name.chars().all(is_name_char);
     check(
         name_ok,
         &["name"],
@@ -96,7 +96,7 @@ pub(super) fn problems(profile: &Profile) -> Vec<Problem> {
             );
         }
     }
-    check(has_exponent(workload.keys), &["workload", "keys"], EXPONENT);
+    check(has_valid_exponent(workload.keys), &["workload", "keys"], EXPONENT);
 
     check(!profile.phases.is_empty(), &["phase"], "needs at least one [[phase]]");
     check(profile.phases.len() <= 64, &["phase"], "may occur at most 64 times");
@@ -115,8 +115,9 @@ pub(super) fn problems(profile: &Profile) -> Vec<Problem> {
         let at = |key: &'static str| ["phase", index.as_str(), key];
         let first = profile.phases.iter().position(|p| p.name == phase.name);
         check(first.is_some_and(|f| f.to_string() == index), &at("name"), "must be unique among the phases");
-        let named =
-            !phase.name.is_empty() && phase.name.chars().count() <= 40 && phase.name.chars().all(is_of_name);
+        let named = !phase.name.is_empty()
+            && phase.name.chars().count() <= 40
+            && phase.name.chars().all(is_name_char);
         check(named, &at("name"), "must be 1 to 40 letters, digits, `-`, `_` or `.`");
         let message = "must not be `delivery`, which is the ledger of all phases in a gate";
         check(phase.name != "delivery", &at("name"), message);
@@ -133,7 +134,7 @@ pub(super) fn problems(profile: &Profile) -> Vec<Problem> {
             "can be paused in one shard only: a backlog is counted where it is drained",
         );
         if phase.consumers == Consumers::Absent {
-            // Where a group that comes late would miss messages, the ledger would call them lost.
+            // A group that subscribes late could miss messages, which the ledger would count as lost.
             check(workload.groups == 1, &at("consumers"), "can be absent with one group only");
             let before = &profile.phases[..position];
             let after = profile.phases.get(position + 1).map(|next| next.consumers);
@@ -178,7 +179,7 @@ pub(super) fn problems(profile: &Profile) -> Vec<Problem> {
                 &at("keys"),
                 "must be uniform or zipf, with a count of at least 1 and at most that of [workload]",
             );
-            check(has_exponent(keys), &at("keys"), EXPONENT);
+            check(has_valid_exponent(keys), &at("keys"), EXPONENT);
         }
         if let Some(message) = rate_problem(phase, workload.trace.is_some()) {
             check(false, &at("rate"), &message);
@@ -231,25 +232,26 @@ pub(super) fn problems(profile: &Profile) -> Vec<Problem> {
 const TRACE_PATH: &str = "can have the path of a .jsonl, .json or .csv file in [workload]; for any other trace, \
     [workload.trace] says how it is read";
 
-/// Letters and digits of any script, and three marks: names are parts of gates, and of folders where they fit.
-pub(super) fn is_of_name(c: char) -> bool {
+/// Whether `c` may appear in a name: letters and digits of any script, `-`, `_` and `.`. Names are used in gates and
+/// folder names.
+pub(super) fn is_name_char(c: char) -> bool {
     if c.is_ascii() {
         c.is_ascii_alphanumeric() || "-_.".contains(c)
     } else {
-        // Marks above and below letters are characters of their own, which `is_alphanumeric` leaves out.
+        // Combining marks are separate characters, which `is_alphanumeric` excludes.
         !c.is_whitespace() && !c.is_control()
     }
 }
 
 const EXPONENT: &str = "needs an exponent over 0, up to 10";
 
-fn has_exponent(keys: Keys) -> bool {
+fn has_valid_exponent(keys: Keys) -> bool {
     !matches!(keys, Keys::Zipf { exponent, .. } if !(exponent > 0.0 && exponent <= 10.0))
 }
 
 fn payload_problem(payload: &Payload, has_trace: bool) -> Option<String> {
     if let Payload::Trace { path, .. } = payload {
-        // The workload's path has become a [workload.trace] where its ending says how that is read.
+        // `adopt_trace` has already moved the workload's path to [workload.trace] if its extension is known.
         match path {
             Some(_) if has_trace => {
                 return Some("must not have a path beside that of [workload.trace]".to_owned());

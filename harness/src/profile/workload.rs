@@ -1,17 +1,17 @@
-//! What is sent, and by how many.
+//! The messages, topics, producers and consumers of a load.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Keys, MessageIds, Payload, TraceSource};
 
-/// What is sent, and by how many.
+/// The messages, topics, producers and consumers of a load.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Workload {
     /// The body of every message.
     pub payload: Payload,
-    /// Topics side by side, each with producers, groups, consumers and partitions of its own. A rate and a
-    /// number in flight are of all of them together.
+    /// The number of topics, each with its own producers, groups, consumers and partitions. A phase's rate and
+    /// in-flight bound are totals over all topics.
     #[serde(default = "one")]
     pub topics: u16,
     /// Independent senders to each topic, each with its own client.
@@ -29,8 +29,8 @@ pub struct Workload {
     /// Which key each message carries. Unless given, the trace's if it has any.
     #[serde(default)]
     pub keys: Keys,
-    /// Whether messages carry an id. Unless given, they do where the backend drops copies by it: NATS
-    /// remembers each for its duplicate window, which costs the server about half as much again per message.
+    /// Whether messages carry an id. By default they do if the backend deduplicates by id. NATS remembers each id for
+    /// its duplicate window, which costs the server about 50% more per message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message_ids: Option<MessageIds>,
     /// A recorded trace, for `payload`, `keys` and `rate` to refer to.
@@ -39,8 +39,8 @@ pub struct Workload {
 }
 
 impl Workload {
-    /// A trace that the payload names by its path alone becomes the workload's, read by its ending and with the usual
-    /// names of fields. Where the profile says nothing of keys, they are the trace's.
+    /// Expands a payload's trace path into `trace`, with the format from the extension and the default field names. If
+    /// the profile sets no `keys`, messages use the trace's keys.
     pub(super) fn adopt_trace(&mut self, says_keys: bool) {
         let has_keys = !says_keys || self.keys == Keys::Trace;
         if self.trace.is_none()
@@ -55,7 +55,7 @@ impl Workload {
         }
     }
 
-    /// Whether messages have keys, for an order to be promised to.
+    /// Whether messages have keys, which per-key ordering needs.
     pub fn has_keys(&self) -> bool {
         self.keys != Keys::None
     }

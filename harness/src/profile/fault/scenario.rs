@@ -1,4 +1,4 @@
-//! Faults by name, for `--faults`, laid over any profile.
+//! The named faults of `--faults`, which apply to any profile.
 
 use std::time::Duration;
 
@@ -38,8 +38,8 @@ pub(crate) enum Scenario {
 }
 
 impl Scenario {
-    /// In the second quarter of the longest measured phase, an open one if there is any: the first quarter shows what
-    /// is normal, and the second half the recovery.
+    /// Places the fault in the second quarter of the longest measured phase, preferring open phases. The first quarter
+    /// shows normal behaviour, and the second half shows the recovery.
     pub(crate) fn in_profile(self, profile: &Profile) -> Fault {
         let (kind, target) = match self {
             Self::KillLeader => (FaultKind::Kill, FaultTarget::Leader),

@@ -1,4 +1,4 @@
-//! A `[[fault]]` as it is written: the figures of a slow link or disk stand beside its kind.
+//! The TOML form of a `[[fault]]`, in which the parameters of a slow link or disk are keys next to `kind`.
 
 use std::time::Duration;
 

@@ -1,46 +1,46 @@
-//! A scenario as phases: arrival rates are open, numbers of users closed.
+//! Converts a scenario to phases: open phases for arrival rates, closed phases for numbers of users.
 
 use std::time::Duration;
 
 use crate::profile::document::{Item, Table};
-use crate::profile::import::{closed_phase, name_of_words, open_phase};
+use crate::profile::import::{closed_phase, open_phase, slug};
 use crate::profile::{Phase, ProfileError, RateShape};
 use crate::units::{Rate, Span};
 
-/// Of every scenario, about what its script does and how k6 lets go of it.
+/// Scenario keys without effect here: they configure the script and how k6 stops it.
 const WITHOUT_EFFECT: [&str; 6] = ["exec", "env", "tags", "options", "gracefulStop", "gracefulRampDown"];
-/// Phases that stand for a ramp of users, at most, each at least a second long: a closed phase has a fixed number
-/// in flight.
+/// The most phases that approximate a ramp of users, since a closed phase has a fixed number in flight. Each lasts at
+/// least a second.
 const RAMP_STEPS: u32 = 4;
-/// Stands for a rate of zero where a ramp begins or ends.
-const ALMOST_NONE: f64 = 1.0 / 60.0;
-/// A phase's name may have 40 characters, and a stage's number comes behind.
+/// Replaces a rate of zero at the start or end of a ramp.
+const MIN_RATE_PER_S: f64 = 1.0 / 60.0;
+/// Leaves room for the stage's number within the 40 characters of a phase name.
 const NAME_LEN: usize = 32;
 
 const EXECUTORS: &str = "constant-arrival-rate, ramping-arrival-rate, constant-vus or ramping-vus";
 const FIXED_WORK: &str =
     "is a fixed amount of work, and a phase lasts a fixed time: give a `duration` instead";
 
-/// What runs from its start without a pause.
+/// A k6 scenario, with the consecutive phases that it becomes.
 pub(super) struct Scenario<'a> {
     pub(super) name: String,
-    /// Where it is described.
+    /// The table that describes it.
     pub(super) table: Table<'a>,
-    /// The key that makes its phases.
+    /// The key that defines its phases, for errors.
     pub(super) load_key: &'static str,
     pub(super) start: Duration,
     pub(super) length: Duration,
     pub(super) phases: Vec<Phase>,
 }
 
-/// A stretch of a load and what it goes to.
+/// A k6 stage: a duration and the rate or number of users to reach.
 struct Stage {
     duration: Span,
     target: u32,
 }
 
 impl<'a> Scenario<'a> {
-    /// What keys at the root stand for.
+    /// The scenario that the top-level shortcut keys define.
     pub(super) fn of_shortcuts(options: &Table<'a>) -> Result<Self, ProfileError> {
         let mut scenario = Self::new("default", options.clone());
         let has = |key| options.has(key);
@@ -62,7 +62,7 @@ impl<'a> Scenario<'a> {
         scenario.complete()
     }
 
-    /// The scenario `name` of those in the table.
+    /// Reads the scenario `name` from the `scenarios` table.
     pub(super) fn read(scenarios: &Table<'a>, name: &str) -> Result<Self, ProfileError> {
         let Some(table) = scenarios.table(name)? else {
             return Err(scenarios.about(name, "is missing"));
@@ -89,7 +89,7 @@ impl<'a> Scenario<'a> {
             _ => return refuse(&format!("must be {EXECUTORS}")),
         };
         table.remark_unknown(&[&["executor", "startTime"], keys, &WITHOUT_EFFECT].concat());
-        table.remark_idle(&WITHOUT_EFFECT);
+        table.remark_no_effect(&WITHOUT_EFFECT);
         scenario.start = span(table, "startTime")?.map_or(Duration::ZERO, |span| span.0);
         match executor {
             "constant-arrival-rate" => scenario.constant_rate()?,
@@ -119,13 +119,13 @@ impl<'a> Scenario<'a> {
         }
         let rate = Rate::per_second(f64::from(per_s) / self.unit_s()?);
         let duration = self.duration()?;
-        self.open(&name_of_words(&self.name, NAME_LEN), RateShape::Constant(rate), duration)
+        self.open(&slug(&self.name, NAME_LEN), RateShape::Constant(rate), duration)
     }
 
     fn ramping_rate(&mut self) -> Result<(), ProfileError> {
         self.load_key = "stages";
         let unit_s = self.unit_s()?;
-        let per_s = |count: u32| Rate::per_second((f64::from(count) / unit_s).max(ALMOST_NONE));
+        let per_s = |count: u32| Rate::per_second((f64::from(count) / unit_s).max(MIN_RATE_PER_S));
         let mut from = self.table.number("startRate")?.unwrap_or(0);
         for (index, Stage { duration, target }) in self.stages()?.into_iter().enumerate() {
             let rate = if from == target {
@@ -149,7 +149,7 @@ impl<'a> Scenario<'a> {
             return Err(self.table.about("vus", "must be over 0"));
         }
         let duration = self.duration()?;
-        self.closed(&name_of_words(&self.name, NAME_LEN), users, duration);
+        self.closed(&slug(&self.name, NAME_LEN), users, duration);
         self.remark_users("vus");
         Ok(())
     }
@@ -189,7 +189,7 @@ impl<'a> Scenario<'a> {
     }
 
     fn open(&mut self, name: &str, rate: RateShape, duration: Span) -> Result<(), ProfileError> {
-        // Where k6 drops what is due while all users are busy, the schedule waits and says so.
+        // k6 drops iterations that are due while all users are busy. Here the schedule waits and reports the lag.
         let most = self.table.number("maxVUs")?.or(self.table.number("preAllocatedVUs")?);
         let phase = Phase { in_flight: most.filter(|&most| most > 0), ..open_phase(name, rate, duration) };
         self.length += duration.0;
@@ -202,7 +202,7 @@ impl<'a> Scenario<'a> {
         self.phases.push(closed_phase(name, users, duration));
     }
 
-    /// A stage without load, which no phase can be.
+    /// Skips a stage without load, which a phase cannot express.
     fn pause(&mut self, duration: Span) {
         if !duration.0.is_zero() {
             self.length += duration.0;
@@ -212,7 +212,7 @@ impl<'a> Scenario<'a> {
     }
 
     fn stage_name(&self, index: usize) -> String {
-        format!("{}-{}", name_of_words(&self.name, NAME_LEN), index + 1)
+        format!("{}-{}", slug(&self.name, NAME_LEN), index + 1)
     }
 
     fn duration(&self) -> Result<Span, ProfileError> {
@@ -241,7 +241,7 @@ impl<'a> Scenario<'a> {
     }
 }
 
-/// Numbers of users that stand for a ramp, each the middle of its step, so that as many are there on average.
+/// The user counts that approximate a ramp. Each is the midpoint of its step, which preserves the average.
 fn steps(from: u32, to: u32, duration: Duration) -> Vec<u32> {
     let seconds = u32::try_from(duration.as_secs()).unwrap_or(u32::MAX);
     let count = u64::from(from.abs_diff(to).min(RAMP_STEPS).min(seconds).max(1));
@@ -253,7 +253,7 @@ fn steps(from: u32, to: u32, duration: Duration) -> Vec<u32> {
     (0..count).map(middle).collect()
 }
 
-/// A duration as k6 reads it: a number without a unit is of milliseconds.
+/// Reads a duration as k6 does: a number without a unit is in milliseconds.
 fn span(table: &Table<'_>, key: &str) -> Result<Option<Span>, ProfileError> {
     let Some(text) = table.text(key)? else { return Ok(None) };
     let is_number = text.parse::<f64>().is_ok();

@@ -1,4 +1,4 @@
-//! Options as users bring them, and what they are told.
+//! Tests of the k6 import, with its errors and remarks.
 
 use pretty_assertions::assert_eq;
 
@@ -20,7 +20,7 @@ fn seconds(count: f64) -> Span {
     Span(Duration::from_secs_f64(count))
 }
 
-/// Name, number in flight and seconds of each.
+/// The name, in-flight count and seconds of each phase.
 fn closed(phases: &[Phase]) -> Vec<(&str, u32, f64)> {
     assert!(phases.iter().all(|phase| phase.model == Model::Closed && phase.rate.is_none()));
     phases.iter().map(|phase| (&*phase.name, phase.in_flight(), phase.duration.0.as_secs_f64())).collect()

@@ -1,25 +1,25 @@
-//! Thresholds as gates, where the record has the figure.
+//! Converts thresholds to gates, if the run record has a matching metric.
 //!
-//! k6 judges a metric over the whole test, a gate every phase. A percentile or a share that holds in every phase
-//! holds over all of them, so such a gate promises no less; a rate per second does not, so that one becomes a gate
-//! of one phase only.
+//! k6 evaluates a metric over the whole test, while a gate evaluates each phase. A bound on a percentile or a share
+//! that holds in every phase also holds overall, so such a gate is at least as strict. That is not true of a rate per
+//! second, so a rate threshold becomes a gate only if it covers a single phase.
 
 use super::scenario::Scenario;
 use crate::profile::ProfileError;
 use crate::profile::document::{Item, Table};
 
-/// Longest first, as k6 looks for them, with what a gate writes.
+/// k6's operators, longest first as k6 matches them, each with the gate's operator.
 const OPERATORS: [(&str, &str); 7] =
     [("===", "=="), ("<=", "<="), (">=", ">="), ("==", "=="), ("!=", "!="), ("<", "<"), (">", ">")];
 
-/// `p(95)<500` in its parts.
+/// A parsed threshold like `p(95)<500`.
 struct Expression<'a> {
     method: &'a str,
     operator: &'static str,
     limit: &'a str,
 }
 
-/// The gates that thresholds become. One without a counterpart is noted, and one that is none is refused.
+/// Converts the thresholds to gates. A threshold without a counterpart causes a remark, and a malformed one an error.
 pub(super) fn gates(options: &Table<'_>, scenarios: &[Scenario<'_>]) -> Result<Vec<String>, ProfileError> {
     let Some(thresholds) = options.table("thresholds")? else { return Ok(Vec::new()) };
     let mut gates = Vec::new();
@@ -51,13 +51,13 @@ pub(super) fn gates(options: &Table<'_>, scenarios: &[Scenario<'_>]) -> Result<V
     Ok(gates)
 }
 
-/// The phases that tags choose; `None` if that cannot be told.
+/// The phases that the tags select. `None` if a tag is unsupported or no phase matches.
 fn phases<'s>(tags: &str, scenarios: &'s [Scenario<'_>]) -> Option<Vec<&'s str>> {
     let mut chosen: Vec<_> = scenarios.iter().collect();
     for tag in tags.split(',').map(str::trim).filter(|tag| !tag.is_empty()) {
         match tag.split_once(':')? {
             ("scenario", name) => chosen.retain(|scenario| scenario.name == name.trim()),
-            // Only what was acknowledged has a response time here.
+            // Only acknowledged messages have a response time here, so this tag changes nothing.
             ("expected_response", "true") => {}
             _ => return None,
         }
@@ -80,7 +80,7 @@ impl<'a> Expression<'a> {
         (is_number && is_method).then_some(Self { method, operator, limit })
     }
 
-    /// A gate for each phase that says the same; `None` where the record has no such figure.
+    /// An equivalent gate for each phase. `None` if the run record has no such metric.
     fn gates(&self, metric: &str, phases: &[&str]) -> Option<Vec<String>> {
         let Self { method, operator, limit } = self;
         let of_phases = |condition: String| {
@@ -106,7 +106,7 @@ impl<'a> Expression<'a> {
     }
 }
 
-/// Of `p(95)`; the median is one.
+/// The percentile of a method like `p(95)`; `med` is 50.
 fn percentile(method: &str) -> Option<f64> {
     if method == "med" {
         Some(50.0)

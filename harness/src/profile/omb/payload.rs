@@ -46,7 +46,7 @@ pub(super) fn read(table: &Table<'_>, workload: &str) -> Result<Payload, Profile
     Ok(Payload::File { path, size: None })
 }
 
-/// OMB looks from where it is started, and that is the folder above its workloads.
+/// Looks in the current folder, beside the workload, and in the folder above it, which is where OMB is started.
 fn find(file: &str, workload: &str) -> Option<(PathBuf, Metadata)> {
     let beside = Path::new(workload).parent().unwrap_or(Path::new(""));
     [PathBuf::new(), beside.to_owned(), beside.join("..")].into_iter().find_map(|folder| {

@@ -1,4 +1,4 @@
-//! Warm-up, the building of a backlog if there is one, and what is measured.
+//! The phases of an OMB workload: warm-up, an optional backlog build, and the measured phase.
 
 use std::time::Duration;
 
@@ -8,12 +8,12 @@ use crate::profile::import::{closed_phase, open_phase};
 use crate::profile::{Consumers, Phase, Profile, ProfileError, RateShape};
 use crate::units::{Rate, Span};
 
-/// Unless given; the fork's is the longer one.
+/// The default warm-up. The fork's default is longer.
 const WARMUP_MINUTES: u32 = 1;
 const FORK_WARMUP_MINUTES: u32 = 30;
-/// Of the phase that stands in for OMB's search, as in the profile `standard`.
+/// The in-flight count of the closed phase that replaces OMB's rate search, as in the profile `standard`.
 const SATURATION_IN_FLIGHT: u32 = 500;
-/// Several times what one machine can send; workloads that say ten million mean "the most".
+/// Several times what one machine can send. A workload that asks for ten million means "as fast as possible".
 const UNREACHABLE_RATE: u32 = 5_000_000;
 /// OMB waits for a backlog to drain for as long as it takes.
 const BACKLOG_DRAIN_DEADLINE: Duration = Duration::from_secs(600);
@@ -62,7 +62,7 @@ fn minutes(count: u32) -> Span {
     Span(Duration::from_secs(60 * u64::from(count)))
 }
 
-/// With a rate, or closed where there is none.
+/// An open phase at `rate`, or a closed phase if `rate` is 0.
 fn phase(name: &str, rate: u32, duration: Span) -> Phase {
     match rate {
         0 => closed_phase(name, SATURATION_IN_FLIGHT, duration),
@@ -70,10 +70,10 @@ fn phase(name: &str, rate: u32, duration: Span) -> Phase {
     }
 }
 
-/// How long consumers rest until the backlog has its size.
+/// How long consumers must pause for the backlog to reach its size.
 fn build(table: &Table<'_>, rate: u32, gib: u32, groups: u16) -> Result<Span, ProfileError> {
     let message_bytes = u64::from(table.number("messageSize")?.unwrap_or(0)).max(1);
-    // A message waits once for each group.
+    // A message counts towards the backlog once per group.
     let messages = (u64::from(gib) << 30) / message_bytes / u64::from(groups).max(1);
     let length = Span(Duration::from_secs(messages.div_ceil(u64::from(rate))));
     let message = format!(

@@ -1,4 +1,4 @@
-//! Workloads as users bring them, and what they are told.
+//! Tests of the OMB import, with its errors and remarks.
 
 use pretty_assertions::assert_eq;
 

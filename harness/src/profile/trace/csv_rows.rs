@@ -1,28 +1,28 @@
-//! Tables as programs and spreadsheets save them: any separator, and a header that may have a title above it.
+//! Reads tables as programs and spreadsheets save them. Detects the separator and skips any title above the header.
 
 use std::io::{BufRead, Read};
 
 use csv::ByteRecord;
 
-use super::row::{Fields, Row, Seen};
+use super::row::{DetectedFormat, Fields, Row};
 use crate::profile::error::did_you_mean;
 
-/// What parts the fields, and its name.
+/// The supported separators and their names.
 const SEPARATORS: [(u8, &str); 4] = [(b',', "commas"), (b';', "semicolons"), (b'\t', "tabs"), (b'|', "bars")];
-/// The header is looked for in so many bytes and lines.
+/// How many bytes and lines are searched for the header.
 const HEAD_BYTES: u64 = 64 << 10;
 const HEAD_LINES: usize = 50;
 
-/// Where a table begins and how its lines are parted.
+/// A table's header position, separator and column names.
 struct Layout {
-    /// Of the header, from 1.
+    /// The header's line, from 1.
     line: u64,
-    /// Where it starts in the text.
+    /// The header's byte offset.
     offset: usize,
     separator: u8,
     separator_name: &'static str,
     names: Vec<String>,
-    /// Whether there is a space after each separator, which is no part of a value.
+    /// Whether a padding space follows each separator.
     has_spaces: bool,
 }
 
@@ -31,13 +31,13 @@ pub(super) fn read(
     mut text: Box<dyn BufRead>,
     fields: &Fields<'_>,
     each: &mut dyn FnMut(Row<'_>) -> Result<(), String>,
-) -> Result<Seen, String> {
+) -> Result<DetectedFormat, String> {
     let mut head = Vec::new();
     text.by_ref().take(HEAD_BYTES).read_to_end(&mut head).map_err(|e| e.to_string())?;
     let layout = Layout::find(&head, fields)?;
     let place = |wanted: Option<&str>| wanted.and_then(|name| position(&layout.names, name));
     let [time, key, payload] = [place(fields.time), place(fields.key), place(fields.payload)];
-    let seen = Seen {
+    let detected = DetectedFormat {
         format: format!(
             "a table whose columns are parted by {}, with its header in line {}",
             layout.separator_name, layout.line
@@ -63,7 +63,7 @@ pub(super) fn read(
         let row = layout.row(&record, [time, key, payload]);
         row.and_then(&mut *each).map_err(|e| format!("line {line}: {e}"))?;
     }
-    Ok(seen)
+    Ok(detected)
 }
 
 impl Layout {
@@ -76,7 +76,7 @@ impl Layout {
         for line in head.split_inclusive(|&byte| byte == b'\n' || byte == b'\r') {
             let start = offset;
             offset += line.len();
-            // The end of a Windows line is no line of its own.
+            // The `\n` of a `\r\n` is not a separate line.
             if line == b"\n" && start > 0 && head[start - 1] == b'\r' {
                 continue;
             }
@@ -87,7 +87,7 @@ impl Layout {
             for (separator, separator_name) in SEPARATORS {
                 let names = names(line, separator);
                 let found = match wanted.len() {
-                    // Where every column is sent, the header is the first line that has any.
+                    // If no column is required, the header is the first line with any name.
                     0 => names.iter().filter(|name| !name.is_empty()).count(),
                     _ => wanted.iter().filter(|(_, name)| position(&names, name).is_some()).count(),
                 };
@@ -164,7 +164,7 @@ impl Layout {
     }
 }
 
-/// The columns that a line names.
+/// Splits a header line into column names.
 fn names(line: &[u8], separator: u8) -> Vec<String> {
     let mut reader =
         csv::ReaderBuilder::new().delimiter(separator).has_headers(false).flexible(true).from_reader(line);
@@ -175,14 +175,14 @@ fn names(line: &[u8], separator: u8) -> Vec<String> {
     }
 }
 
-/// Where a column is, by its name or, if none has just that, by its name in another case.
+/// The index of a column. Prefers an exact match of the name to a case-insensitive one.
 fn position(names: &[String], wanted: &str) -> Option<usize> {
     let wanted = wanted.trim();
     let exact = names.iter().position(|name| name == wanted);
     exact.or_else(|| names.iter().position(|name| name.to_lowercase() == wanted.to_lowercase()))
 }
 
-/// A table without the spaces after its separators, so that a quote after one opens a value.
+/// A reader that strips the spaces after separators, so that a following quote opens a quoted value.
 struct Unpadded<'l, R> {
     text: R,
     layout: &'l Layout,
@@ -191,7 +191,7 @@ struct Unpadded<'l, R> {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// Of a value.
+    /// At the start of a value.
     Start,
     Within,
     Quoted,

@@ -1,4 +1,4 @@
-//! Records as JSON: one object a line, or all in one array. Only the fields that are sent are taken out of each.
+//! Reads JSON records, one object per line or all in one array. Extracts only the fields that are needed.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -8,7 +8,7 @@ use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess,
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::row::{Fields, Row, Seen};
+use super::row::{DetectedFormat, Fields, Row};
 use crate::profile::error::did_you_mean;
 
 /// Gives every record to `each`.
@@ -16,7 +16,7 @@ pub(super) fn read(
     mut text: Box<dyn BufRead>,
     fields: &Fields<'_>,
     each: &mut dyn FnMut(Row<'_>) -> Result<(), String>,
-) -> Result<Seen, String> {
+) -> Result<DetectedFormat, String> {
     let mut line = 1;
     let first = loop {
         let block = text.fill_buf().map_err(|e| e.to_string())?;
@@ -31,7 +31,7 @@ pub(super) fn read(
             break first;
         }
     };
-    let mut records = Records { fields, each, seen: None };
+    let mut records = Records { fields, each, detected: None };
     if first == b'[' {
         let mut array = serde_json::Deserializer::from_reader(text);
         let mut failed = None;
@@ -55,14 +55,14 @@ pub(super) fn read(
             bytes.clear();
         }
     }
-    records.seen.ok_or_else(|| "it has no records".to_owned())
+    records.detected.ok_or_else(|| "it has no records".to_owned())
 }
 
-/// What becomes of the records.
+/// Converts JSON records to rows and passes them to `each`.
 struct Records<'a> {
     fields: &'a Fields<'a>,
     each: &'a mut dyn FnMut(Row<'_>) -> Result<(), String>,
-    seen: Option<Seen>,
+    detected: Option<DetectedFormat>,
 }
 
 impl Records<'_> {
@@ -72,16 +72,17 @@ impl Records<'_> {
         }
         let mut record = serde_json::Deserializer::from_str(text);
         let Found { time, key, payload } =
-            Picked(self.fields).deserialize(&mut record).map_err(|e| e.to_string())?;
+            FieldExtractor(self.fields).deserialize(&mut record).map_err(|e| e.to_string())?;
         let missing = |name: &str| {
             let names = serde_json::from_str::<serde_json::Map<String, Value>>(text).unwrap_or_default();
             format!("the field `{name}` is missing{}", did_you_mean(name, names.keys().map(String::as_str)))
         };
-        let seen =
-            self.seen.get_or_insert_with(|| Seen { format: format.to_owned(), has_times: time.is_some() });
+        let detected = self
+            .detected
+            .get_or_insert_with(|| DetectedFormat { format: format.to_owned(), has_times: time.is_some() });
         let time = match (self.fields.time, time) {
-            (Some(name), None) if self.fields.needs_time || seen.has_times => return Err(missing(name)),
-            (_, time) => time.filter(|_| seen.has_times),
+            (Some(name), None) if self.fields.needs_time || detected.has_times => return Err(missing(name)),
+            (_, time) => time.filter(|_| detected.has_times),
         };
         if let (Some(name), None) = (self.fields.key, key) {
             return Err(format!("{}; for other keys or none, set `keys` in [workload]", missing(name)));
@@ -101,7 +102,7 @@ impl Records<'_> {
     }
 }
 
-/// A text without its quotes, and any other value as compact JSON; nothing of `null`.
+/// A string's content, or any other value as compact JSON. `None` for `null`.
 fn text_of(value: &RawValue) -> Option<Cow<'_, str>> {
     let raw = value.get();
     match raw.as_bytes() {
@@ -116,10 +117,10 @@ fn text_of(value: &RawValue) -> Option<Cow<'_, str>> {
     }
 }
 
-/// The elements of an array, one after the other.
+/// Streams the elements of an array.
 struct Elements<'a, 'r> {
     records: &'a mut Records<'r>,
-    /// Why a record cannot be used, which is no fault of the array.
+    /// The error of a bad record, kept apart from the array's syntax errors.
     failed: &'a mut Option<String>,
 }
 
@@ -143,7 +144,7 @@ impl<'de> Visitor<'de> for Elements<'_, '_> {
     }
 }
 
-/// The fields of one record that are sent.
+/// The fields extracted from one record.
 #[derive(Default)]
 struct Found<'de> {
     time: Option<&'de RawValue>,
@@ -151,9 +152,9 @@ struct Found<'de> {
     payload: Option<&'de RawValue>,
 }
 
-struct Picked<'a>(&'a Fields<'a>);
+struct FieldExtractor<'a>(&'a Fields<'a>);
 
-impl<'de> DeserializeSeed<'de> for Picked<'_> {
+impl<'de> DeserializeSeed<'de> for FieldExtractor<'_> {
     type Value = Found<'de>;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Found<'de>, D::Error> {
@@ -161,7 +162,7 @@ impl<'de> DeserializeSeed<'de> for Picked<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Picked<'_> {
+impl<'de> Visitor<'de> for FieldExtractor<'_> {
     type Value = Found<'de>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -190,7 +191,7 @@ impl<'de> Visitor<'de> for Picked<'_> {
     }
 }
 
-/// Which of time, key and payload a field is; one field may be several.
+/// Matches a field name against the time, key and payload fields. One field may serve as several.
 struct Name<'a>(&'a Fields<'a>);
 
 impl<'de> DeserializeSeed<'de> for Name<'_> {

@@ -1,6 +1,6 @@
 //! Numbers as programs and spreadsheets write them: `1700000000.5`, `1.700.000.000,5`, `1'700`.
 
-/// A number in decimal digits, exact.
+/// An exact decimal number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Decimal {
     digits: i128,
@@ -8,23 +8,24 @@ pub(super) struct Decimal {
     decimals: u32,
 }
 
-/// More digits than any time has.
+/// More digits than any timestamp has.
 const DIGITS_MAX: usize = 30;
 
 impl Decimal {
-    /// Without what comes after the point.
+    /// The integer part.
     pub(super) fn whole(self) -> i128 {
         self.digits / 10_i128.pow(self.decimals)
     }
 
-    /// So many units, rounded down; nothing if that is out of range.
+    /// The number multiplied by `unit` and rounded down. `None` on overflow.
     pub(super) fn times(self, unit: i64) -> Option<i64> {
         let scaled = self.digits.checked_mul(i128::from(unit))?;
         i64::try_from(scaled.div_euclid(10_i128.pow(self.decimals))).ok()
     }
 }
 
-/// Reads a number; nothing if the text is none. `unclear` are the marks that may part thousands as well as decimals.
+/// Parses a number. `None` if the text is not one. `unclear` lists the characters that could be either a thousands
+/// separator or a decimal mark.
 pub(super) fn decimal(text: &str, unclear: &str) -> Result<Option<Decimal>, String> {
     let (sign, unsigned) = match text.strip_prefix('-') {
         Some(rest) => (-1, rest),
@@ -45,7 +46,7 @@ pub(super) fn decimal(text: &str, unclear: &str) -> Result<Option<Decimal>, Stri
     if !unsigned.chars().all(|c| c.is_ascii_digit() || c == ',' || c == '.' || is_group(c)) {
         return Ok(None);
     }
-    // The last comma or point parts the decimals, unless there are more of its kind.
+    // The last comma or point is the decimal mark, unless that character occurs more than once.
     let point = unsigned.rfind([',', '.']).filter(|&at| {
         let kind = &unsigned[at..=at];
         unsigned.matches(kind).count() == 1
@@ -74,7 +75,7 @@ pub(super) fn decimal(text: &str, unclear: &str) -> Result<Option<Decimal>, Stri
     Ok(digits.parse::<i128>().ok().map(|digits| Decimal { digits: sign * digits, decimals }))
 }
 
-/// `1.7e9`: digits and how many of them are decimals.
+/// Parses scientific notation like `1.7e9` into its digits and the number of decimals.
 fn scientific(text: &str, mantissa: &str, exponent: &str) -> Result<Option<(i128, u32)>, String> {
     let mantissa = mantissa.replace(',', ".");
     let (whole, decimals) = mantissa.split_once('.').unwrap_or((&mantissa, ""));

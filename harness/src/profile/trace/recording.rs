@@ -1,4 +1,4 @@
-//! A trace in memory, at 24 bytes a record beside its content.
+//! A trace in memory, at 24 bytes per record plus its content.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -10,23 +10,23 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use jiff::Timestamp;
 
-use super::row::{Fields, Row, Seen};
-use super::time::{Order, Times, Unread, order_of};
+use super::row::{DetectedFormat, Fields, Row};
+use super::time::{DateOrder, TimeError, Times, order_of};
 use super::{Trace, TraceFormat, TraceRecord, TraceSource, csv_rows, json_rows};
 use crate::envelope;
 use crate::profile::{ProfileError, text};
 use crate::units::Size;
 
-/// Larger files are refused: all shards of a subject read the trace, each for itself.
+/// The size limit of a trace file, because every shard loads its own copy.
 const MAX_BYTES: u64 = 512 << 20;
-/// How long a trace is read before that is told, and then how often.
-const FIRST_WORD: Duration = Duration::from_millis(500);
-const NEXT_WORD: Duration = Duration::from_secs(5);
-/// Records between two looks at the clock.
-const LOOK_EVERY: usize = 1 << 8;
+/// The delay before the first progress message, and the interval between later ones.
+const FIRST_PROGRESS: Duration = Duration::from_millis(500);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+/// How many records are read between two clock checks.
+const CLOCK_CHECK_RECORDS: usize = 1 << 8;
 
-/// A file that begins so is a recording, written down by [`Recording::write`].
-const MARK: &[u8; 16] = b"queuebench trace";
+/// The first bytes of a binary recording from [`Recording::write`].
+const MAGIC: &[u8; 16] = b"queuebench trace";
 
 /// A trace in order of time.
 #[derive(Default)]
@@ -36,15 +36,15 @@ pub(crate) struct Recording {
     records: Vec<Record>,
     /// All bodies one after the other.
     content: Vec<u8>,
-    /// How it was read, in words.
+    /// A description of the detected format.
     how: String,
-    /// When the first and the last record were, if they say.
+    /// The timestamps of the first and last record, if records have any.
     span: Option<(i64, i64)>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Record {
-    /// Since the first one; until all are read, since 1970.
+    /// Time since the first record. While the trace is being read, time since 1970.
     at_ns: i64,
     /// Where its body starts, and how long it is.
     start: u64,
@@ -53,7 +53,7 @@ struct Record {
 }
 
 impl Recording {
-    /// Reads a trace. Without `needs_times`, its records may have none. What takes long is told to `say`.
+    /// Reads a trace. Records need timestamps only if `needs_times`. Reports progress and warnings to `say`.
     pub(crate) fn read(
         source: &TraceSource,
         needs_times: bool,
@@ -61,7 +61,7 @@ impl Recording {
     ) -> Result<Self, ProfileError> {
         let origin = source.path.display().to_string();
         let unreadable = |message: String| ProfileError::unreadable(&origin, &message);
-        if let Some(recording) = Self::written(&source.path).map_err(|e| unreadable(e.to_string()))? {
+        if let Some(recording) = Self::read_binary(&source.path).map_err(|e| unreadable(e.to_string()))? {
             return Ok(recording);
         }
         let size = fs::metadata(&source.path).map_err(|e| unreadable(e.to_string()))?.len();
@@ -70,23 +70,23 @@ impl Recording {
             return Err(unreadable(format!("it has {size} MiB, and a trace may have {most}")));
         }
         let mut read = |order| {
-            let mut reading = Reading {
+            let mut builder = RecordingBuilder {
                 recording: Self::default(),
                 index: HashMap::new(),
                 times: Times::new(&source.time_format, order),
                 unclear: None,
                 size,
-                next_word: Instant::now() + FIRST_WORD,
+                next_progress: Instant::now() + FIRST_PROGRESS,
                 say: &mut *say,
                 origin: &origin,
             };
-            let seen = rows(source, needs_times, &mut |row| reading.take(&row));
-            let unclear = reading.unclear.take();
-            seen.and_then(|seen| reading.finish(&seen)).map_err(|reason| (reason, unclear))
+            let detected = rows(source, needs_times, &mut |row| builder.take(&row));
+            let unclear = builder.unclear.take();
+            detected.and_then(|detected| builder.finish(&detected)).map_err(|reason| (reason, unclear))
         };
         match read(None) {
             Ok(recording) => Ok(recording),
-            // Another record may tell which of day and month is which.
+            // Another record may show whether the day or the month comes first.
             Err((reason, Some(date))) => match order(source, needs_times) {
                 Some(order) => read(Some(order)).map_err(|(reason, _)| unreadable(reason)),
                 None => Err(unreadable(format!(
@@ -98,10 +98,10 @@ impl Recording {
         }
     }
 
-    /// Writes it down for other processes of this machine.
+    /// Writes the recording in binary form for other processes on this machine.
     pub(crate) fn write(&self, path: &Path) -> io::Result<()> {
         let mut file = BufWriter::new(File::create(path)?);
-        file.write_all(MARK)?;
+        file.write_all(MAGIC)?;
         let of_keys: usize = self.keys.iter().map(|key| key.len() + 4).sum();
         for length in [of_keys, self.records.len(), self.content.len()] {
             file.write_all(&(length as u64).to_le_bytes())?;
@@ -121,17 +121,18 @@ impl Recording {
         file.flush()
     }
 
-    /// What [`write`](Self::write) left in a file; nothing if it holds something else.
-    fn written(path: &Path) -> io::Result<Option<Self>> {
+    /// Reads a file that [`write`](Self::write) wrote. `None` if the file has another format.
+    fn read_binary(path: &Path) -> io::Result<Option<Self>> {
         let mut file = BufReader::new(File::open(path)?);
         let mut mark = Vec::new();
-        file.by_ref().take(MARK.len() as u64).read_to_end(&mut mark)?;
-        if mark != MARK {
+        file.by_ref().take(MAGIC.len() as u64).read_to_end(&mut mark)?;
+        if mark != MAGIC {
             return Ok(None);
         }
-        let lengths = [int(&mut file)?, int(&mut file)?, int(&mut file)?].map(u64::from_le_bytes);
+        let lengths =
+            [read_array(&mut file)?, read_array(&mut file)?, read_array(&mut file)?].map(u64::from_le_bytes);
         let [of_keys, of_records, of_content] = lengths;
-        // A file that was cut short does not ask for more memory than it has.
+        // Do not preallocate from the header's lengths: the file may be truncated.
         let mut keys = Vec::new();
         file.by_ref().take(of_keys).read_to_end(&mut keys)?;
         let mut keys = Bytes::from(keys);
@@ -146,10 +147,10 @@ impl Recording {
         }
         for _ in 0..of_records {
             recording.records.push(Record {
-                at_ns: i64::from_le_bytes(int(&mut file)?),
-                start: u64::from_le_bytes(int(&mut file)?),
-                length: u32::from_le_bytes(int(&mut file)?),
-                key: u32::from_le_bytes(int(&mut file)?),
+                at_ns: i64::from_le_bytes(read_array(&mut file)?),
+                start: u64::from_le_bytes(read_array(&mut file)?),
+                length: u32::from_le_bytes(read_array(&mut file)?),
+                key: u32::from_le_bytes(read_array(&mut file)?),
             });
         }
         file.read_to_end(&mut recording.content)?;
@@ -163,7 +164,7 @@ impl Recording {
         self.records.len()
     }
 
-    /// The record of message `n`: after the last one comes the first again.
+    /// The record index of message `n`, wrapping around at the end.
     pub(crate) fn place_of(&self, n: u64) -> usize {
         usize::try_from(n % self.len() as u64).expect("an index into memory")
     }
@@ -180,8 +181,8 @@ impl Recording {
         due_ns
     }
 
-    /// After how many nanoseconds it begins again: one mean gap after the last record, and never at the same
-    /// instant.
+    /// The length of one loop in nanoseconds. The next pass starts one mean gap after the last record, and never at the
+    /// same instant.
     pub(crate) fn period_ns(&self, speed: f64) -> u64 {
         let last = self.len().checked_sub(1).map_or(0, |last| self.due_ns(last, speed));
         last.saturating_add((last / self.len().max(1) as u64).max(1_000))
@@ -212,7 +213,7 @@ impl Recording {
         self.records.iter().map(|record| record.length as usize).max().unwrap_or(0)
     }
 
-    /// How it was read and what it has, in two sentences.
+    /// Describes the detected format and the content in two sentences.
     pub(crate) fn summary(&self) -> String {
         let when = match self.span {
             Some((first, last)) => {
@@ -244,8 +245,8 @@ impl Recording {
     }
 }
 
-/// The next bytes of a file.
-fn int<const N: usize>(file: &mut impl Read) -> io::Result<[u8; N]> {
+/// Reads the next `N` bytes.
+fn read_array<const N: usize>(file: &mut impl Read) -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
     file.read_exact(&mut bytes)?;
     Ok(bytes)
@@ -281,7 +282,7 @@ fn rows(
     source: &TraceSource,
     needs_times: bool,
     each: &mut dyn FnMut(Row<'_>) -> Result<(), String>,
-) -> Result<Seen, String> {
+) -> Result<DetectedFormat, String> {
     let fields = Fields {
         time: Some(&source.timestamp),
         needs_time: needs_times,
@@ -295,10 +296,10 @@ fn rows(
     }
 }
 
-/// Which of day and month comes first, by the first record that tells.
-fn order(source: &TraceSource, needs_times: bool) -> Option<Order> {
+/// Whether the day or the month comes first, according to the first unambiguous date.
+fn order(source: &TraceSource, needs_times: bool) -> Option<DateOrder> {
     let mut found = None;
-    // An error ends the search; whatever else is wrong is told when the trace is read again.
+    // An error ends the search. The second read of the trace reports any real error.
     let _ = rows(source, needs_times, &mut |row| {
         found = row.time.as_deref().and_then(order_of);
         if found.is_some() { Err(String::new()) } else { Ok(()) }
@@ -306,28 +307,28 @@ fn order(source: &TraceSource, needs_times: bool) -> Option<Order> {
     found
 }
 
-/// A recording that is being made.
-struct Reading<'a> {
+/// Builds a recording row by row.
+struct RecordingBuilder<'a> {
     recording: Recording,
     index: HashMap<String, u32>,
     times: Times<'a>,
-    /// A date whose day and month may change places.
+    /// A date whose order of day and month is ambiguous.
     unclear: Option<String>,
-    /// Of the file.
+    /// The file's size in bytes.
     size: u64,
-    next_word: Instant,
+    next_progress: Instant,
     say: &'a mut dyn FnMut(&str),
     origin: &'a str,
 }
 
-impl Reading<'_> {
+impl RecordingBuilder<'_> {
     fn take(&mut self, row: &Row<'_>) -> Result<(), String> {
         let at_ns = match &row.time {
             None => 0,
             Some(text) => match self.times.read(text, row.has_decimal_commas) {
                 Ok(at_ns) => at_ns,
-                Err(Unread::Wrong(reason)) => return Err(reason),
-                Err(Unread::DayOrMonth) => {
+                Err(TimeError::Invalid(reason)) => return Err(reason),
+                Err(TimeError::DayOrMonth) => {
                     self.unclear = Some(text.to_string());
                     return Err(String::new());
                 }
@@ -345,15 +346,15 @@ impl Reading<'_> {
         };
         self.recording.push(at_ns, key, row.body.as_bytes());
         let count = self.recording.len();
-        if count.is_multiple_of(LOOK_EVERY) && Instant::now() >= self.next_word {
-            self.next_word = Instant::now() + NEXT_WORD;
+        if count.is_multiple_of(CLOCK_CHECK_RECORDS) && Instant::now() >= self.next_progress {
+            self.next_progress = Instant::now() + PROGRESS_INTERVAL;
             let size = self.size.div_ceil(1 << 20);
             (self.say)(&format!("reading {} ({size} MiB): {count} records so far", self.origin));
         }
         Ok(())
     }
 
-    fn finish(self, seen: &Seen) -> Result<Recording, String> {
+    fn finish(self, detected: &DetectedFormat) -> Result<Recording, String> {
         let Self { mut recording, times, say, origin, .. } = self;
         let records = &mut recording.records;
         records.sort_by_key(|record| record.at_ns);
@@ -370,11 +371,11 @@ impl Reading<'_> {
         for record in records.iter_mut() {
             record.at_ns = record.at_ns.saturating_sub(first);
         }
-        recording.how = match seen.has_times {
-            true => format!("{}; its times are {}", seen.format, times.form()),
-            false => seen.format.clone(),
+        recording.how = match detected.has_times {
+            true => format!("{}; its times are {}", detected.format, times.form()),
+            false => detected.format.clone(),
         };
-        recording.span = seen.has_times.then_some((first, last));
+        recording.span = detected.has_times.then_some((first, last));
         Ok(recording)
     }
 }

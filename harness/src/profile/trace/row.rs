@@ -1,4 +1,4 @@
-//! What every format gives of a record.
+//! Types shared by the readers of all trace formats.
 
 use std::borrow::Cow;
 
@@ -13,7 +13,7 @@ pub(super) struct Fields<'a> {
 }
 
 impl Fields<'_> {
-    /// Those that must be there, each after the key of `[workload.trace]` that names it.
+    /// The required fields, as pairs of `[workload.trace]` key and field name.
     pub(super) fn wanted(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let time = self.time.filter(|_| self.needs_time);
         [("timestamp", time), ("key", self.key), ("payload", self.payload)]
@@ -22,10 +22,10 @@ impl Fields<'_> {
     }
 }
 
-/// How a trace is written.
+/// The detected format of a trace.
 #[derive(Debug)]
-pub(super) struct Seen {
-    /// In words.
+pub(super) struct DetectedFormat {
+    /// A description for the summary.
     pub(super) format: String,
     /// Whether its records have a time.
     pub(super) has_times: bool,
@@ -34,7 +34,7 @@ pub(super) struct Seen {
 /// One record.
 pub(super) struct Row<'a> {
     pub(super) time: Option<Cow<'a, str>>,
-    /// Whether commas part the decimals of numbers here, so that points may part thousands.
+    /// Whether the decimal mark may be a comma, so that a point may separate thousands.
     pub(super) has_decimal_commas: bool,
     /// Empty for none.
     pub(super) key: Cow<'a, str>,

@@ -1,4 +1,4 @@
-//! Traces as programs write them, and as people, Windows and spreadsheets save them.
+//! Tests of trace files as programs, people and spreadsheets write them.
 
 use super::*;
 
@@ -63,7 +63,7 @@ fn a_bad_record_is_named_by_its_line() {
 /// Milliseconds since the first record, key and body of each.
 type Records = Vec<(u64, String, String)>;
 
-/// What is read of a trace with the usual names of fields, and how that is summed up.
+/// Reads a trace with the default field names, and returns its records and summary.
 fn saved(name: &str, content: &[u8], needs_times: bool) -> Result<(Records, String), String> {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join(name);
@@ -225,7 +225,7 @@ fn a_profile_reads_its_trace_once_and_shares_it_in_a_form_that_needs_no_parsing(
     let shared = profile.read_trace(&mut |_| ()).unwrap().unwrap();
     assert_eq!(shared.to_trace(), read.to_trace());
     assert_eq!(shared.len(), 2);
-    // What a full disk leaves is no trace.
+    // A truncated copy, as a full disk leaves it, is rejected.
     let copy = profile.workload.trace.as_ref().unwrap();
     let content = std::fs::read(&copy.path).unwrap();
     std::fs::write(&copy.path, &content[..content.len() - 3]).unwrap();

@@ -1,4 +1,4 @@
-//! When a record was: numbers since 1970 in four units, and dates as programs and people write them.
+//! Parses timestamps: Unix times in four units, and dates in common machine and human formats.
 
 use jiff::Timestamp;
 use jiff::civil::{Date, DateTime, Time};
@@ -8,58 +8,58 @@ use super::number::{Decimal, decimal};
 
 /// Whether the fifth of January is written 5/1 or 1/5.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Order {
+pub(super) enum DateOrder {
     DayFirst,
     MonthFirst,
 }
 
-/// Why a text is no time.
+/// Why a timestamp cannot be parsed.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Unread {
-    /// With the reason.
-    Wrong(String),
-    /// Day and month may change places; another record may tell.
+pub(super) enum TimeError {
+    /// The text is invalid, for this reason.
+    Invalid(String),
+    /// The order of day and month is ambiguous; another record may resolve it.
     DayOrMonth,
 }
 
 /// Reads the times of one trace.
 pub(super) struct Times<'a> {
     format: &'a str,
-    order: Option<Order>,
-    /// How the first one was written.
+    order: Option<DateOrder>,
+    /// The detected format of the first timestamp.
     form: Option<&'static str>,
 }
 
-/// Numbers below it are seconds until the year 5138, and milliseconds reached it in 1973; a thousand times as much
-/// parts milliseconds from microseconds, and so on.
+/// Smaller numbers are read as seconds. Seconds reach this value in the year 5138, and milliseconds reached it in 1973.
+/// Each further factor of a thousand selects the next finer unit.
 const LEAST_MS: i128 = 100_000_000_000;
 
 /// The years 1970 to 2099 as a spreadsheet numbers their days.
 const SPREADSHEET_DAYS: std::ops::Range<i64> = 25_569..73_051;
 const SECONDS: &str = "numbers of seconds";
 
-/// Access logs have this.
+/// The timestamp pattern of access logs.
 const ACCESS_LOG: &str = "%d/%b/%Y:%H:%M:%S %z";
 
 impl<'a> Times<'a> {
-    pub(super) fn new(format: &'a str, order: Option<Order>) -> Self {
+    pub(super) fn new(format: &'a str, order: Option<DateOrder>) -> Self {
         Self { format, order, form: None }
     }
 
-    /// How the first time was written, in words.
+    /// Describes the format of the first timestamp.
     pub(super) fn form(&self) -> &str {
         self.form.unwrap_or(self.format)
     }
 
-    /// Whether the times from `first` to `last` were guessed to be seconds and may as well be a spreadsheet's dates.
+    /// Whether the times from `first` to `last` were guessed to be seconds but could also be spreadsheet dates.
     pub(super) fn may_be_days(&self, first: i64, last: i64) -> bool {
         self.form == Some(SECONDS)
             && [first, last].iter().all(|ns| SPREADSHEET_DAYS.contains(&(ns / 1_000_000_000)))
     }
 
-    /// Nanoseconds since 1970; a time without an offset is one of UTC. Where commas part the decimals, points may part
-    /// thousands.
-    pub(super) fn read(&mut self, text: &str, has_decimal_commas: bool) -> Result<i64, Unread> {
+    /// Parses a timestamp into nanoseconds since 1970. A time without an offset is in UTC. With `has_decimal_commas`, a
+    /// point may separate thousands.
+    pub(super) fn read(&mut self, text: &str, has_decimal_commas: bool) -> Result<i64, TimeError> {
         let text = text.trim();
         let unit = match self.format {
             "unix-s" => 1_000_000_000,
@@ -71,31 +71,31 @@ impl<'a> Times<'a> {
             "rfc3339" => {
                 let at = text.parse::<Timestamp>();
                 return nanoseconds(
-                    at.map_err(|e| Unread::Wrong(format!("`{text}` is not an RFC 3339 time: {e}")))?,
+                    at.map_err(|e| TimeError::Invalid(format!("`{text}` is not an RFC 3339 time: {e}")))?,
                 );
             }
             pattern => {
                 return of_pattern(pattern, text)
-                    .map_err(|e| Unread::Wrong(format!("`{text}` is not of the form `{pattern}`: {e}")))
+                    .map_err(|e| TimeError::Invalid(format!("`{text}` is not of the form `{pattern}`: {e}")))
                     .and_then(nanoseconds);
             }
         };
         // With an explicit unit, the number is taken as written.
         match decimal(text, "").ok().flatten() {
             Some(number) => number.times(unit).ok_or_else(|| out_of_range(text)),
-            None => Err(Unread::Wrong(format!("`{text}` is not a number of {}", self.format))),
+            None => Err(TimeError::Invalid(format!("`{text}` is not a number of {}", self.format))),
         }
     }
 
-    /// `unclear` are the marks in a number that may part thousands as well as decimals.
-    fn guess(&mut self, text: &str, unclear: &str) -> Result<i64, Unread> {
+    /// Detects the format. `unclear` lists the characters that could be either a thousands separator or a decimal mark.
+    fn guess(&mut self, text: &str, unclear: &str) -> Result<i64, TimeError> {
         if text.len() == 14
             && let Ok(at) = of_pattern("%Y%m%d%H%M%S", text)
         {
             self.form.get_or_insert("dates in digits, taken as UTC");
             return nanoseconds(at);
         }
-        if let Some(number) = decimal(text, unclear).map_err(Unread::Wrong)? {
+        if let Some(number) = decimal(text, unclear).map_err(TimeError::Invalid)? {
             let (form, unit) = unit_of(number);
             self.form.get_or_insert(form);
             return number.times(unit).ok_or_else(|| out_of_range(text));
@@ -109,7 +109,7 @@ impl<'a> Times<'a> {
         } else if let Ok(at) = of_pattern(ACCESS_LOG, text) {
             ("dates of an access log", at)
         } else {
-            return Err(Unread::Wrong(format!(
+            return Err(TimeError::Invalid(format!(
                 "`{text}` is neither a date nor a number since 1970; a pattern as `time_format` says how to read it"
             )));
         };
@@ -118,15 +118,15 @@ impl<'a> Times<'a> {
     }
 
     /// `1.5.2024 10:00`, `5/1/2024 10:00:30 AM`, `2024/05/01`.
-    fn typed(&self, text: &str) -> Result<Option<DateTime>, Unread> {
+    fn typed(&self, text: &str) -> Result<Option<DateTime>, TimeError> {
         let Some(parts) = Parts::of(text) else { return Ok(None) };
         let [a, b, c] = parts.date;
         let (year, month, day) = match (parts.mark, self.order) {
             _ if parts.has_year_first => (a, b, c),
-            ('.', _) | (_, Some(Order::DayFirst)) => (c, b, a),
-            (_, Some(Order::MonthFirst)) => (c, a, b),
+            ('.', _) | (_, Some(DateOrder::DayFirst)) => (c, b, a),
+            (_, Some(DateOrder::MonthFirst)) => (c, a, b),
             _ if a == b => (c, a, b),
-            _ => return Err(Unread::DayOrMonth),
+            _ => return Err(TimeError::DayOrMonth),
         };
         let date = i16::try_from(year)
             .ok()
@@ -137,14 +137,14 @@ impl<'a> Times<'a> {
     }
 }
 
-/// Which of day and month comes first, if this date tells.
-pub(super) fn order_of(text: &str) -> Option<Order> {
+/// Whether the day or the month comes first, if this date is unambiguous.
+pub(super) fn order_of(text: &str) -> Option<DateOrder> {
     let parts = Parts::of(text.trim())?;
     let [first, second, _] = parts.date;
     if parts.has_year_first || parts.mark == '.' || (first > 12) == (second > 12) {
         return None;
     }
-    Some(if first > 12 { Order::DayFirst } else { Order::MonthFirst })
+    Some(if first > 12 { DateOrder::DayFirst } else { DateOrder::MonthFirst })
 }
 
 /// A date in numbers and its time of day.
@@ -197,10 +197,10 @@ fn time_of_day(text: &str) -> Option<Time> {
 }
 
 /// Spreadsheets count days since 1899-12-30 and keep times to the millisecond.
-fn of_spreadsheet(text: &str) -> Result<i64, Unread> {
+fn of_spreadsheet(text: &str) -> Result<i64, TimeError> {
     const US_PER_DAY: i64 = 86_400_000_000;
     let days = decimal(text, "").ok().flatten();
-    let days = days.ok_or_else(|| Unread::Wrong(format!("`{text}` is not a number of days")))?;
+    let days = days.ok_or_else(|| TimeError::Invalid(format!("`{text}` is not a number of days")))?;
     let since_1970_us =
         days.times(US_PER_DAY).and_then(|us| us.checked_sub(SPREADSHEET_DAYS.start * US_PER_DAY));
     since_1970_us
@@ -225,16 +225,16 @@ fn of_pattern(pattern: &str, text: &str) -> Result<Timestamp, jiff::Error> {
     jiff::tz::Offset::UTC.to_timestamp(parsed.to_datetime()?)
 }
 
-fn of_utc(date: DateTime) -> Result<Timestamp, Unread> {
+fn of_utc(date: DateTime) -> Result<Timestamp, TimeError> {
     jiff::tz::Offset::UTC.to_timestamp(date).map_err(|_| out_of_range(&date.to_string()))
 }
 
-fn nanoseconds(at: Timestamp) -> Result<i64, Unread> {
+fn nanoseconds(at: Timestamp) -> Result<i64, TimeError> {
     i64::try_from(at.as_nanosecond()).map_err(|_| out_of_range(&at.to_string()))
 }
 
-fn out_of_range(text: &str) -> Unread {
-    Unread::Wrong(format!("`{text}` is out of range: times are of the years 1678 to 2262"))
+fn out_of_range(text: &str) -> TimeError {
+    TimeError::Invalid(format!("`{text}` is out of range: times are of the years 1678 to 2262"))
 }
 
 #[cfg(test)]
@@ -243,7 +243,7 @@ mod tests {
 
     const START: i64 = 1_714_557_600;
 
-    fn read(format: &str, text: &str) -> Result<i64, Unread> {
+    fn read(format: &str, text: &str) -> Result<i64, TimeError> {
         Times::new(format, None).read(text, true)
     }
 
@@ -296,13 +296,13 @@ mod tests {
 
     #[test]
     fn day_and_month_change_places_only_where_nothing_tells() {
-        assert_eq!(read("auto", "05/01/2024 10:00"), Err(Unread::DayOrMonth));
-        assert_eq!(order_of("13/01/2024 10:00"), Some(Order::DayFirst));
-        assert_eq!(order_of("1/13/2024 10:00 PM"), Some(Order::MonthFirst));
+        assert_eq!(read("auto", "05/01/2024 10:00"), Err(TimeError::DayOrMonth));
+        assert_eq!(order_of("13/01/2024 10:00"), Some(DateOrder::DayFirst));
+        assert_eq!(order_of("1/13/2024 10:00 PM"), Some(DateOrder::MonthFirst));
         assert_eq!(order_of("01.13.2024"), None);
-        let american = Times::new("auto", Some(Order::MonthFirst)).read("5/1/2024 10:00:00 AM", false);
+        let american = Times::new("auto", Some(DateOrder::MonthFirst)).read("5/1/2024 10:00:00 AM", false);
         assert_eq!(american, Ok(START * 1_000_000_000));
-        let night = Times::new("auto", Some(Order::DayFirst)).read("1/5/2024 12:00 am", false);
+        let night = Times::new("auto", Some(DateOrder::DayFirst)).read("1/5/2024 12:00 am", false);
         assert_eq!(night, Ok((START - 36_000) * 1_000_000_000));
     }
 
@@ -317,7 +317,7 @@ mod tests {
             ("%Y", "x", "`x` is not of the form `%Y`"),
             ("auto", "99999999999999999999", "is out of range"),
         ] {
-            let Err(Unread::Wrong(reason)) = read(format, text) else { panic!("{text}") };
+            let Err(TimeError::Invalid(reason)) = read(format, text) else { panic!("{text}") };
             assert!(reason.contains(wants), "{reason}");
         }
     }
