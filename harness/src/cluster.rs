@@ -1,10 +1,8 @@
-//! A coordination cluster as a subject: keys are looked up and small data is written over its HTTP API while
-//! nodes die.
+//! A coordination cluster as a subject: clients look up keys and write small values over its HTTP API while nodes fail.
 //!
-//! Each lane is a client with a node of its own; it goes on to the next node when that one does not answer, as
-//! clients of such a cluster do. Every lookup must name the partition that the key's hash names; every
-//! value that was acknowledged is asked of every node after the load. What the nodes make of a death is
-//! observed from outside, by the runner ([`view`]).
+//! Each lane is a client with a preferred node. It fails over to the next node when that one does not respond, as real
+//! clients do. Every lookup must return the partition that the key hashes to. After the load, every acknowledged value
+//! is read back from every node. The runner observes from outside how the nodes react to a failure ([`view`]).
 
 use serde::{Deserialize, Serialize};
 
@@ -22,7 +20,7 @@ pub use trial::run;
 /// The most nodes that a subject starts.
 const NODES_MAX: u16 = 9;
 
-/// A cluster's settings, and where it is.
+/// A cluster's settings and endpoints.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ClusterConfig {
@@ -32,20 +30,20 @@ pub struct ClusterConfig {
     pub partitions: u32,
     /// Nodes in charge of each partition, the primary included.
     pub replication_factor: u16,
-    /// Between two questions to the same node.
+    /// The interval between two health checks of the same node.
     pub health_interval_ms: u64,
-    /// For one answer.
+    /// The timeout of one health check.
     pub health_timeout_ms: u64,
-    /// Questions in a row that must go unanswered before a node is removed.
+    /// Consecutive failed health checks after which a node is removed.
     pub health_failures: u32,
-    /// How long a client waits for one answer.
+    /// The clients' request timeout.
     pub timeout_ms: u64,
-    /// How long a node may take, after the load, to hold everything that was acknowledged: one that was killed
-    /// has to catch up first.
+    /// How long after the load a node may take to hold every acknowledged value. A node that was killed has to catch up
+    /// first.
     pub catch_up_ms: u64,
     /// `host:port` of every node; filled in when they run.
     pub endpoints: Vec<String>,
-    /// Before every key of custom data; filled in for each trial.
+    /// The prefix of every custom-data key; filled in for each trial.
     pub prefix: String,
 }
 
@@ -67,13 +65,13 @@ impl Default for ClusterConfig {
 }
 
 impl ClusterConfig {
-    /// Settings that are no setting: they differ from trial to trial.
+    /// Fields that differ from trial to trial, and so are not recorded as settings.
     pub const PLACES: [&'static str; 2] = ["endpoints", "prefix"];
 
-    /// Checks what a profile says.
+    /// Checks the settings.
     ///
     /// # Errors
-    /// The first setting that cannot be, and what could.
+    /// Names the first invalid setting and its valid range.
     pub fn validate(&self) -> Result<(), String> {
         let rules = [
             ((1..=NODES_MAX).contains(&self.nodes), "`nodes` must be 1 to 9"),
@@ -100,7 +98,7 @@ impl ClusterConfig {
 /// What a phase does to a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClusterOperation {
-    /// Asks which partition the slot's key belongs to, and who has it.
+    /// Looks up the partition of the slot's key and the nodes that own it.
     Lookup,
     /// Writes a value of custom data under a key of its own.
     PutData,
@@ -109,10 +107,10 @@ pub enum ClusterOperation {
 }
 
 impl ClusterOperation {
-    /// Every one, in the order in which they are listed.
+    /// All operations, in the order in which they are listed.
     pub const ALL: [Self; 3] = [Self::Lookup, Self::PutData, Self::Mixed];
 
-    /// The word for it in a profile.
+    /// The operation's name in a profile.
     pub fn name(self) -> &'static str {
         match self {
             Self::Lookup => "lookup",
@@ -121,7 +119,7 @@ impl ClusterOperation {
         }
     }
 
-    /// What a phase says; a phase that says nothing looks up.
+    /// Parses a phase's `operation`; the default is a lookup.
     ///
     /// # Errors
     /// When there is no such operation.

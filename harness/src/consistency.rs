@@ -1,13 +1,13 @@
 //! Judges a recorded history of a key-value store: are its registers linearizable, do its revisions only go
 //! forward, is every acknowledged write still there?
 //!
-//! Each key is a register of its own (linearizability is local). A read that began after a newer revision was
-//! acknowledged is stale without a search. Otherwise the order that the store's own revisions suggest is tried
-//! (`revision_order`): if it is legal and respects real time it is a proof, wherever it came from. Only where it is not, all
-//! orders in which revisions grow are searched (`search`), within a budget of steps; a search that runs out of it is
-//! *undecided*, never passed. What has no legal order is told by the few operations that show it (`proof`).
-//! Serializable reads may be stale; of them only what must hold is checked: they show values that somebody
-//! wrote. Refused operations did nothing; unknown ones may have happened at any time after their start.
+//! Each key is a separate register (linearizability is local). A read is stale, without any search, if it returns an
+//! older revision than one acknowledged before it began. Otherwise the checker tries the order that the store's
+//! revisions suggest (`revision_order`). If that order is legal and respects real time, it proves the register
+//! linearizable. If not, the checker searches all orders in which revisions grow (`search`), within a budget of steps.
+//! A search that exhausts its budget is *undecided*, never passed. A history without a legal order is reported by a
+//! small counterexample (`proof`). Serializable reads may be stale, so they only have to return values that were
+//! written. Refused operations had no effect; unknown ones may have taken effect at any time after their start.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -27,10 +27,10 @@ use register::{Effect, Op, Values};
 
 /// Steps of a search over one key before it is given up.
 pub const STEPS_MAX: u64 = 20_000_000;
-/// Violations that are told in full.
-const TOLD_MAX: usize = 20;
-/// Operations of a proof that are told.
-const PROOF_TOLD_MAX: usize = 8;
+/// The most findings that are reported.
+const FINDINGS_MAX: usize = 20;
+/// The most operations of a counterexample that are reported.
+const PROOF_SHOWN_MAX: usize = 8;
 
 /// What a history proves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -45,14 +45,14 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    /// The verdict that a record names so.
+    /// Parses the verdict's name in a record.
     pub fn of_word(word: &str) -> Option<Self> {
         [Self::Linearizable, Self::Undecided, Self::Violated]
             .into_iter()
             .find(|verdict| verdict.word() == word)
     }
 
-    /// As in a record.
+    /// The verdict's name in a record.
     pub fn word(self) -> &'static str {
         match self {
             Self::Linearizable => "linearizable",
@@ -62,10 +62,10 @@ impl Verdict {
     }
 }
 
-/// A history judged.
+/// The result of checking a history.
 #[derive(Clone, Debug)]
 pub struct Judgement {
-    /// The worst of all rules.
+    /// The worst verdict of all rules.
     pub verdict: Verdict,
     /// Operations in the history.
     pub operations: usize,
@@ -73,7 +73,7 @@ pub struct Judgement {
     pub keys: usize,
     /// Keys whose order had to be searched for.
     pub searched: usize,
-    /// Acknowledged writes that a later read of the end should have seen and did not.
+    /// Acknowledged writes that the final read should have seen and did not.
     pub lost: u64,
     /// The first broken rules and undecided keys, each in a sentence.
     pub findings: Vec<String>,
@@ -113,7 +113,7 @@ pub fn judge(entries: &[Entry], steps_max: u64) -> Judgement {
                 verdict = Verdict::Violated;
                 let proof = proof::fewest(&ops);
                 let told: Vec<String> =
-                    proof.iter().take(PROOF_TOLD_MAX).map(|&place| who[place].to_string()).collect();
+                    proof.iter().take(PROOF_SHOWN_MAX).map(|&place| who[place].to_string()).collect();
                 let more = match proof.len() - told.len() {
                     0 => String::new(),
                     more => format!("; and {more} more"),
@@ -134,11 +134,11 @@ pub fn judge(entries: &[Entry], steps_max: u64) -> Judgement {
         verdict = Verdict::Violated;
         findings.push(format!("{lost} acknowledged writes are missing at the end"));
     }
-    findings.truncate(TOLD_MAX);
+    findings.truncate(FINDINGS_MAX);
     Judgement { verdict, operations: entries.len(), keys: by_key.len(), searched, lost, findings }
 }
 
-/// A read of any kind that shows what nobody wrote, or what was written only after it.
+/// Finds a read, of any kind, that returned a value that was never written or was written only later.
 fn unwritten(key: &str, entries: &[&Entry]) -> Option<String> {
     let writes: HashMap<&str, u64> = entries
         .iter()
@@ -160,7 +160,7 @@ fn unwritten(key: &str, entries: &[&Entry]) -> Option<String> {
     })
 }
 
-/// What an entry means for the register; nothing where it proves nothing.
+/// The register operation of an entry; `None` if the entry does not constrain the order.
 fn op(entry: &Entry, values: &mut Values) -> Option<Op> {
     let effect = match (entry.operation, entry.outcome) {
         (_, Outcome::Refused) | (Kind::GetStale, _) | (Kind::Get, Outcome::Unknown | Outcome::Conflict) => {

@@ -17,10 +17,10 @@ use tokio::time::timeout;
 /// How long a connection may take to be made.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 
-/// One request at a time.
+/// The sending half of a connection; it carries one request at a time.
 pub(crate) type Sender = SendRequest<Full<Bytes>>;
 
-/// Connects to `target`; what is sent goes out while the connection is polled.
+/// Connects to `target`. Requests make progress only while the connection is polled.
 async fn connect(target: &str) -> Result<(Sender, Connection<TokioIo<TcpStream>, Full<Bytes>>), String> {
     let failed = |error: &dyn Display| format!("{target}: {error}");
     let stream = timeout(CONNECT_LIMIT, TcpStream::connect(target)).await;
@@ -29,15 +29,15 @@ async fn connect(target: &str) -> Result<(Sender, Connection<TokioIo<TcpStream>,
     http1::handshake(TokioIo::new(stream)).await.map_err(|e| failed(&e))
 }
 
-/// A connection that lives on the local task set of the caller.
+/// Opens a connection, and drives it on the caller's local task set.
 pub(crate) async fn open(target: &str) -> Result<Sender, String> {
     let (sender, connection) = connect(target).await?;
-    // Ends with its sender; what breaks it is told to the request under way.
+    // The task ends when the sender is dropped. The request in flight gets any connection error.
     tokio::task::spawn_local(connection);
     Ok(sender)
 }
 
-/// One question on a connection of its own: the status and the whole answer.
+/// Sends one GET on a new connection; returns the status and the whole body.
 pub(crate) async fn ask(target: &str, path: &str, limit: Duration) -> Result<(StatusCode, Bytes), String> {
     let failed = |error: &dyn Display| format!("{target}: {error}");
     let exchange = async {
@@ -49,7 +49,7 @@ pub(crate) async fn ask(target: &str, path: &str, limit: Duration) -> Result<(St
             let status = response.status();
             Ok::<_, hyper::Error>((status, response.into_body().collect().await?.to_bytes()))
         };
-        // The connection ends with its sender, which is gone when the answer is whole.
+        // The connection ends when the sender is dropped, after the whole response is read.
         let (answer, _) = join(talk, connection).await;
         answer.map_err(|e| failed(&e))
     };

@@ -24,7 +24,7 @@ pub use trial::{HISTORY_FILE, StoreResult, run};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Api {
-    /// Our own, over HTTP/1.1: one connection a client.
+    /// Our own, over HTTP/1.1: one connection per client.
     Kv,
     /// etcd v3 over gRPC: clients share HTTP/2 connections.
     Etcd,
@@ -38,7 +38,7 @@ pub struct StoreConfig {
     pub api: Api,
     /// `host:port` of every member.
     pub endpoints: Vec<String>,
-    /// Before every key of the trial.
+    /// The prefix of every key of the trial.
     pub prefix: String,
     /// The longest that an operation may take before its outcome counts as unknown.
     #[serde(default = "default_timeout_ms")]
@@ -76,11 +76,11 @@ pub enum StoreOperation {
 }
 
 impl StoreOperation {
-    /// Every one, in the order in which they are listed.
+    /// All operations, in the order in which they are listed.
     pub const ALL: [Self; 6] =
         [Self::Put, Self::Get, Self::GetSerializable, Self::Mixed, Self::Cas, Self::Range];
 
-    /// The word for it in a profile.
+    /// The operation's name in a profile.
     pub fn name(self) -> &'static str {
         match self {
             Self::Put => "put",
@@ -92,7 +92,7 @@ impl StoreOperation {
         }
     }
 
-    /// What a phase says; a phase that says nothing puts.
+    /// Parses a phase's `operation`; the default is a put.
     ///
     /// # Errors
     /// When there is no such operation.

@@ -9,26 +9,26 @@ use hyper::StatusCode;
 use tokio::time::{Instant, sleep};
 
 use super::ClusterConfig;
-use super::client::{Ask, Client};
+use super::client::{Call, Client};
 use super::subject::Written;
 
-/// Requests to one node at once.
+/// Concurrent requests to one node.
 const LANES: u32 = 8;
-/// Between two tries.
+/// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// What was found on one node.
+/// The result of reading all values back from one node.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum KeysOnNode {
-    /// Every value.
+    /// The node has every value.
     All,
-    /// It answered, and not with these values.
+    /// The node responded, but the values of these keys are missing or different.
     Missing(Vec<String>),
-    /// It did not answer for all of them, which proves nothing.
-    Unasked(String),
+    /// The node did not respond for every key, so the check is inconclusive.
+    Unreachable(String),
 }
 
-/// Asks every node for every value, in the order of the endpoints.
+/// Reads every value from every node. The results are in the order of the endpoints.
 pub(super) async fn held(config: &ClusterConfig, written: &[Written]) -> Vec<KeysOnNode> {
     join_all(config.endpoints.iter().map(|endpoint| on_node(config, endpoint, written))).await
 }
@@ -39,18 +39,18 @@ async fn on_node(config: &ClusterConfig, endpoint: &str, written: &[Written]) ->
     let deadline = Instant::now() + Duration::from_millis(config.catch_up_ms);
     let mut open: Vec<&Written> = written.iter().collect();
     loop {
-        let found = ask_all(&client, &open).await;
+        let found = read_all(&client, &open).await;
         open = found.iter().filter(|(_, found)| *found != Found::Same).map(|(written, _)| *written).collect();
         if open.is_empty() {
             return KeysOnNode::All;
         }
         if Instant::now() >= deadline {
             let silent = found.iter().find_map(|(_, found)| match found {
-                Found::Silent(reason) => Some(reason.clone()),
+                Found::NoResponse(reason) => Some(reason.clone()),
                 _ => None,
             });
             return match silent {
-                Some(reason) => KeysOnNode::Unasked(reason),
+                Some(reason) => KeysOnNode::Unreachable(reason),
                 None => KeysOnNode::Missing(open.iter().map(|written| written.key.clone()).collect()),
             };
         }
@@ -62,22 +62,22 @@ async fn on_node(config: &ClusterConfig, endpoint: &str, written: &[Written]) ->
 enum Found {
     Same,
     Other,
-    Silent(String),
+    NoResponse(String),
 }
 
-async fn ask_all<'a>(client: &Client, written: &[&'a Written]) -> Vec<(&'a Written, Found)> {
+async fn read_all<'a>(client: &Client, written: &[&'a Written]) -> Vec<(&'a Written, Found)> {
     let free = RefCell::new((0..LANES).collect::<Vec<_>>());
     let asked = futures_util::stream::iter(written.iter().copied()).map(|written| {
         let free = &free;
         async move {
             let lane = free.borrow_mut().pop().unwrap_or(0);
-            let answer = client.ask(lane, Ask::Get(&written.path())).await;
+            let answer = client.ask(lane, Call::Get(&written.path())).await;
             free.borrow_mut().push(lane);
             let found = match answer {
                 Ok((StatusCode::OK, body)) if body == written.value() => Found::Same,
                 Ok((StatusCode::OK | StatusCode::NOT_FOUND, _)) => Found::Other,
-                Ok((status, _)) => Found::Silent(status.to_string()),
-                Err(failure) => Found::Silent(format!("{failure:?}")),
+                Ok((status, _)) => Found::NoResponse(status.to_string()),
+                Err(failure) => Found::NoResponse(format!("{failure:?}")),
             };
             (written, found)
         }

@@ -1,5 +1,4 @@
-//! A cluster as a subject that is operated on: from a slot of the plan to a request, and from its answer to an
-//! outcome.
+//! The cluster as an operated subject: turns a slot of the plan into a request, and the response into an outcome.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -10,15 +9,15 @@ use hyper::StatusCode;
 use queuebench_system::cluster::placement::partition_of;
 use serde::Deserialize;
 
-use super::client::{Ask, Client, Failure};
+use super::client::{Call, Client, Failure};
 use super::{ClusterConfig, ClusterOperation};
 use crate::envelope;
 use crate::operation::{Operate, Operation, Outcome, Worker};
 use crate::plan::Plan;
 
-/// One write for so many operations of a mixed phase.
+/// A mixed phase has one write in this many operations.
 const MIXED_EVERY: u64 = 10;
-/// Values that a worker remembers, to ask for them after the load.
+/// The most values that a worker remembers for the check after the load.
 const WRITTEN_MAX: usize = 200_000;
 
 /// A cluster under load.
@@ -29,7 +28,7 @@ pub(super) struct Cluster {
     pub(super) operations: Vec<ClusterOperation>,
 }
 
-/// A value that was acknowledged. What it is follows from its key and size.
+/// An acknowledged write. Its value follows from its key and size.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Written {
     pub(super) key: String,
@@ -41,21 +40,21 @@ impl Written {
         format!("/custom-data/{}", self.key)
     }
 
-    /// The key, filled up with it to the size.
+    /// The key, repeated up to the size.
     pub(super) fn value(&self) -> Bytes {
         self.key.bytes().cycle().take(self.bytes.max(self.key.len())).collect()
     }
 }
 
-/// What a worker leaves.
+/// A worker's results.
 #[derive(Debug, Default)]
-pub(super) struct Left {
+pub(super) struct WorkerResult {
     pub(super) written: Vec<Written>,
-    /// Acknowledged writes that there was no room to remember.
+    /// Acknowledged writes that were not remembered because the list was full.
     pub(super) forgotten: u64,
-    /// Lookups that named another partition than the key's hash does.
+    /// Lookups that returned another partition than the key hashes to.
     pub(super) wrong: u64,
-    /// One of them.
+    /// A description of the first wrong lookup.
     pub(super) example: Option<String>,
 }
 
@@ -65,15 +64,15 @@ struct Key {
     partition: String,
 }
 
-/// One worker's side.
+/// One worker's client and state.
 pub(super) struct ClusterWorker {
     client: Client,
     plan: Arc<Plan>,
     operations: Vec<ClusterOperation>,
     keys: Vec<Key>,
-    /// Before the number of each value.
+    /// The prefix of this worker's keys; a counter follows it.
     prefix: String,
-    left: RefCell<Left>,
+    left: RefCell<WorkerResult>,
     next: std::cell::Cell<u64>,
 }
 
@@ -99,7 +98,7 @@ impl Operate for Cluster {
 }
 
 impl Worker for ClusterWorker {
-    type Leaves = Left;
+    type Leaves = WorkerResult;
 
     async fn operate(&self, operation: Operation) -> Outcome {
         match self.operations[operation.phase] {
@@ -111,7 +110,7 @@ impl Worker for ClusterWorker {
         }
     }
 
-    fn leave(self) -> Left {
+    fn leave(self) -> WorkerResult {
         self.left.into_inner()
     }
 }
@@ -131,7 +130,7 @@ impl ClusterWorker {
         #[derive(Deserialize)]
         struct Node {}
         let key = &self.keys[self.plan.phases[operation.phase].keys.of_slot(operation.slot) as usize];
-        match self.client.ask(operation.lane, Ask::Get(&key.path)).await {
+        match self.client.ask(operation.lane, Call::Get(&key.path)).await {
             Ok((StatusCode::OK, body)) => {
                 let location = serde_json::from_slice::<Location<'_>>(&body).ok();
                 if location.as_ref().is_none_or(|location| location.partition.id != key.partition) {
@@ -142,7 +141,7 @@ impl ClusterWorker {
                         format!("{} is in {}, and {said} was answered", key.path, key.partition)
                     });
                 } else if location.is_some_and(|location| location.primary.is_none()) {
-                    // Its primary was removed and the partition is not given to another yet.
+                    // The primary was removed, and the partition has no new one yet.
                     return Outcome::Refused;
                 }
                 Outcome::Done
@@ -151,13 +150,13 @@ impl ClusterWorker {
         }
     }
 
-    /// No key twice: a write without an answer may still be made later, over what followed it.
+    /// Writes each key only once: a write without a response may still take effect later and overwrite a newer one.
     async fn put(&self, operation: Operation) -> Outcome {
         let number = self.next.get();
         self.next.set(number + 1);
         let body = self.plan.phases[operation.phase].bodies.body(operation.slot);
         let written = Written { key: format!("{}/{number}", self.prefix), bytes: envelope::LEN + body.len() };
-        match self.client.ask(operation.lane, Ask::Put(&written.path(), written.value())).await {
+        match self.client.ask(operation.lane, Call::Put(&written.path(), written.value())).await {
             Ok((StatusCode::OK, _)) => {
                 let mut left = self.left.borrow_mut();
                 if left.written.len() < WRITTEN_MAX {
@@ -173,7 +172,7 @@ impl ClusterWorker {
     }
 }
 
-/// As it stands in a query.
+/// Percent-encodes a key for a query string.
 fn escaped(key: &[u8]) -> String {
     let mut out = String::with_capacity(key.len());
     for &byte in key {

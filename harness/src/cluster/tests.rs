@@ -1,4 +1,4 @@
-//! Clusters that lie: each lie must be found, with the right count; an honest one must not be accused.
+//! Faulty clusters: the trial must find each fault with the right count, and must pass a correct cluster.
 
 use std::collections::HashMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -35,7 +35,7 @@ duration = "400ms"
 operation = "put-data"
 "#;
 
-/// What a node does instead of what it should.
+/// How a node misbehaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Lie {
     None,
@@ -45,7 +45,7 @@ enum Lie {
     DroppedWrite,
     /// Every 40th write is kept with another value.
     ChangedValue,
-    /// Connections are closed instead of answers.
+    /// The node closes connections instead of responding.
     Silent,
 }
 
@@ -56,11 +56,11 @@ struct Store {
     writes: AtomicU64,
 }
 
-/// One node; all nodes of a cluster share what they hold.
+/// Starts one node; all nodes of a cluster share one store.
 fn node(lie: Lie, store: Arc<Store>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("bound").to_string();
-    // Ends with the test's process: nobody connects any more.
+    // The thread ends with the test process.
     std::thread::spawn(move || {
         for connection in listener.incoming().flatten() {
             let store = Arc::clone(&store);
@@ -121,7 +121,7 @@ fn answer(lie: Lie, store: &Store, method: &str, path: &str, body: Vec<u8>) -> (
     values.get(path).map_or(("404 Not Found", Vec::new()), |value| ("200 OK", value.clone()))
 }
 
-/// A trial over nodes that tell these lies, and what it warned of.
+/// Runs a trial over nodes with these faults; returns its delivery and warnings.
 fn trial(lies: &[Lie]) -> (Delivery, Vec<String>) {
     let store = Arc::new(Store::default());
     let config = ClusterConfig {

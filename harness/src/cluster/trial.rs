@@ -1,4 +1,4 @@
-//! One trial over a cluster, in this process: load, then ask every node for all that was acknowledged.
+//! One trial over a cluster, in this process: run the load, then read every acknowledged value from every node.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,13 +15,13 @@ use crate::operation;
 use crate::plan::Plan;
 use crate::trial::{TrialOutcome, TrialSpec};
 
-/// Lost keys that a violation names.
+/// The most lost keys that a violation names.
 const NAMED_MAX: usize = 3;
 
-/// Runs a trial. What the nodes make of their deaths is not seen from here.
+/// Runs a trial. The runner, not this function, observes how the nodes react to failures.
 ///
 /// # Errors
-/// When the profile names an operation that there is not, or the load cannot be made.
+/// When the profile names an unknown operation, or the load cannot be run.
 pub fn run(
     config: &ClusterConfig,
     plan: &Arc<Plan>,
@@ -47,7 +47,7 @@ pub fn run(
         match held {
             KeysOnNode::All => {}
             KeysOnNode::Missing(keys) => lost.extend(keys),
-            KeysOnNode::Unasked(reason) => events(Event::Warning {
+            KeysOnNode::Unreachable(reason) => events(Event::Warning {
                 text: format!(
                     "{endpoint} could not be asked for every value that was acknowledged: {reason}"
                 ),

@@ -1,4 +1,4 @@
-//! What a node shows of its cluster, as a stranger sees it over HTTP, and when several nodes agree.
+//! A node's view of its cluster, read from outside over HTTP, and whether several views agree.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,10 +8,9 @@ use serde::Deserialize;
 
 use crate::line;
 
-/// For one answer.
-const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Who has a partition.
+/// The nodes that own a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct Owners {
     /// The primary.
@@ -51,22 +50,22 @@ struct Partitions {
 }
 
 impl View {
-    /// Reads the answer to `/cluster`.
+    /// Parses the response to `/cluster`.
     pub fn read(body: &[u8]) -> Option<Self> {
         let Body { cluster } = serde_json::from_slice(body).ok()?;
         let members = cluster.nodes.into_iter().map(|node| node.id).collect();
         Some(Self { members, partitions: cluster.partition_map.partitions })
     }
 
-    /// Asks a node; nothing if it does not answer.
+    /// Fetches a node's view; `None` if the node does not respond.
     pub async fn of(endpoint: &str) -> Option<Self> {
-        match line::ask(endpoint, "/cluster", ANSWER_LIMIT).await {
+        match line::ask(endpoint, "/cluster", REQUEST_TIMEOUT).await {
             Ok((StatusCode::OK, body)) => Self::read(&body),
             _ => None,
         }
     }
 
-    /// Whether exactly these are the members, and every partition has as many distinct ones of them as the
+    /// Whether the view has exactly these members, and every partition has as many distinct owners among them as the
     /// replication factor asks for.
     pub fn is_whole(&self, members: &BTreeSet<String>, replication_factor: usize) -> bool {
         let count = replication_factor.min(members.len());
@@ -79,31 +78,31 @@ impl View {
         self.members == *members && !self.partitions.is_empty() && self.partitions.values().all(placed)
     }
 
-    /// In how many partitions somebody else is in charge than in `other`.
+    /// The number of partitions whose owners differ from those in `other`.
     pub fn moved_from(&self, other: &Self) -> usize {
         self.partitions.iter().filter(|(id, owners)| other.partitions.get(*id) != Some(owners)).count()
     }
 }
 
-/// Whether all views are there, whole and the same.
+/// Whether all views are present, complete and equal.
 pub fn agree(views: &[Option<View>], members: &BTreeSet<String>, replication_factor: usize) -> bool {
     let Some(Some(first)) = views.first() else { return false };
     first.is_whole(members, replication_factor) && views.iter().all(|view| view.as_ref() == Some(first))
 }
 
-/// Who leads, by the word of a node.
+/// The id of the leader, as one node reports it.
 pub async fn leader(endpoint: &str) -> Option<String> {
     #[derive(Deserialize)]
     struct Leader {
         leader_id: String,
     }
-    let (status, body) = line::ask(endpoint, "/consensus/leader", ANSWER_LIMIT).await.ok()?;
+    let (status, body) = line::ask(endpoint, "/consensus/leader", REQUEST_TIMEOUT).await.ok()?;
     (status == StatusCode::OK).then(|| serde_json::from_slice::<Leader>(&body).ok())?.map(|l| l.leader_id)
 }
 
-/// Hooks that a node has delivered, and events its hooks were too slow for, since its start.
+/// How many hooks a node has delivered since its start, and how many events its hooks were too slow for.
 pub async fn hooks(endpoint: &str) -> Option<(u64, u64)> {
-    let (_, body) = line::ask(endpoint, "/metrics/prometheus", ANSWER_LIMIT).await.ok()?;
+    let (_, body) = line::ask(endpoint, "/metrics/prometheus", REQUEST_TIMEOUT).await.ok()?;
     let text = std::str::from_utf8(&body).ok()?;
     let value = |name: &str| {
         let line = text.lines().find(|line| line.split(' ').next() == Some(name))?;

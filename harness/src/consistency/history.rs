@@ -7,13 +7,13 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-/// What was done.
+/// The kind of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
     /// Sets the key to `argument`.
     Put,
-    /// A linearizable read; `value` is what it saw. A range is one such entry for each key it tells of.
+    /// A linearizable read; `value` is what it saw. A range read is one such entry for each key that it covers.
     Get,
     /// A serializable read, which may be stale.
     GetStale,
@@ -23,7 +23,7 @@ pub enum Kind {
     Delete,
 }
 
-/// How it ended.
+/// How an operation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Outcome {
@@ -41,11 +41,11 @@ pub enum Outcome {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Entry {
-    /// Who; a process does one operation at a time, or reads several keys at once.
+    /// The process. It does one operation at a time, or reads several keys at once.
     pub process: u64,
-    /// What.
+    /// The kind of operation.
     pub operation: Kind,
-    /// On which key.
+    /// The key.
     pub key: String,
     /// The value written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -64,7 +64,7 @@ pub struct Entry {
     pub revision: Option<i64>,
     /// When it began: nanoseconds on the machine's monotonic clock.
     pub start: u64,
-    /// When its answer was there; absent for an unknown outcome.
+    /// When its response arrived; absent for an unknown outcome.
     #[serde(default)]
     pub end: Option<u64>,
 }
@@ -82,19 +82,19 @@ pub fn write<'a>(path: &Path, entries: impl IntoIterator<Item = &'a Entry>) -> i
     out.flush()
 }
 
-/// Why a file is no history.
+/// Why a file is not a valid history.
 #[derive(Debug, thiserror::Error)]
 pub enum HistoryError {
     /// It cannot be read.
     #[error("cannot read it: {0}")]
     Read(#[from] io::Error),
-    /// There is nothing to judge.
+    /// The file has no operations.
     #[error("it has no operation")]
     Empty,
-    /// A line is no operation.
+    /// A line is not a valid operation.
     #[error("line {line} is no operation: {reason}")]
     Line {
-        /// From 1.
+        /// The line number, from 1.
         line: usize,
         /// What is wrong with it, and in which field.
         reason: String,
@@ -104,7 +104,7 @@ pub enum HistoryError {
 /// Reads a history.
 ///
 /// # Errors
-/// Names the line that is no operation, and the field that makes it none.
+/// Names the invalid line and field.
 pub fn read(path: &Path) -> Result<Vec<Entry>, HistoryError> {
     let mut entries = Vec::new();
     for (index, line) in BufReader::new(File::open(path)?).split(b'\n').enumerate() {
@@ -119,7 +119,7 @@ pub fn read(path: &Path) -> Result<Vec<Entry>, HistoryError> {
     if entries.is_empty() { Err(HistoryError::Empty) } else { Ok(entries) }
 }
 
-/// The parser counts lines from the start of what it is given, which is one line.
+/// Drops the parser's line number from its message: it parses one line at a time, so that number is always 1.
 fn in_line(error: &serde_json::Error) -> String {
     let text = error.to_string();
     let place = format!(" at line {} column {}", error.line(), error.column());
@@ -130,7 +130,7 @@ fn in_line(error: &serde_json::Error) -> String {
 }
 
 impl fmt::Display for Entry {
-    /// In words, with the times by which it is found in its file.
+    /// Describes the operation, with the times that identify it in its file.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let value = |value: &Option<String>| value.clone().unwrap_or_else(|| "nothing".to_owned());
         match self.operation {
@@ -158,7 +158,7 @@ impl fmt::Display for Entry {
 }
 
 impl Entry {
-    /// What the format alone does not say.
+    /// Checks the rules that deserialization does not.
     fn check(&self) -> Result<(), String> {
         let writes = matches!(self.operation, Kind::Put | Kind::Cas);
         let answered = matches!(self.outcome, Outcome::Ok | Outcome::Conflict);

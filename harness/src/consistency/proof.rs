@@ -1,17 +1,18 @@
-//! From a history without a legal order to the few operations that have none among themselves.
+//! Shrinks a history without a legal order to a small counterexample.
 //!
-//! Only such operations are left out as cannot make an order legal by being there: those that change nothing, and
-//! writes that nobody saw where nobody was refused because of another value. So what remains proves the whole.
+//! Only operations whose presence cannot make an order legal are removed: those that change nothing, and writes that no
+//! operation observed, provided that no compare-and-set failed. So if the rest has no legal order, the whole history
+//! has none.
 
 use std::collections::HashSet;
 
 use super::register::{Effect, Op, Value};
 use super::search;
 
-/// Operations that all tries together may look at.
+/// The most operations that all attempts together may examine.
 const WORK_MAX: usize = 20_000_000;
 
-/// Places in `ops` of operations that have no legal order; as few as halving finds.
+/// Indices in `ops` of a subset without a legal order, as small as bisection finds.
 pub(super) fn fewest(ops: &[Op]) -> Vec<usize> {
     let mut proof = Proof { ops, kept: (0..ops.len()).collect(), work: WORK_MAX };
     loop {
@@ -38,7 +39,7 @@ struct Proof<'a> {
 }
 
 impl Proof<'_> {
-    /// Leaves out as many as possible of those that may be: all of them, or else a half, a quarter and so on.
+    /// Removes as many removable operations as possible: all at once, or else by halves, quarters and so on.
     fn leave_out(&mut self, may_go: impl Fn(&Op, &HashSet<Value>) -> bool) {
         let ops = self.ops;
         let candidates = |kept: &[usize]| -> Vec<usize> {

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 /// A value, as a number within one key's history; 0 is "no such key".
 pub(super) type Value = u32;
 
-/// Numbers values.
+/// Assigns a number to each value.
 #[derive(Debug, Default)]
 pub(super) struct Values(HashMap<String, Value>);
 
@@ -21,7 +21,7 @@ impl Values {
     }
 }
 
-/// What an operation does to the register, or says of it.
+/// What an operation does to the register, or observes in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Effect {
     Write(Value),
@@ -31,11 +31,11 @@ pub(super) enum Effect {
         expected: Value,
         new: Value,
     },
-    /// One that did not.
+    /// A compare-and-set that failed.
     Kept {
         expected: Value,
     },
-    /// One of which nobody knows.
+    /// A compare-and-set whose outcome is unknown.
     MaySwap {
         expected: Value,
         new: Value,
@@ -43,7 +43,7 @@ pub(super) enum Effect {
 }
 
 impl Effect {
-    /// The state after it; nothing if it cannot happen in `state`.
+    /// The state after the operation; `None` if it is not legal in `state`.
     pub(super) fn apply(self, state: Value) -> Option<Value> {
         match self {
             Self::Write(value) => Some(value),
@@ -54,7 +54,7 @@ impl Effect {
         }
     }
 
-    /// The value it leaves behind, if it may leave one.
+    /// The value that the operation may write.
     pub(super) fn written(self) -> Option<Value> {
         match self {
             Self::Write(value) => Some(value),
@@ -63,7 +63,7 @@ impl Effect {
         }
     }
 
-    /// The value of which it says that it was there, or was not.
+    /// The value that the operation read or compared with.
     pub(super) fn mentions(self) -> Option<Value> {
         match self {
             Self::Write(_) => None,
@@ -85,7 +85,7 @@ pub(super) struct Op {
     pub(super) effect: Effect,
 }
 
-/// Gives a write without an answer the revision at which its value was read.
+/// Gives a write without a response the revision at which its value was read.
 pub(super) fn infer_revisions(ops: &mut [Op]) {
     let mut writers: HashMap<Value, u32> = HashMap::new();
     ops.iter().filter_map(|op| op.effect.written()).for_each(|value| *writers.entry(value).or_default() += 1);

@@ -11,9 +11,9 @@ pub(super) fn proves(ops: &[Op]) -> bool {
     is_legal(&order) && respects_time(&order)
 }
 
-/// By revision; a write before those who read it; what has no revision where it could have happened.
+/// Orders by revision, a write before its reads. An operation without a revision goes where it could have happened.
 fn suggested(ops: &[Op]) -> Vec<Op> {
-    // A write without an answer has the revision at which its value was read.
+    // A write without a response has the revision at which its value was read.
     let read: HashMap<Value, i64> = ops
         .iter()
         .filter_map(|op| match op.effect {
@@ -27,7 +27,7 @@ fn suggested(ops: &[Op]) -> Vec<Op> {
     let revision_of: HashMap<Value, i64> =
         written.iter().map(|(revision, value)| (*value, *revision)).collect();
 
-    // The highest revision that was over before a time: by end, with the running maximum.
+    // To find the highest revision completed before a time: sort by end and keep the running maximum.
     let mut ended: Vec<(u64, i64)> = ops.iter().filter_map(|op| Some((op.end, revision(op)?))).collect();
     ended.sort_unstable();
     let mut highest = i64::MIN;
@@ -46,15 +46,15 @@ fn suggested(ops: &[Op]) -> Vec<Op> {
             let after = over_before(op.start);
             let at = match (revision(op), op.effect) {
                 (Some(revision), _) => revision,
-                // After what it expected was replaced.
+                // A failed compare-and-set goes after the write that replaced its expected value.
                 (None, Effect::Kept { expected }) => {
                     let since = revision_of.get(&expected).copied().unwrap_or(0);
                     let replaced = written.range(since + 1..).next().map_or(i64::MAX, |(at, _)| *at);
                     if after > since { after } else { replaced.max(after) }
                 }
-                // Nobody saw the key: before it was written.
+                // The read found no key, so it goes before the key was written.
                 (None, Effect::Read(_)) => after,
-                // Nobody saw what it wrote: as if it had not happened yet.
+                // No read saw this write, so it goes last.
                 (None, _) => i64::MAX,
             };
             let class = u8::from(op.effect.written().is_none());
@@ -69,7 +69,7 @@ fn is_legal(order: &[Op]) -> bool {
     order.iter().try_fold(0, |state, op| op.effect.apply(state)).is_some()
 }
 
-/// No operation comes before one that had ended when it began.
+/// Whether no operation is ordered before one that ended before it began.
 fn respects_time(order: &[Op]) -> bool {
     let mut earliest_end = u64::MAX;
     order.iter().rev().all(|op| {

@@ -1,13 +1,13 @@
-//! What must hold of the store's revisions: one for each write, growing in real time, and the same for all
-//! who see a value.
+//! The rules for a store's revisions: each write has its own, they grow in real time, and all reads of a value see the
+//! same one.
 
 use std::collections::HashMap;
 
 use super::history::{Entry, Kind, Outcome};
 
-/// Broken rules, each in a sentence; the first few.
+/// The first few violations of these rules, each in a sentence.
 pub(super) fn broken(entries: &[Entry]) -> Vec<String> {
-    const TOLD_MAX: usize = 10;
+    const FINDINGS_MAX: usize = 10;
     let mut found = Vec::new();
     let mut writes: Vec<(&Entry, i64)> = entries
         .iter()
@@ -49,12 +49,12 @@ pub(super) fn broken(entries: &[Entry]) -> Vec<String> {
             found.push(format!("{} was written at revision {made} and read at {seen}", read.1));
         }
     }
-    found.truncate(TOLD_MAX);
+    found.truncate(FINDINGS_MAX);
     found
 }
 
-/// The first linearizable read of a key that began after a revision of it was acknowledged or read, and answered an
-/// older one: it is stale, whatever the order of the others.
+/// Finds the first stale linearizable read of a key: one that returned an older revision than was acknowledged or read
+/// before it began. No order of the other operations can make it legal.
 pub(super) fn stale(key: &str, entries: &[&Entry]) -> Option<String> {
     let is_answered = |entry: &Entry| entry.outcome == Outcome::Ok && entry.operation != Kind::GetStale;
     // After a delete, an absent key has no revision by which to tell when it was read.
@@ -89,8 +89,8 @@ pub(super) fn stale(key: &str, entries: &[&Entry]) -> Option<String> {
     Some(format!("key {key}: the {read} is stale, since it began after the {newer}{more}"))
 }
 
-/// Acknowledged writes of one key that the last read, begun after all of them had ended, should show and
-/// does not.
+/// Counts the acknowledged writes of one key that ended before its last read began and are newer than what that read
+/// returned.
 pub(super) fn lost(entries: &[&Entry]) -> u64 {
     let is_read = |entry: &&&Entry| entry.operation == Kind::Get && entry.outcome == Outcome::Ok;
     let Some(last) = entries.iter().filter(is_read).max_by_key(|entry| entry.start) else { return 0 };

@@ -1,28 +1,28 @@
 //! Searches for a legal order of the operations on one register.
 //!
-//! The algorithm of Wing and Gong (1993) with the memory of Lowe (2017): linearize whatever is pending and
-//! legal, go back where nothing is, and never look twice at the same set of linearized operations with the
-//! same state. A set is remembered as a 128-bit sum of random numbers, so that a step costs 32 bytes.
+//! The algorithm of Wing and Gong (1993) with the memoization of Lowe (2017): linearize any pending legal operation,
+//! backtrack when there is none, and never visit the same set of linearized operations with the same state twice. A set
+//! is stored as a 128-bit XOR of random numbers, so that a step costs 32 bytes.
 //!
-//! Three rules keep it from trying orders that differ in nothing. An operation that changes nothing is taken as soon
-//! as it is legal. Operations with revisions are taken in the order of these. A write without an answer is taken only
-//! where somebody can tell that it happened, and of several that nobody saw, the first one first.
+//! Three rules prune equivalent orders. An operation that changes nothing is taken as soon as it is legal. Operations
+//! with revisions are taken in revision order. A write without a response is taken only where another operation can
+//! observe it, and unobserved writes are taken in the order of their start.
 
 use std::collections::HashSet;
 
 use super::register::{Effect, Op, Value};
 
-/// Stands for every value that no other operation speaks of.
+/// Stands for every value that no operation reads or compares with.
 const UNSEEN: Value = Value::MAX;
 
-/// Whether the operations have a legal order; nothing when `steps_max` steps did not tell.
+/// Whether the operations have a legal order; `None` if `steps_max` steps do not decide it.
 pub(super) fn linearizable(ops: &[Op], steps_max: u64) -> Option<bool> {
     let tasks = Task::of(ops);
     let mut order = Order::new(&tasks);
     let mut seen: HashSet<(u128, Value)> = HashSet::new();
     let mut left = steps_max;
-    let mut at = order.settle(&mut left)?;
-    while order.owed > 0 {
+    let mut at = order.take_forced(&mut left)?;
+    while order.remaining > 0 {
         left = left.checked_sub(1)?;
         let Event { op, is_call } = order.list.events[at];
         if is_call {
@@ -30,13 +30,13 @@ pub(super) fn linearizable(ops: &[Op], steps_max: u64) -> Option<bool> {
             at = match next {
                 Some(next) => {
                     order.take(op, next, false);
-                    order.settle(&mut left)?
+                    order.take_forced(&mut left)?
                 }
                 None => order.list.next[at],
             };
         } else {
             // Whatever returned must have been linearized by now.
-            match order.go_back() {
+            match order.backtrack() {
                 Some(next) => at = next,
                 None => return Some(false),
             }
@@ -51,16 +51,16 @@ struct Task {
     start: u64,
     end: u64,
     effect: Effect,
-    /// Place of its revision among all revisions.
+    /// The rank of its revision among all revisions.
     rank: Option<usize>,
-    /// It may have happened, or never.
+    /// Whether it may never have taken effect.
     is_optional: bool,
-    /// Its place among the optional writes that nobody saw, which are alike.
+    /// Its index among the optional unobserved writes, which are interchangeable.
     alike: Option<usize>,
 }
 
 impl Task {
-    /// Those that can make a difference.
+    /// The tasks for those operations that can affect the result.
     fn of(ops: &[Op]) -> Vec<Self> {
         let mentioned: HashSet<Value> = ops.iter().filter_map(|op| op.effect.mentions()).collect();
         let value = |value| if mentioned.contains(&value) { value } else { UNSEEN };
@@ -84,7 +84,7 @@ impl Task {
                 alike: None,
             })
             .collect();
-        // Only what was refused because of another value can tell that there was a value which nobody read.
+        // Only a failed compare-and-set can reveal a value that no operation read.
         let tells = |task: &Self| {
             matches!(task.effect, Effect::Kept { .. })
                 || matches!(task.effect, Effect::MaySwap { .. }) && !task.is_optional
@@ -101,46 +101,55 @@ impl Task {
     }
 }
 
-/// The order so far, and what is left.
+/// The order so far, and the operations that remain.
 struct Order<'a> {
     tasks: &'a [Task],
     list: List,
     taken: Vec<Taken>,
     set: u128,
     state: Value,
-    /// Operations that have to come yet.
-    owed: usize,
-    /// By rank of the revision.
-    owed_of: Vec<usize>,
-    /// The lowest rank of which an operation is owed.
+    /// The number of mandatory operations not yet linearized.
+    remaining: usize,
+    /// The same count for each revision rank.
+    remaining_by_rank: Vec<usize>,
+    /// The lowest rank that has a mandatory operation left.
     rank: usize,
-    /// How many of those that are alike were taken.
+    /// How many of the interchangeable writes were taken.
     alike: usize,
 }
 
 struct Taken {
     op: usize,
     state_before: Value,
-    /// There was nothing to choose.
+    /// Whether the step had no alternative, so that backtracking skips it.
     is_forced: bool,
 }
 
 impl<'a> Order<'a> {
     fn new(tasks: &'a [Task]) -> Self {
         let ranks = tasks.iter().filter_map(|task| task.rank).max().map_or(0, |most| most + 1);
-        let mut owed_of = vec![0; ranks];
-        let owed = tasks.iter().filter(|task| !task.is_optional);
-        owed.clone().filter_map(|task| task.rank).for_each(|rank| owed_of[rank] += 1);
-        let owed = owed.count();
+        let mut remaining_by_rank = vec![0; ranks];
+        let remaining = tasks.iter().filter(|task| !task.is_optional);
+        remaining.clone().filter_map(|task| task.rank).for_each(|rank| remaining_by_rank[rank] += 1);
+        let remaining = remaining.count();
         let list = List::new(tasks);
-        let mut order =
-            Self { tasks, list, taken: Vec::new(), set: 0, state: 0, owed, owed_of, rank: 0, alike: 0 };
+        let mut order = Self {
+            tasks,
+            list,
+            taken: Vec::new(),
+            set: 0,
+            state: 0,
+            remaining,
+            remaining_by_rank,
+            rank: 0,
+            alike: 0,
+        };
         order.skip_ranks();
         order
     }
 
     fn skip_ranks(&mut self) {
-        while self.owed_of.get(self.rank) == Some(&0) {
+        while self.remaining_by_rank.get(self.rank) == Some(&0) {
             self.rank += 1;
         }
     }
@@ -154,8 +163,9 @@ impl<'a> Order<'a> {
         (!task.is_optional || next != self.state).then_some(next)
     }
 
-    /// Takes all that can come next and changes nothing: later it could only be harder. Returns where to go on.
-    fn settle(&mut self, left: &mut u64) -> Option<usize> {
+    /// Takes every operation that is legal now and changes nothing: deferring it cannot help. Returns the event at
+    /// which to continue.
+    fn take_forced(&mut self, left: &mut u64) -> Option<usize> {
         let mut at = self.list.first();
         while self.list.events[at].is_call {
             *left = left.checked_sub(1)?;
@@ -182,16 +192,16 @@ impl<'a> Order<'a> {
         let task = &self.tasks[op];
         self.alike += usize::from(task.alike.is_some());
         if !task.is_optional {
-            self.owed -= 1;
+            self.remaining -= 1;
             if let Some(rank) = task.rank {
-                self.owed_of[rank] -= 1;
+                self.remaining_by_rank[rank] -= 1;
                 self.skip_ranks();
             }
         }
     }
 
     /// Undoes the last choice, and returns where to look for another.
-    fn go_back(&mut self) -> Option<usize> {
+    fn backtrack(&mut self) -> Option<usize> {
         loop {
             let Taken { op, state_before, is_forced } = self.taken.pop()?;
             self.state = state_before;
@@ -200,9 +210,9 @@ impl<'a> Order<'a> {
             let task = &self.tasks[op];
             self.alike -= usize::from(task.alike.is_some());
             if !task.is_optional {
-                self.owed += 1;
+                self.remaining += 1;
                 if let Some(rank) = task.rank {
-                    self.owed_of[rank] += 1;
+                    self.remaining_by_rank[rank] += 1;
                     self.rank = self.rank.min(rank);
                 }
             }
@@ -225,7 +235,7 @@ struct Event {
     is_call: bool,
 }
 
-/// Calls and returns in order of time, doubly linked; place 0 is head and end.
+/// Calls and returns in order of time, doubly linked; index 0 is the sentinel.
 struct List {
     events: Vec<Event>,
     next: Vec<usize>,
@@ -240,7 +250,7 @@ impl List {
     fn new(tasks: &[Task]) -> Self {
         let mut times: Vec<(u64, bool, usize)> = Vec::with_capacity(tasks.len() * 2);
         for (index, task) in tasks.iter().enumerate() {
-            // At the same instant calls come first: the clock cannot tell, so neither do we.
+            // At equal times calls come first, so that the operations count as concurrent.
             times.push((task.start, false, index));
             times.push((task.end, true, index));
         }

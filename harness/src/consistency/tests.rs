@@ -125,8 +125,8 @@ fn revisions_must_be_unique_and_grow_in_real_time() {
     assert_eq!(verdict(&concurrent), Verdict::Linearizable);
 }
 
-/// What a store that keeps its promise makes of `count` operations by many clients on one key: answers take up to
-/// twenty times as long as the store needs for an operation, and one in twenty never comes.
+/// A correct store's history of `count` operations by many clients on one key. A response takes up to twenty times as
+/// long as the store needs for an operation, and one in twenty never arrives.
 fn busy_key(count: u32, seed: u64) -> Vec<Entry> {
     use rand::{RngExt as _, SeedableRng as _};
     let mut random = rand_pcg::Pcg64Mcg::seed_from_u64(seed);
@@ -311,7 +311,7 @@ proptest! {
         prop_assert_eq!(search::linearizable(&ops, 1_000_000), Some(theirs(&ops)));
     }
 
-    /// What the witness accepts, the search accepts: a suggestion is only taken when it is a proof.
+    /// The search accepts whatever the revision order accepts.
     #[test]
     fn a_witness_is_a_proof(
         ops in proptest::collection::vec((any_op(), proptest::option::of(0..6_i64)), 1..9)

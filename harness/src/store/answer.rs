@@ -1,8 +1,8 @@
-//! What stores answer, in words that both share.
+//! The responses of a store, in types that both clients share.
 
 use bytes::Bytes;
 
-/// A value as it is recorded: unique in a trial, and readable in what is stored.
+/// Identifies a value in the history. It is unique in a trial, and the stored bytes begin with it.
 pub(super) type ValueId = u64;
 
 /// What a read saw of a key.
@@ -12,7 +12,7 @@ pub(super) struct Seen {
     pub(super) revision: i64,
 }
 
-/// An answer that is not a failure.
+/// A successful response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Answer {
     /// A write was done at this revision.
@@ -25,10 +25,10 @@ pub(super) enum Answer {
     Ranged(Vec<(String, Seen)>),
 }
 
-/// Why there is no answer.
+/// Why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Failure {
-    /// Certainly not done; someone else leads.
+    /// Certainly not done: the member is not the leader.
     Elsewhere,
     /// Certainly not done.
     Refused(String),
@@ -38,7 +38,7 @@ pub(super) enum Failure {
 
 /// Characters of a value's id.
 const ID_LEN: usize = 16;
-/// No value has it: stands for bytes that no client of the trial wrote.
+/// The id that stands for bytes that no client of the trial wrote. No real value has it.
 pub(super) const FOREIGN: ValueId = u64::MAX;
 
 /// The id in hexadecimal, padded to `head` bytes, then the body.

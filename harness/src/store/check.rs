@@ -1,5 +1,5 @@
-//! Before and after the load: keys are filled, so that reads find something; afterwards all that was written
-//! is read once more, and the members' states are compared.
+//! The steps around the load. Before it, the keys are filled so that reads find something. After it, every written key
+//! is read once more and the members' states are compared.
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -16,11 +16,11 @@ use crate::clock;
 use crate::consistency::history::Kind;
 use crate::envelope;
 
-/// Requests at once.
+/// Concurrent requests.
 const LANES: u32 = 16;
 /// How long members may take to have the same state.
 const EQUAL_LIMIT: Duration = Duration::from_secs(10);
-/// How long one request is repeated.
+/// How long one request is retried.
 const REPEAT_LIMIT: Duration = Duration::from_secs(10);
 /// Values of the first fill are numbered from here: below those of the workers.
 const FIRST_VALUE: ValueId = 1;
@@ -64,7 +64,7 @@ async fn each<C: Client>(
                 attempt.settle(&answer);
                 recorder.borrow_mut().keep(attempt);
                 match answer {
-                    // A value is written once: an unknown fill is not repeated.
+                    // Each value is written only once, so a write with an unknown outcome is not retried.
                     Err(Failure::Refused(_) | Failure::Elsewhere) if Instant::now() < deadline => {
                         sleep(Duration::from_millis(20)).await;
                     }
@@ -87,7 +87,7 @@ async fn each<C: Client>(
 pub(super) enum Unequal {
     /// They differ.
     Differ(String),
-    /// A member did not tell its state, which proves nothing.
+    /// A member did not report its state, so the check is inconclusive.
     Unknown(String),
 }
 

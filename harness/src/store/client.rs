@@ -10,31 +10,31 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::answer::{Answer, Failure};
 
-/// How long a member may take to say whether it leads: others must not wait for one that is frozen.
-pub(super) const ASK_LIMIT: Duration = Duration::from_millis(500);
+/// The timeout for asking a member whether it leads, so that a frozen member does not hold up the search.
+pub(super) const LEADER_QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often a new client asks for the leader until there is one.
-const ASK_INTERVAL: Duration = Duration::from_millis(20);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Repeats a search until it has found the leader.
 pub(super) async fn until_found(limit: Duration, search: impl AsyncFn() -> bool) -> Result<(), String> {
     let found = async {
         while !search().await {
-            sleep(ASK_INTERVAL).await;
+            sleep(LEADER_POLL_INTERVAL).await;
         }
     };
     timeout(limit, found).await.map_err(|_| "no member knows a leader".to_owned())
 }
 
-/// One search for the leader at a time: users who find at once that it is gone share what one of them learns.
+/// Runs one leader search at a time. Lanes that lose the leader at the same moment share one result.
 #[derive(Debug, Default)]
-pub(super) struct Search {
+pub(super) struct LeaderSearch {
     turn: Mutex<()>,
     /// When the last search began, and whether it found one.
     last: Cell<Option<(Instant, bool)>>,
 }
 
-impl Search {
-    /// Runs `search`, unless one that began after this call did so.
+impl LeaderSearch {
+    /// Runs `search`, or reuses the result of a search that began after this call.
     pub(super) async fn once(&self, search: impl AsyncFnOnce() -> bool) -> bool {
         let called = Instant::now();
         let _turn = self.turn.lock().await;
@@ -75,13 +75,12 @@ impl Request {
     }
 }
 
-/// A client with `lanes` sequential users on one thread. Every call ends within the configured time.
+/// A client with `lanes` sequential lanes on one thread. Every call ends within the configured timeout.
 pub(super) trait Client: Sized + 'static {
     fn connect(config: &super::StoreConfig, lanes: u32) -> impl Future<Output = Result<Self, String>>;
 
     fn send(&self, lane: u32, key: &str, request: Request) -> impl Future<Output = Result<Answer, Failure>>;
 
-    /// Each member's state: its revision and a hash of all it holds. Two members with the same state answer
-    /// the same.
+    /// Each member's state: its revision and a hash of its data. Members with equal states return equal pairs.
     fn states(&self) -> impl Future<Output = Result<Vec<(i64, u64)>, String>>;
 }

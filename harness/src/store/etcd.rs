@@ -1,5 +1,5 @@
-//! etcd over gRPC: lanes share HTTP/2 connections to the leader, and have others to the members for reads that may be
-//! stale.
+//! The etcd client, over gRPC. Lanes share HTTP/2 connections to the leader, and use connections to all members for
+//! serializable reads.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use tonic_prost::ProstCodec;
 
 use super::StoreConfig;
 use super::answer::{Answer, Failure, Seen, decode};
-use super::client::{ASK_LIMIT, Client, Request, Search, until_found};
+use super::client::{Client, LEADER_QUERY_TIMEOUT, LeaderSearch, Request, until_found};
 use super::etcd_messages::{
     Compare, HashKvRequest, HashKvResponse, KeyValue, PutRequest, PutResponse, RangeRequest, RangeResponse,
     RequestOp, StatusRequest, StatusResponse, TxnRequest, TxnResponse,
@@ -31,7 +31,7 @@ pub(super) struct EtcdClient {
     /// Connections to each member.
     members: Vec<Vec<Channel>>,
     leader: Cell<usize>,
-    search: Search,
+    search: LeaderSearch,
     timeout: Duration,
 }
 
@@ -46,7 +46,7 @@ impl Client for EtcdClient {
         }
         let timeout_limit = Duration::from_millis(config.timeout_ms);
         let client =
-            Self { members, leader: Cell::new(0), search: Search::default(), timeout: timeout_limit };
+            Self { members, leader: Cell::new(0), search: LeaderSearch::default(), timeout: timeout_limit };
         until_found(timeout_limit, async || client.find_leader().await).await?;
         Ok(client)
     }
@@ -81,15 +81,15 @@ impl Client for EtcdClient {
 }
 
 impl EtcdClient {
-    /// Asks every member whether it leads. One that was cut off may believe so longer than is true: the newest
-    /// term counts.
+    /// Asks every member whether it leads. A partitioned member may wrongly believe that it does, so the highest term
+    /// wins.
     async fn find_leader(&self) -> bool {
         self.search
             .once(async || {
                 let asked = self.members.iter().map(|member| async {
                     let path = "/etcdserverpb.Maintenance/Status";
                     let call = unary::<_, StatusResponse>(&member[0], path, StatusRequest {});
-                    let status = timeout(ASK_LIMIT, call).await.ok()?.ok()?;
+                    let status = timeout(LEADER_QUERY_TIMEOUT, call).await.ok()?.ok()?;
                     let own = status.header.map_or(0, |header| header.member_id);
                     (status.leader != 0 && status.leader == own).then_some(status.term)
                 });
@@ -168,7 +168,7 @@ where
     Ok(answer.into_inner())
 }
 
-/// Whether a failed call may have been done.
+/// Classifies a failed call by whether it may have taken effect.
 fn failure(status: &Status, is_write: bool) -> Failure {
     let text = status.to_string();
     let certain =

@@ -1,5 +1,4 @@
-//! The messages of the etcd v3 interface that are used here, with the fields that are used. Unknown fields
-//! of an answer are skipped, as protobuf has it.
+//! The etcd v3 messages and fields that the client uses. Protobuf skips the unknown fields of a response.
 
 use bytes::Bytes;
 use prost::Message;

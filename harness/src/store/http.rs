@@ -1,5 +1,5 @@
-//! Our own store over HTTP/1.1, on bare connections: one for each lane to the leader, one to a member of its
-//! own for reads that may be stale.
+//! The client of our own store, over bare HTTP/1.1 connections. Each lane has one to the leader, and one to its
+//! assigned member for serializable reads.
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -17,12 +17,12 @@ use tokio::time::timeout;
 
 use super::StoreConfig;
 use super::answer::{Answer, Failure, Seen, decode};
-use super::client::{ASK_LIMIT, Client, Request, Search, until_found};
+use super::client::{Client, LEADER_QUERY_TIMEOUT, LeaderSearch, Request, until_found};
 use crate::line::{Sender, ask, open};
 
-/// One lane's open connections: to the leader and to a member of its own.
+/// One lane's open connections: to the leader and to its assigned member.
 #[derive(Default)]
-struct Line {
+struct LaneConnections {
     leader: Option<(Rc<str>, Sender)>,
     own: Option<(Rc<str>, Sender)>,
 }
@@ -30,8 +30,8 @@ struct Line {
 pub(super) struct HttpClient {
     members: Vec<Rc<str>>,
     leader: RefCell<Rc<str>>,
-    lines: Vec<RefCell<Line>>,
-    search: Search,
+    connections: Vec<RefCell<LaneConnections>>,
+    search: LeaderSearch,
     timeout: Duration,
 }
 
@@ -58,7 +58,7 @@ struct Pair<'a> {
 
 impl Pair<'_> {
     fn seen(&self) -> Seen {
-        // Its id comes first, and the rest may be long: 24 characters are 18 bytes.
+        // Decode only the start, which holds the id: the rest may be long. 24 characters are 18 bytes.
         let head = self.value.get(..24).unwrap_or(&self.value);
         Seen { value: decode(&STANDARD.decode(head).unwrap_or_default()), revision: self.mod_revision }
     }
@@ -71,8 +71,8 @@ impl Client for HttpClient {
         let client = Self {
             members,
             leader: RefCell::new(first),
-            lines: (0..lanes).map(|_| RefCell::default()).collect(),
-            search: Search::default(),
+            connections: (0..lanes).map(|_| RefCell::default()).collect(),
+            search: LeaderSearch::default(),
             timeout: Duration::from_millis(config.timeout_ms),
         };
         until_found(client.timeout, async || client.find_leader().await).await?;
@@ -88,8 +88,8 @@ impl Client for HttpClient {
             }
             Ok(answer) => answer,
             Err(_) => {
-                // What comes on these connections now would be the answer to this request.
-                *self.lines[lane as usize].borrow_mut() = Line::default();
+                // Drop the connections: their next response would belong to this request.
+                *self.connections[lane as usize].borrow_mut() = LaneConnections::default();
                 self.find_leader().await;
                 let late = "no answer in time".to_owned();
                 Err(if is_write { Failure::Unknown(late) } else { Failure::Refused(late) })
@@ -114,9 +114,8 @@ impl Client for HttpClient {
 }
 
 impl HttpClient {
-    /// Asks every member whether it leads. One that was cut off may believe so longer than is true: the newest
-    /// term counts. Members may have names that are known among them only, so what they say of others is of no
-    /// use here.
+    /// Asks every member whether it leads. A partitioned member may wrongly believe that it does, so the highest term
+    /// wins. A member's hint about the leader is ignored, because the name may resolve only inside the cluster.
     async fn find_leader(&self) -> bool {
         #[derive(Deserialize)]
         struct Leader {
@@ -126,7 +125,7 @@ impl HttpClient {
         self.search
             .once(async || {
                 let asked = self.members.iter().map(|member| async move {
-                    let (_, body) = ask(member, "/raft/leader", ASK_LIMIT).await.ok()?;
+                    let (_, body) = ask(member, "/raft/leader", LEADER_QUERY_TIMEOUT).await.ok()?;
                     let leader: Leader = serde_json::from_slice(&body).ok()?;
                     leader.is_self.then_some((leader.term, member))
                 });
@@ -156,8 +155,8 @@ impl HttpClient {
         let response = sender.send_request(http).await.map_err(broken)?;
         let (parts, body) = response.into_parts();
         let body = body.collect().await.map_err(broken)?.to_bytes();
-        // Whole and in order: the connection can be used again.
-        let mut line = self.lines[lane as usize].borrow_mut();
+        // The response is complete, so the connection can be reused.
+        let mut line = self.connections[lane as usize].borrow_mut();
         *(if serializable { &mut line.own } else { &mut line.leader }) = Some((target, sender));
         read(request, parts.status, &parts.headers, &body)
     }
@@ -165,7 +164,7 @@ impl HttpClient {
     /// The lane's connection, taken out while it is in use, or a new one.
     async fn sender(&self, lane: u32, serializable: bool, target: &Rc<str>) -> Result<Sender, String> {
         let kept = {
-            let mut line = self.lines[lane as usize].borrow_mut();
+            let mut line = self.connections[lane as usize].borrow_mut();
             if serializable { line.own.take() } else { line.leader.take() }
         };
         if let Some((to, mut sender)) = kept
@@ -178,7 +177,7 @@ impl HttpClient {
     }
 }
 
-/// Keys of a trial are of letters, digits, dashes and slashes: nothing to escape.
+/// Builds the HTTP request. A trial's keys have only letters, digits, dashes and slashes, so they need no escaping.
 fn build(target: &str, key: &str, request: &Request) -> Result<HttpRequest<Full<Bytes>>, http::Error> {
     let builder = HttpRequest::builder().header(header::HOST, target);
     match request {

@@ -1,11 +1,12 @@
-//! What the answer of a range proves of single keys.
+//! Turns the response to a range read into reads of single keys.
 //!
-//! Every pair in it is a read of that key at the range's time, and so is the absence of every key of the trial
-//! that it passed over. Each key is judged as a register of its own; that they were read at one revision is not.
+//! Every pair in the response is a read of that key at the time of the range. Every key of the trial that the range
+//! skipped is a read that found no key. Each key is checked as a separate register; the check does not cover that all
+//! were read at one revision.
 
 use super::answer::Seen;
 
-/// Absent keys that are told of for one range: with few of many keys written, it passes over thousands.
+/// The most absent keys recorded for one range. If few of many keys are written, a range skips thousands.
 const ABSENT_MAX: usize = 10;
 
 /// The keys of a trial in the order in which a store has them.
@@ -23,8 +24,8 @@ impl Ranges {
         self.0.binary_search_by_key(&name.as_bytes(), |&index| names[index as usize].as_bytes()).ok()
     }
 
-    /// The reads in the answer to a range that began at or right after the key `from`. Nothing is said of keys
-    /// behind the last pair: a limit may have cut them off.
+    /// The reads in the response to a range that began at or right after the key `from`. Keys after the last pair are
+    /// left out, because the limit may have cut them off.
     pub(super) fn reads(
         &self,
         names: &[String],

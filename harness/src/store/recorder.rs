@@ -1,16 +1,18 @@
-//! What each worker did, small enough to keep all of it in memory until the load is over.
+//! Records each worker's operations, compactly enough to keep them all in memory until the load is over.
 
 use super::answer::{Answer, FOREIGN, Failure, Seen, ValueId};
 use super::subject::blank;
 use crate::clock::Nanos;
 use crate::consistency::history::{Entry, Kind, Outcome};
 
-/// Operations that a worker records; then the history is incomplete and proves nothing. 72 bytes each.
+/// The most operations that a worker records, at 72 bytes each. Beyond that the history is incomplete and proves
+/// nothing.
 const RECORDS_MAX: usize = 4_000_000;
-/// With so many, one range in [`RANGES_PART`] is kept. Reads may be left out; each proves something by itself.
+/// From this many records on, only one range in [`RANGES_PART`] is kept. Reads may be left out, because each is checked
+/// by itself.
 const ALL_RANGES_MAX: usize = RECORDS_MAX / 8;
 const RANGES_PART: u64 = 16;
-/// With so many, no range is: the rest is for writes, which must not be left out.
+/// From this many records on, no range is kept. The remaining room is for writes, which must not be left out.
 const SOME_RANGES_MAX: usize = RECORDS_MAX / 2;
 
 /// One operation.
@@ -29,7 +31,7 @@ pub(super) struct Record {
 }
 
 impl Record {
-    /// What an answer makes of an operation.
+    /// Sets the operation's outcome from its response.
     pub(super) fn settle(&mut self, answer: &Result<Answer, Failure>) {
         match answer {
             Ok(Answer::Written(revision)) => {
@@ -48,7 +50,7 @@ impl Record {
         }
     }
 
-    /// As a line of the history. `process` is unique among the workers' lanes.
+    /// Converts the record to a history entry. `process` is unique among the workers' lanes.
     pub(super) fn entry(&self, process: u64, key: &str) -> Entry {
         let text = |id: ValueId| if id == FOREIGN { "foreign".to_owned() } else { format!("{id:x}") };
         Entry {
@@ -70,7 +72,7 @@ impl Record {
 #[derive(Debug, Default)]
 pub(super) struct Recorder {
     pub(super) records: Vec<Record>,
-    /// Operations that there was no room for.
+    /// Operations that were not recorded because the list was full.
     pub(super) dropped: u64,
     /// Ranges so far.
     ranges: u64,
@@ -85,8 +87,8 @@ impl Recorder {
         }
     }
 
-    /// Keeps what a range that was under way from `start` to `end` read of each key; of long runs a part. `reads` is
-    /// called only for what is kept.
+    /// Records the per-key reads of a range that ran from `start` to `end`. In long runs only some ranges are kept, and
+    /// `reads` is called only for those.
     pub(super) fn keep_range(
         &mut self,
         reads: impl FnOnce() -> Vec<(u32, Option<Seen>)>,

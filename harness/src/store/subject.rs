@@ -1,5 +1,5 @@
-//! A store as a subject that is operated on: from a slot of the plan to a request, and from its answer to an
-//! outcome and a record.
+//! The store as an operated subject: turns a slot of the plan into a request, and the response into an outcome and a
+//! record.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -18,16 +18,16 @@ use crate::envelope;
 use crate::operation::{Operate, Operation, Outcome, Worker};
 use crate::plan::Plan;
 
-/// Keys on which compare-and-set operations meet.
+/// The number of keys on which compare-and-set operations contend.
 const HOT_KEYS: u32 = 8;
 /// Keys that a range reads at most.
 const RANGE_LIMIT: u32 = 10;
-/// One write for so many operations of a mixed phase.
+/// A mixed phase has one write in this many operations.
 const MIXED_EVERY: u64 = 10;
-/// Tries at a new leader, after the first.
+/// How often a request is retried at a new leader.
 const RETRIES: u32 = 3;
 
-/// A store under one client.
+/// A store, accessed through the client `C`.
 pub(super) struct Store<C> {
     pub(super) config: StoreConfig,
     pub(super) plan: Arc<Plan>,
@@ -61,7 +61,7 @@ pub(super) fn names(config: &StoreConfig, plan: &Plan) -> Vec<String> {
     plan.keys.iter().map(name).collect()
 }
 
-/// One worker's side.
+/// One worker's client and state.
 pub(super) struct StoreWorker<C> {
     client: C,
     plan: Arc<Plan>,
@@ -69,7 +69,7 @@ pub(super) struct StoreWorker<C> {
     ranges: Ranges,
     operations: Vec<StoreOperation>,
     recorder: RefCell<Recorder>,
-    /// What hot keys held when they were last seen here.
+    /// The last value that this worker saw for each hot key.
     known: RefCell<HashMap<u32, Option<Seen>>>,
     next_value: Cell<ValueId>,
 }
@@ -114,7 +114,7 @@ impl<C: Client> StoreWorker<C> {
         self.recorded(blank(kind, lane, key), Request::Get { serializable }).await
     }
 
-    /// Reads some keys at once, and keeps what came of each.
+    /// Reads a range of keys, and records a read for each.
     async fn range(&self, lane: u32, key: u32) -> Result<Answer, Failure> {
         let start = clock::now();
         let range = Request::Range { limit: RANGE_LIMIT };
@@ -127,8 +127,8 @@ impl<C: Client> StoreWorker<C> {
         answer
     }
 
-    /// Sets a hot key if it still holds what was last seen of it. A conflict is an answer like another; what
-    /// is there instead is read by the next operation.
+    /// Sets a hot key if it still holds the last value seen. A conflict is a valid response; the next operation on that
+    /// key reads its current value.
     async fn cas(&self, operation: Operation, key: u32) -> Result<Answer, Failure> {
         let lane = operation.lane;
         let known = self.known.borrow().get(&key).copied();
@@ -160,7 +160,7 @@ impl<C: Client> StoreWorker<C> {
         answer
     }
 
-    /// Sends a request, again where another member leads, and keeps what came of it.
+    /// Sends a request, retries it if the member is not the leader, and records the outcome.
     async fn recorded(&self, mut record: Record, request: Request) -> Result<Answer, Failure> {
         record.start = clock::now();
         let name = &self.names[record.key as usize];

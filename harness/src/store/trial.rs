@@ -24,15 +24,15 @@ use crate::operation;
 use crate::plan::Plan;
 use crate::trial::{TrialOutcome, TrialSpec};
 
-/// What a trial over a store leaves beside its record.
+/// The file name of a trial's history, which is written beside its record.
 pub const HISTORY_FILE: &str = "history.jsonl";
-/// Keys that are filled before the load at most; with more, reads may find nothing.
+/// The most keys that are filled before the load. With more, none are filled and reads may find nothing.
 const FILL_MAX: usize = 100_000;
 
-/// What was proved.
+/// The result of the consistency checks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreResult {
-    /// The worst of all that was judged.
+    /// The worst verdict of all checks.
     pub consistency: Verdict,
     /// Operations in the history.
     pub operations: usize,
@@ -79,7 +79,7 @@ fn with_client<C: Client>(
     let aside = |work| LocalSet::new().block_on(&runtime, work);
 
     let reads = operations.iter().any(|operation| *operation != StoreOperation::Put);
-    // Another shard of the trial fills them.
+    // Only the first shard of the trial fills the keys.
     let filled = if reads && names.len() <= FILL_MAX && spec.shard.index == 0 {
         aside(Box::pin(check::fill::<C>(config, &names)) as Pending<'_>)
             .map_err(|reason| anyhow!("filling the keys: {reason}"))?
@@ -109,9 +109,9 @@ fn with_client<C: Client>(
     let equal = LocalSet::new().block_on(&runtime, check::equal_states::<C>(config));
 
     let dropped: u64 = leaves.iter().map(|l| l.dropped).sum();
-    let mut entries = told(&[filled], &names, 1 << 32);
-    entries.extend(told(&leaves, &names, 0));
-    entries.extend(told(&[last], &read, 2 << 32));
+    let mut entries = history_entries(&[filled], &names, 1 << 32);
+    entries.extend(history_entries(&leaves, &names, 0));
+    entries.extend(history_entries(&[last], &read, 2 << 32));
     entries.sort_by_key(|entry| entry.start);
     let path = out.join(HISTORY_FILE);
     std::fs::create_dir_all(out)
@@ -158,8 +158,8 @@ fn judge(trial: &mut TrialOutcome, verdict: Verdict, lost: u64, findings: &[Stri
     }
 }
 
-/// The lines of what some workers did; their processes are numbered from `first`.
-fn told(workers: &[Recorder], names: &[String], first: u64) -> Vec<Entry> {
+/// Converts the records of some workers to history entries; their processes are numbered from `first`.
+fn history_entries(workers: &[Recorder], names: &[String], first: u64) -> Vec<Entry> {
     let of = |(worker, recorder): (u64, &Recorder)| {
         let process = move |lane: u32| first + (worker << 24) + u64::from(lane);
         recorder
