@@ -1,10 +1,10 @@
 //! The search for the highest rate that holds an objective.
 //!
-//! Pure: [`Search::next`] says which rate to try, [`Search::tell`] takes what came of it. The rate grows by a
-//! factor until it fails (or shrinks by it until it holds). Then each trial is at the rate that is as likely to be above
-//! the limit as below it, until the limit is known within the precision (`limit`). Then a rate just below it is tried
-//! again: it counts when most of those trials hold, else a lower one is tried. Every stage is bounded, so the search
-//! ends.
+//! The search does no I/O: [`Search::next`] returns the rate to try, and [`Search::tell`] takes the result. The rate
+//! grows by a factor until a trial fails (or shrinks by it until one holds). Each further trial runs at the median
+//! estimate of the limit, until the limit is known within the precision (`limit`). Then the search repeats a rate just
+//! below the limit. It accepts that rate if most of those trials hold, and otherwise tries a lower one. Every stage is
+//! bounded, so the search ends.
 
 mod limit;
 
@@ -12,25 +12,25 @@ use queuebench_reports::record::{CapacityLimit, ProbeKind};
 
 use limit::Limit;
 
-/// How far a rate that was not confirmed is lowered in all, at most: five steps, each four times the last.
+/// How often the search lowers a rate that failed its confirmation, at most. Each step is four times the last.
 const STEPS_BACK: i32 = 5;
-/// Trials that close in on the limit, at most.
-const CLOSING_MAX: u32 = 40;
-/// How likely the limit is below the rate that is confirmed.
-const DARING: f64 = 0.25;
+/// The most trials spent on bisection.
+const BISECTIONS_MAX: u32 = 40;
+/// The probability that the limit is below the rate chosen for confirmation.
+const CONFIRM_QUANTILE: f64 = 0.25;
 /// Below the first rate, the search goes down by this factor at most before it gives up.
 const FLOOR: f64 = 1_000.0;
 
-/// Where to search, and how closely.
+/// The range and precision of a search.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Bounds {
     /// The first rate tried, messages per second.
     pub from_per_s: f64,
     /// No higher rate is tried.
     pub to_per_s: f64,
-    /// From one rate to the next; over 1.
+    /// The factor from one rate to the next; greater than 1.
     pub growth: f64,
-    /// How closely the limit has to be known, as a share.
+    /// The relative precision to which the limit must be known.
     pub precision: f64,
     /// Trials at the found rate, of which the majority has to hold.
     pub confirmations: u32,
@@ -48,7 +48,7 @@ impl Bounds {
 pub enum Verdict {
     /// The objective held.
     Held,
-    /// The subject broke it.
+    /// The subject missed the objective.
     Broke,
     /// It did not hold, and the harness was the limit.
     HarnessLimited,
@@ -59,11 +59,11 @@ pub enum Verdict {
 pub struct Search {
     bounds: Bounds,
     good: Option<f64>,
-    /// The lowest rate that failed, and whether that was the subject.
+    /// The lowest rate that failed, and whether the subject or the harness caused that.
     bad: Option<(f64, Verdict)>,
     limit: Limit,
-    /// Trials so far that closed in on it.
-    closing: u32,
+    /// Bisection trials so far.
+    bisections: u32,
     stage: Stage,
     hurried: bool,
 }
@@ -78,19 +78,19 @@ enum Stage {
 impl Search {
     /// A search that has tried nothing.
     pub fn new(bounds: Bounds) -> Self {
-        let first = readable(bounds.from_per_s).min(bounds.to_per_s);
+        let first = round_rate(bounds.from_per_s).min(bounds.to_per_s);
         Self {
             bounds,
             good: None,
             bad: None,
             limit: Limit::between(bounds.floor_per_s().min(first), bounds.to_per_s),
-            closing: 0,
+            bisections: 0,
             stage: Stage::Search(first, ProbeKind::Growth),
             hurried: false,
         }
     }
 
-    /// The rate to try next, and what for; none when the search is over.
+    /// The rate to try next and the purpose of that trial; `None` when the search is over.
     pub fn next(&self) -> Option<(f64, ProbeKind)> {
         match self.stage {
             Stage::Search(rate, kind) => Some((rate, kind)),
@@ -99,19 +99,19 @@ impl Search {
         }
     }
 
-    /// Takes what the trial at [`next`](Self::next) showed.
+    /// Records the result of the trial that [`next`](Self::next) asked for.
     pub fn tell(&mut self, verdict: Verdict) {
         match self.stage {
             Stage::Done(_) => {}
             Stage::Search(rate, kind) => {
                 self.limit.tell(rate, verdict == Verdict::Held);
-                self.closing += u32::from(kind == ProbeKind::Bisection);
+                self.bisections += u32::from(kind == ProbeKind::Bisection);
                 if verdict == Verdict::Held {
                     self.good = Some(self.good.map_or(rate, |good| good.max(rate)));
                 } else {
                     self.bad = Some((rate, verdict));
                 }
-                self.stage = self.search_on();
+                self.stage = self.next_stage();
             }
             Stage::Confirm { rate, held, tried, steps_back } => {
                 self.limit.tell(rate, verdict == Verdict::Held);
@@ -130,7 +130,7 @@ impl Search {
         }
     }
 
-    /// No more searching: the best rate that held so far is confirmed.
+    /// Stops searching and goes on to confirm the best rate that held so far.
     pub fn hurry(&mut self) {
         if let Stage::Search(..) = self.stage {
             self.hurried = true;
@@ -138,17 +138,17 @@ impl Search {
         }
     }
 
-    /// Whether it is at the stage that repeats the found rate.
+    /// Whether the search is repeating the found rate to confirm it.
     pub fn is_confirming(&self) -> bool {
         matches!(self.stage, Stage::Confirm { .. })
     }
 
-    /// The confirmed rate, and why it is not higher. Of a search that is broken off, the best rate that held.
+    /// The confirmed rate, and why it is not higher. An unfinished search returns the best rate that held.
     pub fn found(&self) -> (Option<f64>, CapacityLimit) {
         let (highest, is_over) = match self.stage {
             Stage::Done(highest) => (highest, true),
             Stage::Search(..) => (self.good, false),
-            // The first one confirmed held in the search; a lower one has to hold yet.
+            // The first candidate counts at once; a lowered one counts only after a trial held.
             Stage::Confirm { rate, held, steps_back, .. } => {
                 ((held > 0 || steps_back == 0).then_some(rate), false)
             }
@@ -162,19 +162,19 @@ impl Search {
         (highest, limit)
     }
 
-    /// Between which rates the limit lies in 95 of 100 cases; `None` while nothing has held and nothing has failed.
+    /// The 95 % interval of the limit; `None` until one trial has held and one has failed.
     pub fn interval95(&self) -> Option<[f64; 2]> {
         self.good.zip(self.bad).map(|_| self.limit.interval95())
     }
 
-    fn search_on(&self) -> Stage {
+    fn next_stage(&self) -> Stage {
         let Bounds { to_per_s, growth, precision, .. } = self.bounds;
         match (self.good, self.bad.map(|(rate, _)| rate)) {
             (Some(good), None) if good >= to_per_s => confirm(good),
-            // The bound itself is not rounded: what is rounded down would never reach it.
-            (Some(good), None) => Stage::Search(readable(good * growth).min(to_per_s), ProbeKind::Growth),
+            // The upper bound is not rounded: a rate that is rounded down would never reach it.
+            (Some(good), None) => Stage::Search(round_rate(good * growth).min(to_per_s), ProbeKind::Growth),
             (None, Some(bad)) => {
-                let lower = readable(bad / growth);
+                let lower = round_rate(bad / growth);
                 if lower < self.bounds.floor_per_s() || lower >= bad {
                     return Stage::Done(None);
                 }
@@ -182,24 +182,24 @@ impl Search {
             }
             (Some(_), Some(_)) => {
                 let [low, high] = self.limit.interval95();
-                if high / low <= 1.0 + precision || self.closing >= CLOSING_MAX {
+                if high / low <= 1.0 + precision || self.bisections >= BISECTIONS_MAX {
                     return confirm(self.safe_rate());
                 }
-                Stage::Search(readable(self.limit.quantile(0.5)).min(to_per_s), ProbeKind::Bisection)
+                Stage::Search(round_rate(self.limit.quantile(0.5)).min(to_per_s), ProbeKind::Bisection)
             }
             (None, None) => unreachable!("a trial was told of"),
         }
     }
 
-    /// Just below the limit, as far as that is known.
+    /// A rate just below the estimated limit.
     fn safe_rate(&self) -> f64 {
-        readable(self.limit.quantile(DARING)).min(self.bounds.to_per_s)
+        round_rate(self.limit.quantile(CONFIRM_QUANTILE)).min(self.bounds.to_per_s)
     }
 
-    /// Where the limit is now thought to be, and lower by ever larger steps.
+    /// Picks the next rate to confirm: below the new estimate of the limit, and lower by a growing minimum step.
     fn step_back(&self, rate: f64, steps: i32) -> Stage {
         let least = rate / (1.0 + self.bounds.precision / 10.0 * 4_f64.powi(steps - 1));
-        let lower = self.safe_rate().min(readable(least));
+        let lower = self.safe_rate().min(round_rate(least));
         if steps > STEPS_BACK || lower < self.bounds.floor_per_s() || lower >= rate {
             return Stage::Done(None);
         }
@@ -211,8 +211,8 @@ fn confirm(rate: f64) -> Stage {
     Stage::Confirm { rate, held: 0, tried: 0, steps_back: 0 }
 }
 
-/// Three significant digits: more would pretend a precision that no search has.
-fn readable(rate: f64) -> f64 {
+/// Rounds to three significant digits: no search is more precise than that.
+fn round_rate(rate: f64) -> f64 {
     let unit = 10_f64.powf(rate.log10().floor() - 2.0);
     ((rate / unit).round() * unit).max(1.0)
 }
@@ -256,7 +256,7 @@ mod tests {
         assert!(low <= 11_000.0 && 11_000.0 <= high && high / low < 1.06, "{low} to {high}");
     }
 
-    /// A server whose limit is known, though each trial finds it a little higher or lower, and some are disturbed.
+    /// The server has a known limit, but each trial sees it a little higher or lower, and some are disturbed.
     #[test]
     fn a_known_limit_is_found_within_three_percent() {
         use rand::{RngExt as _, SeedableRng as _};
@@ -356,7 +356,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever a subject carries, the search ends, and finds it within the precision and the rounding.
+        /// For any capacity, the search ends and finds it within the precision and the rounding.
         #[test]
         fn every_capacity_is_found(capacity in 2.0_f64..900_000.0, growth in 1.3_f64..10.0) {
             let (search, tried) = run(Bounds { growth, ..BOUNDS }, up_to(capacity));

@@ -20,7 +20,7 @@ pub type Precedence = RealtimePriority;
 /// A point on the system's monotonic clock, in nanoseconds.
 pub type Nanos = u64;
 
-/// Now.
+/// The current time.
 pub fn now() -> Nanos {
     let time = rustix::time::clock_gettime(ClockId::Monotonic);
     // The monotonic clock starts at boot and is never negative.
@@ -32,7 +32,7 @@ pub fn seconds(span: Nanos) -> f64 {
     Duration::from_nanos(span).as_secs_f64()
 }
 
-/// A duration as a span of this clock; one of centuries is cut short.
+/// A duration in nanoseconds; saturates after some centuries.
 pub fn nanos(duration: Duration) -> Nanos {
     u64::try_from(duration.as_nanos()).unwrap_or(Nanos::MAX)
 }
@@ -41,17 +41,16 @@ pub fn nanos(duration: Duration) -> Nanos {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Pacing {
-    /// Sleep until it is due: 20 to 30 µs late at p50, next to no CPU.
+    /// Sleep until the due time: 20 to 30 µs late at p50, with almost no CPU.
     #[default]
     Sleep,
-    /// Sleep until shortly before, then spin: under 1 µs late while a core is free, and a burden to the
-    /// subject where cores are few.
+    /// Sleep until shortly before, then spin: under 1 µs late while a core is free. With few cores, this takes CPU from
+    /// the subject.
     Spin,
 }
 
 impl Pacing {
-    /// The last stretch before a due time, in which there is no sleep: it covers the wake-up, which takes 20 to
-    /// 30 µs.
+    /// How long to spin before a due time. It covers the wake-up, which takes 20 to 30 µs.
     pub(crate) fn spin_ns(self) -> u64 {
         match self {
             Self::Sleep => 0,
@@ -63,8 +62,8 @@ impl Pacing {
 /// The longest uninterrupted sleep, so that a stop signal is seen in time.
 pub(crate) const SLICE_NS: u64 = 20_000_000;
 
-/// Lets this thread's sleeps end within a nanosecond of slack instead of the kernel's default of 50 µs.
-/// Fails only where the kernel forbids it; sleeps are then 50 µs later, which the lag shows.
+/// Sets this thread's timer slack to 1 ns instead of the kernel's default of 50 µs. If the kernel forbids that, sleeps
+/// end 50 µs later, which shows in the schedule lag.
 pub fn sharpen_this_thread() {
     if let Err(error) = rustix::thread::set_current_timer_slack(NonZeroU64::new(1)) {
         tracing::warn!(%error, "timer slack stays at the kernel's default");
@@ -80,7 +79,7 @@ pub fn sleep_until(due: Nanos, pacing: Pacing, stopped: impl Fn() -> bool) -> Na
             break;
         }
         let wake = (due - early).min(at + SLICE_NS);
-        // An interrupted sleep is taken up again by the loop.
+        // The loop resumes an interrupted sleep.
         let _ = rustix::thread::clock_nanosleep_absolute(ClockId::Monotonic, &timespec(wake));
     }
     if pacing == Pacing::Spin {

@@ -1,7 +1,7 @@
-//! What makes every message provable: 48 bytes in front of its body.
+//! The 48-byte header that identifies and protects every message.
 //!
-//! They name the trial, the producer, the sequence, the key, the phase and the due time, and carry a
-//! checksum over all of the message but itself. All integers are little-endian:
+//! It holds the trial, the producer, the sequence, the key, the phase and the due time, and a checksum over the rest of
+//! the message. All integers are little-endian:
 //!
 //! | offset | bytes | field |
 //! |---|---|---|
@@ -25,31 +25,31 @@ pub const LEN: usize = 48;
 
 const MAGIC: u32 = u32::from_le_bytes(*b"QBM1");
 
-/// What a message says of itself.
+/// The header of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Envelope {
     /// Which trial of which run sent it.
     pub trial_id: u64,
-    /// Place among its producer's messages.
+    /// Its sequence number among its producer's messages.
     pub sequence: u64,
     /// When it was due.
     pub due: Nanos,
     /// Index of its key, 0 without keys.
     pub key: u32,
-    /// Who sent it.
+    /// The producer that sent it.
     pub producer: u16,
-    /// In which phase of the profile.
+    /// The phase of the profile in which it was sent.
     pub phase: u16,
 }
 
 /// What a received payload turned out to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Received {
-    /// Whole, and of this trial.
+    /// Intact, and of this trial.
     Whole(Envelope),
     /// Of another trial, another run or another program.
     Stray,
-    /// Of this trial by its looks, but altered.
+    /// Looks like one of ours, but was altered.
     Corrupted,
 }
 

@@ -1,4 +1,4 @@
-//! What a trial's process tells the runner while it works: one JSON object a line.
+//! The events that a trial's process sends to the runner: one JSON object a line.
 
 use serde::{Deserialize, Serialize};
 
@@ -15,18 +15,18 @@ pub enum Event {
     },
     /// A phase begins.
     Phase {
-        /// From the profile.
+        /// The phase's name in the profile.
         name: String,
         /// Whether its figures count.
         measured: bool,
     },
-    /// Several times a second.
+    /// The current totals, sent several times a second.
     Progress(Snapshot),
-    /// A shard of several waits for its cue ([`Order`]); said again and again until it comes.
+    /// One of several shards waits for its next [`Order`]; it repeats this event until the order arrives.
     Waiting {
         /// The phase that is next; the number of phases when consumers receive what is outstanding.
         phase: usize,
-        /// Where it stands.
+        /// The shard's current totals.
         totals: Snapshot,
     },
     /// The load is over; consumers receive what is outstanding.
@@ -34,9 +34,9 @@ pub enum Event {
         /// Acknowledged and not yet received, over all groups.
         outstanding: u64,
     },
-    /// Something a person should know.
+    /// A warning for the user.
     Warning {
-        /// In a sentence.
+        /// One sentence.
         text: String,
     },
 }
@@ -47,19 +47,19 @@ pub enum Event {
 pub enum Order {
     /// A phase begins, for all shards at once.
     Begin {
-        /// Which, from 0.
+        /// The phase's index, from 0.
         phase: usize,
         /// On the machine's monotonic clock.
         at_ns: u64,
     },
-    /// Nothing more is expected.
+    /// The trial ends: no more messages are expected.
     End {
-        /// Though not everything has arrived.
+        /// Whether the drain deadline passed with messages outstanding.
         deadline_passed: bool,
     },
 }
 
-/// Where a trial stands.
+/// A trial's current totals.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Snapshot {
     /// Seconds since the start.
@@ -70,7 +70,7 @@ pub struct Snapshot {
     pub acknowledged: u64,
     /// Messages received, all groups.
     pub received: u64,
-    /// Messages whose fate is unknown.
+    /// Messages whose outcome is unknown.
     #[serde(default)]
     pub unknown: u64,
     /// Whether nothing was received for a while and the queue says that it has nothing left.
@@ -78,6 +78,6 @@ pub struct Snapshot {
     pub emptied: bool,
     /// Acknowledged per second since the last snapshot.
     pub rate_per_s: f64,
-    /// Response, recently.
+    /// The recent 95th percentile of the response time.
     pub p95_us: Option<f64>,
 }

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-/// The program's exit codes. With several reasons, the first of violated, gate, missing, failed counts.
+/// The program's exit codes. If several apply, the order of precedence is violated, gate, missing, failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
     /// Done, and all verdicts hold.
@@ -22,7 +22,7 @@ pub enum Exit {
 }
 
 impl Exit {
-    /// The number.
+    /// The numeric exit code.
     pub fn code(self) -> u8 {
         match self {
             Self::Done => 0,
@@ -35,7 +35,7 @@ impl Exit {
         }
     }
 
-    /// The one that counts among several.
+    /// The reason with the highest precedence.
     pub fn worst(reasons: impl IntoIterator<Item = Self>) -> Self {
         let order = [Self::Interrupted, Self::Violated, Self::Gate, Self::Missing, Self::Failed, Self::Usage];
         let reasons: Vec<_> = reasons.into_iter().collect();

@@ -1,8 +1,8 @@
 //! What was acknowledged and what arrived, and what that proves.
 //!
-//! Each producer keeps the fate of its sequences ([`ProducerLedger`]), each consumer what it saw
-//! ([`ConsumerLedger`]); nothing is shared while the load runs. [`Ledger::judge`] joins them afterwards.
-//! A sequence costs one bit per set ([`SeqSet`]), so 100 million messages stay below 40 MB.
+//! Each producer records the outcome of its sequences ([`ProducerLedger`]), and each consumer what it received
+//! ([`ConsumerLedger`]). Nothing is shared while the load runs; [`Ledger::judge`] joins them afterwards. A sequence
+//! costs one bit per set ([`SeqSet`]), so 100 million messages stay below 40 MB.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ use log_view::LogView;
 pub use producer::ProducerLedger;
 pub use seq_set::SeqSet;
 
-/// Both sides of a trial, or of one shard of it.
+/// The producers' and consumers' ledgers of a trial, or of one shard of it.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Ledger {
     /// By producer number, unique in the trial.
@@ -29,7 +29,7 @@ pub struct Ledger {
     pub consumers: Vec<ConsumerLedger>,
     /// The drain deadline passed with messages outstanding.
     pub drain_deadline_passed: bool,
-    /// The trial was stopped before its end, so that consumers had little time for what was on its way.
+    /// The trial was stopped early, so consumers had little time for the messages in transit.
     #[serde(default)]
     pub stopped: bool,
 }
@@ -51,17 +51,17 @@ impl Ledger {
         Ok(())
     }
 
-    /// What is promised to a load with or without keys: a backend may spread messages without a key as it
-    /// likes, so no order is promised to them.
+    /// The promise that applies to a load with or without keys. A backend may distribute messages without a key as it
+    /// likes, so it promises no order for them.
     pub fn promise_to(has_keys: bool, promise: queue::Promise) -> queue::Promise {
         queue::Promise { ordered_per_key: promise.ordered_per_key && has_keys, ..promise }
     }
 
-    /// Counts every message by fate and holds it against `promise`. Every one of `groups` consumer groups
-    /// owes all acknowledged messages; order is held against what is promised to that many consumers.
+    /// Counts the messages by outcome and checks the counts against `promise`. Each of the `groups` consumer groups
+    /// must receive all acknowledged messages. Order is checked only if it is promised for this number of consumers.
     pub fn judge(&self, promise: queue::Promise, groups: u16) -> Delivery {
-        let seats = self.consumers.iter().map(|c| (c.topic(), c.group()));
-        let alone = seats.clone().collect::<BTreeSet<_>>().len() == seats.count();
+        let memberships = self.consumers.iter().map(|c| (c.topic(), c.group()));
+        let alone = memberships.clone().collect::<BTreeSet<_>>().len() == memberships.count();
         let promise = queue::Promise {
             ordered_per_key: promise.ordered_per_key && (alone || promise.ordered_among_consumers),
             ..promise
@@ -145,7 +145,7 @@ impl Ledger {
         topics.into_iter().map(|topic| LogView::diverged(readers(topic))).sum()
     }
 
-    /// How often a reader went back in a log without being told so. At-least-once delivery allows it.
+    /// How often a reader went back in a log without a redelivery flag. At-least-once delivery allows it.
     pub(crate) fn jumps_back(&self) -> u64 {
         self.consumers.iter().map(|consumer| consumer.log.jumps_back()).sum()
     }
@@ -155,8 +155,8 @@ const LOST: &str = "acknowledged messages were never received";
 const SKIPPED: &str = "of them were skipped: another group received them";
 const DIVERGED: &str = "positions of the log held different messages for different reads";
 
-/// A fault went beyond the subject's durability class: what it lost is still counted, and breaks no promise. A log
-/// that lost its tail also gives those positions to new messages.
+/// Drops the violations about loss, for a fault beyond the subject's durability class. The lost messages stay counted.
+/// Divergence is allowed too: a log that lost its tail gives those positions to new messages.
 pub(crate) fn allow_loss(delivery: &mut Delivery) {
     delivery
         .violations
@@ -166,7 +166,7 @@ pub(crate) fn allow_loss(delivery: &mut Delivery) {
     }
 }
 
-/// Each broken promise in a sentence. What is missing proves nothing unless it was `waited` for.
+/// Describes each broken promise in a sentence. Missing messages are a violation only if the trial `waited` for them.
 fn violations(delivery: &Delivery, promise: queue::Promise, waited: bool) -> Vec<String> {
     let mut broken = Vec::new();
     let mut check = |count: u64, applies: bool, what: &str| {
@@ -181,7 +181,7 @@ fn violations(delivery: &Delivery, promise: queue::Promise, waited: bool) -> Vec
         kind != queue::DeliveryPromise::AtLeastOnce,
         "messages arrived more than once",
     );
-    // No queue promises its order to what it must deliver again.
+    // No queue promises order for redelivered messages.
     let reordered = delivery.reordered.saturating_sub(delivery.reordered_redelivered);
     check(reordered, promise.ordered_per_key, "messages arrived after a later one of their key");
     check(delivery.corrupted, true, "messages arrived altered");

@@ -2,16 +2,16 @@
 //!
 //! To compare a queue of your own, implement a [`queue::driver::Driver`] and hand it to [`Harness`].
 //!
-//! The modules, in the order of one message's way:
+//! The modules, in the order in which a message meets them:
 //!
 //! - [`profile`] and [`units`]: a load, in TOML.
-//! - [`plan`]: who sends what when, fixed before the start.
+//! - [`plan`]: the schedule and content of every message, fixed before the start.
 //! - [`subject`]: what is measured.
 //! - [`clock`], [`envelope`], [`ledger`], [`recorder`]: time, proof and latencies.
 //! - [`trial`]: one pass of a profile over one queue, in this process.
 //! - [`operation`]: the same for subjects that are operated on rather than published to.
 //! - [`store`], [`cluster`]: key-value stores and coordination clusters as such subjects.
-//! - [`shard`]: a trial, or a part of one, as a process; [`event`]: what it tells meanwhile; [`merge`]: the
+//! - [`shard`]: a trial, or a part of one, as a process; [`event`]: its progress reports; [`merge`]: the
 //!   parts joined.
 //! - [`consistency`]: judges the recorded history of a store.
 //! - [`run`]: all trials of all subjects, into one folder; [`capacity`]: which rate a search tries next.

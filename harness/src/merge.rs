@@ -1,8 +1,7 @@
-//! Joins what the shards of one trial left into one result.
+//! Merges the results of a trial's shards into one.
 //!
-//! Ledgers join before they are judged, so a message that one shard sent and another received is found;
-//! phases, histograms and series join as the shards of a run do
-//! ([`queuebench_reports::merge`]).
+//! Ledgers are merged before they are judged, so a message that one shard sent and another received is not lost.
+//! Phases, histograms and series are merged like the shards of a run ([`queuebench_reports::merge`]).
 
 use std::path::PathBuf;
 
@@ -16,7 +15,7 @@ use crate::shard::{self, ShardResult};
 /// Reads the folders of all shards of a trial and joins them.
 ///
 /// # Errors
-/// Names the folder that cannot be read, the shard that is missing or twice, or what differs.
+/// Names the folder that cannot be read, the shard that is missing or duplicated, or what differs.
 pub fn merge(folders: &[PathBuf]) -> anyhow::Result<(ShardResult, Histograms)> {
     let mut shards = Vec::new();
     for folder in folders {
@@ -36,10 +35,10 @@ pub fn merge(folders: &[PathBuf]) -> anyhow::Result<(ShardResult, Histograms)> {
         whole.record.started_ns = whole.record.started_ns.min(other.record.started_ns);
         whole.record.partial |= other.record.partial;
     }
-    // What was operated on has no ledger: its counts are summed already.
+    // An operated subject has no ledger, and its counts are summed already.
     if let Some(promise) = whole.promise {
         trial.delivery = whole.record.ledger.judge(promise, whole.groups);
-        // A shard's consumers receive what others sent, so what each is owed does not add up.
+        // A shard's consumers also receive other shards' messages, so the shards' backlogs cannot be summed.
         trial.series.count_backlog(u64::from(whole.groups));
     }
     whole.record.trial = trial;
@@ -63,7 +62,7 @@ fn check_complete(shards: &[(ShardResult, Histograms)]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The run of a single trial.
+/// Wraps a single trial in a run.
 pub(crate) fn as_run(result: &ShardResult) -> Run {
     Run {
         format: record::FORMAT.to_owned(),

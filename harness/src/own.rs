@@ -1,9 +1,9 @@
-//! Nodes of our own are this very program under another name: what is measured is what was built, and nothing
-//! has to be found or built beside it.
+//! Our own nodes run as subcommands of this program. So a run measures exactly what was built, and needs no other
+//! binary.
 
 use queuebench_testcontainers::{Server, StartOptions};
 
-/// `options` to start `backend` with; with this program where that is a node of ours and no other was given.
+/// Makes `options` start this program, if `backend` is one of our nodes and no other program was given.
 pub(crate) fn with_own_program(backend: Server, options: StartOptions) -> StartOptions {
     let node = match backend {
         Server::Kv => "kvnode",
@@ -14,7 +14,7 @@ pub(crate) fn with_own_program(backend: Server, options: StartOptions) -> StartO
         Ok(program) if options.program.is_none() => {
             StartOptions { program: Some(program), program_args: vec![node.to_owned()], ..options }
         }
-        // Without it, one is looked for where programs are.
+        // Without our own path, the provisioner searches for the program as usual.
         _ => options,
     }
 }

@@ -58,16 +58,16 @@ impl Harness {
             Err(cli) => cli,
         };
         if !cli.logs_itself() {
-            // Client libraries report every server that they cannot reach as an error, and FUSE every reply to a killed
-            // one. Our own errors say what matters.
+            // Silence noisy dependencies: client libraries log an error for every unreachable server, and FUSE logs one
+            // for every reply to a killed server. Our own errors report what matters.
             let filter = EnvFilter::try_from_env("QUEUEBENCH_LOG").unwrap_or_else(|_| {
                 EnvFilter::new("error,rdkafka=off,librdkafka=off,async_nats::connector=off,fuser::reply=off")
             });
-            // A user's program may have a log of its own.
+            // A user's program may have installed its own subscriber.
             let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
             // A trial's log ends up in its error, and so in the record.
             let _ = if std::io::stderr().is_terminal() { log } else { log.with_ansi(false) }.try_init();
-            // Hundreds of consumers, or a thousand clients of a store, take more than the usual 1,024.
+            // Hundreds of consumers, or a thousand clients of a store, need more than the usual 1,024 open files.
             queuebench_system::open_files::raise_limit();
         }
         cli.run().into()

@@ -1,4 +1,4 @@
-//! Where latencies and counts go while the load runs.
+//! Records latencies and counts while the load runs.
 //!
 //! Each producer and each consumer has recorders of its own; nothing is shared but the counters in
 //! [`Progress`], and all is merged after the trial. Histograms hold nanoseconds at three digits for the
@@ -66,7 +66,7 @@ pub struct AckRecorder {
     pub service: Vec<Histogram<u64>>,
     /// Messages refused, by phase.
     pub rejected: Vec<u64>,
-    /// Messages without a clear answer, by phase.
+    /// Messages with an unknown outcome, by phase.
     pub unknown: Vec<u64>,
     /// When the last message of a phase was acknowledged.
     pub last_acknowledged: Vec<Nanos>,
@@ -106,7 +106,7 @@ impl AckRecorder {
 /// What a consumer's thread records as it receives.
 #[derive(Debug)]
 pub struct ReceiveRecorder {
-    /// Due time to the consumer's hands, by phase of the message.
+    /// Due time to receipt, by phase of the message.
     pub end_to_end: Vec<Histogram<u64>>,
     /// End-to-end over time.
     pub windows: Windows,
@@ -118,7 +118,7 @@ impl ReceiveRecorder {
         Self { end_to_end: (0..phases).map(|_| new_histogram()).collect(), windows }
     }
 
-    /// A message of `phase` is in the consumer's hands at `now`.
+    /// A message of `phase` is received at `now`.
     pub fn receive(&mut self, phase: usize, due: Nanos, now: Nanos) {
         let end_to_end = now.saturating_sub(due);
         if let Some(histogram) = self.end_to_end.get_mut(phase) {
@@ -132,11 +132,11 @@ impl ReceiveRecorder {
 /// and a store.
 #[derive(Debug, Default)]
 pub struct Progress {
-    /// Sent, received or settled, as the owner counts.
+    /// Messages sent, received or acknowledged, depending on the owner.
     pub done: AtomicU64,
-    /// Of these, without a clear answer.
+    /// Messages with an unknown outcome.
     pub unknown: AtomicU64,
-    /// Of these, refused.
+    /// Messages refused.
     pub failed: AtomicU64,
 }
 

@@ -1,9 +1,9 @@
 //! One shard of one trial, as a process of its own.
 //!
-//! It reads a [`ShardSpec`], runs its part of the plan, writes events as JSON lines to standard output, and
-//! leaves `trial.json` (record and ledger), `histograms.hlog` and nothing else in its folder. It knows of no
-//! other shard: an existing scheduler can start many, and [`merge`](crate::merge) joins what they leave.
-//! `queuebench plan` prints the specification for them.
+//! It reads a [`ShardSpec`], runs its part of the plan and writes events as JSON lines to standard output. It leaves
+//! `trial.json` (record and ledger), `histograms.hlog` and nothing else in its folder. It knows of no other shard, so
+//! an existing scheduler can start many, and [`merge`](crate::merge) joins their results. `queuebench plan` prints the
+//! specification for them.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -32,19 +32,19 @@ use crate::trial::{self, ShardRecord, TrialError, TrialOutcome, TrialSpec};
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ShardSpec {
-    /// Whose trial.
+    /// The subject's name.
     pub subject: String,
     /// Its queue's settings, as [`SubjectConfig`] reads them.
     pub config: serde_json::Value,
     /// The load.
     pub profile: Profile,
-    /// Of payloads, keys and arrivals.
+    /// The seed of payloads, keys and arrivals.
     pub seed: u64,
     /// The round, from 0.
     pub index: u32,
     /// Place in the order of the round, from 0.
     pub position: u32,
-    /// In every message.
+    /// The id that every message of the trial carries.
     pub trial_id: u64,
     /// Whether messages carry ids.
     pub message_ids: MessageIds,
@@ -61,10 +61,10 @@ impl ShardSpec {
         seed: u64,
         trial_id: u64,
     ) -> Self {
-        // What they say of this subject is in `config`, and what they say of others is not a shard's to know.
+        // This subject's settings are in `config`, and a shard must not see those of other subjects.
         profile.subjects.clear();
         let message_ids = profile.workload.message_ids.unwrap_or_else(|| {
-            // The pipeline names its messages itself.
+            // The pipeline assigns its own message ids.
             let of_custom = subject::custom::of_config(&config).is_some_and(|custom| custom.knows_ids);
             match of_custom || SubjectConfig::deserialize(&config).is_ok_and(|config| config.knows_ids()) {
                 true => MessageIds::Unique,
@@ -85,22 +85,22 @@ impl ShardSpec {
     }
 }
 
-/// What a shard leaves as `trial.json`.
+/// The result that a shard writes as `trial.json`.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ShardResult {
     /// Which part of the plan.
     pub shard: Shard,
-    /// In every message of the trial.
+    /// The id that every message of the trial carries.
     pub trial_id: u64,
-    /// Whose trial.
+    /// The subject's name.
     pub subject: String,
-    /// What the queue promises; nothing for a subject that is operated on.
+    /// What the queue promises; `None` for a subject that is operated on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promise: Option<queue::Promise>,
     /// What the history of a store proves.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<StoreResult>,
-    /// Consumer groups, each of which owes every message.
+    /// The number of consumer groups; each must receive every message.
     pub groups: u16,
     /// The record and the ledger.
     pub record: ShardRecord,
@@ -110,16 +110,16 @@ pub struct ShardResult {
     pub server_settings: std::collections::BTreeMap<String, String>,
 }
 
-/// The names of what a shard leaves.
+/// The file name of a shard's record and ledger.
 pub const RECORD_FILE: &str = "trial.json";
-/// See [`RECORD_FILE`].
+/// The file name of a shard's histograms.
 pub const HISTOGRAMS_FILE: &str = "histograms.hlog";
 
 /// How long connecting, closing and removing may take each.
 const CLOSE_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Runs a shard in this process: events to standard output, results to `out`. With `orders`, phases begin and
-/// the trial ends when a shard coordinator says so; without, the shard goes by its own counts.
+/// Runs a shard in this process: events go to standard output, results to `out`. With `orders`, a shard coordinator
+/// decides when phases begin and when the trial ends. Without, the shard decides by its own counts.
 ///
 /// # Errors
 /// When the subject cannot be used or the folder cannot be written.
@@ -132,7 +132,7 @@ pub fn run(
 ) -> anyhow::Result<()> {
     let profile = Arc::new(spec.profile);
     let plan = Arc::new(Plan::new(&profile, spec.seed, shard)?);
-    // What shards share needs a shard coordinator. Without one each has topics of its own, and can go by its own counts.
+    // Shards can share topics only under a coordinator. Without one, each has its own topics and uses its own counts.
     let share = if orders.is_some() { 0 } else { shard.index };
     let topics = profile.workload.topics;
     let first_topic = share.saturating_mul(topics);
@@ -231,7 +231,7 @@ fn over_cluster(
     write_operated(outcome, spec, None, out)
 }
 
-/// Leaves what was operated on rather than published to.
+/// Writes the result of a trial over an operated subject.
 fn write_operated(
     outcome: TrialOutcome,
     spec: &TrialSpec,
@@ -292,8 +292,8 @@ impl Task for Pass<'_> {
     }
 }
 
-/// Closes a queue and removes what the trial created. Results are in hand: what fails here is told, and does
-/// not undo them.
+/// Closes a queue and removes what the trial created. The results are complete by now, so failures here are only
+/// returned as warnings.
 async fn end<Q: Queue>(queue: &Arc<Q>) -> Vec<String> {
     let mut failed = Vec::new();
     if let Err(error) = queue.close(CLOSE_DEADLINE).await {
@@ -307,7 +307,7 @@ async fn end<Q: Queue>(queue: &Arc<Q>) -> Vec<String> {
     failed
 }
 
-/// One event to the runner. A runner that is gone is noticed by its death signal, not here.
+/// Sends one event to the runner. Write errors are ignored: the parent-death signal reports a dead runner.
 fn emit(event: &Event) {
     let mut out = std::io::stdout().lock();
     if let Ok(line) = serde_json::to_string(event) {
@@ -315,7 +315,7 @@ fn emit(event: &Event) {
     }
 }
 
-/// Writes what a shard leaves.
+/// Writes a shard's result files.
 ///
 /// # Errors
 /// Names the file that cannot be written.
@@ -334,7 +334,7 @@ fn replace(path: &Path, content: &[u8]) -> anyhow::Result<()> {
         .with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// Reads what a shard left.
+/// Reads a shard's result files.
 ///
 /// # Errors
 /// Names the file that is missing or malformed.

@@ -1,5 +1,5 @@
-//! What a person sees while a run works: bars on a terminal, plain lines elsewhere, all on standard error,
-//! and the same lines with times in the run's `log.txt`.
+//! Progress output of a run: bars on a terminal and plain lines elsewhere, all on standard error. The same lines go to
+//! the run's `log.txt` with timestamps.
 
 use std::fs::File;
 use std::io::{IsTerminal as _, Write as _};
@@ -14,14 +14,14 @@ use queuebench_testcontainers::Progress;
 
 use crate::event::{Event, Snapshot};
 
-/// The user's side of a run. A clone talks to the same user.
+/// The progress output of a run. Clones share the same terminal and log.
 #[derive(Clone, Debug)]
 pub struct Ui {
     bars: Option<MultiProgress>,
     log: Arc<Mutex<Option<File>>>,
 }
 
-/// Something that takes a while before the load begins.
+/// The progress of a slow step before the load begins.
 #[derive(Debug)]
 pub struct Step {
     ui: Ui,
@@ -37,7 +37,7 @@ pub struct TrialBar {
     label: String,
     bar: Option<ProgressBar>,
     planned: Duration,
-    /// Of the trials after this one.
+    /// The planned time of the trials after this one.
     rest: Duration,
     /// Whether `rest` is only an upper bound.
     is_budget: bool,
@@ -48,16 +48,16 @@ pub struct TrialBar {
 #[derive(Debug)]
 struct TrialState {
     phase: String,
-    said: Instant,
+    last_printed: Instant,
     /// When the first and the latest pass began; a warm-up has several.
     starts_ns: Option<[u64; 2]>,
 }
 
 /// Widest summary; longer lines are hard to read.
 const WIDTH: usize = 100;
-/// No table fits into less.
+/// The narrowest width that a table fits into.
 const WIDTH_MIN: usize = 40;
-/// Without a terminal, a trial says where it stands this often.
+/// Without a terminal, a trial prints its progress this often.
 const PLAIN_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Ui {
@@ -85,7 +85,7 @@ impl Ui {
         self.note(line);
         match &self.bars {
             Some(bars) => {
-                // A terminal that is gone has nobody to tell.
+                // Ignore the error: the terminal may be gone.
                 let _ = bars.println(line);
             }
             None => plain(line),
@@ -99,7 +99,7 @@ impl Ui {
         }
     }
 
-    /// Begins something that takes a while.
+    /// Begins a slow step.
     pub fn step(&self, name: &str) -> Step {
         self.note(name);
         let bar = self.bars.as_ref().map(|bars| {
@@ -115,7 +115,7 @@ impl Ui {
         Step { ui: self.clone(), name: name.to_owned(), bar, since: Instant::now() }
     }
 
-    /// Begins a trial, the `number`th of `total`; zero where nobody knows how many there will be.
+    /// Begins trial `number` of `total`; `total` is zero if the number of trials is unknown.
     pub fn trial(
         &self,
         subject: &str,
@@ -143,7 +143,7 @@ impl Ui {
         self.trial_bar(label, bar, planned, false)
     }
 
-    /// A trial that nobody watches.
+    /// A trial whose progress is not shown.
     pub fn hidden(&self) -> TrialBar {
         self.trial_bar(String::new(), None, Duration::ZERO, true)
     }
@@ -155,7 +155,7 @@ impl Ui {
         planned: Duration,
         hidden: bool,
     ) -> TrialBar {
-        let state = TrialState { phase: String::new(), said: Instant::now(), starts_ns: None };
+        let state = TrialState { phase: String::new(), last_printed: Instant::now(), starts_ns: None };
         let state = Mutex::new(state);
         TrialBar {
             ui: self.clone(),
@@ -183,12 +183,12 @@ impl Step {
         })
     }
 
-    /// It is done.
+    /// Ends the step with a success.
     pub fn done(&self, result: &str) {
         self.end(&format!("✓ {result} in {:.1} s", self.since.elapsed().as_secs_f64()));
     }
 
-    /// It failed.
+    /// Ends the step with a failure.
     pub fn fail(&self, reason: &str) {
         self.end(&format!("✗ {}: {reason}", self.name));
     }
@@ -202,7 +202,7 @@ impl Step {
 }
 
 impl TrialBar {
-    /// For a run that may end any time before `left` is spent.
+    /// Shows `left` as an upper bound on the remaining time, for a run that may end earlier.
     pub(crate) fn within(self, left: Duration) -> Self {
         Self { rest: left.saturating_sub(self.planned), is_budget: true, ..self }
     }
@@ -227,8 +227,8 @@ impl TrialBar {
                     )]
                     bar.set_position((snapshot.elapsed_s * 1e3) as u64);
                     bar.set_message(text);
-                } else if !self.hidden && state.said.elapsed() >= PLAIN_INTERVAL {
-                    state.said = Instant::now();
+                } else if !self.hidden && state.last_printed.elapsed() >= PLAIN_INTERVAL {
+                    state.last_printed = Instant::now();
                     plain(&format!("{}: {text}", self.label));
                 }
             }
@@ -256,7 +256,7 @@ impl TrialBar {
         format!("{phase} {}/s{p95}, {left:.0} s left{in_all}", count(snapshot.rate_per_s))
     }
 
-    /// Shows what the trial gave.
+    /// Shows the trial's result.
     pub fn finish(&self, trial: &Trial) {
         let measured = trial.phases.iter().filter(|p| p.measured);
         let phases: Vec<_> = measured
@@ -278,12 +278,12 @@ impl TrialBar {
         self.end(&format!("{}; {delivery}", phases.join(", ")));
     }
 
-    /// Shows why the trial gave nothing.
+    /// Shows why the trial failed.
     pub fn fail(&self, reason: &str) {
         self.end(&format!("✗ {reason}"));
     }
 
-    /// Shows something that was done meanwhile.
+    /// Shows a remark during the trial, such as an injected fault.
     pub fn remark(&self, text: &str) {
         self.ui.say(&format!("{}: {text}", self.label));
     }
@@ -297,7 +297,7 @@ impl TrialBar {
         }
     }
 
-    /// Ends it with a line of its own.
+    /// Removes the bar and prints a final line.
     pub fn end(&self, line: &str) {
         if let Some(bar) = &self.bar {
             bar.finish_and_clear();
@@ -314,24 +314,24 @@ fn style(template: &str) -> ProgressStyle {
         .progress_chars("━╸ ")
 }
 
-/// Writes a line to standard error. Where nobody reads it any more, the program ends as by Ctrl-C: orderly, with what
-/// was measured.
+/// Writes a line to standard error. On a broken pipe, the program stops as on Ctrl-C: cleanly, and keeping what was
+/// measured.
 pub(crate) fn plain(line: &str) {
-    static TOLD: AtomicBool = AtomicBool::new(false);
+    static SIGNALLED: AtomicBool = AtomicBool::new(false);
     let written = writeln!(std::io::stderr(), "{}", printable(line));
     let is_gone = written.is_err_and(|error| error.kind() == std::io::ErrorKind::BrokenPipe);
-    if is_gone && !TOLD.swap(true, Ordering::Relaxed) {
-        // Without a handler the program ends at once, as others do.
+    if is_gone && !SIGNALLED.swap(true, Ordering::Relaxed) {
+        // Without a SIGINT handler, the program ends at once, like other programs.
         let _ = rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::INT);
     }
 }
 
-/// Without the control characters with which a name from a profile or a record could drive a terminal.
+/// Replaces control characters, with which a name from a profile or a record could send commands to a terminal.
 pub(crate) fn printable(text: &str) -> String {
     text.replace(|c: char| c.is_control() && !matches!(c, '\n' | '\t'), "\u{fffd}")
 }
 
-/// Columns for what is printed at the end: of the terminal, if it is one.
+/// The width of the final summary: the terminal's, within bounds, if standard output is one.
 pub(crate) fn width() -> usize {
     let size = rustix::termios::tcgetwinsize(std::io::stdout()).ok();
     size.map_or(WIDTH, |size| usize::from(size.ws_col)).clamp(WIDTH_MIN, WIDTH)

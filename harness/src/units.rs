@@ -1,8 +1,7 @@
 //! Durations, sizes and rates as people write them: `5s`, `256B`, `10k/s`.
 //!
-//! Each is a newtype that parses in one place, prints what it parses, and says what would be right when it
-//! cannot. Plain numbers are refused: a number without a unit is the commonest way to be wrong by a
-//! thousand.
+//! Each is a newtype with one parser, and prints in the format that it parses. A parse error shows valid examples.
+//! Plain numbers are refused: a number without a unit is the commonest way to be wrong by a factor of a thousand.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,7 +9,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Why a text is not a quantity; the message says what would be right.
+/// Why a text is not a valid quantity; the message shows valid examples.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{text}` is not a {what}: {reason} (for instance {example})")]
 pub struct UnitError {
@@ -193,7 +192,7 @@ impl FromStr for Rate {
             "h" => 3_600.0,
             _ => return Err(error("it is not per second (`/s`), minute (`/m`) or hour (`/h`)")),
         };
-        // A prefix shifts the point: `128.55k` is 128550, not the nearest product of two doubles.
+        // Round away the floating-point error of the product: `128.55k` is exactly 128550.
         let count = if scale == 1.0 { number } else { (number * scale * 1e6).round() / 1e6 };
         let rate = count / seconds;
         if rate <= 0.0 {

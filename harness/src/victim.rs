@@ -1,7 +1,7 @@
-//! A client that dies: one more consumer or producer, in a process of its own that gets SIGKILL while it works.
+//! A client to kill: an extra consumer or producer, in its own process, that gets SIGKILL while it works.
 //!
-//! The trial's own clients hold the ledger, so they must survive. A client that is only dropped says goodbye to its
-//! server, and the server's time-outs would never show.
+//! The trial's own clients hold the ledger, so they must survive. Merely dropping a client would close its session
+//! cleanly, and the server's timeouts would never come into play.
 
 use std::io::Write as _;
 use std::process::Stdio;
@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 use crate::profile::FaultKind;
 use crate::subject::{Backend, SubjectConfig};
 
-/// How long a victim may take to get to work. Its process ends by itself after twice that time.
+/// How long a victim may take to start working. Its process exits by itself after twice that time.
 const START_LIMIT: Duration = Duration::from_secs(30);
 /// A producer dies after it handed this many messages to its client, one every millisecond.
 const MESSAGES: usize = 20;
@@ -27,7 +27,7 @@ const MESSAGES: usize = 20;
 /// What a victim's process reads from standard input.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Victim {
-    /// As [`SubjectConfig`] reads it.
+    /// The subject's settings, as [`SubjectConfig`] reads them.
     config: Value,
     trial_id: u64,
 }
@@ -43,7 +43,7 @@ impl Victim {
         Self { config, trial_id }
     }
 
-    /// Starts its process and waits until it has messages in hand. Dropping the child kills it.
+    /// Starts the victim's process and waits until it holds messages. Dropping the child kills it.
     pub(crate) async fn start(&self, kind: FaultKind) -> anyhow::Result<Child> {
         let mut child = Command::new(crate::own::program()?)
             .arg("victim")
@@ -53,7 +53,7 @@ impl Victim {
             .process_group(0)
             .kill_on_drop(true)
             .spawn()?;
-        // Not an argument: the settings may hold passwords.
+        // Pass the settings on standard input, not as an argument: they may hold passwords.
         child.stdin.take().context("it has no input")?.write_all(&serde_json::to_vec(&(self, kind))?).await?;
         let ready = timeout(START_LIMIT, child.stdout.as_mut().context("it has no output")?.read_u8()).await;
         if ready.with_context(|| format!("it got no message within {START_LIMIT:?}"))?.is_err() {
@@ -62,7 +62,7 @@ impl Victim {
         Ok(child)
     }
 
-    /// The victim's process: gets to work, says so, and waits for its death.
+    /// The main function of the victim's process: starts working, signals that, and waits to be killed.
     pub(crate) async fn serve() -> anyhow::Result<()> {
         rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))?;
         let (this, kind): (Self, FaultKind) = serde_json::from_reader(std::io::stdin())?;
@@ -77,7 +77,7 @@ impl Victim {
         if kind == FaultKind::KillConsumer {
             let mut subscriber = queue.subscriber(crate::trial::subscription(self.trial_id, 0, 0)).await?;
             let _unacknowledged = subscriber.recv().await?;
-            return await_death().await;
+            return wait_to_be_killed().await;
         }
         let producer = Producer::open(&queue, MESSAGES).await?;
         let message =
@@ -88,16 +88,16 @@ impl Victim {
             sleep(Duration::from_millis(1)).await;
             drop(producer.publish(message(number)).await?);
         }
-        await_death().await
+        wait_to_be_killed().await
     }
 }
 
-async fn await_death() -> anyhow::Result<()> {
+async fn wait_to_be_killed() -> anyhow::Result<()> {
     writeln!(std::io::stdout())?;
     std::future::pending().await
 }
 
-/// Under the same name the victim would fence the trial's own producer.
+/// Gives the victim its own transactional id. With the same id, it would fence the trial's own producer.
 fn rename_transactions(config: &mut Value) {
     if let Some(Value::String(name)) = config.get_mut("transactional_id") {
         name.push_str("-victim");

@@ -1,29 +1,29 @@
-//! Where a subject's limit lies, judged from trials that held and trials that broke.
+//! Estimates a subject's limit from the trials that held and those that failed.
 //!
-//! Near its limit a subject sometimes holds and sometimes does not, and a disturbance can break any trial. So no single
-//! trial decides: every rate within the bounds has a probability of being the limit, which each trial shifts by Bayes'
-//! rule, whatever its rate was.
+//! Near its limit a subject sometimes holds and sometimes fails, and a disturbance can fail any trial. So no single
+//! trial decides. Every rate within the bounds has a probability of being the limit, and each trial updates all of
+//! these by Bayes' rule.
 
-/// Distance between two candidates, as a share.
+/// Relative distance between two candidate rates.
 const STEP: f64 = 0.004;
-/// How far around its limit a subject may go either way, as shares; which of them is true is not known either.
-const BLUR: [f64; 3] = [0.005, 0.02, 0.05];
-/// Trials that something else breaks.
+/// Hypotheses for how much the limit varies from trial to trial, as shares of it. The estimate weighs all three.
+const SPREADS: [f64; 3] = [0.005, 0.02, 0.05];
+/// The share of trials that fail for an unrelated reason.
 const DISTURBED: f64 = 0.04;
-/// Trials over the limit that hold nevertheless.
+/// The share of trials above the limit that hold anyway.
 const LUCKY: f64 = 0.01;
 
-/// What is known of a limit.
+/// The probability distribution of a limit.
 #[derive(Clone, Debug)]
 pub(super) struct Limit {
     /// Logarithm of the first candidate.
     from: f64,
     /// Probability of each candidate under each blur.
-    weights: [Vec<f64>; BLUR.len()],
+    weights: [Vec<f64>; SPREADS.len()],
 }
 
 impl Limit {
-    /// Somewhere between two rates, which are positive.
+    /// A log-uniform prior between two positive rates.
     pub(super) fn between(low: f64, high: f64) -> Self {
         let from = low.ln() - STEP;
         #[expect(
@@ -35,22 +35,22 @@ impl Limit {
         Self { from, weights: std::array::from_fn(|_| vec![1.0; count]) }
     }
 
-    /// Takes what a trial showed.
+    /// Updates the distribution with the result of one trial.
     pub(super) fn tell(&mut self, rate: f64, held: bool) {
         let rate = rate.ln();
         let from = self.from;
         let mut sum = 0.0;
-        for (weights, blur) in self.weights.iter_mut().zip(BLUR) {
+        for (weights, spread) in self.weights.iter_mut().zip(SPREADS) {
             for (weight, candidate) in weights.iter_mut().zip(0_u32..) {
                 let above = from + f64::from(candidate) * STEP - rate;
                 // The logistic curve that is nearest to the normal one.
-                let holds = 1.0 / (1.0 + (-1.7 * above / blur).exp());
+                let holds = 1.0 / (1.0 + (-1.7 * above / spread).exp());
                 let holds = LUCKY + (1.0 - LUCKY - DISTURBED) * holds;
                 *weight *= if held { holds } else { 1.0 - holds };
                 sum += *weight;
             }
         }
-        // Products of many small numbers would vanish.
+        // Normalize, or the products of many small numbers would underflow.
         self.weights.iter_mut().flatten().for_each(|weight| *weight /= sum);
     }
 
@@ -68,7 +68,7 @@ impl Limit {
         (self.from + at * STEP).exp()
     }
 
-    /// Between these rates with a probability of 95 %.
+    /// The interval that contains the limit with a probability of 95 %.
     pub(super) fn interval95(&self) -> [f64; 2] {
         [self.quantile(0.025), self.quantile(0.975)]
     }

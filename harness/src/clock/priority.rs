@@ -1,32 +1,32 @@
 //! Lets a pacing thread run as soon as its sleep is over.
 //!
-//! Kernels for servers are mostly built without pre-emption of ordinary threads: with all cores busy, one that
-//! wakes waits for the end of somebody's time slice, up to 4 ms. A real-time thread does not wait. Measured with
-//! both cores compiling, 10,000 wake-ups a second: p99 55 to 185 µs instead of 1.6 to 3.2 ms.
+//! Most server kernels do not preempt ordinary threads. With all cores busy, a thread that wakes waits for the end of
+//! another thread's time slice, up to 4 ms. A real-time thread does not wait. Measured with both cores compiling,
+//! 10,000 wake-ups a second: p99 55 to 185 µs instead of 1.6 to 3.2 ms.
 //!
-//! The priority covers being on time, not being busy: a pacer that falls behind competes like everybody until
-//! it has caught up, so that an offered load beyond the machine does not starve the subject. Where the
-//! system does not allow it (it takes `CAP_SYS_NICE` or a limit `RLIMIT_RTPRIO` above zero) nothing changes, and
-//! the schedule lag shows what it cost.
+//! A pacer keeps the priority only while it is on schedule. One that falls behind runs at normal priority until it has
+//! caught up, so that an offered load beyond the machine does not starve the subject. The priority needs `CAP_SYS_NICE`
+//! or an `RLIMIT_RTPRIO` above zero. Without that the thread keeps its normal priority, and the schedule lag shows the
+//! cost.
 
 use super::{Nanos, Pacing};
 
-/// So late a pacer is behind.
+/// A pacer that is later than this counts as behind.
 const BEHIND_NS: u64 = 5_000_000;
-/// Below this it has caught up.
+/// A pacer that is less late than this has caught up.
 const CAUGHT_UP_NS: u64 = 1_000_000;
 
-/// The calling thread's priority; it ends with the thread.
+/// Real-time priority for the calling thread; it ends with the thread.
 #[derive(Debug)]
 pub struct RealtimePriority {
     allowed: bool,
-    has_it: bool,
+    is_realtime: bool,
 }
 
 impl RealtimePriority {
-    /// Takes it, if the system allows. A pacer that spins does not get it: it would keep its core for itself.
+    /// Raises the priority, if the system allows. A pacer that spins does not get it: it would monopolize its core.
     pub fn new(pacing: Pacing) -> Self {
-        let mut priority = Self { allowed: pacing == Pacing::Sleep, has_it: false };
+        let mut priority = Self { allowed: pacing == Pacing::Sleep, is_realtime: false };
         priority.set(true);
         priority
     }
@@ -34,9 +34,9 @@ impl RealtimePriority {
     /// Call before each send. Drops the priority while the pacer is behind, and takes it back afterwards.
     pub fn update(&mut self, due: Nanos, now: Nanos) {
         let late = now.saturating_sub(due);
-        if self.has_it && late > BEHIND_NS {
+        if self.is_realtime && late > BEHIND_NS {
             self.set(false);
-        } else if !self.has_it && self.allowed && late < CAUGHT_UP_NS {
+        } else if !self.is_realtime && self.allowed && late < CAUGHT_UP_NS {
             self.set(true);
         }
     }
@@ -52,7 +52,7 @@ impl RealtimePriority {
             return;
         }
         match schedule_this_thread(wanted) {
-            Ok(()) => self.has_it = wanted,
+            Ok(()) => self.is_realtime = wanted,
             Err(error) => {
                 tracing::debug!(%error, "pacing threads have no priority");
                 self.allowed = false;
@@ -87,18 +87,18 @@ mod tests {
     #[test]
     fn a_pacer_that_is_behind_gives_precedence_up_until_it_has_caught_up() {
         let mut priority = RealtimePriority::new(Pacing::Sleep);
-        // Without permission it never has it.
-        let granted = priority.has_it;
+        // Without permission the thread never gets the priority.
+        let granted = priority.is_realtime;
         let mut after = |late| {
             priority.update(1_000, 1_000 + late);
-            priority.has_it
+            priority.is_realtime
         };
         assert_eq!([after(BEHIND_NS), after(BEHIND_NS + 1)], [granted, false]);
         assert_eq!([after(CAUGHT_UP_NS), after(CAUGHT_UP_NS - 1)], [false, granted]);
-        assert!(!RealtimePriority::new(Pacing::Spin).has_it);
+        assert!(!RealtimePriority::new(Pacing::Spin).is_realtime);
     }
 
-    /// A pacer wakes in the middle of what another thread does to the queue, and takes its processor away.
+    /// The pacer wakes and preempts another thread in the middle of a queue operation.
     #[test]
     fn a_pacer_lets_a_thread_that_it_interrupted_finish_with_the_memory_queue() {
         let config = MemoryConfig { capacity: 10, full: FullPolicy::Reject, ..MemoryConfig::default() };
@@ -116,7 +116,7 @@ mod tests {
         std::thread::spawn(move || {
             share_one_processor();
             while !stop.load(Ordering::Relaxed) {
-                // It is full soon, and says so.
+                // The queue is soon full and rejects the message.
                 let _ = ordinary.send_blocking(0);
             }
         });

@@ -18,7 +18,7 @@ pub struct ConsumerLedger {
     corrupted: u64,
     stray: u64,
     reordered: u64,
-    /// Of these, redelivered ones.
+    /// The reordered messages that were redeliveries.
     #[serde(default)]
     reordered_redelivered: u64,
     #[serde(default)]
@@ -40,10 +40,10 @@ impl ConsumerLedger {
         Self::of_topic(0, group, producers, keys, |_| true)
     }
 
-    /// A consumer of `group` in one of several topics, to which only those producers send of whom `sends`
-    /// says so. A message of another one has strayed into the topic.
+    /// A consumer of `group` in one of several topics. `sends` says which producers send to this topic; a message from
+    /// any other producer is stray.
     pub fn of_topic(topic: u16, group: u16, producers: u16, keys: u32, sends: impl Fn(u16) -> bool) -> Self {
-        // Without room for any key, every key of a producer is unknown here.
+        // A producer of another topic gets no keys, so that all its messages count as stray.
         let keys = |producer| if sends(producer) { keys.max(1) as usize } else { 0 };
         let producers = (0..producers)
             .map(|producer| FromProducer { next_by_key: vec![0; keys(producer)], ..FromProducer::default() })
@@ -60,10 +60,9 @@ impl ConsumerLedger {
         }
     }
 
-    /// A whole message of this trial; true at its first receipt. A repeated receipt counts as duplicated, not
-    /// as reordered. A producer or key that the plan does not have means the envelope is not ours after all:
-    /// stray. `redelivered`, asked of a late one only, is whether the subject says that it was, or may have been,
-    /// on its way before.
+    /// Records an intact message of this trial; returns true on its first receipt. A repeated receipt counts as
+    /// duplicated, not as reordered. A message whose producer or key is not in the plan counts as stray. `redelivered`
+    /// is called only for a reordered message, and returns whether the subject marks it as a possible redelivery.
     pub fn receive(
         &mut self,
         producer: u16,
@@ -92,17 +91,17 @@ impl ConsumerLedger {
         true
     }
 
-    /// The subject is a log, and had this message at `position`.
+    /// Records that the subject, a log, had this message at `position`.
     pub(crate) fn read_at(&mut self, position: Position, message: &Envelope, is_redelivered: bool) {
         self.log.read(position, message.producer, message.sequence, is_redelivered);
     }
 
-    /// A message whose checksum is wrong.
+    /// Counts a message whose checksum is wrong.
     pub fn corrupted_one(&mut self) {
         self.corrupted += 1;
     }
 
-    /// A message that is not of this trial.
+    /// Counts a message that is not of this trial.
     pub fn stray_one(&mut self) {
         self.stray += 1;
     }

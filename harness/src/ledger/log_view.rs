@@ -29,7 +29,7 @@ struct Partition {
 }
 
 impl LogView {
-    /// The reader found this message at `position`. A redelivery is no jump: the subject announced it.
+    /// Records the message at `position`. A redelivery does not count as a jump, because the subject flags it.
     pub(super) fn read(&mut self, position: Position, producer: u16, sequence: u64, is_redelivered: bool) {
         let partition = self.partitions.entry(position.partition).or_default();
         if !is_redelivered {

@@ -1,4 +1,4 @@
-//! The fate of one producer's sequences.
+//! The outcomes of one producer's messages.
 
 use serde::{Deserialize, Serialize};
 
@@ -19,17 +19,17 @@ impl ProducerLedger {
         self.attempted - 1
     }
 
-    /// Says that `attempted` sequences were taken, where they are counted elsewhere.
+    /// Sets the number of attempts, for a caller that counts sequences itself.
     pub fn set_attempted(&mut self, attempted: u64) {
         self.attempted = attempted;
     }
 
-    /// The subject has it.
+    /// Records that the subject acknowledged the message.
     pub fn acknowledge(&mut self, sequence: u64) {
         self.acknowledged.insert(sequence);
     }
 
-    /// The subject certainly does not have it.
+    /// Records that the subject refused the message.
     pub fn reject(&mut self, sequence: u64) {
         self.rejected.insert(sequence);
     }
@@ -39,17 +39,17 @@ impl ProducerLedger {
         self.attempted
     }
 
-    /// Those the subject has.
+    /// The acknowledged sequences.
     pub fn acknowledged(&self) -> &SeqSet {
         &self.acknowledged
     }
 
-    /// Those it refused.
+    /// The refused sequences.
     pub fn rejected(&self) -> &SeqSet {
         &self.rejected
     }
 
-    /// How many have no clear answer.
+    /// How many messages have an unknown outcome.
     pub fn unknown(&self) -> u64 {
         self.attempted - self.acknowledged.len() - self.rejected.len()
     }

@@ -32,8 +32,8 @@ enum Block {
 }
 
 impl SeqSet {
-    /// Adds a sequence; false if it was there. A sequence past that is not taken (no producer
-    /// sends one, so its envelope cannot be whole) and answers true.
+    /// Adds a sequence; returns false if it was present. A sequence above the maximum is ignored and returns true: no
+    /// producer sends one, so no intact envelope holds one.
     pub fn insert(&mut self, sequence: u64) -> bool {
         if sequence > MAX_SEQUENCE {
             return true;
@@ -47,19 +47,19 @@ impl SeqSet {
         fresh
     }
 
-    /// Whether it is there.
+    /// Whether the set holds `sequence`.
     pub fn contains(&self, sequence: u64) -> bool {
         let (block, bit) = place(sequence.min(MAX_SEQUENCE));
         sequence <= MAX_SEQUENCE
             && self.blocks.get(block).is_some_and(|b| b.word(bit / 64) >> (bit % 64) & 1 == 1)
     }
 
-    /// How many are there.
+    /// The number of sequences.
     pub fn len(&self) -> u64 {
         self.len
     }
 
-    /// Whether none is there.
+    /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -87,7 +87,7 @@ impl SeqSet {
         common
     }
 
-    /// All of them, ascending.
+    /// All sequences, ascending.
     pub fn iter(&self) -> impl Iterator<Item = u64> {
         self.blocks.iter().zip(0_u64..).flat_map(|(block, index)| {
             (0..WORDS).flat_map(move |word| {
@@ -269,7 +269,7 @@ mod tests {
             prop_assert_eq!(left.len(), a.union(&b).count() as u64);
         }
 
-        /// A set survives its file.
+        /// A set survives serialization.
         #[test]
         fn it_survives_its_file(a in sequences()) {
             let set: SeqSet = a.iter().copied().collect();

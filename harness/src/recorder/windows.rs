@@ -78,7 +78,7 @@ pub struct WindowCounts {
 }
 
 impl Windows {
-    /// No window yet.
+    /// An empty series of windows.
     pub fn new(clock: WindowClock) -> Self {
         Self {
             clock,
@@ -91,20 +91,20 @@ impl Windows {
         }
     }
 
-    /// Something of this latency happened at `now`. Times of one thread do not go backwards.
+    /// Records a latency at `now`. One thread's times must not go backwards.
     pub fn count(&mut self, now: Nanos, latency_ns: u64) {
         self.turn(now);
         self.live.saturating_record(latency_ns.max(1));
     }
 
-    /// Something failed at `now`.
+    /// Records a failure at `now`.
     pub fn fail(&mut self, now: Nanos) {
         self.turn(now);
         self.failed += 1;
     }
 
-    /// Where the 95th percentile of the last finished window can be read; 0 before there is one. Other threads
-    /// look at it without holding up the one that records.
+    /// A shared cell with the 95th percentile of the last finished window; 0 before there is one. Other threads read it
+    /// without blocking the recording thread.
     pub fn recent_p95_ns(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.recent_p95_ns)
     }
