@@ -1,15 +1,14 @@
-//! Trials of subjects that are *operated on*: every slot of the plan is one operation with an answer, and
-//! nobody else receives anything.
+//! Trials of subjects that are *operated on*: every slot of the plan is one request with a response, and there are no
+//! consumers.
 //!
-//! The same profile, plan, phases, recorders and record as for queues: an open phase starts slot *n* when it
-//! is due, a closed one keeps a fixed number of operations in flight. A worker (`workload.producers` of them)
-//! is a thread with a runtime of its own, in which its connections live; it paces, sends, reads the answers
-//! and stamps them, so no hop between threads stands in a latency. Operations in flight are bounded by the
-//! phase's `in_flight`, each in a *lane* that does one at a time: a lane is a sequential client.
+//! They use the same profile, plan, phases, recorders and record as queues. An open phase starts slot *n* when it is
+//! due; a closed one keeps a fixed number of operations in flight. There are `workload.producers` workers, each a
+//! thread with its own runtime and connections. A worker paces, sends, reads the responses and timestamps them, so no
+//! latency includes a hop between threads. The phase's `in_flight` bounds the operations in flight. Each runs in a
+//! *lane*: a sequential client that does one operation at a time.
 //!
-//! A subject implements [`Operate`] and [`Worker`]; [`run`] does the rest. Each operation must end by itself
-//! within a deadline of the subject's own; what has not ended when a phase is over by
-//! [`SETTLE_DEADLINE`] is dropped and counted as unknown.
+//! A subject implements [`Operate`] and [`Worker`]; [`run`] does the rest. The subject must end each operation within
+//! its own timeout. An operation that still runs [`SETTLE_DEADLINE`] after its phase is dropped and counted as unknown.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -37,7 +36,7 @@ pub const SETTLE_DEADLINE: Duration = Duration::from_secs(30);
 /// How an operation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Answered as the subject should, whatever the answer was.
+    /// The subject gave a valid response, whatever its content.
     Done,
     /// Certainly not done.
     Refused,
@@ -52,7 +51,7 @@ pub struct Operation {
     pub phase: usize,
     /// Place in the phase's plan of this shard; two workers never get the same.
     pub slot: u64,
-    /// Which of the worker's lanes does it, from 0; a lane does one operation at a time.
+    /// The worker's lane that runs it, from 0; a lane runs one operation at a time.
     pub lane: u32,
     /// When it is due; in a closed phase, when it is started.
     pub due: Nanos,
@@ -60,7 +59,7 @@ pub struct Operation {
 
 /// A subject that is operated on.
 pub trait Operate: Send + Sync + 'static {
-    /// What lives on a worker's thread.
+    /// The client and state on a worker's thread.
     type Worker: Worker;
 
     /// Connects worker `index` of a trial, which has up to `lanes` operations in flight. Called on the
@@ -68,31 +67,31 @@ pub trait Operate: Send + Sync + 'static {
     fn worker(&self, index: u16, lanes: u32) -> impl Future<Output = Result<Self::Worker, String>>;
 }
 
-/// One worker's side of a subject; never leaves its thread.
+/// One worker's client of a subject; it never leaves its thread.
 pub trait Worker: 'static {
-    /// What remains of it after the trial, a recorded history for instance.
+    /// The worker's result after the trial, such as a recorded history.
     type Leaves: Send + 'static;
 
-    /// Does one operation and tells how it ended. Runs beside up to `lanes - 1` others.
+    /// Runs one operation and returns its outcome. Up to `lanes - 1` others run concurrently.
     fn operate(&self, operation: Operation) -> impl Future<Output = Outcome>;
 
-    /// Disconnects.
+    /// Disconnects and returns the worker's result.
     fn leave(self) -> Self::Leaves;
 }
 
-/// What a trial leaves: the record so far, and what each worker left.
+/// The result of a trial: the record so far, and each worker's result.
 #[derive(Debug)]
 pub struct OperationOutcome<L> {
-    /// The record, with counts in its `delivery` and no violation yet: that is the subject's to judge.
+    /// The record. Its `delivery` has counts but no violations yet: the subject's own check adds those.
     pub trial: TrialOutcome,
-    /// In the order of the workers.
+    /// The workers' results, in the order of the workers.
     pub leaves: Vec<L>,
 }
 
 /// Runs a trial to its end, or until `stop`: then it is marked partial.
 ///
 /// # Errors
-/// When a worker cannot connect. What a subject refuses or leaves unanswered is a result.
+/// When a worker cannot connect. Refused and unanswered operations are results, not errors.
 pub fn run<O: Operate>(
     subject: &Arc<O>,
     plan: &Arc<Plan>,
@@ -103,7 +102,7 @@ pub fn run<O: Operate>(
     coordinator::run(subject, plan, spec, stop, events)
 }
 
-/// The counts of all phases, as a delivery in which nothing is owed to a receiver.
+/// Sums the counts of all phases into a delivery without receivers.
 fn counts(phases: &[Phase], attempted: u64) -> Delivery {
     Delivery {
         attempted,

@@ -66,7 +66,7 @@ pub enum Task {
 pub struct RunSpec {
     /// What is done with the subjects.
     pub task: Task,
-    /// What the run is held against when it is done.
+    /// The gates that the finished run must pass.
     pub gates: Gates,
     /// `queues`, or what else was compared.
     pub compared: String,
@@ -74,7 +74,7 @@ pub struct RunSpec {
     pub subjects: Vec<SubjectRequest>,
     /// The load.
     pub profile: Profile,
-    /// Of payloads, keys, arrivals and trial order.
+    /// The seed of payloads, keys, arrivals and trial order.
     pub seed: u64,
     /// How servers may be started.
     pub via: Via,
@@ -93,7 +93,7 @@ pub struct RunSpec {
 pub struct RunReport {
     /// The record.
     pub run: Run,
-    /// Where it is.
+    /// The run's folder.
     pub folder: PathBuf,
     /// Ended by a stop signal.
     pub interrupted: bool,
@@ -104,7 +104,7 @@ pub struct RunReport {
 }
 
 impl RunReport {
-    /// Whether a search, if that is what it was, found a rate for every subject.
+    /// Whether a capacity search found a rate for every subject; true if the run was no search.
     pub fn objective_held(&self) -> bool {
         let mut searched = self.run.capacity.iter().flat_map(|search| &search.subjects);
         searched.all(|subject| subject.highest_per_s.is_some())
@@ -162,7 +162,7 @@ pub async fn run(spec: RunSpec, ui: &Ui, stop: &CancellationToken) -> anyhow::Re
     work.spec.profile.share_trace(&work.folder.path().join("shards"))?;
     let mut servers = Servers::new(&work.spec, &work.short_id, work.folder.path());
     let result = work.trials(&mut servers, ui, stop).await;
-    // Whatever happened, nothing that was started stays.
+    // Stop every server that was started, also after an error.
     servers.stop(STOP_DEADLINE, ui).await;
     result?;
     work.finish(ui, stop.is_cancelled())
@@ -173,15 +173,15 @@ struct Work {
     spec: RunSpec,
     record: Run,
     histograms: Histograms,
-    /// Those of the trials since the folder was last written.
+    /// The histograms of the trials since the folder was last written.
     unsaved: Histograms,
     failures: Vec<String>,
     missing: Vec<Skipped>,
     short_id: String,
     started_at: jiff::Timestamp,
-    /// The same moment on the clock of the trials.
+    /// The start of the run on the trials' monotonic clock.
     started_ns: Nanos,
-    /// The same once more, to see how long it takes.
+    /// The start of the run, to measure the elapsed time.
     begun: Instant,
     folder: RunFolder,
 }
@@ -193,7 +193,7 @@ impl Work {
         ui: &Ui,
         stop: &CancellationToken,
     ) -> anyhow::Result<()> {
-        // From here on a run that is killed leaves something that draws.
+        // Save now, so that a killed run leaves a record that renders.
         self.save()?;
         servers.sweep(ui).await;
         let wanted = self.spec.subjects.clone();
@@ -211,7 +211,7 @@ impl Work {
                 return Ok(());
             }
             self.calibrate(ui, stop).await;
-            // Minutes of building servers would dilute the share.
+            // Restart the count: minutes of building servers would dilute the stolen share.
             ticks = CpuTicks::now();
             for (at, request) in requests.iter().enumerate() {
                 self.warm_up(at, request, servers, ui, stop).await;
@@ -232,7 +232,7 @@ impl Work {
         }
     }
 
-    /// Starts the servers of these subjects; lists those that cannot be had.
+    /// Starts the servers of these subjects; records those that cannot be started as skipped.
     async fn start_subjects(
         &mut self,
         wanted: &[SubjectRequest],
@@ -261,7 +261,7 @@ impl Work {
                 backend: request.backend.name().to_owned(),
                 version: servers.version(&request),
                 provisioner: servers.provisioner(&request),
-                // The class that was asked for, until a trial tells the client's promise.
+                // The requested class, until a trial reports the client's promise.
                 durability: match servers.provisioner(&request) {
                     record::Provisioner::Embedded => record::Durability::Volatile,
                     _ => crate::shard::recorded_durability(Deployment::of(&request).durability),
@@ -276,7 +276,7 @@ impl Work {
         Ok(ready)
     }
 
-    /// The worst of all trials counts for the run.
+    /// Records a trial's consistency verdict; the run gets the worst of all trials.
     fn take_consistency(&mut self, subject: &str, store: &crate::store::StoreResult) {
         let known = self.record.verdicts.consistency.as_deref().and_then(Verdict::of_word);
         let worst = known.map_or(store.consistency, |known| known.max(store.consistency));
@@ -316,7 +316,7 @@ impl Work {
         }
         for text in warnings {
             let warning = Warning { code: "subject".to_owned(), subject: Some(subject.name.clone()), text };
-            // Every trial may say the same.
+            // Several trials may give the same warning.
             if !self.record.warnings.contains(&warning) {
                 self.record.warnings.push(warning);
             }
@@ -328,8 +328,8 @@ impl Work {
         }
     }
 
-    /// Writes what there is, marked partial, so that a killed run still renders. Its statistics are made by the reader that
-    /// opens it: to make them after every trial would take longer with each.
+    /// Writes the record so far, marked partial, so that a killed run still renders. The reader computes its
+    /// statistics: computing them here would take longer after every trial.
     fn save(&mut self) -> anyhow::Result<()> {
         self.folder.write_record(&self.record)?;
         self.folder.append_histograms(&std::mem::take(&mut self.unsaved), self.started_at)?;
@@ -347,7 +347,7 @@ impl Work {
             });
         }
         queuebench_reports::statistics::summarize(&mut self.record);
-        // Without a required subject there was no load, and nothing to hold against anything.
+        // If a required subject is missing, no load ran and there is nothing to judge.
         if self.missing.is_empty() {
             if let Err(error) = self.spec.gates.judge(&mut self.record) {
                 self.failures.push(error.to_string());
@@ -360,7 +360,7 @@ impl Work {
         self.folder.write_histograms(&self.histograms, self.started_at)?;
         let _ = std::fs::remove_dir_all(self.folder.path().join("shards"));
         ui.stop_logging();
-        // Drawn under its final name: a folder that still bears its partial one draws as interrupted.
+        // Rename the folder first: under its partial name, the report would show the run as interrupted.
         let folder = self.folder.finish()?;
         queuebench_reports::render::write_all(&folder).context("drawing the report")?;
         Ok(RunReport {
@@ -399,7 +399,7 @@ fn visible_settings(config: &serde_json::Value) -> record::Settings {
         .collect()
 }
 
-/// Differs between runs of one second on one machine.
+/// A seed that differs between runs started in the same second on one machine.
 pub(crate) fn uuid_seed() -> u64 {
     mix(clock::now(), u64::from(std::process::id()))
 }

@@ -1,9 +1,9 @@
 //! Bytes that processes send and receive over TCP.
 //!
-//! The kernel counts them for each connection, not for a process. One question (`sock_diag(7)`, which needs no
-//! privileges) gives the counts of all connections of this network, and `/proc/<pid>/fd` says whose they are. What
-//! a connection carries between the last look and its end is missed; a container with a network of its own cannot
-//! be told from here.
+//! The kernel counts bytes per connection, not per process. One `sock_diag(7)` request, which needs no privileges,
+//! returns the counts of all connections in this network namespace, and `/proc/<pid>/fd` shows their owners. Bytes that
+//! a connection carries between the last sample and its end are missed. A container with its own network namespace
+//! cannot be measured from here.
 
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -17,17 +17,17 @@ use rustix::net::{
     AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink, recv, send, socket_with,
 };
 
-/// What the connections of some processes have carried, looked at again and again.
+/// Accumulates the bytes on the connections of some processes over repeated samples.
 #[derive(Debug, Default)]
 pub(crate) struct Traffic {
-    /// By the inode of the socket, when it was last seen.
+    /// The last byte count of each socket, by inode.
     carried: HashMap<u64, u64>,
 }
 
 impl Traffic {
-    /// Bytes sent and received so far on every connection that one of `pids` was seen to have; nothing where that
-    /// cannot be told.
-    pub(crate) fn look(&mut self, pids: &[i32]) -> Option<u64> {
+    /// Takes a sample. Returns the bytes sent and received so far on every connection seen for `pids`; `None` if they
+    /// cannot be read.
+    pub(crate) fn sample(&mut self, pids: &[i32]) -> Option<u64> {
         let sockets = sockets_of(pids)?;
         if !sockets.is_empty() {
             let connections = connections().ok()?;
@@ -37,7 +37,7 @@ impl Traffic {
     }
 }
 
-/// The sockets of processes that share our network; nothing when one does not, or does not let us look.
+/// The socket inodes of these processes; `None` if one is in another network namespace or denies access.
 fn sockets_of(pids: &[i32]) -> Option<HashSet<u64>> {
     let network = |of: &str| std::fs::metadata(format!("/proc/{of}/ns/net")).map(|file| file.ino());
     let ours = network("self").ok()?;
@@ -62,11 +62,11 @@ fn sockets_of(pids: &[i32]) -> Option<HashSet<u64>> {
 
 const IPV4: u8 = 2;
 const IPV6: u8 = 10;
-/// Of a message from or to the kernel.
+/// The length of a netlink message header.
 const HEADER_LEN: usize = 16;
 const ERROR: u16 = 2;
 const DONE: u16 = 3;
-/// Where a connection's description has its socket, and what follows it.
+/// Offsets of the socket's inode and of the attributes in a connection's description.
 const INODE: usize = 68;
 const ATTRIBUTES: usize = 72;
 /// The attribute that holds `struct tcp_info`, and where in it the counts are.
@@ -74,7 +74,7 @@ const TCP_INFO: u16 = 2;
 const BYTES_ACKED: usize = 120;
 const BYTES_RECEIVED: usize = 128;
 /// More than the kernel writes at once.
-const ANSWER_BYTES: usize = 64 << 10;
+const RESPONSE_BYTES: usize = 64 << 10;
 /// The kernel answers at once or not at all.
 const LIMIT: Duration = Duration::from_secs(1);
 
@@ -84,9 +84,9 @@ fn connections() -> io::Result<HashMap<u64, u64>> {
         socket_with(AddressFamily::NETLINK, SocketType::RAW, SocketFlags::CLOEXEC, Some(netlink::SOCK_DIAG))?;
     set_socket_timeout(&kernel, Timeout::Recv, Some(LIMIT))?;
     let mut carried = HashMap::new();
-    let mut answer = vec![0; ANSWER_BYTES];
+    let mut answer = vec![0; RESPONSE_BYTES];
     for family in [IPV4, IPV6] {
-        send(&kernel, &question(family), SendFlags::empty())?;
+        send(&kernel, &dump_request(family), SendFlags::empty())?;
         let mut is_done = false;
         while !is_done {
             let (length, _) = recv(&kernel, &mut answer[..], RecvFlags::empty())?;
@@ -97,23 +97,23 @@ fn connections() -> io::Result<HashMap<u64, u64>> {
 }
 
 /// Asks for all TCP connections of an address family, with their `tcp_info`.
-fn question(family: u8) -> [u8; 72] {
+fn dump_request(family: u8) -> [u8; 72] {
     const TCP: u8 = 6;
     const SOCK_DIAG_BY_FAMILY: u16 = 20;
     const REQUEST_AND_DUMP: u16 = 0x301;
     const ESTABLISHED: u32 = 1 << 1;
     const CLOSE_WAIT: u32 = 1 << 8;
-    let mut question = [0; 72];
-    question[..4].copy_from_slice(&72_u32.to_ne_bytes());
-    question[4..6].copy_from_slice(&SOCK_DIAG_BY_FAMILY.to_ne_bytes());
-    question[6..8].copy_from_slice(&REQUEST_AND_DUMP.to_ne_bytes());
-    question[16..19].copy_from_slice(&[family, TCP, 1 << (TCP_INFO - 1)]);
+    let mut dump_request = [0; 72];
+    dump_request[..4].copy_from_slice(&72_u32.to_ne_bytes());
+    dump_request[4..6].copy_from_slice(&SOCK_DIAG_BY_FAMILY.to_ne_bytes());
+    dump_request[6..8].copy_from_slice(&REQUEST_AND_DUMP.to_ne_bytes());
+    dump_request[16..19].copy_from_slice(&[family, TCP, 1 << (TCP_INFO - 1)]);
     // Those that carry anything; others may be many.
-    question[20..24].copy_from_slice(&(ESTABLISHED | CLOSE_WAIT).to_ne_bytes());
-    question
+    dump_request[20..24].copy_from_slice(&(ESTABLISHED | CLOSE_WAIT).to_ne_bytes());
+    dump_request
 }
 
-/// Takes the connections out of a part of the answer; true when it was the last one.
+/// Parses one part of the response into `carried`; returns true if it was the last part.
 fn read(mut part: &[u8], carried: &mut HashMap<u64, u64>) -> io::Result<bool> {
     while let Some((kind, message, rest)) = split(part) {
         match kind {
@@ -126,7 +126,7 @@ fn read(mut part: &[u8], carried: &mut HashMap<u64, u64>) -> io::Result<bool> {
         }
         part = rest;
     }
-    // An empty answer would be followed by nothing.
+    // Leftover bytes are a truncated message.
     if part.is_empty() { Ok(false) } else { Err(io::ErrorKind::InvalidData.into()) }
 }
 
@@ -138,7 +138,7 @@ fn split(part: &[u8]) -> Option<(u16, &[u8], &[u8])> {
     Some((u16::from_ne_bytes(number(part, 4)?), message, rest))
 }
 
-/// Sent and acknowledged, and received.
+/// The sum of the bytes sent and acknowledged, and the bytes received.
 fn bytes_of(message: &[u8]) -> Option<u64> {
     let mut attributes = message.get(ATTRIBUTES..)?;
     loop {
@@ -175,23 +175,23 @@ mod tests {
         let mut sender = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let (mut receiver, _) = listener.accept().unwrap();
         let mut traffic = Traffic::default();
-        let before = traffic.look(&own).unwrap();
+        let before = traffic.sample(&own).unwrap();
         sender.write_all(&[1; BYTES]).unwrap();
         receiver.read_exact(&mut [0; BYTES]).unwrap();
         // An answer carries the acknowledgement.
         receiver.write_all(&[1]).unwrap();
         sender.read_exact(&mut [0]).unwrap();
-        let carried = traffic.look(&own).unwrap() - before;
+        let carried = traffic.sample(&own).unwrap() - before;
         // Other tests of this process may have connections as well.
         assert!(carried >= 2 * BYTES as u64, "{carried}");
         drop((sender, receiver));
-        assert!(traffic.look(&own).unwrap() - before >= carried);
-        assert_eq!(Traffic::default().look(&[]), Some(0), "nobody has none");
+        assert!(traffic.sample(&own).unwrap() - before >= carried);
+        assert_eq!(Traffic::default().sample(&[]), Some(0), "nobody has none");
     }
 
     #[test]
     fn a_broken_answer_is_an_error_and_no_panic() {
-        let whole = question(IPV4);
+        let whole = dump_request(IPV4);
         let mut carried = HashMap::new();
         for cut in 1..whole.len() {
             assert!(read(&whole[..cut], &mut carried).is_err(), "cut at {cut}");

@@ -1,11 +1,10 @@
 //! One trial: one pass of a profile over one queue, in this process.
 //!
-//! The coordinator ([`run`]) opens the phases one after another. A producer is an I/O thread with a runtime
-//! of its own, in which its client lives and which drives closed phases; in an open phase a pacing thread
-//! beside it sends on precise sleeps. A consumer is a thread with a runtime of its own. Latencies are
-//! stamped on the thread that received the answer. Nothing is shared while the load runs but single-writer
-//! counters, the next open slot, and the table of messages in flight between a producer and its
-//! acknowledgements.
+//! The coordinator ([`run`]) opens the phases one after another. A producer is an I/O thread with its own runtime,
+//! which runs its client and drives closed phases. In an open phase, a separate pacing thread sends after precise
+//! sleeps. A consumer is a thread with its own runtime. The thread that receives a response timestamps it. While the
+//! load runs, threads share only single-writer counters, the next open slot, and each producer's table of messages in
+//! flight.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,7 +41,7 @@ pub use outcome::{ShardRecord, TrialOutcome};
 pub(crate) mod parts {
     pub(crate) use super::assemble::{Collected, PhaseMark, assemble};
     pub(crate) use super::phase::{
-        Answer, Halt, Inbox, LEAD_NS, Orders, PhaseOrder, all_answered, with_progress,
+        Halt, Inbox, LEAD_NS, Orders, PhaseOrder, ReplySender, all_answered, with_progress,
     };
     pub(crate) use super::producer::ProducerResult;
     pub(crate) use super::usage::OwnUsage;
@@ -51,7 +50,7 @@ pub(crate) mod parts {
 /// What a trial needs to know beside its queue.
 #[derive(Clone, Debug)]
 pub struct TrialSpec {
-    /// Whose trial it is.
+    /// The subject's name.
     pub subject: String,
     /// The round, from 0.
     pub index: u32,
@@ -59,13 +58,13 @@ pub struct TrialSpec {
     pub position: u32,
     /// The load.
     pub profile: Arc<Profile>,
-    /// Of payloads, keys and arrivals.
+    /// The seed of payloads, keys and arrivals.
     pub seed: u64,
     /// Which part of the plan.
     pub shard: Shard,
     /// The number of this process's first topic, where shards have topics of their own.
     pub first_topic: u16,
-    /// In every message, so that another trial's are recognised.
+    /// The id that every message carries, so that messages of other trials are recognised.
     pub trial_id: u64,
     /// Whether messages carry an id for deduplication.
     pub message_ids: MessageIds,
@@ -79,33 +78,33 @@ pub enum TrialError {
     /// The queue could not be used.
     #[error(transparent)]
     Queue(#[from] QueueError),
-    /// A publisher failed for good.
+    /// A publisher failed permanently.
     #[error("producer {producer} cannot go on: {reason}")]
     Publish {
-        /// Which one.
+        /// The producer's number.
         producer: u16,
-        /// What its client said.
+        /// The client's error.
         reason: String,
     },
-    /// A subscriber failed for good.
+    /// A subscriber failed permanently.
     #[error("consumer {consumer} of group {group} cannot go on: {reason}")]
     Subscribe {
-        /// Which group.
+        /// The consumer group.
         group: u16,
-        /// Which one in it.
+        /// The consumer's index in the group.
         consumer: u16,
-        /// What its client said.
+        /// The client's error.
         reason: String,
     },
-    /// The load was to come from users, and they could not make it.
+    /// The simulated users could not generate the load.
     #[error("users cannot go on: {0}")]
     Users(String),
-    /// Something that is not load took too long.
+    /// A step outside the load, such as subscribing, timed out.
     #[error("could not {what} within {waited:?}")]
     NotReady {
         /// What was waited for.
         what: String,
-        /// How long.
+        /// The timeout.
         waited: Duration,
     },
     /// A latency fits no histogram.
@@ -119,13 +118,13 @@ pub enum TrialError {
     Panicked(String),
 }
 
-/// How long anything may take that is not load: subscribing, flushing, closing.
+/// The timeout of every step outside the load: subscribing, flushing, closing.
 const SETTLE_DEADLINE: Duration = Duration::from_secs(30);
 
-/// Runs a trial to its end, or until `stop`: then it is drained shortly and marked partial.
+/// Runs a trial to its end. After `stop`, it drains briefly and marks the trial partial.
 ///
 /// # Errors
-/// When a client fails for good. What a backend merely refuses or loses is a result.
+/// When a client fails permanently. Refused and lost messages are results, not errors.
 pub fn run<Q: Queue>(
     queue: &Arc<Q>,
     plan: &Arc<Plan>,
@@ -136,8 +135,8 @@ pub fn run<Q: Queue>(
     run_topics(std::slice::from_ref(queue), plan, spec, stop, None, events)
 }
 
-/// The same over several topics, each a queue of its own, and by the orders of a coordinator where several
-/// shards make one trial.
+/// Runs a trial over several topics, each a separate queue. With `orders`, it follows the coordinator of a trial with
+/// several shards.
 ///
 /// # Errors
 /// As [`run`].

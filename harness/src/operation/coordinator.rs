@@ -23,7 +23,7 @@ struct WorkerPool<L> {
 }
 
 impl<L> WorkerPool<L> {
-    /// Where the trial stands; the caller computes the rate.
+    /// The trial's current totals; the caller computes the rate.
     fn totals(&self, origin: Nanos) -> Snapshot {
         Snapshot {
             elapsed_s: clock::seconds(clock::now().saturating_sub(origin)),
@@ -56,10 +56,10 @@ pub(super) fn run<O: Operate>(
     events: &mut dyn FnMut(Event),
 ) -> Result<OperationOutcome<Leaves<O>>, TrialError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(conduct(subject, plan, spec, stop, events))
+    runtime.block_on(run_phases(subject, plan, spec, stop, events))
 }
 
-async fn conduct<O: Operate>(
+async fn run_phases<O: Operate>(
     subject: &Arc<O>,
     plan: &Arc<Plan>,
     spec: &TrialSpec,
@@ -93,7 +93,7 @@ async fn conduct<O: Operate>(
     let (mut producers, mut leaves, mut attempted) = (Vec::new(), Vec::new(), 0);
     for WorkerHandle { orders, thread, .. } in pool.workers {
         drop(orders);
-        // It has answered its last order, so it ends as soon as it has disconnected.
+        // The worker has finished its last phase, so it ends as soon as it has disconnected.
         let ended = tokio::task::spawn_blocking(move || thread.join()).await;
         let (result, left) =
             ended.ok().and_then(Result::ok).ok_or_else(|| TrialError::Panicked("worker".to_owned()))??;
@@ -116,7 +116,7 @@ async fn conduct<O: Operate>(
         before,
         after,
     };
-    // Nothing is owed to any group of receivers.
+    // There are no consumer groups.
     let judge = |_: &crate::ledger::Ledger, phases: &[_]| super::counts(phases, attempted);
     let trial = parts::assemble(collected, plan, spec, 0, judge, events)?;
     Ok(OperationOutcome { trial, leaves })
@@ -139,7 +139,7 @@ async fn spawn<O: Operate>(
         pool.workers.push(worker::start(Arc::clone(subject), Arc::clone(plan), worker, answer)?);
         ready.push(answered);
     }
-    // Each worker bounds its own connecting.
+    // Each worker applies its own connect timeout.
     all_answered(ready, "worker").await?;
     Ok(pool)
 }
@@ -159,11 +159,11 @@ async fn phase<L>(
     let usage = OwnUsage::now();
     let order = PhaseOrder::new(index, start, spec.profile.workload.producers, plan, spec, &pool.halt);
     let answers = order.give(pool.workers.iter().map(|w| &w.orders)).await;
-    let working = order.carried_out(answers, "worker");
+    let working = order.until_done(answers, "worker");
     with_progress(working, || pool.totals(origin), &pool.halt, stop, events).await?;
     Ok(PhaseMark {
         start,
-        planned_end: order.planned_end.min(pool.halt.called_at()),
+        planned_end: order.planned_end.min(pool.halt.triggered_at()),
         sent_by: clock::now(),
         received_while: 0,
         own_cpu_s: OwnUsage::now().cpu_s - usage.cpu_s,

@@ -25,7 +25,7 @@ impl Lanes {
             if let Some(lane) = self.try_take() {
                 return lane;
             }
-            // A lane given back before this wait left a permit.
+            // If a lane was freed before this wait, `Notify` has stored a permit.
             self.freed.notified().await;
         }
     }

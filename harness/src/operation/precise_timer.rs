@@ -1,4 +1,4 @@
-//! Waits for due times inside a runtime, on a kernel timer instead of tokio's, which is a millisecond coarse.
+//! Waits for due times inside a runtime. It uses a kernel timer, because tokio's has millisecond resolution.
 
 use std::io;
 
@@ -47,7 +47,7 @@ impl PreciseTimer {
         loop {
             let mut ready = self.timer.readable().await?;
             let mut fired = [0; 8];
-            // It fails on readiness left over from an earlier sleep.
+            // The read would block if the readiness is left over from an earlier sleep.
             if let Ok(read) = ready.try_io(|timer| Ok(rustix::io::read(timer.get_ref(), &mut fired)?)) {
                 return read.map(|_| ());
             }

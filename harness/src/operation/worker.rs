@@ -18,14 +18,14 @@ use crate::ledger::ProducerLedger;
 use crate::plan::Plan;
 use crate::recorder::{AckRecorder, Progress, SendRecorder, WindowClock, Windows};
 use crate::trial::TrialError;
-use crate::trial::parts::{Answer, Inbox, Orders, PhaseOrder, ProducerResult};
+use crate::trial::parts::{Inbox, Orders, PhaseOrder, ProducerResult, ReplySender};
 
 /// What the coordinator reads while the load runs.
 #[derive(Debug, Default)]
 pub(super) struct Live {
     pub(super) sent: Progress,
     pub(super) settled: Progress,
-    /// Response, 95th percentile of the last finished window; 0 before there is one.
+    /// The 95th percentile of the response time in the last finished window; 0 before there is one.
     pub(super) recent_p95_ns: Arc<AtomicU64>,
 }
 
@@ -36,7 +36,7 @@ pub(super) struct WorkerHandle<L> {
     pub(super) thread: JoinHandle<Result<(ProducerResult, L), TrialError>>,
 }
 
-/// What a worker is made of.
+/// The parameters of a worker.
 #[derive(Debug)]
 pub(super) struct WorkerSpec {
     /// Unique over all shards.
@@ -52,12 +52,12 @@ pub(super) struct WorkerSpec {
 
 type Leaves<O> = <<O as Operate>::Worker as Worker>::Leaves;
 
-/// Starts a worker; it is ready when `ready` has answered.
+/// Starts a worker, which reports on `ready` when it has connected.
 pub(super) fn start<O: Operate>(
     subject: Arc<O>,
     plan: Arc<Plan>,
     spec: WorkerSpec,
-    ready: Answer,
+    ready: ReplySender,
 ) -> std::io::Result<WorkerHandle<Leaves<O>>> {
     let ack = AckRecorder::new(plan.phases.len(), Windows::new(spec.windows.clone()));
     let live = Arc::new(Live { recent_p95_ns: ack.windows.recent_p95_ns(), ..Live::default() });
@@ -89,7 +89,7 @@ async fn work<O: Operate>(
     live: Arc<Live>,
     ack: AckRecorder,
     mut inbox: Inbox,
-    ready: Answer,
+    ready: ReplySender,
 ) -> Result<(ProducerResult, Leaves<O>), TrialError> {
     let failed = |reason: String| TrialError::Publish { producer: spec.id, reason };
     let worker = match timeout(SETTLE_DEADLINE, subject.worker(spec.id, spec.lanes)).await {
@@ -126,9 +126,9 @@ async fn work<O: Operate>(
         // A closed phase lasts until its end; then, as in an open one, every outcome is awaited, so that
         // phases do not bleed into each other.
         let left = order.end.saturating_sub(clock::now());
-        let patience = std::time::Duration::from_nanos(if tasks.is_empty() { 0 } else { left });
+        let phase_left = std::time::Duration::from_nanos(if tasks.is_empty() { 0 } else { left });
         let all = async { while tasks.join_next().await.is_some() {} };
-        if timeout(patience + SETTLE_DEADLINE, all).await.is_err() {
+        if timeout(phase_left + SETTLE_DEADLINE, all).await.is_err() {
             tasks.shutdown().await;
         }
         shared.abandon(usize::from(order.index));
@@ -173,7 +173,7 @@ impl<W: Worker> Shared<W> {
         }
     }
 
-    /// What was sent in a phase and has neither ended nor will, counts as unknown.
+    /// Counts the operations of a phase that were sent and never finished as unknown.
     fn abandon(&self, phase: usize) {
         let mut ack = self.ack.borrow_mut();
         let ended = ack.response[phase].len() + ack.rejected[phase] + ack.unknown[phase];
@@ -183,7 +183,7 @@ impl<W: Worker> Shared<W> {
     }
 }
 
-/// As fast as it goes: one task per lane.
+/// Runs a closed phase: one task per lane, each as fast as it can.
 fn closed_phase<W: Worker>(
     shared: &Rc<Shared<W>>,
     order: &PhaseOrder,
@@ -195,7 +195,7 @@ fn closed_phase<W: Worker>(
     for lane in 0..order.in_flight.min(spec.lanes) {
         let (shared, order, next) = (Rc::clone(shared), order.clone(), Rc::clone(&next));
         tasks.spawn_local(async move {
-            while clock::now() < order.end && !order.halt.is_called() {
+            while clock::now() < order.end && !order.halt.is_triggered() {
                 let slot = next.get();
                 next.set(slot + step);
                 shared.one(order.index, slot, lane, None).await;
@@ -206,7 +206,7 @@ fn closed_phase<W: Worker>(
     }
 }
 
-/// On schedule: each operation in the first free lane.
+/// Runs an open phase: starts each operation at its due time, in the first free lane.
 async fn open_phase<W: Worker>(
     shared: &Rc<Shared<W>>,
     plan: &Plan,
@@ -215,16 +215,16 @@ async fn open_phase<W: Worker>(
 ) -> std::io::Result<()> {
     let phase = &plan.phases[usize::from(order.index)];
     let Some(schedule) = &phase.schedule else { return Ok(()) };
-    let alarm = PreciseTimer::new(order.pacing)?;
+    let timer = PreciseTimer::new(order.pacing)?;
     let lanes = Rc::new(Lanes::new(order.in_flight));
-    let stopped = || order.halt.is_called();
+    let stopped = || order.halt.is_triggered();
     loop {
         let slot = order.next_slot.fetch_add(1, Ordering::Relaxed);
         if slot >= schedule.slots() {
             return Ok(());
         }
         let due = order.start + schedule.due_ns(slot);
-        let now = alarm.until(due, stopped).await?;
+        let now = timer.until(due, stopped).await?;
         if stopped() || now >= order.end {
             // This slot and all later ones stay unsent, which the phase reports.
             return Ok(());
@@ -241,9 +241,9 @@ async fn open_phase<W: Worker>(
             shared.one(index, slot, lane, Some(due)).await;
             lanes.give_back(lane);
         });
-        // Finished ones are taken out now and then, so that the set stays as small as what is in flight.
+        // Remove finished tasks, so that the set holds only the operations in flight.
         while tasks.try_join_next().is_some() {}
-        // Overdue slots must not keep the answers waiting.
+        // Yield, so that a run of overdue slots does not delay the responses.
         tokio::task::coop::consume_budget().await;
     }
 }

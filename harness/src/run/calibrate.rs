@@ -5,7 +5,7 @@ use std::path::Path;
 use queuebench_reports::record::Calibration;
 use tokio_util::sync::CancellationToken;
 
-use super::shards::{TrialContext, perform};
+use super::shards::{TrialContext, run_shards};
 use super::timeline::Timeline;
 use crate::profile::{MessageIds, Profile};
 use crate::shard::ShardSpec;
@@ -33,7 +33,7 @@ in_flight = 256
 duration = "500ms"
 "#;
 
-/// Measures; nothing when stopped meanwhile.
+/// Measures the harness; `None` if the run is stopped meanwhile.
 pub(super) async fn calibrate(
     folder: &Path,
     seed: u64,
@@ -53,14 +53,14 @@ pub(super) async fn calibrate(
         embedded: true,
     };
     let scratch = folder.join("shards").join("calibration");
-    let around = TrialContext {
+    let trial_context = TrialContext {
         bar: &ui.hidden(),
         pids: &Vec::<i32>::new,
         tasks: None,
         timeline: &Timeline::default(),
         stop,
     };
-    let finished = perform(&spec, 1, &scratch, &around).await?;
+    let finished = run_shards(&spec, 1, &scratch, &trial_context).await?;
     let trial = finished.result.record.trial;
     let [_, open, closed] = &trial.phases[..] else {
         step.fail("interrupted");

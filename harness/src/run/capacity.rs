@@ -21,19 +21,19 @@ use crate::units::{Rate, Span};
 /// What a search looks for, and how.
 #[derive(Clone, Debug)]
 pub struct CapacityTask {
-    /// All have to hold.
+    /// The objectives; all must hold.
     pub slo: Vec<Slo>,
-    /// Where, and how closely.
+    /// The range and precision of the search.
     pub bounds: Bounds,
     /// Length of the measured phase of a trial, at least.
     pub step: Duration,
-    /// The search as a whole takes no longer than this and the trials that are then still due.
+    /// The time limit of the whole search; the trials that are still due at that point run beyond it.
     pub time_limit: Duration,
 }
 
-/// Messages beyond the percentile that is judged; fewer would make it a matter of luck.
-const BEYOND: f64 = 10.0;
-/// Of the time for the search, the most that one trial may take to have them.
+/// The messages needed beyond the judged percentile; with fewer, the result would be mostly noise.
+const TAIL_MESSAGES_MIN: f64 = 10.0;
+/// To collect those messages, one trial may take at most the time limit divided by this.
 const STEP_SHARE: u32 = 30;
 
 impl CapacityTask {
@@ -47,25 +47,25 @@ impl CapacityTask {
             _ => 1.0,
         };
         let rarest = self.slo.iter().map(rarity).fold(1.0, f64::min);
-        let enough = Duration::from_secs_f64((BEYOND / rarest / rate).min(3_600.0));
+        let enough = Duration::from_secs_f64((TAIL_MESSAGES_MIN / rarest / rate).min(3_600.0));
         enough.min(self.time_limit / STEP_SHARE).max(self.step)
     }
 }
 
 /// The measured phase of every trial of a search.
 const PHASE: &str = "probe";
-/// Share of a rate that has to be carried.
-const CARRIED: f64 = 0.98;
-/// After this share of the time, what was found is confirmed.
+/// The share of the offered rate that a trial must achieve.
+const ACHIEVED_SHARE_MIN: f64 = 0.98;
+/// After this share of the time limit, the search stops and confirms the best rate so far.
 const SEARCHING_SHARE: f64 = 0.75;
-/// A trial that leaves nothing says nothing of the rate; after so many the subject is given up.
+/// A trial without a result says nothing about the rate. After this many, the search gives up on the subject.
 const FAILURES_MAX: u32 = 2;
 
 /// One subject's search.
 struct SubjectSearch {
     search: Search,
     probes: Vec<Probe>,
-    /// Trials at the rate that is being confirmed; of a search that finds none, the trial at the lowest rate.
+    /// The trials at the rate being confirmed; if the search finds no rate, the trial at the lowest rate.
     kept: Vec<Finished>,
     kept_rate: Option<f64>,
     failures: u32,
@@ -81,23 +81,25 @@ impl Work {
         stop: &CancellationToken,
     ) -> anyhow::Result<()> {
         let started = Instant::now();
-        let mut seekers: Vec<SubjectSearch> =
+        let mut searches: Vec<SubjectSearch> =
             requests.iter().map(|_| SubjectSearch::new(task.bounds)).collect();
         let mut round = 0;
         let mut number = 0;
-        while seekers.iter().any(SubjectSearch::is_searching) && !stop.is_cancelled() {
+        while searches.iter().any(SubjectSearch::is_searching) && !stop.is_cancelled() {
             for position in 0..requests.len() {
                 let at = (position + round) % requests.len();
                 if started.elapsed() >= task.time_limit.mul_f64(SEARCHING_SHARE) {
-                    seekers[at].search.hurry();
+                    searches[at].search.hurry();
                 }
-                let (Some((rate, kind)), false) = (seekers[at].next(), stop.is_cancelled()) else { continue };
+                let (Some((rate, kind)), false) = (searches[at].next(), stop.is_cancelled()) else {
+                    continue;
+                };
                 number += 1;
                 let request = &requests[at];
                 let profile = probe_profile(&self.spec.profile, rate, task.step_at(rate));
                 let pass = Pass {
                     label: number.to_string(),
-                    index: u32::try_from(seekers[at].kept.len())?,
+                    index: u32::try_from(searches[at].kept.len())?,
                     position: u32::try_from(position)?,
                     profile: &profile,
                 };
@@ -109,24 +111,24 @@ impl Work {
                         let provisioner = self.record.subjects[at].provisioner;
                         let (probe, verdict) = judge(task, provisioner, rate, kind, &finished);
                         bar.end(&outcome_line(&probe, &task.slo));
-                        seekers[at].take(probe, verdict, finished);
+                        searches[at].take(probe, verdict, finished);
                     }
                     Err(failure) => {
                         bar.fail(&format!("{failure:#}"));
-                        seekers[at].failures += 1;
-                        if seekers[at].failures >= FAILURES_MAX {
+                        searches[at].failures += 1;
+                        if searches[at].failures >= FAILURES_MAX {
                             self.failures.push(format!("{} at {rate}/s: {failure:#}", request.name));
                         }
                     }
                 }
-                self.record.capacity = Some(found(task, requests, &seekers));
+                self.record.capacity = Some(found(task, requests, &searches));
                 self.save()?;
             }
             round += 1;
         }
-        self.record.capacity = Some(found(task, requests, &seekers));
-        for (at, seeker) in seekers.into_iter().enumerate() {
-            for finished in seeker.kept {
+        self.record.capacity = Some(found(task, requests, &searches));
+        for (at, subject_search) in searches.into_iter().enumerate() {
+            for finished in subject_search.kept {
                 self.take(at, finished);
             }
         }
@@ -162,7 +164,7 @@ impl SubjectSearch {
             finished.result.record.trial.index = u32::try_from(self.kept.len()).unwrap_or(u32::MAX);
             self.kept.push(finished);
         } else if confirming || lowest {
-            // Another rate is confirmed, or none was yet.
+            // The search confirms a new rate, or this is the lowest rate so far.
             finished.result.record.trial.index = 0;
             self.kept = vec![finished];
             self.kept_rate = Some(rate);
@@ -199,7 +201,7 @@ fn probe_profile(base: &Profile, rate: f64, step: Duration) -> Profile {
     }
 }
 
-/// Holds a trial against the objective: every condition, every message, and the rate itself.
+/// Checks a trial against the objective: every condition, the delivery of every message, and the achieved rate.
 fn judge(
     task: &CapacityTask,
     provisioner: Provisioner,
@@ -219,10 +221,10 @@ fn judge(
             load_verdict = phase.load_verdict;
             let broken = task.slo.iter().filter_map(|slo| slo.judge(provisioner, &trial, phase).err());
             reasons.extend(broken);
-            if phase.achieved_per_s < CARRIED * rate {
+            if phase.achieved_per_s < ACHIEVED_SHARE_MIN * rate {
                 reasons.push(format!("only {:.0}/s were carried", phase.achieved_per_s));
             }
-            // The harness's own lag is part of every response time: what holds in spite of it, holds.
+            // Every response time includes the harness's own lag, so a trial that holds despite it counts.
             if phase.load_verdict == LoadVerdict::GeneratorLimited && !reasons.is_empty() {
                 reasons.push("the harness was the limit".to_owned());
             }
@@ -249,7 +251,7 @@ fn judge(
     (probe, verdict)
 }
 
-fn found(task: &CapacityTask, requests: &[SubjectRequest], seekers: &[SubjectSearch]) -> CapacitySearch {
+fn found(task: &CapacityTask, requests: &[SubjectRequest], searches: &[SubjectSearch]) -> CapacitySearch {
     CapacitySearch {
         slo: task.slo.iter().map(ToString::to_string).collect(),
         bounds_per_s: [task.bounds.floor_per_s(), task.bounds.to_per_s],
@@ -257,15 +259,15 @@ fn found(task: &CapacityTask, requests: &[SubjectRequest], seekers: &[SubjectSea
         confirmations: task.bounds.confirmations,
         subjects: requests
             .iter()
-            .zip(seekers)
-            .map(|(request, seeker)| {
-                let (highest_per_s, limited_by) = seeker.search.found();
+            .zip(searches)
+            .map(|(request, subject_search)| {
+                let (highest_per_s, limited_by) = subject_search.search.found();
                 Capacity {
                     subject: request.name.clone(),
                     highest_per_s,
-                    limit_ci95: seeker.search.interval95(),
+                    limit_ci95: subject_search.search.interval95(),
                     limited_by,
-                    probes: seeker.probes.clone(),
+                    probes: subject_search.probes.clone(),
                 }
             })
             .collect(),

@@ -1,4 +1,4 @@
-//! The machine, as far as figures depend on it.
+//! Describes the machine, as far as it affects the results.
 
 use std::fs;
 use std::path::Path;
@@ -9,10 +9,10 @@ use queuebench_reports::record::{ContainerEngine, Environment};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-/// How long the container engine's client may take to name the engine's version. A load waits for it.
+/// How long the container engine's client may take to report its version. The load waits for it.
 const ENGINE_LIMIT: Duration = Duration::from_secs(5);
 
-/// What can be told of this machine without privileges. What cannot be told is left empty.
+/// Collects what can be read about this machine without privileges, and leaves the rest empty.
 pub async fn gather(out: &Path) -> Environment {
     let cpu = procfs::CpuInfo::current().ok();
     let memory = procfs::Meminfo::current().ok();
@@ -35,7 +35,7 @@ pub async fn gather(out: &Path) -> Environment {
     }
 }
 
-/// What all cores did since the machine's start, in ticks.
+/// The CPU time of all cores since boot, in ticks.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CpuTicks {
     worked: u64,
@@ -49,7 +49,7 @@ impl CpuTicks {
         Some(Self { worked: total.user + total.nice + total.system + interrupts, stolen: total.steal? })
     }
 
-    /// Share of the CPU time wanted since `self` that a hypervisor gave to others.
+    /// The share of the CPU time demanded since `self` that the hypervisor gave to other guests.
     #[expect(clippy::cast_precision_loss, reason = "ticks of a run")]
     pub(super) fn stolen_since(self) -> Option<f64> {
         let now = Self::now()?;
@@ -72,7 +72,7 @@ async fn container_engine() -> Option<ContainerEngine> {
     Some(ContainerEngine { name: "docker".to_owned(), version })
 }
 
-/// What a program prints; `None` if it fails, has nothing to say or is not done within `limit`.
+/// A program's output; `None` if it fails, prints nothing or does not finish within `limit`.
 async fn answer(mut program: Command, limit: Duration) -> Option<String> {
     let output = timeout(limit, program.kill_on_drop(true).output()).await.ok()?.ok()?;
     let text = String::from_utf8_lossy(&output.stdout).trim().to_owned();

@@ -1,4 +1,4 @@
-//! A node is killed and started again, and the others are watched meanwhile.
+//! Kills and restarts a node, and watches how the other nodes react.
 
 use std::time::Duration;
 
@@ -6,14 +6,14 @@ use queuebench_reports::record::Death;
 use queuebench_testcontainers::FaultError;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::nodes::{LOOK, Nodes};
+use super::nodes::{Nodes, POLL_INTERVAL};
 use crate::cluster::view::View;
 
 /// How long all nodes may take to agree again once the killed one is back.
 const RETURN_LIMIT: Duration = Duration::from_secs(30);
 
-/// Kills node `victim`, called `name` in the record, for as long as `lasts` and starts it again; `at_s` is when,
-/// on the trial's clock. The others are asked all the time, until they agree or the node is started again.
+/// Kills node `victim`, called `name` in the record, and restarts it after `lasts`. `at_s` is the time of the kill on
+/// the trial's clock. Polls the other nodes until they agree or the node is restarted.
 pub(super) async fn death(
     nodes: &Nodes,
     victim: usize,
@@ -39,15 +39,15 @@ pub(super) async fn death(
             let moved = views[0].as_ref().map_or(0, |view| view.moved_from(&before));
             agreed = Some((died.elapsed(), moved));
         } else {
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
     sleep_until(died + lasts).await;
     let hooks = nodes.hooks(&others).await;
-    let everybody: Vec<_> = (0..nodes.count()).collect();
+    let all_nodes: Vec<_> = (0..nodes.count()).collect();
     let restarted = Instant::now();
     server.restart().await?;
-    let returned = nodes.agreement(&everybody, RETURN_LIMIT).await.map(|_| restarted.elapsed());
+    let returned = nodes.agreement(&all_nodes, RETURN_LIMIT).await.map(|_| restarted.elapsed());
     let seconds = |span: Duration| span.as_secs_f64();
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     Ok(Death {

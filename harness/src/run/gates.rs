@@ -1,4 +1,4 @@
-//! What a run is held against when it is done.
+//! The gates that a finished run must pass.
 
 use queuebench_reports::gate::{self, Gate, GateError, GateResult};
 use queuebench_reports::record::{Environment, Run};
@@ -6,24 +6,24 @@ use queuebench_reports::record::{Environment, Run};
 /// Conditions, and the earlier run that some of them compare with.
 #[derive(Clone, Debug, Default)]
 pub struct Gates {
-    /// All have to hold.
+    /// The gates; all must hold.
     pub gates: Vec<Gate>,
-    /// What `baseline` means in them.
+    /// The run that `baseline` refers to in the gates.
     pub baseline: Option<Run>,
-    /// Whether a baseline of another load, machine or promise will do.
+    /// Whether to accept a baseline with another load, machine or promise.
     pub any_baseline: bool,
 }
 
 impl Gates {
-    /// Whether there is anything to hold a run against.
+    /// Whether there are no gates.
     pub fn is_empty(&self) -> bool {
         self.gates.is_empty()
     }
 
-    /// Whether every gate that compares with a baseline has one.
+    /// Checks that every gate that compares with a baseline has one.
     ///
     /// # Errors
-    /// The first that has none.
+    /// Names the first gate without a baseline.
     pub fn check_baseline(&self) -> Result<(), GateError> {
         let lacks = |gate: &&Gate| gate.needs_baseline() && self.baseline.is_none();
         match self.gates.iter().find(lacks) {
@@ -32,19 +32,19 @@ impl Gates {
         }
     }
 
-    /// Whether each means something in a run of these subjects and measured phases: a wrong name is found
-    /// before the load, not after it.
+    /// Checks that the gates name only these subjects and measured phases, so that a wrong name is found before the
+    /// load.
     ///
     /// # Errors
-    /// The first that means nothing.
+    /// Names the first gate that does not fit.
     pub fn check_names(&self, subjects: &[&str], phases: &[&str]) -> Result<(), GateError> {
         self.gates.iter().try_for_each(|gate| gate.check_names(subjects, phases))
     }
 
-    /// Whether the baseline was made under this load and on this machine: to be asked before the load, not after it.
+    /// Checks that the baseline was measured with this load and on this machine. Call it before the load.
     ///
     /// # Errors
-    /// What differs.
+    /// Lists the differences.
     pub fn check_fit(&self, profile: &serde_json::Value, environment: &Environment) -> Result<(), GateError> {
         let Some(baseline) = &self.baseline else { return Ok(()) };
         let to_come = Run {
@@ -65,12 +65,12 @@ impl Gates {
         }
     }
 
-    /// Judges a run and writes into its record what came of it, beside what earlier gates found: one that failed
-    /// keeps the run's verdict failed. Returns what these gates found.
+    /// Evaluates the gates and adds the results to the run's record. Earlier results of other gates stay, and a failed
+    /// one keeps the verdict failed. Returns the results of these gates.
     ///
     /// # Errors
-    /// When a gate means nothing in this run, for instance because its subject was skipped, or when the baseline is no
-    /// match for it; the run then counts as failed.
+    /// When a gate does not apply to this run, for instance because its subject was skipped, or when the baseline does
+    /// not match. The run then counts as failed.
     pub fn judge(&self, run: &mut Run) -> Result<Vec<GateResult>, GateError> {
         if self.is_empty() {
             return Ok(Vec::new());

@@ -1,23 +1,23 @@
-//! Whether a subject grew while the load stayed the same.
+//! Checks whether a subject's resource use grew under a constant load.
 //!
-//! Of the measured phases of each trial the first third is compared with the last, by the median of their windows:
-//! what a service fills once (pools, buffers, caches of an allocator) is there by then, and a single peak moves no
-//! median. A little growth is allowed, in share and in absolute terms, whichever is more.
+//! For each trial, the median window of the first third of the measured phases is compared with that of the last third.
+//! Whatever a service fills once (pools, buffers, allocator caches) is full by then, and a single peak does not move a
+//! median. A little growth is allowed: a relative or an absolute amount, whichever is larger.
 
 use queuebench_reports::gate::GateResult;
 use queuebench_reports::record::{Run, Trial, Window};
 
-/// Growth up to this share is none.
+/// The relative growth that is allowed.
 const SHARE: f64 = 0.10;
-/// Fewer windows in a third say nothing.
+/// The fewest windows in a third that allow a comparison.
 const WINDOWS_MIN: usize = 3;
 
-/// Something that may not grow.
+/// A resource that must not grow.
 struct Kind {
     gate: &'static str,
     metric: &'static str,
     of: fn(&Window) -> Option<u64>,
-    /// Growth up to this is none.
+    /// The absolute growth that is allowed.
     floor: f64,
 }
 
@@ -42,7 +42,7 @@ static KINDS: [Kind; 3] = [
     },
 ];
 
-/// Adds to the run's gates what grew and what did not; what could not be watched counts as grown.
+/// Adds a gate result for each subject and resource. A resource that could not be observed fails its gate.
 pub(super) fn judge(run: &mut Run) {
     let results = run
         .subjects
@@ -71,7 +71,7 @@ pub(super) fn judge(run: &mut Run) {
     add(run, results);
 }
 
-/// Adds results to the run's gates; one that is broken breaks the run's verdict.
+/// Adds results to the run's gates; a failed one fails the run's verdict.
 fn add(run: &mut Run, results: Vec<GateResult>) {
     if results.is_empty() {
         return;
@@ -81,7 +81,7 @@ fn add(run: &mut Run, results: Vec<GateResult>) {
     run.gates.extend(results);
 }
 
-/// How much it grew and how much it might have; `None` where it could not be watched long enough.
+/// The observed and the allowed growth; `None` if the resource was not observed long enough.
 fn growth(trial: &Trial, kind: &Kind) -> Option<(f64, f64)> {
     let measured = || trial.phases.iter().filter(|phase| phase.measured);
     let within = |window: &&Window| {

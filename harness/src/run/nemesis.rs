@@ -1,4 +1,4 @@
-//! One fault on a subject's servers: whom it hits, how it is done, and how it is undone.
+//! Injects one fault into a subject's servers: chooses the victims, applies the fault and undoes it.
 
 use std::time::Duration;
 
@@ -10,9 +10,9 @@ use super::timeline::Cause;
 use crate::plan::mix;
 use crate::profile::{Fault, FaultKind, FaultTarget};
 
-/// How long the members of a cluster may take to know who leads.
+/// How long a cluster may take to report a leader.
 pub(super) const LEADER_LIMIT: Duration = Duration::from_secs(30);
-/// Between two questions who does.
+/// The pause between two queries for the leader.
 const LEADER_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A subject's servers of one kind.
@@ -132,7 +132,8 @@ impl<'a> ServerSet<'a> {
     }
 }
 
-/// At once, since a member may not be ready before the others are; and each to its end, whatever the others do.
+/// Runs the steps concurrently, since a member may not become ready before the others do. Each step runs to its end,
+/// even if another fails.
 async fn all(
     steps: impl Iterator<Item = impl Future<Output = Result<(), FaultError>>>,
 ) -> Result<(), FaultError> {

@@ -18,12 +18,12 @@ use crate::own::with_own_program;
 
 const BACKEND: containers::Server = containers::Server::Cluster;
 
-/// Until all nodes show each other and every partition.
+/// How long the nodes may take to agree on all members and partitions.
 const FORM_LIMIT: Duration = Duration::from_secs(60);
-/// Until a node has stopped.
+/// How long a node may take to stop.
 const STOP_LIMIT: Duration = Duration::from_secs(20);
-/// Between two looks at what the nodes show.
-pub(super) const LOOK: Duration = Duration::from_millis(20);
+/// The pause between two polls of the nodes' views.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The nodes of one trial.
 pub(super) struct Nodes {
@@ -34,18 +34,18 @@ pub(super) struct Nodes {
 /// How nodes are started.
 pub(super) struct NodeOptions<'a> {
     pub(super) via: containers::Via,
-    /// Before the names of their logs.
+    /// The prefix of their log names.
     pub(super) name: &'a str,
     pub(super) run_label: &'a str,
     pub(super) logs: &'a Path,
-    /// Whether some shall be cut off from others.
+    /// Whether faults must be able to cut the links between nodes.
     pub(super) cuttable: bool,
     pub(super) breakable_disk: bool,
 }
 
 impl Nodes {
-    /// Starts what `config` describes, waits until all nodes agree on all partitions, and fills in where they
-    /// are.
+    /// Starts the nodes that `config` describes, fills in their endpoints, and waits until they agree on all
+    /// partitions.
     pub(super) async fn start(config: &mut ClusterConfig, how: &NodeOptions<'_>) -> anyhow::Result<Self> {
         let arguments = [
             ("partition-count", config.partitions.to_string()),
@@ -69,19 +69,19 @@ impl Nodes {
         config.endpoints =
             cluster.members().iter().map(|member| member.direct_address().to_owned()).collect();
         let all = Self { cluster, replication_factor: usize::from(config.replication_factor) };
-        let everybody: Vec<_> = (0..count).collect();
-        all.agreement(&everybody, FORM_LIMIT)
+        let all_nodes: Vec<_> = (0..count).collect();
+        all.agreement(&all_nodes, FORM_LIMIT)
             .await
             .with_context(|| format!("the nodes of {} did not agree within {FORM_LIMIT:?}", how.name))?;
         Ok(all)
     }
 
-    /// What they are, to be broken.
+    /// The underlying cluster, for injecting faults.
     pub(super) fn cluster(&self) -> &containers::Cluster {
         &self.cluster
     }
 
-    /// Processes that run.
+    /// The ids of the running processes.
     pub(super) fn pids(&self) -> Vec<i32> {
         self.cluster.members().iter().flat_map(containers::Running::pids).collect()
     }
@@ -90,7 +90,7 @@ impl Nodes {
         self.cluster.members().len()
     }
 
-    /// What a node calls itself.
+    /// A node's id in the cluster.
     pub(super) fn id(&self, at: usize) -> &str {
         self.cluster.name(at).unwrap_or_default()
     }
@@ -104,7 +104,7 @@ impl Nodes {
         of.iter().map(|at| self.cluster.members()[*at].direct_address()).collect()
     }
 
-    /// What these nodes show, all asked at once.
+    /// Fetches the views of these nodes concurrently.
     pub(super) async fn views(&self, of: &[usize]) -> Vec<Option<View>> {
         join_all(self.endpoints(of).into_iter().map(View::of)).await
     }
@@ -115,7 +115,7 @@ impl Nodes {
         view::agree(views, &ids, self.replication_factor)
     }
 
-    /// Waits until these nodes agree that they are the members; says how long it took.
+    /// Waits until these nodes agree that they are the members; returns how long it took.
     pub(super) async fn agreement(&self, members: &[usize], limit: Duration) -> Option<Duration> {
         let began = Instant::now();
         loop {
@@ -126,17 +126,17 @@ impl Nodes {
             if began.elapsed() >= limit {
                 return None;
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Hooks that these nodes have delivered, and events that theirs missed, in all.
+    /// The delivered hooks and the missed events, each summed over these nodes.
     pub(super) async fn hooks(&self, of: &[usize]) -> (u64, u64) {
         let counts = join_all(self.endpoints(of).into_iter().map(view::hooks)).await;
         counts.into_iter().flatten().fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1))
     }
 
-    /// Stops all of them; says what did not end as it should.
+    /// Stops all nodes; returns the error if one did not stop cleanly.
     pub(super) async fn stop(self) -> Option<String> {
         self.cluster.stop(STOP_LIMIT).await.err().map(|error| error.to_string())
     }

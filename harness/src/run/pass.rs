@@ -1,4 +1,4 @@
-//! One pass of a profile over one subject: what its process is told, and what it leaves.
+//! One pass of a profile over one subject: prepares the trial's process, runs it and collects its result.
 
 use anyhow::Context as _;
 use queuebench_reports::record;
@@ -6,7 +6,7 @@ use queuebench_system::queue::Durability;
 
 use super::nodes::{NodeOptions, Nodes};
 use super::services::{Services, TaskWatch};
-use super::shards::{Finished, TrialContext, perform};
+use super::shards::{Finished, TrialContext, run_shards};
 use super::timeline::Timeline;
 use super::{Servers, Work};
 use crate::cluster::ClusterConfig;
@@ -18,7 +18,7 @@ use crate::ui::TrialBar;
 use crate::victim::Victim;
 use tokio_util::sync::CancellationToken;
 
-/// Which pass.
+/// The parameters of one pass.
 #[derive(Debug)]
 pub(super) struct Pass<'a> {
     /// Unique among the passes over this subject; part of the names of what it creates on servers.
@@ -32,7 +32,7 @@ pub(super) struct Pass<'a> {
 }
 
 impl Work {
-    /// Runs it to its end.
+    /// Runs one pass to its end.
     pub(super) async fn pass(
         &self,
         request: &SubjectRequest,
@@ -70,12 +70,12 @@ impl Work {
             pids.extend(nodes.iter().flat_map(Nodes::pids));
             pids
         };
-        // Asking the services costs them a little, so only a soak does.
+        // Polling the services costs them a little, so only a soak test does it.
         let watched =
             pass.profile.judge_growth.then(|| services.as_ref().map(Services::watch_tasks)).flatten();
         let tasks = watched.as_ref().map(TaskWatch::count);
-        let around = TrialContext { bar, pids: &pids, tasks, timeline: &timeline, stop };
-        let mut finished = perform(&spec, shards, &scratch, &around).await;
+        let trial_context = TrialContext { bar, pids: &pids, tasks, timeline: &timeline, stop };
+        let mut finished = run_shards(&spec, shards, &scratch, &trial_context).await;
         if let Ok(Finished { result, .. }) = &mut finished {
             // A pipeline's client cannot see the queue behind the gateway.
             if services.is_some() && Deployment::of(request).usual_durability() == Durability::NodeLoss {
@@ -86,7 +86,7 @@ impl Work {
             }
         }
         drop(watched);
-        // Services and nodes end in order also when the trial failed.
+        // Stop services and nodes cleanly, also when the trial failed.
         let mut problems = match services {
             Some(services) => services.stop().await,
             None => Vec::new(),
@@ -100,19 +100,19 @@ impl Work {
         if finished.result.store.is_some() {
             self.keep_history(&scratch, &folder)?;
         }
-        // What a shard left is in the record and the merged histograms now.
+        // The shards' results are now in the record and the merged histograms.
         let _ = std::fs::remove_dir_all(&scratch);
         Ok(finished)
     }
 
-    /// Starts the services of a pipeline subject and fills in their addresses; nothing for any other.
+    /// Starts the services of a pipeline subject and fills in their addresses; `None` for other subjects.
     async fn services(
         &self,
         config: &mut serde_json::Value,
         endpoints: &Endpoints<'_>,
         name: &str,
     ) -> anyhow::Result<Option<Services>> {
-        // A store's settings are no queue's.
+        // A store's settings do not parse as a queue's.
         let Ok(SubjectConfig::Pipeline(mut pipeline)) = serde_json::from_value(config.clone()) else {
             return Ok(None);
         };
@@ -122,7 +122,7 @@ impl Work {
         Ok(Some(services))
     }
 
-    /// Starts the nodes of a cluster subject and fills in where they are; nothing for any other.
+    /// Starts the nodes of a cluster subject and fills in their endpoints; `None` for other subjects.
     async fn nodes(
         &self,
         config: &mut serde_json::Value,
@@ -154,7 +154,7 @@ impl Work {
             .context("keeping the history")
     }
 
-    /// Differs between the passes of a run, and between runs.
+    /// An id that differs between the passes of a run, and between runs.
     fn trial_id(&self, request: &SubjectRequest, label: &str) -> u64 {
         let hash = |text: &str| text.bytes().fold(0, |hash, byte| mix(hash, u64::from(byte)));
         mix(mix(xxhash_rust::xxh3::xxh3_64(self.record.id.as_bytes()), hash(&request.name)), hash(label))

@@ -1,4 +1,4 @@
-//! The process of one shard: started, heard, given orders, and waited for.
+//! The process of one shard: starts it, reads its events, sends it orders and waits for it.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -14,25 +14,25 @@ use crate::event::{Event, Order};
 use crate::plan::Shard;
 use crate::shard::ShardSpec;
 
-/// What a shard said; none when it has said its last.
+/// A shard's index and one of its events; `None` when its output has ended.
 pub(super) type ShardEvent = (usize, Option<Event>);
 
-/// The last words of a failed process that are kept.
-const LAST_WORDS_BYTES: usize = 4_096;
+/// How much of the end of a failed process's standard error is kept.
+const STDERR_TAIL_BYTES: usize = 4_096;
 
-/// A shard under way.
+/// A running shard.
 pub(super) struct ShardProcess {
     child: Child,
     orders: Option<ChildStdin>,
     out: PathBuf,
     listener: JoinHandle<()>,
-    last_words: JoinHandle<String>,
+    stderr_tail: JoinHandle<String>,
 }
 
 impl ShardProcess {
-    /// Starts `queuebench shard` for `spec`, in a process group of its own: a Ctrl-C in the terminal is the
-    /// runner's to pass on. The process asks the kernel to end it with its parent. One of several shards waits
-    /// for orders.
+    /// Starts `queuebench shard` for `spec` in its own process group, so that only the runner gets a Ctrl-C from the
+    /// terminal and passes it on. The process asks the kernel to end it with its parent. If the trial has several
+    /// shards, each waits for orders.
     pub(super) fn start(
         spec: &ShardSpec,
         shard: Shard,
@@ -71,16 +71,16 @@ impl ShardProcess {
             child,
             out,
             listener: tokio::spawn(listen(stdout, usize::from(shard.index), events)),
-            last_words: tokio::spawn(last_words(stderr)),
+            stderr_tail: tokio::spawn(stderr_tail(stderr)),
         })
     }
 
-    /// Where it leaves its results.
+    /// The folder of its results.
     pub(super) fn out(&self) -> &Path {
         &self.out
     }
 
-    /// Gives it an order. One that has ended needs none.
+    /// Sends an order; does nothing if the shard has ended.
     pub(super) async fn order(&mut self, order: &Order) {
         let (Some(pipe), Ok(mut line)) = (&mut self.orders, serde_json::to_string(order)) else { return };
         line.push('\n');
@@ -89,42 +89,43 @@ impl ShardProcess {
         }
     }
 
-    /// Its process, unless that has ended.
+    /// The process id, unless the process has ended.
     pub(super) fn pid(&self) -> Option<i32> {
         self.child.id().and_then(|id| i32::try_from(id).ok())
     }
 
-    /// Asks it to end; it drains shortly and leaves what it measured.
+    /// Sends SIGTERM. The shard drains briefly and writes what it measured.
     pub(super) fn terminate(&self) {
         if let Some(pid) = self.pid().and_then(rustix::process::Pid::from_raw) {
-            // Gone already is as good.
+            // The process may have ended already, which is fine.
             let _ = rustix::process::kill_process(pid, rustix::process::Signal::TERM);
         }
     }
 
-    /// Ends it.
+    /// Kills the process.
     pub(super) async fn kill(&mut self) -> anyhow::Result<()> {
         self.child.kill().await.context("cannot kill the shard's process")
     }
 
-    /// Waits for its end, after it has said its last.
+    /// Waits for the process to exit. Call it after its output has ended.
     ///
     /// # Errors
-    /// Its last words, when it failed.
+    /// The end of its standard error, if it failed.
     pub(super) async fn wait(mut self) -> anyhow::Result<()> {
         let status = self.child.wait().await.context("cannot wait for the shard's process")?;
-        let last_words = self.last_words.await.unwrap_or_default();
-        // It ends with the pipe that it reads.
+        let stderr_tail = self.stderr_tail.await.unwrap_or_default();
+        // The listener ends when the pipe closes.
         let _ = self.listener.await;
         if status.success() {
             return Ok(());
         }
-        let why = if last_words.is_empty() { format!("its process ended with {status}") } else { last_words };
+        let why =
+            if stderr_tail.is_empty() { format!("its process ended with {status}") } else { stderr_tail };
         Err(ShardFailure::Failed(why).into())
     }
 }
 
-/// Passes on what a shard says, until it has said its last or nobody listens.
+/// Forwards a shard's events until its output ends or the receiver is dropped.
 async fn listen(stdout: ChildStdout, index: usize, events: mpsc::Sender<ShardEvent>) {
     let mut lines = BufReader::new(stdout).lines();
     while let Ok(Some(line)) = lines.next_line().await {
@@ -140,12 +141,12 @@ async fn listen(stdout: ChildStdout, index: usize, events: mpsc::Sender<ShardEve
     let _ = events.send((index, None)).await;
 }
 
-async fn last_words(mut stderr: ChildStderr) -> String {
+async fn stderr_tail(mut stderr: ChildStderr) -> String {
     let mut text = Vec::new();
     let mut chunk = [0; 1024];
     while let Ok(n @ 1..) = stderr.read(&mut chunk).await {
         text.extend_from_slice(&chunk[..n]);
-        let excess = text.len().saturating_sub(LAST_WORDS_BYTES);
+        let excess = text.len().saturating_sub(STDERR_TAIL_BYTES);
         text.drain(..excess);
     }
     String::from_utf8_lossy(&text).trim().to_owned()

@@ -1,4 +1,4 @@
-//! What the processes of a subject and of the harness use, sampled from `/proc` while a trial runs.
+//! Samples the resource use of the subject's and the harness's processes from `/proc` while a trial runs.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::traffic::Traffic;
 
 /// Watches the processes of a trial.
 pub(super) struct Sampler {
-    /// The subject's.
+    /// The subject's processes.
     pids: Vec<i32>,
     /// CPU and bytes written of each process when it was last seen.
     last: HashMap<i32, (f64, u64)>,
@@ -23,7 +23,7 @@ pub(super) struct Sampler {
     has_forks: bool,
     traffic: Traffic,
     samples: Vec<Sample>,
-    /// Alive in the subject's services, as they say themselves; 0 while it is not known.
+    /// The number of live tasks that the subject's services report; 0 while it is unknown.
     tasks: Option<Arc<AtomicU64>>,
 }
 
@@ -39,7 +39,7 @@ struct Sample {
     tasks: u64,
 }
 
-/// What was seen.
+/// The samples of one trial.
 pub(super) struct TrialUsage {
     samples: Vec<Sample>,
     /// Whether any of the subject's processes could be read.
@@ -47,7 +47,7 @@ pub(super) struct TrialUsage {
 }
 
 impl Sampler {
-    /// Four looks a second cost a few system calls each.
+    /// Four samples a second; each costs a few system calls.
     pub(super) const INTERVAL: Duration = Duration::from_millis(250);
 
     pub(super) fn new(pids: &[i32]) -> Self {
@@ -62,20 +62,20 @@ impl Sampler {
         }
     }
 
-    /// Notes this count with every sample.
+    /// Records this task count with every sample.
     pub(super) fn with_tasks(mut self, tasks: Option<Arc<AtomicU64>>) -> Self {
         self.tasks = tasks;
         self
     }
 
-    /// The load begins: what was used before does not count.
+    /// Discards the samples taken before the load begins.
     pub(super) fn begin(&mut self) {
         self.samples.clear();
         self.sample();
     }
 
-    /// From now on these processes: a server that was started again has others. What the earlier ones used
-    /// stays counted.
+    /// Watches these processes from now on: a restarted server has new ones. The usage of the earlier ones stays
+    /// counted.
     pub(super) fn follow(&mut self, pids: Vec<i32>) {
         self.pids = pids;
     }
@@ -122,7 +122,7 @@ impl Sampler {
         sample.cpu_s = self.last.values().map(|(cpu_s, _)| cpu_s).sum();
         sample.harness_cpu_s = self.harness.values().sum();
         sample.disk_written_bytes = self.last.values().map(|(_, written)| written).sum();
-        sample.network_bytes = self.traffic.look(&self.pids);
+        sample.network_bytes = self.traffic.sample(&self.pids);
         self.samples.push(sample);
     }
 
@@ -138,7 +138,7 @@ fn cpu_s(stat: &Stat) -> f64 {
 }
 
 impl TrialUsage {
-    /// Puts what was seen into the record of a trial whose load began at `started`.
+    /// Writes the sampled usage into the record of a trial whose load began at `started`.
     pub(super) fn fill(&self, trial: &mut Trial, started: Nanos) {
         if self.subject_observed {
             self.fill_subject(trial);
@@ -186,7 +186,7 @@ impl TrialUsage {
         };
     }
 
-    /// A growing figure as it was `at` that moment, between the samples around it.
+    /// The value of a cumulative figure at time `at`, interpolated between the samples around it.
     #[expect(clippy::cast_precision_loss, reason = "differences of nanoseconds below 2^53")]
     fn at(&self, at: Nanos, of: fn(&Sample) -> f64) -> Option<f64> {
         let after = self.samples.partition_point(|s| s.at < at);

@@ -1,4 +1,4 @@
-//! What a record does not show. It is made to be shared, and a profile may hold what lets somebody into a server.
+//! Hides secrets in a record. Records are meant to be shared, and a profile may hold credentials.
 
 use queuebench_testcontainers::External;
 use serde_json::Value;
@@ -7,15 +7,15 @@ use crate::profile::Profile;
 
 const HIDDEN: &str = "***";
 
-/// In the names of settings that hold a secret, like `sasl.password`, `ssl.key.pem` or `nkey-seed`. One that hides too
-/// much costs a line of the report, one that hides too little a password.
+/// Words that mark a setting as secret, as in `sasl.password`, `ssl.key.pem` or `nkey-seed`. The list is generous:
+/// hiding too much costs a line of the report, hiding too little leaks a password.
 const SECRET_WORDS: &[&str] =
     &["password", "passphrase", "passwd", "secret", "token", "seed", ".pem", "jaas", "oauthbearer"];
 
-/// The profile as the record has it.
+/// The profile as it is recorded, with its secrets hidden.
 pub(super) fn shown(profile: &Profile) -> serde_json::Result<Value> {
     let mut value = serde_json::to_value(profile)?;
-    // Nothing else in it is of a server.
+    // Only `subjects` holds server settings.
     if let Some(subjects) = value.get_mut("subjects") {
         hide(subjects);
     }

@@ -17,9 +17,9 @@ use crate::ui::Ui;
 /// All servers of a run.
 pub(super) struct Servers {
     via: containers::Via,
-    /// Those that were given by address.
+    /// The servers that were given by address.
     given: Vec<(containers::Server, containers::External)>,
-    /// Of stores that are compared: found before the first is started.
+    /// How all compared stores are started; decided before the first one starts.
     store_via: Option<containers::Via>,
     /// Whether faults break links between members.
     cuttable: bool,
@@ -27,11 +27,11 @@ pub(super) struct Servers {
     run_label: String,
     logs: PathBuf,
     running: Vec<Entry>,
-    /// Every kind that was ever started. The first server of a kind gets its plain name, also for its log.
+    /// Every kind of server started so far. The first server of a kind gets its plain name, also for its log.
     named: Vec<containers::Server>,
 }
 
-/// One server, or why it is not there.
+/// One server, or why it could not be started.
 struct Entry {
     backend: containers::Server,
     deployment: Deployment,
@@ -74,7 +74,7 @@ impl Servers {
         }
     }
 
-    /// Removes what killed runs left, so that this one is not measured beside it.
+    /// Removes the leftovers of killed runs, so that they do not disturb this one.
     pub(super) async fn sweep(&self, ui: &Ui) {
         let cache = self.options(containers::Server::Nats).cache_dir;
         for what in containers::sweep(&cache).await {
@@ -82,8 +82,8 @@ impl Servers {
         }
     }
 
-    /// Settles how the stores among `requests` are started: all in containers or all as children, since one way
-    /// has a longer path to the client than the other.
+    /// Decides how to start the stores among `requests`: all in containers or all as child processes, because the two
+    /// have different network paths to the client.
     pub(super) async fn settle(&mut self, requests: &[SubjectRequest]) {
         if self.via != containers::Via::Auto {
             return;
@@ -101,7 +101,7 @@ impl Servers {
         }
     }
 
-    /// What the environment says of a server, and where it was given by address.
+    /// A server's options from the environment, with its address if one was given.
     fn options(&self, backend: containers::Server) -> containers::StartOptions {
         let options = containers::StartOptions::from_env(backend);
         let given = self.given.iter().rev().find(|(server, _)| *server == backend);
@@ -113,10 +113,10 @@ impl Servers {
         if self.via == containers::Via::Docker { self.via } else { containers::Via::Native }
     }
 
-    /// Starts what `request` needs and what is not yet running.
+    /// Starts the servers that `request` needs and that are not running yet.
     ///
     /// # Errors
-    /// In a sentence, why a server cannot be had.
+    /// Why a server cannot be started, in a sentence.
     pub(super) async fn start_for(
         &mut self,
         request: &SubjectRequest,
@@ -168,7 +168,7 @@ impl Servers {
         let flushed = if durability == Durability::PowerLoss { "-flushed" } else { "" };
         let is_first = !self.named.contains(&backend);
         let options = containers::StartOptions {
-            // A server that somebody else runs is there or is not; ours has to start first, and replicas share the cores.
+            // An external server is either up or not. Ours has to start first, and its replicas share the cores.
             time_limit: if external.is_some() { EXTERNAL_LIMIT } else { given.time_limit * replicas.into() },
             via,
             external,
@@ -248,14 +248,14 @@ impl Servers {
         self.of(request).flat_map(containers::Running::pids).collect()
     }
 
-    /// Those that we started, and so may break.
+    /// The servers that we started, and so may inject faults into.
     pub(super) fn breakable(&self, request: &SubjectRequest) -> Vec<ServerSet<'_>> {
         self.sets(request)
             .filter(|set| set.members().iter().any(|member| member.external_access().is_none()))
             .collect()
     }
 
-    /// As the servers state it; our own for an embedded subject.
+    /// The version that the servers report; our own for an embedded subject.
     pub(super) fn version(&self, request: &SubjectRequest) -> String {
         let mut versions: Vec<_> = self.of(request).map(|s| s.version().to_owned()).collect();
         // Members of a cluster are of one version.
@@ -270,7 +270,7 @@ impl Servers {
     pub(super) fn provisioner(&self, request: &SubjectRequest) -> Provisioner {
         // A composite's servers are all started the same way unless one is external, which then counts.
         let own = request.backend.has_own_processes();
-        // Processes of our own are of one kind, whatever they run over.
+        // A subject with processes of our own is labelled by those, whatever servers they use.
         let in_containers =
             request.backend == Backend::Cluster && self.nodes_via() == containers::Via::Docker;
         let mut found = match own {

@@ -1,9 +1,9 @@
-//! The services of a pipeline subject: three kinds of process of our own, fresh for every trial, started from
-//! the back to the front and stopped from the front to the back.
+//! The services of a pipeline subject: three kinds of process, fresh for every trial. They start from the back to the
+//! front and stop from the front to the back.
 //!
-//! They are this very program (`queuebench serve …`), so what is measured is what was built, and nothing has to
-//! be found or built beside it. Stopping is part of the trial: a service that does not drain in time, or says
-//! that it left something undone, is a warning in the record.
+//! They run as subcommands of this program (`queuebench serve …`), so a run measures exactly what was built and needs
+//! no other binary. Stopping is part of the trial: a service that does not drain in time, or reports unfinished work,
+//! causes a warning in the record.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -20,18 +20,18 @@ use tokio::task::JoinHandle;
 use crate::subject::pipeline::{PipelineConfig, get};
 use crate::subject::{Backend, Endpoints};
 
-/// Until a service listens; a processor waits for its broker meanwhile.
+/// How long a service may take to listen; a processor waits for its broker meanwhile.
 const START_LIMIT: Duration = Duration::from_secs(60);
-/// How often the services are asked for their tasks.
+/// How often the services' task counts are polled.
 const TASKS_INTERVAL: Duration = Duration::from_secs(1);
-/// How long an answer may take.
+/// The timeout of one such poll.
 const TASKS_LIMIT: Duration = Duration::from_secs(2);
-/// Until a service has drained.
+/// How long a service may take to drain.
 const STOP_LIMIT: Duration = Duration::from_secs(40);
 
-/// What an environment may say for a deployment and its clients, and what must not leak into a trial. An empty variable
+/// Environment variables that configure a deployment and its clients, and must not leak into a trial. An empty variable
 /// counts as unset.
-const OF_DEPLOYMENTS: [&str; 12] = [
+const DEPLOYMENT_VARS: [&str; 12] = [
     "API_BEARER_TOKEN",
     "API_BEARER_TOKEN_FILE",
     "API_TLS_CERT",
@@ -46,7 +46,7 @@ const OF_DEPLOYMENTS: [&str; 12] = [
     "RATE_LIMIT_PER_S",
 ];
 
-/// How processors prove themselves to a Kafka that somebody else runs.
+/// The variables with which processors authenticate to an external Kafka.
 const KAFKA_LOGIN: [&str; 7] = [
     "KAFKA_SASL_MECHANISM",
     "KAFKA_SASL_PASSWORD",
@@ -65,8 +65,8 @@ pub(super) struct Services {
 }
 
 impl Services {
-    /// Starts what `config` describes and fills in where it listens. What a processor creates on a broker
-    /// carries `name`.
+    /// Starts the services that `config` describes and fills in their addresses. Processors use `name` for the streams,
+    /// topics and groups that they create.
     pub(super) async fn start(
         config: &mut PipelineConfig,
         endpoints: &Endpoints<'_>,
@@ -95,18 +95,18 @@ impl Services {
         Ok(Self { gateway, ingest, processors })
     }
 
-    /// Their processes.
+    /// Their process ids.
     pub(super) fn pids(&self) -> Vec<i32> {
         [&self.gateway, &self.ingest].into_iter().chain(&self.processors).map(Service::pid).collect()
     }
 
-    /// Follows how many tasks are alive in all of them, until what is returned is dropped.
+    /// Polls the total number of live tasks in all services, until the returned value is dropped.
     pub(super) fn watch_tasks(&self) -> TaskWatch {
         let all = [&self.gateway, &self.ingest].into_iter().chain(&self.processors);
         TaskWatch::start(all.map(|service| authority(service.url())).collect())
     }
 
-    /// Stops them in the order in which messages pass; says what did not end as it should.
+    /// Stops the services in the order in which messages pass; returns the errors of those that did not stop cleanly.
     pub(super) async fn stop(self) -> Vec<String> {
         let mut problems = Vec::new();
         for service in [self.gateway, self.ingest].into_iter().chain(self.processors.into_iter().rev()) {
@@ -127,14 +127,14 @@ pub(super) struct TaskWatch {
 impl TaskWatch {
     fn start(addresses: Vec<String>) -> Self {
         let count = Arc::new(AtomicU64::new(0));
-        let told = Arc::clone(&count);
+        let shared_count = Arc::clone(&count);
         let watching = tokio::spawn(async move {
             let mut tick = tokio::time::interval(TASKS_INTERVAL);
             loop {
                 tick.tick().await;
                 // A service that does not answer leaves the last sum in place.
                 if let Some(sum) = alive_tasks(&addresses).await {
-                    told.store(sum, Ordering::Relaxed);
+                    shared_count.store(sum, Ordering::Relaxed);
                 }
             }
         });
@@ -173,7 +173,7 @@ async fn start(
         name,
         program: crate::own::program().context("cannot find our own program")?,
         args: vec!["serve".to_owned(), service.to_owned()],
-        env: OF_DEPLOYMENTS.iter().map(|name| ((*name).to_owned(), String::new())).chain(env).collect(),
+        env: DEPLOYMENT_VARS.iter().map(|name| ((*name).to_owned(), String::new())).chain(env).collect(),
         log_dir: logs.to_owned(),
         time_limit: START_LIMIT,
     };
@@ -197,7 +197,7 @@ fn processor_env(
     ]);
     if matches!(config.queue, Backend::Nats | Backend::Composite) {
         let server = endpoints.of(Server::Nats).next().context("no NATS server was started")?;
-        // An address is the only place where the processor looks for a log-in.
+        // The processor reads credentials only from the URL.
         let auth = server.external_access().and_then(|external| external.credentials.nats_auth());
         let address = &endpoints.addresses(Server::Nats);
         env.insert("NATS_URL", auth.map_or_else(|| address.to_owned(), |auth| with_login(address, &auth)));
@@ -208,11 +208,11 @@ fn processor_env(
         let server = endpoints.of(Server::Kafka).next().context("no Kafka broker was started")?;
         env.insert("KAFKA_BROKERS", endpoints.addresses(Server::Kafka));
         if server.external_access().is_none() {
-            // A log-in that the environment has for another broker is none of ours.
+            // Credentials in the environment are meant for another broker, not for the one we started.
             env.extend(KAFKA_LOGIN.map(|name| (name, String::new())));
         }
         env.insert("KAFKA_TOPIC", name.to_owned());
-        // One without a partition would have no work.
+        // A processor without a partition would have no work.
         let partitions = ProcessorConfig::default().kafka_partitions.max(config.processors.into());
         env.insert("KAFKA_PARTITIONS", partitions.to_string());
         env.insert("KAFKA_CONSUMER_GROUP", format!("{name}-group"));

@@ -1,8 +1,8 @@
 //! Coordinates the shards of one trial: which phase begins when, and when the trial is over.
 //!
-//! A shard knows only its own part: another one's consumers may receive what it sent. So between phases and at
-//! the end the shards wait for orders, and the coordinator decides. Pure: it is told of events and of
-//! the time, and answers with orders.
+//! A shard knows only its own counts, and another shard's consumers may receive its messages. So the shards wait for
+//! orders between phases and at the end, and the coordinator decides. It does no I/O: it takes events and the time, and
+//! returns orders.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use crate::event::{Event, Order, Snapshot};
 use crate::profile::Profile;
 use crate::trial::Arrival;
 
-/// How far ahead a phase is announced, so that every shard has heard of it.
+/// How far ahead a phase is announced, so that every shard gets the order in time.
 const LEAD_NS: u64 = 30_000_000;
 /// Between phases, consumers may catch up this long.
 const CATCH_UP: Duration = Duration::from_secs(10);
@@ -19,13 +19,13 @@ const CATCH_UP: Duration = Duration::from_secs(10);
 pub(super) struct ShardCoordinator {
     phases: usize,
     groups: u64,
-    /// Whether something is broken meanwhile, so that messages may arrive twice.
+    /// Whether the trial has faults, so that messages may arrive twice.
     has_faults: bool,
     drain_deadline: Duration,
     shards: Vec<Shard>,
     /// The phase that was announced last.
     announced: Option<usize>,
-    /// Since when all shards wait for the next cue.
+    /// Since when all shards have been waiting for the next order.
     all_wait_since: Option<Instant>,
     received: u64,
     received_at: Instant,
@@ -34,7 +34,7 @@ pub(super) struct ShardCoordinator {
 
 #[derive(Clone, Copy, Default)]
 struct Shard {
-    /// The phase for whose cue it waits; past the last one, it drains.
+    /// The phase that the shard waits for; past the last phase, it drains.
     waits_for: Option<usize>,
     totals: Snapshot,
 }
@@ -55,8 +55,8 @@ impl ShardCoordinator {
         }
     }
 
-    /// Takes what a shard said.
-    pub(super) fn hear(&mut self, shard: usize, event: &Event, now: Instant) {
+    /// Records an event of a shard.
+    pub(super) fn observe(&mut self, shard: usize, event: &Event, now: Instant) {
         let Some(state) = self.shards.get_mut(shard) else { return };
         match event {
             Event::Waiting { phase, totals } => {
@@ -73,7 +73,7 @@ impl ShardCoordinator {
         }
     }
 
-    /// The next cue, if it is time; `clock_ns` is the machine's monotonic clock.
+    /// The next order, if one is due; `clock_ns` is the machine's monotonic clock.
     pub(super) fn decide(&mut self, now: Instant, clock_ns: u64) -> Option<Order> {
         let next = self.announced.map_or(0, |phase| phase + 1);
         if self.ended || self.shards.iter().any(|shard| shard.waits_for != Some(next)) {
@@ -93,7 +93,7 @@ impl ShardCoordinator {
         let totals = self.totals();
         let arrival = Arrival {
             outstanding,
-            troubled: self.has_faults || totals.unknown > 0,
+            counts_uncertain: self.has_faults || totals.unknown > 0,
             quiet: now.duration_since(self.received_at.max(now - waited)),
         };
         let nothing_comes = arrival.is_silent() && totals.emptied;
@@ -109,13 +109,13 @@ impl ShardCoordinator {
         self.ended
     }
 
-    /// Acknowledged by anyone and not yet received by anyone, over all groups.
+    /// Messages acknowledged and not yet received, over all shards and groups.
     fn outstanding(&self) -> u64 {
         let acknowledged: u64 = self.shards.iter().map(|shard| shard.totals.acknowledged).sum();
         (acknowledged * self.groups).saturating_sub(self.received)
     }
 
-    /// Where all of them stand together.
+    /// The totals of all shards.
     pub(super) fn totals(&self) -> Snapshot {
         self.shards.iter().map(|shard| shard.totals).fold(Snapshot::default(), |sum, one| Snapshot {
             elapsed_s: sum.elapsed_s.max(one.elapsed_s),
@@ -126,7 +126,7 @@ impl ShardCoordinator {
             // They all ask the same queue.
             emptied: sum.emptied || one.emptied,
             rate_per_s: sum.rate_per_s + one.rate_per_s,
-            // Percentiles do not add up; the highest of the shards is the honest one to show.
+            // Percentiles cannot be summed, so show the highest.
             p95_us: [sum.p95_us, one.p95_us].into_iter().flatten().max_by(f64::total_cmp),
         })
     }
@@ -169,9 +169,9 @@ duration = "1s"
     #[test]
     fn a_phase_begins_for_all_at_once_and_only_when_all_wait() {
         let (mut coordinator, now) = coordinator();
-        coordinator.hear(0, &waiting(0, 0, 0), now);
+        coordinator.observe(0, &waiting(0, 0, 0), now);
         assert_eq!(coordinator.decide(now, 5), None);
-        coordinator.hear(1, &waiting(0, 0, 0), now);
+        coordinator.observe(1, &waiting(0, 0, 0), now);
         assert_eq!(coordinator.decide(now, 5), Some(Order::Begin { phase: 0, at_ns: 5 + LEAD_NS }));
         assert_eq!(coordinator.decide(now, 5), None, "once");
     }
@@ -180,18 +180,18 @@ duration = "1s"
     fn what_one_shard_sent_and_the_other_received_adds_up() {
         let (mut coordinator, now) = coordinator();
         for phase in 0..2 {
-            coordinator.hear(0, &waiting(phase, 100, 0), now);
-            coordinator.hear(1, &waiting(phase, 0, 60), now);
+            coordinator.observe(0, &waiting(phase, 100, 0), now);
+            coordinator.observe(1, &waiting(phase, 0, 60), now);
             if phase == 1 {
                 assert_eq!(coordinator.decide(now, 0), None, "40 are on their way");
-                coordinator.hear(1, &Event::Progress(totals(0, 100, 0)), now);
+                coordinator.observe(1, &Event::Progress(totals(0, 100, 0)), now);
             }
             assert!(matches!(coordinator.decide(now, 0), Some(Order::Begin { .. })));
         }
-        coordinator.hear(0, &waiting(2, 150, 0), now);
-        coordinator.hear(1, &waiting(2, 0, 149), now);
+        coordinator.observe(0, &waiting(2, 150, 0), now);
+        coordinator.observe(1, &waiting(2, 0, 149), now);
         assert_eq!(coordinator.decide(now, 0), None);
-        coordinator.hear(1, &Event::Progress(totals(0, 150, 0)), now);
+        coordinator.observe(1, &Event::Progress(totals(0, 150, 0)), now);
         assert_eq!(coordinator.decide(now, 0), None, "a second copy may follow");
         let settled = now + Duration::from_millis(300);
         assert_eq!(coordinator.decide(settled, 0), Some(Order::End { deadline_passed: false }));
@@ -202,16 +202,16 @@ duration = "1s"
         let drained = |receipts_until: u64, emptied: bool| {
             let (mut coordinator, now) = coordinator();
             for phase in 0..2 {
-                (0..2).for_each(|shard| coordinator.hear(shard, &waiting(phase, 0, 0), now));
+                (0..2).for_each(|shard| coordinator.observe(shard, &waiting(phase, 0, 0), now));
                 coordinator.decide(now, 0).unwrap();
             }
-            (0..2).for_each(|shard| coordinator.hear(shard, &waiting(2, 1_000, 0), now));
+            (0..2).for_each(|shard| coordinator.observe(shard, &waiting(2, 1_000, 0), now));
             assert_eq!(coordinator.decide(now, 0), None);
             for second in 1..=30 {
                 let at = Duration::from_secs(second);
                 let received = second.min(receipts_until);
                 let stand = Snapshot { emptied: emptied && second > received, ..totals(1_000, received, 0) };
-                coordinator.hear(0, &Event::Progress(stand), now + at);
+                coordinator.observe(0, &Event::Progress(stand), now + at);
                 if let Some(order) = coordinator.decide(now + at, 0) {
                     return Some((second, order));
                 }
@@ -220,7 +220,7 @@ duration = "1s"
         };
         assert_eq!(drained(2, true), Some((5, Order::End { deadline_passed: false })));
         assert_eq!(drained(60, true), Some((20, Order::End { deadline_passed: true })));
-        // A killed server has messages that it delivers again only when it gives up on their first delivery.
+        // A killed server redelivers some messages only after their first delivery has timed out.
         assert_eq!(drained(2, false), Some((20, Order::End { deadline_passed: true })));
     }
 }

@@ -1,4 +1,4 @@
-//! All shards of one trial, from their start to one result: heard, conducted, watched and joined.
+//! Runs all shards of one trial: starts, coordinates and samples them, and merges their results.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::plan::Shard;
 use crate::shard::{self, ShardResult, ShardSpec};
 use crate::ui::TrialBar;
 
-/// What the shards of a trial left, joined.
+/// The merged results of a trial's shards.
 pub(super) struct Finished {
     pub(super) result: ShardResult,
     pub(super) histograms: Histograms,
@@ -30,7 +30,7 @@ pub(super) struct Finished {
     pub(super) deaths: Vec<record::Death>,
 }
 
-/// What happens around the shards while they work.
+/// What the runner needs while the shards work.
 pub(super) struct TrialContext<'a> {
     pub(super) bar: &'a TrialBar,
     /// The subject's processes; asked again while faults change them.
@@ -41,39 +41,39 @@ pub(super) struct TrialContext<'a> {
     pub(super) stop: &'a CancellationToken,
 }
 
-/// Why a trial's processes left nothing.
+/// Why a trial's processes produced no result.
 #[derive(Debug, thiserror::Error)]
 pub enum ShardFailure {
-    /// One said why.
+    /// A process failed, with this message.
     #[error("{0}")]
     Failed(String),
-    /// They took longer than their plan can explain.
+    /// The processes exceeded the time limit that follows from their plan.
     #[error("it did not end within {0:?} and was killed")]
     TimeLimit(Duration),
 }
 
-/// Beyond the planned duration: connecting, overrun, catching up, draining, closing.
+/// Time allowed beyond the planned duration, for connecting, overrun, catching up, draining and closing.
 const SLACK: Duration = Duration::from_secs(120);
-/// After a stop signal.
+/// How long the shards may take to end after a stop signal.
 const STOP_LIMIT: Duration = Duration::from_secs(45);
-/// How often cues are considered beside when a shard says something.
-const CUE_INTERVAL: Duration = Duration::from_millis(20);
-/// Events that wait to be heard; a shard that says more waits.
+/// How often the coordinator checks whether an order is due.
+const ORDER_INTERVAL: Duration = Duration::from_millis(20);
+/// The capacity of the event channel; when it is full, the shards' listeners wait.
 const EVENTS_MAX: usize = 256;
 
 /// Runs the trial in `of` shards, whose folders are below `out`.
-pub(super) async fn perform(
+pub(super) async fn run_shards(
     spec: &ShardSpec,
     of: u16,
     out: &Path,
-    around: &TrialContext<'_>,
+    trial_context: &TrialContext<'_>,
 ) -> anyhow::Result<Finished> {
-    let &TrialContext { bar, pids, ref tasks, timeline, stop } = around;
-    let (tell, mut events) = mpsc::channel::<ShardEvent>(EVENTS_MAX);
-    let shard = |index| ShardProcess::start(spec, Shard { index, of }, out, tell.clone());
+    let &TrialContext { bar, pids, ref tasks, timeline, stop } = trial_context;
+    let (event_sender, mut events) = mpsc::channel::<ShardEvent>(EVENTS_MAX);
+    let shard = |index| ShardProcess::start(spec, Shard { index, of }, out, event_sender.clone());
     // The first one creates what the trial needs on the servers; the others find it there.
     let mut shards = vec![shard(0)?];
-    let mut speaking = 1_usize;
+    let mut running = 1_usize;
     let mut coordinator = (of > 1).then(|| ShardCoordinator::new(&spec.profile, of, Instant::now()));
 
     let mut sampler = Sampler::new(&pids()).with_tasks(tasks.clone());
@@ -98,13 +98,13 @@ pub(super) async fn perform(
     // The first shard removes what it created, so it ends when the others have.
     let mut last_order = None;
     let mut sample = tokio::time::interval(Sampler::INTERVAL);
-    let mut cue = tokio::time::interval(CUE_INTERVAL);
-    while speaking > 0 {
+    let mut order_tick = tokio::time::interval(ORDER_INTERVAL);
+    while running > 0 {
         tokio::select! {
             Some((index, said)) = events.recv() => {
                 let Some(event) = said else {
-                    speaking -= 1;
-                    if speaking == 1
+                    running -= 1;
+                    if running == 1
                         && let Some(order) = last_order.take()
                     {
                         shards[0].order(&order).await;
@@ -117,13 +117,13 @@ pub(super) async fn perform(
                     continue;
                 };
                 if let Some(coordinator) = &mut coordinator {
-                    coordinator.hear(index, &event, Instant::now());
+                    coordinator.observe(index, &event, Instant::now());
                     if shards.len() == 1 && matches!(event, Event::Waiting { .. }) {
                         for index in 1..of {
                             let more = shard(index)?;
                             sampler.watch_harness(more.pid());
                             shards.push(more);
-                            speaking += 1;
+                            running += 1;
                         }
                     }
                 }
@@ -139,7 +139,7 @@ pub(super) async fn perform(
                             let _ = origin.send(at_ns);
                         }
                     }
-                    // The last look at connections that carried all of the load.
+                    // Take a last sample while the connections that carried the load are still open.
                     Event::Draining { .. } => {
                         sampler.sample();
                         bar.event(&event);
@@ -152,14 +152,14 @@ pub(super) async fn perform(
                     _ => {}
                 }
             },
-            _ = cue.tick(), if coordinator.is_some() => {
+            _ = order_tick.tick(), if coordinator.is_some() => {
                 let order = coordinator.as_mut().and_then(|c| c.decide(Instant::now(), clock::now()));
                 match order {
                     Some(order @ Order::End { .. }) => {
-                        give(&mut shards[1..], &order).await;
+                        send_order(&mut shards[1..], &order).await;
                         last_order = Some(order);
                     }
-                    Some(order) => give(&mut shards, &order).await,
+                    Some(order) => send_order(&mut shards, &order).await,
                     None => {}
                 }
             }
@@ -192,7 +192,7 @@ pub(super) async fn perform(
     sampler.sample();
     drop(origin);
     timeline.close();
-    // What was broken is mended before the next trial; without one, the servers are about to be stopped.
+    // Undo the faults before the next trial. After a stop there is none, and the servers are about to be stopped.
     let broken = if played || stop.is_cancelled() { Ok(()) } else { play.await };
     if late {
         let limit = if stop.is_cancelled() { STOP_LIMIT } else { time_limit };
@@ -202,7 +202,7 @@ pub(super) async fn perform(
     for shard in shards {
         shard.wait().await?;
     }
-    // A shard that failed says why no fault came to its time, so it speaks first.
+    // Report a shard's failure first: it explains why a fault never became due.
     broken?;
     let (result, histograms) = match &folders[..] {
         [folder] if of == 1 => shard::read(folder)?,
@@ -217,7 +217,7 @@ pub(super) async fn perform(
     Ok(Finished { result, histograms, usage: sampler.finish(), warnings, faults, deaths })
 }
 
-async fn give(shards: &mut [ShardProcess], order: &Order) {
+async fn send_order(shards: &mut [ShardProcess], order: &Order) {
     for shard in shards {
         shard.order(order).await;
     }

@@ -1,8 +1,7 @@
-//! What is broken during a trial, and when: the profile's faults on the servers of the subject.
+//! Injects the profile's faults into the subject's servers, each at its time.
 //!
-//! The load goes on meanwhile. Every fault is undone, also when the trial ends early, so that the next trial
-//! meets a server that answers; a server that does not come back fails the trial, and so does a fault whose time had
-//! not come when the load was over.
+//! The load continues meanwhile. Every fault is undone, also when the trial ends early, so that the next trial finds a
+//! working server. The trial fails if a server does not come back, or if a fault was not yet due when the load ended.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -25,15 +24,15 @@ use crate::victim::Victim;
 /// The faults of one trial.
 #[derive(Default)]
 pub(super) struct Timeline<'a> {
-    acts: Vec<(Fault, ServerSet<'a>)>,
+    server_faults: Vec<(Fault, ServerSet<'a>)>,
     client_kills: Vec<(Fault, Victim)>,
-    /// Of a coordination cluster, whose reaction to a death is watched.
+    /// The nodes of a coordination cluster, whose reaction to a node failure is observed.
     nodes: Option<&'a Nodes>,
     /// The name of the trial's queue, whose leader a fault may be meant for.
     queue: &'a str,
     seed: u64,
-    /// A fault waits until the same servers are back from the one before it.
-    turns: HashMap<Server, tokio::sync::Mutex<()>>,
+    /// One lock for each kind of server: a fault waits until those servers have recovered from the previous one.
+    locks: HashMap<Server, tokio::sync::Mutex<()>>,
     done: Mutex<Vec<record::Fault>>,
     deaths: Mutex<Vec<record::Death>>,
     over: CancellationToken,
@@ -47,7 +46,7 @@ pub struct TimelineError {
     cause: Cause,
 }
 
-/// Why.
+/// Why a fault failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Cause {
     #[error(transparent)]
@@ -67,7 +66,7 @@ pub(super) enum Cause {
 }
 
 impl<'a> Timeline<'a> {
-    /// Those of `faults` that hit one of `sets` or of `nodes`.
+    /// A timeline of those `faults` that hit one of `sets` or `nodes`.
     pub(super) fn new(
         faults: &[Fault],
         mut sets: Vec<ServerSet<'a>>,
@@ -77,9 +76,9 @@ impl<'a> Timeline<'a> {
     ) -> Self {
         sets.extend(nodes.map(|nodes| ServerSet::Cluster(nodes.cluster())));
         let pairs = faults.iter().flat_map(|fault| sets.iter().map(|set| (*fault, *set)));
-        let acts = pairs.filter(|(fault, set)| set.victims(fault) > 0).collect();
-        let turns = sets.iter().map(|set| (set.server(), Default::default())).collect();
-        Self { acts, nodes, queue, seed, turns, ..Self::default() }
+        let server_faults = pairs.filter(|(fault, set)| set.victims(fault) > 0).collect();
+        let locks = sets.iter().map(|set| (set.server(), Default::default())).collect();
+        Self { server_faults, nodes, queue, seed, locks, ..Self::default() }
     }
 
     /// Adds those of `faults` that hit a client.
@@ -89,12 +88,12 @@ impl<'a> Timeline<'a> {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.acts.is_empty() && self.client_kills.is_empty()
+        self.server_faults.is_empty() && self.client_kills.is_empty()
     }
 
     /// Whether a power cut takes more than a subject of this class promises to survive.
     pub(super) fn exceeds(&self, durability: Durability) -> bool {
-        let mut cuts = self.acts.iter().filter(|(fault, _)| fault.kind.cuts_power());
+        let mut cuts = self.server_faults.iter().filter(|(fault, _)| fault.kind.cuts_power());
         cuts.any(|(fault, set)| match durability {
             Durability::Volatile | Durability::ProcessCrash => true,
             Durability::NodeLoss => set.victims(fault) > 1,
@@ -102,29 +101,33 @@ impl<'a> Timeline<'a> {
         })
     }
 
-    /// Does everything at its time, counted from `origin`.
+    /// Injects each fault at its time, counted from `origin`.
     pub(super) async fn play(&self, origin: Nanos, bar: &TrialBar) -> Result<(), TimelineError> {
         // As in production, the server and its queue are on the disk long before the power fails.
-        self.acts.iter().flat_map(|(_, set)| set.members()).filter_map(Running::disk).for_each(Disk::sync);
+        self.server_faults
+            .iter()
+            .flat_map(|(_, set)| set.members())
+            .filter_map(Running::disk)
+            .for_each(Disk::sync);
         let failed = |fault: Fault| move |cause| TimelineError { at_s: fault.at.0.as_secs_f64(), cause };
         let servers = self
-            .acts
+            .server_faults
             .iter()
-            .map(async |(fault, set)| self.act(*fault, *set, origin, bar).await.map_err(failed(*fault)));
+            .map(async |(fault, set)| self.inject(*fault, *set, origin, bar).await.map_err(failed(*fault)));
         let clients = self.client_kills.iter().map(async |(fault, victim)| {
             self.kill_client(*fault, victim, origin, bar).await.map_err(failed(*fault))
         });
-        // All have ended before the first failure is told, so none is left half done.
+        // Wait for all faults before reporting the first failure, so that none is left half done.
         let (servers, clients) = tokio::join!(join_all(servers), join_all(clients));
         servers.into_iter().chain(clients).collect()
     }
 
-    /// The trial is over: what was begun is undone at its time, and what was not fails.
+    /// Marks the trial as over. Faults in progress are undone on schedule, and those not yet begun fail.
     pub(super) fn close(&self) {
         self.over.cancel();
     }
 
-    /// What was done so far and what came of it, in order of time.
+    /// Takes the faults and node failures recorded so far, in order of time.
     pub(super) fn take(&self) -> (Vec<record::Fault>, Vec<record::Death>) {
         let mut done = std::mem::take(&mut *self.done.lock());
         done.sort_by(|a, b| a.start_s.total_cmp(&b.start_s));
@@ -133,7 +136,7 @@ impl<'a> Timeline<'a> {
         (done, deaths)
     }
 
-    async fn act(
+    async fn inject(
         &self,
         fault: Fault,
         set: ServerSet<'_>,
@@ -145,7 +148,7 @@ impl<'a> Timeline<'a> {
         // The queue is deleted when the trial is over, and then has no leader to find.
         let due = async {
             sleep_until(origin + at).await;
-            (self.turns[&set.server()].lock().await, set.choose(&fault, self.queue, seed).await)
+            (self.locks[&set.server()].lock().await, set.choose(&fault, self.queue, seed).await)
         };
         let too_late = Cause::TooLate { kind: fault.kind.name(), target: server };
         let (_turn, victims) = self.over.run_until_cancelled(due).await.ok_or(too_late)?;
@@ -191,7 +194,7 @@ impl<'a> Timeline<'a> {
         Ok(())
     }
 
-    /// Notes that a fault begins now; gives its place among those noted.
+    /// Records that a fault begins now; returns its index in the list of recorded faults.
     fn begin(&self, fault: Fault, target: &str, origin: Nanos, bar: &TrialBar) -> usize {
         let start_s = since_s(origin);
         bar.remark(&format!("{} {target} at {start_s:.1} s", fault.kind.name()));

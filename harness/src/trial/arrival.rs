@@ -2,41 +2,42 @@
 
 use std::time::Duration;
 
-/// So long without any receipt, when all is there: a second copy may come right behind the first.
-const COPIES: Duration = Duration::from_millis(300);
-/// So long without any receipt, when all seems to be there.
-const SETTLED: Duration = Duration::from_secs(1);
-/// So long without any receipt, when something is missing.
-const QUIET: Duration = Duration::from_secs(3);
-/// A server that recovers from a fault may call its queue empty. RabbitMQ does until the queue has a leader.
+/// The quiet time to wait when all messages have arrived: a duplicate may follow right behind the original.
+const QUIET_COMPLETE: Duration = Duration::from_millis(300);
+/// The quiet time to wait when the counts say that all messages have arrived, but may be wrong.
+const QUIET_UNCERTAIN: Duration = Duration::from_secs(1);
+/// The quiet time to wait when messages are missing.
+const QUIET_MISSING: Duration = Duration::from_secs(3);
+/// How long a server that recovers from a fault may wrongly report an empty queue. RabbitMQ does so until the queue has
+/// a leader.
 const RECOVERY: Duration = Duration::from_secs(10);
 
-/// Where a trial stands after its load.
+/// The state of delivery after the load.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Arrival {
     /// Acknowledged and not yet received.
     pub(crate) outstanding: u64,
-    /// Whether messages may have arrived twice, or without an acknowledgement: their receipts then stand in for
-    /// others' in the count, and only silence tells.
-    pub(crate) troubled: bool,
+    /// Whether messages may have arrived twice or without an acknowledgement. Such receipts can hide missing messages
+    /// in the count, so only a quiet period shows that delivery is over.
+    pub(crate) counts_uncertain: bool,
     /// Time since the last receipt.
     pub(crate) quiet: Duration,
 }
 
 impl Arrival {
-    /// Whether everything has arrived beyond doubt, and no copies of it any more.
+    /// Whether every message has certainly arrived, and no more duplicates are expected.
     pub(crate) fn is_complete(&self) -> bool {
-        self.outstanding == 0 && !self.troubled && self.quiet >= COPIES
+        self.outstanding == 0 && !self.counts_uncertain && self.quiet >= QUIET_COMPLETE
     }
 
-    /// Whether nothing more will come if the queue, too, says that it has nothing left. A server that was
-    /// killed may deliver again only after half a minute, so silence alone proves nothing.
+    /// Whether consumers have been idle long enough to stop, provided that the queue also reports itself empty.
+    /// Idleness alone proves nothing: a killed server may redeliver only after half a minute.
     pub(crate) fn is_silent(&self) -> bool {
-        self.quiet >= if self.outstanding == 0 { SETTLED } else { QUIET }
+        self.quiet >= if self.outstanding == 0 { QUIET_UNCERTAIN } else { QUIET_MISSING }
     }
 
     /// How long the queue must keep saying that it is empty before the missing messages count as lost.
     pub(crate) fn empty_for(&self) -> Duration {
-        if self.troubled && self.outstanding > 0 { RECOVERY } else { Duration::ZERO }
+        if self.counts_uncertain && self.outstanding > 0 { RECOVERY } else { Duration::ZERO }
     }
 }

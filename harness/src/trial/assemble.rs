@@ -1,4 +1,4 @@
-//! From what the threads recorded to the record of the trial. No clock, no thread, no socket.
+//! Builds the trial's record from what its threads recorded. It uses no clock, thread or socket.
 
 use std::time::Duration;
 
@@ -18,16 +18,16 @@ use queuebench_reports::record::{
     Backlog, Delivery, Latency, LoadVerdict, Model, Phase, Resources, Series, Settings, Trial, Window,
 };
 
-/// Own lag above which a phase may not be the subject's (design: 1 ms at p99).
+/// The p99 schedule lag above which the harness, not the subject, may have limited a phase.
 const LAG_LIMIT_NS: u64 = 1_000_000;
 /// Share of all cores above which the harness itself counts as saturated.
 const SATURATED: f64 = 0.9;
 
-/// When a phase was and what the coordinator saw of it.
+/// A phase's times and counts, as the coordinator saw them.
 #[derive(Debug)]
 pub(crate) struct PhaseMark {
     pub(crate) start: Nanos,
-    /// By the profile, or when the trial was stopped, if that was earlier.
+    /// The end by the profile, or the time of the stop if that was earlier.
     pub(crate) planned_end: Nanos,
     /// When the last producer was done, and not before the planned end.
     pub(crate) sent_by: Nanos,
@@ -36,10 +36,10 @@ pub(crate) struct PhaseMark {
     pub(crate) own_cpu_s: f64,
 }
 
-/// All that a trial's threads left.
+/// The results of all threads of a trial.
 pub(crate) struct Collected {
     pub(crate) origin: Nanos,
-    /// Of the phases that were begun.
+    /// One mark for each phase that was begun.
     pub(crate) marks: Vec<PhaseMark>,
     pub(crate) producers: Vec<ProducerResult>,
     pub(crate) consumers: Vec<ConsumerResult>,
@@ -51,8 +51,8 @@ pub(crate) struct Collected {
     pub(crate) after: OwnUsage,
 }
 
-/// Makes the outcome. Each of `groups` groups of receivers owes every message; what the ledger proves is for
-/// `judge` to say.
+/// Builds the outcome. Each of the `groups` consumer groups must receive every message; `judge` derives the delivery
+/// verdict from the ledger.
 pub(crate) fn assemble(
     collected: Collected,
     plan: &Plan,
@@ -159,15 +159,15 @@ impl Merged {
     fn phase(&self, mark: &PhaseMark, index: usize, origin: Nanos, plan: &Plan, spec: &TrialSpec) -> Phase {
         let written = &spec.profile.phases[index];
         let plan = &plan.phases[index];
-        // A phase ends when its plan does, or when its last message was sent or acknowledged, if later:
-        // what a slow subject still owes is part of its rate.
+        // A phase ends when its plan does, or when its last message was sent or acknowledged, if later. So a slow
+        // subject's late acknowledgements lower its rate.
         let planned_end = if plan.schedule.is_some() { mark.planned_end } else { mark.start };
         let end = planned_end.max(self.last_sent).max(self.last_acknowledged);
         let length_s = seconds(end.saturating_sub(mark.start)).max(1e-9);
         let sending_s = seconds(mark.sent_by.saturating_sub(mark.start)).max(1e-9);
         let acknowledged = self.response.len();
         let achieved_per_s = acknowledged as f64 / length_s;
-        // What was due after a stop was never offered, and is not missing.
+        // Slots that were due after a stop were never offered, and do not count as unsent.
         let offered = Duration::from_nanos(mark.planned_end.saturating_sub(mark.start));
         let due = plan.schedule.as_ref().map(|schedule| schedule.slots_within(offered));
         let offered_per_s = due.map(|due| due as f64 / offered.as_secs_f64().max(1e-9));
@@ -198,7 +198,7 @@ impl Merged {
                 mark.own_cpu_s / sending_s,
                 spec,
             ) {
-                // However few they are, their response times would have been the longest.
+                // Even a few unsent messages matter: their response times would have been the longest.
                 LoadVerdict::Ok if unsent > 0 => LoadVerdict::OfferedRateNotReached,
                 verdict => verdict,
             },
@@ -211,8 +211,8 @@ impl Merged {
         }
     }
 
-    /// Late though nothing held the producers back and the subject answered faster than we were late, or
-    /// no CPU left to send with: then the figures are the harness's own.
+    /// The harness limited the phase if it had no CPU left, or if it sent late although nothing blocked the producers
+    /// and the service time was below the lag.
     fn load_verdict(
         &self,
         offered: Option<f64>,

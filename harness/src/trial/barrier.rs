@@ -1,6 +1,6 @@
 //! Makes the shards of one trial begin and end their phases together, on the order of the runner's coordinator.
 //!
-//! A shard without a shard coordinator never waits here and goes by its own counts.
+//! A shard without a shard coordinator never waits here, and decides by its own counts.
 
 use std::time::Duration;
 
@@ -11,12 +11,12 @@ use tokio_util::sync::CancellationToken;
 use crate::clock::Nanos;
 use crate::event::{Event, Order, Snapshot};
 
-/// How often a waiting shard says where it stands.
+/// How often a waiting shard reports its totals.
 const TICK: Duration = Duration::from_millis(25);
-/// A coordinator that gives no cue for so long is gone; the shard then goes by its own counts.
-const PATIENCE: Duration = Duration::from_secs(300);
+/// If no order arrives for this long, the coordinator counts as gone and the shard decides by its own counts.
+const ORDER_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Orders to come, if there is a shard coordinator.
+/// Receives the shard coordinator's orders, if there is one.
 pub(super) struct Barrier {
     orders: Option<mpsc::Receiver<Order>>,
 }
@@ -30,7 +30,7 @@ impl Barrier {
         self.orders.is_some()
     }
 
-    /// When `phase` begins, if that is for a shard coordinator to say.
+    /// Waits for the order to begin `phase` and returns its start time; `None` if no such order comes.
     pub(super) async fn begin(
         &mut self,
         phase: usize,
@@ -41,14 +41,15 @@ impl Barrier {
         loop {
             match self.next(phase, &totals, stop, events).await? {
                 Order::Begin { phase: begun, at_ns } if begun == phase => return Some(at_ns),
-                // A cue for another phase is no cue for this one.
+                // Ignore an order for another phase.
                 Order::Begin { .. } => {}
                 Order::End { .. } => return None,
             }
         }
     }
 
-    /// Whether the deadline for draining passed with messages outstanding, if that is for a shard coordinator to say.
+    /// Waits for the order to end, and returns whether the drain deadline passed with messages outstanding; `None` if
+    /// no such order comes.
     pub(super) async fn end(
         &mut self,
         phases: usize,
@@ -72,7 +73,7 @@ impl Barrier {
     ) -> Option<Order> {
         let orders = self.orders.as_mut()?;
         let mut tick = interval(TICK);
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + ORDER_TIMEOUT;
         loop {
             tokio::select! {
                 order = orders.recv() => return order,

@@ -1,4 +1,4 @@
-//! Waits for a future on a thread that has no runtime: the pacing thread's way to publish.
+//! Blocks on a future on a thread without a runtime. The pacing thread publishes this way.
 
 use std::future::Future;
 use std::pin::pin;
@@ -18,7 +18,7 @@ impl Wake for Unpark {
     }
 }
 
-/// Blocks threads on futures; made once a thread, so that a wait allocates nothing.
+/// Blocks a thread on futures. Each thread creates one, so that a wait allocates nothing.
 pub(super) struct Parker(Waker);
 
 impl Parker {
@@ -32,7 +32,7 @@ impl Parker {
         self.wait_for(future).0
     }
 
-    /// The same; also tells whether there was anything to wait for.
+    /// Like `block_on`; also returns whether it had to wait.
     pub(super) fn wait_for<F: Future>(&self, future: F) -> (F::Output, bool) {
         let mut future = pin!(future);
         let mut context = Context::from_waker(&self.0);

@@ -1,17 +1,17 @@
-//! Memory for messages, cut in advance.
+//! Preallocated buffers for messages.
 //!
-//! A message is three byte ranges: id, key and payload. They are cut from one block in one go, before any of
-//! them is handed out: the count of references to the block is then touched by the sender once per block and
-//! otherwise only by the thread that drops the messages, so the two do not fight over its cache line at every message
-//! (it cost a fifth of the sender's time). A message costs no allocation of its own, unless it is large.
+//! A message is three byte ranges: id, key and payload. A whole block is split into such pieces before any is handed
+//! out. So the sender touches the block's reference count once per block, and otherwise only the thread that drops the
+//! messages touches it. Contending for that cache line at every message costs a fifth of the sender's time. A message
+//! needs no allocation of its own unless it is large.
 
 use bytes::BytesMut;
 
-/// What is cut at once; some hundred messages of usual size.
+/// The size of a block: a few hundred messages of usual size.
 const BLOCK_BYTES: usize = 64 << 10;
 
-/// Longer messages get a block each: pieces are as long as the longest seen, and short messages between long
-/// ones must not hold much more memory than they need.
+/// Longer messages get a block each. All pieces are as long as the longest message seen, so short messages between long
+/// ones would otherwise waste memory.
 const LARGE_BYTES: usize = 2 << 10;
 
 /// Room for one message. All parts are empty and have the capacity that was asked for.
@@ -34,7 +34,7 @@ pub(super) struct Lengths {
 #[derive(Debug, Default)]
 pub(super) struct Blocks {
     lengths: Lengths,
-    /// The next one last.
+    /// In reverse order: the next piece is the last element.
     pieces: Vec<Piece>,
 }
 
@@ -72,8 +72,8 @@ impl Blocks {
     fn refill(&mut self, needed: Lengths) {
         self.lengths = self.lengths.longest(needed);
         let count = (BLOCK_BYTES / self.lengths.total().max(1)).clamp(1, 1_024);
-        // Written to at once: the memory was last read by the thread that consumed its messages, and taking a cache line
-        // back from another core for each new message costs a third of the rate.
+        // Write the whole block now. The consumer's thread read this memory last, and fetching a cache line from
+        // another core for each new message costs a third of the rate.
         let mut block = BytesMut::zeroed(count * self.lengths.total());
         self.pieces.clear();
         self.pieces.extend((0..count).map(|_| cut(&mut block, self.lengths)));

@@ -12,14 +12,14 @@ use queuebench_system::queue::{
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::phase::Answer;
+use super::phase::ReplySender;
 use super::{TrialError, TrialSpec};
 use crate::clock;
 use crate::envelope::{Envelope, Received};
 use crate::ledger::ConsumerLedger;
 use crate::recorder::{Progress, ReceiveRecorder};
 
-/// Deliveries taken at once; those that are here are taken, none is waited for.
+/// The most deliveries taken at once; a consumer does not wait for a batch to fill.
 const BATCH: usize = 512;
 
 /// Deliveries a consumer may hold unacknowledged. NATS drains a backlog fastest with pulls of 500 and some
@@ -28,7 +28,7 @@ const PREFETCH: usize = 4_096;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
-/// What a consumer leaves.
+/// A consumer's results.
 #[derive(Debug)]
 pub(crate) struct ConsumerResult {
     pub(super) ledger: ConsumerLedger,
@@ -40,33 +40,33 @@ pub(crate) struct ConsumerResult {
 /// The coordinator's end of a consumer.
 pub(super) struct ConsumerHandle {
     pub(super) group: u16,
-    /// `done` counts distinct whole messages.
+    /// `done` counts distinct intact messages.
     pub(super) received: Arc<Progress>,
     pub(super) thread: JoinHandle<Result<ConsumerResult, TrialError>>,
 }
 
-/// What a consumer is made of.
+/// The parameters of a consumer.
 pub(super) struct ConsumerSpec {
     pub(super) topic: u16,
     pub(super) group: u16,
     pub(super) index: u16,
     pub(super) ledger: ConsumerLedger,
     pub(super) recorder: ReceiveRecorder,
-    /// True while consumers are to leave messages where they are.
+    /// True while consumers must not receive.
     pub(super) paused: watch::Receiver<bool>,
-    /// Whether it subscribes only when it is first let go.
+    /// Whether it subscribes only when it is first resumed.
     pub(super) absent: bool,
     pub(super) stop: CancellationToken,
-    /// When anything was last received by anyone.
+    /// When any consumer last received a message.
     pub(super) last_received: Arc<AtomicU64>,
 }
 
-/// Starts a consumer; it is subscribed when `ready` has answered.
+/// Starts a consumer, which reports on `ready` when it has subscribed.
 pub(super) fn start<Q: Queue>(
     queue: Arc<Q>,
     trial: TrialSpec,
     spec: ConsumerSpec,
-    ready: Answer,
+    ready: ReplySender,
 ) -> std::io::Result<ConsumerHandle> {
     let group = spec.group;
     let received = Arc::new(Progress::default());
@@ -79,14 +79,14 @@ pub(super) fn start<Q: Queue>(
     Ok(ConsumerHandle { group, received, thread })
 }
 
-/// A Kafka cluster knows groups by name alone, whatever their topics are. Another trial's, another topic's or
-/// somebody else's consumers in the same one would only wait for each other.
+/// The subscription of a group, with a name unique to the trial and topic. Kafka identifies groups by name alone, so
+/// unrelated consumers in a group of the same name would wait for each other.
 pub(crate) fn subscription(trial_id: u64, topic: u16, group: u16) -> SubscribeOptions {
     let group = format!("qb-{trial_id:016x}-topic-{topic}-group-{group}");
     SubscribeOptions { group, prefetch: PREFETCH, acknowledge: Acknowledge::Explicit }
 }
 
-/// Tries until `stop`, since the servers may still recover. The drain's deadline bounds that.
+/// Retries until `stop`, since the servers may still recover. The drain deadline bounds that.
 async fn subscribe_after_fault<Q: Queue>(
     queue: &Q,
     options: &SubscribeOptions,
@@ -104,7 +104,7 @@ async fn subscribe_after_fault<Q: Queue>(
         }
     });
     loop {
-        // Silence proves nothing while a consumer cannot receive.
+        // Reset the quiet time: it means nothing while a consumer cannot receive.
         last_received.store(clock::now(), Ordering::Relaxed);
         if let Ok(subscribed) = tokio::time::timeout(RETRY_PAUSE, &mut attempts).await {
             return subscribed;
@@ -117,7 +117,7 @@ async fn work<Q: Queue>(
     trial: TrialSpec,
     spec: ConsumerSpec,
     received: Arc<Progress>,
-    ready: Answer,
+    ready: ReplySender,
 ) -> Result<ConsumerResult, TrialError> {
     let options = subscription(trial.trial_id, trial.first_topic + spec.topic, spec.group);
     let ConsumerSpec {
@@ -140,14 +140,14 @@ async fn work<Q: Queue>(
     let mut subscriber = match subscribed {
         Ok(subscriber) => subscriber,
         Err(error) => {
-            // The coordinator reports the error; this thread has nothing to leave.
+            // The coordinator reports the error; this thread has no result.
             let _ = ready.map(|ready| ready.send(Err(error.clone().into())));
             return Err(error.into());
         }
     };
     let _ = ready.map(|ready| ready.send(Ok(())));
     let mut batch = Vec::with_capacity(BATCH);
-    // Positions cost time and memory, and a log has no cause to change without a fault.
+    // Tracking positions costs time and memory, and a log should change only after a fault.
     let follows_log = !trial.profile.faults.is_empty();
     let mut failed_acks = 0;
     let mut since_yield = 0;
@@ -173,7 +173,7 @@ async fn work<Q: Queue>(
                     () = tokio::task::yield_now() => {}
                 }
             }
-            // Messages first: the signals cost more to look at than a message, so they are looked at when
+            // Poll for messages first. Checking the signals costs more than a message, so they are checked only when
             // there is none.
             let taken = tokio::select! {
                 biased;
@@ -188,7 +188,7 @@ async fn work<Q: Queue>(
                     return Err(TrialError::Subscribe { group, consumer: index, reason: error.to_string() });
                 }
             }
-            // The batch is in our hands now; one look at the clock serves all of it.
+            // Read the clock once for the whole batch.
             let now = clock::now();
             last_received.store(now, Ordering::Relaxed);
             let mut fresh = 0;

@@ -15,7 +15,7 @@ use super::assemble::{self, Collected, PhaseMark};
 use super::barrier::Barrier;
 use super::phase::{LEAD_NS, PhaseOrder, with_progress};
 use super::usage::OwnUsage;
-use super::workers::{LOOK, WorkerPool};
+use super::workers::{POLL_INTERVAL, WorkerPool};
 use super::{TrialError, TrialOutcome, TrialSpec};
 use crate::clock::{self, Nanos};
 use crate::event::{Event, Order, Snapshot};
@@ -24,10 +24,10 @@ use crate::plan::Plan;
 use crate::profile::Consumers;
 use crate::recorder::WindowClock;
 
-/// Between phases, consumers may catch up this long, so that one phase's backlog is not the next one's.
+/// Between phases, consumers may catch up this long, so that a backlog does not carry into the next phase.
 const CATCH_UP: Duration = Duration::from_secs(10);
-/// How often a silent queue is asked whether anything is left.
-const ASK: Duration = Duration::from_millis(100);
+/// How often the queue's depth is polled while no messages arrive.
+const QUEUE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The trial's main thread.
 pub(super) struct Coordinator<'a, Q: Queue> {
@@ -57,7 +57,7 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
         let mut samples = Vec::new();
         let mut outcome = self.runtime.block_on(async {
             tokio::select! {
-                outcome = self.conduct(Barrier::new(orders), events) => outcome,
+                outcome = self.run_phases(Barrier::new(orders), events) => outcome,
                 never = self.sample_storage(&mut samples) => never,
             }
         })?;
@@ -72,9 +72,9 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
         Ok(outcome)
     }
 
-    /// Asks twice a window how much room the first topic takes, if its backend tells.
+    /// Samples the first topic's storage size twice per window, if its backend reports it.
     async fn sample_storage(&self, samples: &mut Vec<(Nanos, Storage)>) -> ! {
-        let pause = Duration::from_nanos(self.spec.profile.window_ns() / 2).max(ASK);
+        let pause = Duration::from_nanos(self.spec.profile.window_ns() / 2).max(QUEUE_POLL_INTERVAL);
         loop {
             match self.topics[0].storage().await {
                 Ok(Some(storage)) => samples.push((clock::now(), storage)),
@@ -86,7 +86,7 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
         }
     }
 
-    async fn conduct(
+    async fn run_phases(
         &self,
         mut barrier: Barrier,
         events: &mut dyn FnMut(Event),
@@ -96,9 +96,9 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
         let windows = WindowClock::new(window_ns);
         let pool = WorkerPool::spawn(self.topics, self.plan, self.spec, &windows).await?;
 
-        let cue = barrier.begin(0, || pool.totals(clock::now()), self.stop, events).await;
+        let ordered_start = barrier.begin(0, || pool.totals(clock::now()), self.stop, events).await;
         let before = OwnUsage::now().with_network();
-        let origin = cue.unwrap_or_else(|| clock::now() + LEAD_NS);
+        let origin = ordered_start.unwrap_or_else(|| clock::now() + LEAD_NS);
         windows.start(origin);
         events(Event::Started { at_ns: origin, planned_s: profile.planned_duration().as_secs_f64() });
 
@@ -112,8 +112,8 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
             let start = match index {
                 0 => origin,
                 _ => {
-                    let cue = barrier.begin(index, || pool.totals(origin), self.stop, events).await;
-                    cue.unwrap_or_else(|| clock::now() + LEAD_NS)
+                    let ordered_start = barrier.begin(index, || pool.totals(origin), self.stop, events).await;
+                    ordered_start.unwrap_or_else(|| clock::now() + LEAD_NS)
                 }
             };
             match self.phase(&pool, index, (origin, start), &mut backlog, events).await {
@@ -121,7 +121,7 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
                     marks.push(mark);
                     let phase = &profile.phases[index];
                     let last = index + 1 == profile.phases.len();
-                    // Of several shards, only their coordinator knows what is outstanding.
+                    // With several shards, only their coordinator knows what is outstanding.
                     if phase.consumers == Consumers::Running && !last && !barrier.is_coordinated() {
                         let _ = timeout(CATCH_UP, pool.until_received()).await;
                     }
@@ -132,7 +132,7 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
                 }
             }
         }
-        // Whatever was built up is drained, also after an interruption or a failure.
+        // Drain the backlog, also after an interruption or a failure.
         pool.paused.send_replace(false);
         events(Event::Draining { outstanding: pool.outstanding() });
         let drain = match (&failure, self.stop.is_cancelled()) {
@@ -192,7 +192,7 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
         events(Event::Phase { name: phase.name.clone(), measured: phase.measured });
 
         let was_paused = *pool.paused.borrow();
-        // Looked at before the consumers come back: they may drain all of it before the phase starts.
+        // Read before the consumers resume: they may drain the whole backlog before the phase starts.
         let received_before = pool.received();
         let resumed = clock::now();
         pool.paused.send_replace(phase.consumers != Consumers::Running);
@@ -203,7 +203,7 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
 
         let watch_parity = (was_paused && phase.consumers == Consumers::Running).then_some(received_before);
         let live_per_s = phase.rate.as_ref().map_or(0.0, |_| plan.mean_rate_per_s());
-        // Found at the latest when the deadline for draining has passed as well.
+        // Wait for parity at most until the drain deadline after the phase.
         let parity_deadline = phase.duration.0 + profile.drain_deadline.0;
         let parity = async {
             let before = watch_parity?;
@@ -213,7 +213,7 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
         let mut received_while = 0;
         let mut was_full = false;
         let produced = async {
-            let mut producing = std::pin::pin!(order.carried_out(answers, "producer"));
+            let mut producing = std::pin::pin!(order.until_done(answers, "producer"));
             let result = tokio::select! {
                 result = &mut producing => result,
                 () = pool.until_stuck(order.end), if phase.consumers != Consumers::Running => {
@@ -254,41 +254,42 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
         }
         Ok(PhaseMark {
             start,
-            planned_end: order.planned_end.min(pool.halt.called_at()),
+            planned_end: order.planned_end.min(pool.halt.triggered_at()),
             sent_by,
             received_while,
             own_cpu_s: OwnUsage::now().cpu_s - usage.cpu_s,
         })
     }
 
-    /// Waits until consumers have what was acknowledged; false when they do not have it by the deadline.
+    /// Waits until consumers have received all acknowledged messages; false if the deadline passes first.
     async fn drain(&self, pool: &WorkerPool, deadline: Duration) -> bool {
-        let troubled = !self.spec.profile.faults.is_empty();
+        let counts_uncertain = !self.spec.profile.faults.is_empty();
         let arrived = async {
             let mut empty_since = None;
             loop {
-                let arrival = pool.arrival(troubled);
+                let arrival = pool.arrival(counts_uncertain);
                 if arrival.is_complete() || self.is_exhausted(arrival, &mut empty_since).await {
                     return;
                 }
-                tokio::time::sleep(if arrival.is_silent() { ASK } else { LOOK }).await;
+                tokio::time::sleep(if arrival.is_silent() { QUEUE_POLL_INTERVAL } else { POLL_INTERVAL })
+                    .await;
             }
         };
         timeout(deadline, arrived).await.is_ok() || pool.outstanding() == 0
     }
 
-    /// Keeps noting whether the queue has anything left while nothing is received.
+    /// Keeps `emptied` up to date: true while nothing is received and the queue is empty.
     async fn watch_queue(&self, pool: &WorkerPool, emptied: &AtomicBool) -> ! {
         let mut empty_since = None;
         loop {
             let arrival = pool.arrival(!self.spec.profile.faults.is_empty());
             let empty = self.is_exhausted(arrival, &mut empty_since).await;
             emptied.store(empty, Ordering::Relaxed);
-            tokio::time::sleep(ASK).await;
+            tokio::time::sleep(QUEUE_POLL_INTERVAL).await;
         }
     }
 
-    /// Whether nothing more will arrive: consumers hear nothing, and the queue has called itself empty for long enough.
+    /// Whether nothing more will arrive: consumers are idle, and the queue has reported itself empty for long enough.
     async fn is_exhausted(&self, arrival: Arrival, empty_since: &mut Option<Instant>) -> bool {
         if arrival.is_silent() && self.is_empty().await {
             return empty_since.get_or_insert_with(Instant::now).elapsed() >= arrival.empty_for();
@@ -297,7 +298,7 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
         false
     }
 
-    /// Whether every topic says that it has nothing left.
+    /// Whether every topic reports a depth of zero.
     async fn is_empty(&self) -> bool {
         for queue in self.topics {
             let depth = timeout(Duration::from_secs(2), queue.depth()).await;

@@ -1,12 +1,12 @@
-//! Messages between their sending and their acknowledgement.
+//! Tracks messages from their sending to their acknowledgement.
 //!
 //! A fixed table: the producer takes a slot, the thread that reads acknowledgements gives it back. The slot
 //! is the token under which the backend reports the outcome, and the number of taken slots is the bound on
 //! messages in flight.
 //!
-//! A producer at the bound is woken when a sixteenth of it is free again, not at the first free slot: backends
-//! answer in batches, and to wake a thread for each message costs more than the message. Bounds below 32 are
-//! kept exactly full.
+//! A producer that waits at the bound is woken when a sixteenth of the slots is free, not at the first free slot.
+//! Backends acknowledge in batches, and waking a thread for each message costs more than the message. Bounds below 32
+//! are kept exactly full.
 
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -18,7 +18,7 @@ use futures_util::task::AtomicWaker;
 
 use crate::clock::Nanos;
 
-/// What must be remembered of a message until its outcome is known.
+/// The data kept for a message until its outcome is known.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sent {
     pub(super) due: Nanos,
@@ -60,18 +60,18 @@ impl InFlight {
         }
     }
 
-    /// Sets the bound, before the phase that it is for. At most the capacity counts.
+    /// Sets the bound; call it before the phase begins. The capacity caps it.
     pub(super) fn set_bound(&self, bound: u32) {
         self.bound.store(bound, Ordering::Release);
     }
 
-    /// How many may be taken for a waiting producer to be worth waking.
+    /// The number of taken slots at or below which a waiting producer is woken.
     fn wake_below(&self) -> u32 {
         let bound = self.bound.load(Ordering::Acquire);
         bound - (bound / 16).max(1)
     }
 
-    /// A slot, if fewer than the bound are taken. One thread takes, so the check cannot be overtaken.
+    /// Takes a slot if fewer than the bound are taken. Only one thread takes slots, so the check cannot race.
     pub(super) fn try_take(&self) -> Option<u32> {
         if self.taken.load(Ordering::Acquire) >= self.bound.load(Ordering::Relaxed) {
             return None;
@@ -88,7 +88,7 @@ impl InFlight {
                 return Poll::Ready(slot);
             }
             self.freed.register(context.waker());
-            // A slot freed before the registration woke nobody.
+            // Check again: a slot freed before the registration caused no wake-up.
             self.try_take().map_or(Poll::Pending, Poll::Ready)
         })
         .await

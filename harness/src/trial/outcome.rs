@@ -1,4 +1,4 @@
-//! What a trial, or one shard of it, leaves behind.
+//! The result of a trial, or of one shard of it.
 
 use queuebench_reports::histograms::Histograms;
 use queuebench_reports::record::Trial;
@@ -9,11 +9,11 @@ use crate::ledger::Ledger;
 /// The record of a trial with what is needed to merge shards: the ledger and the histograms.
 #[derive(Debug)]
 pub struct TrialOutcome {
-    /// The record; the subject's resources are the runner's to fill in.
+    /// The record; the runner fills in the subject's resources.
     pub trial: Trial,
-    /// By phase and kind.
+    /// The latency histograms, by phase and kind.
     pub histograms: Histograms,
-    /// Both sides of every message.
+    /// What the producers sent and the consumers received.
     pub ledger: Ledger,
     /// When the load began, on the machine's monotonic clock.
     pub started_ns: u64,

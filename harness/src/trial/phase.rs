@@ -12,19 +12,19 @@ use crate::clock::{self, Nanos, Pacing, SLICE_NS};
 use crate::event::{Event, Snapshot};
 use crate::plan::Plan;
 
-/// How often the runner hears of the progress.
+/// How often progress is reported to the runner.
 const TICK: Duration = Duration::from_millis(200);
-/// How far ahead a phase's first slot is due, so that every thread has heard of it.
+/// How far ahead a phase's first slot is due, so that every thread gets the order in time.
 pub(crate) const LEAD_NS: u64 = 5_000_000;
 
-/// How a thread says that it is ready or done with a phase, or why it cannot go on.
-pub(crate) type Answer = oneshot::Sender<Result<(), TrialError>>;
-/// Where the coordinator hears it.
-pub(crate) type Answered = oneshot::Receiver<Result<(), TrialError>>;
-/// The coordinator's end of the way on which a thread is told of phases.
-pub(crate) type Orders = mpsc::Sender<(PhaseOrder, Answer)>;
+/// A thread reports on this channel that it is ready, has finished a phase, or has failed.
+pub(crate) type ReplySender = oneshot::Sender<Result<(), TrialError>>;
+/// The coordinator's end of that channel.
+pub(crate) type ReplyReceiver = oneshot::Receiver<Result<(), TrialError>>;
+/// The coordinator's end of the channel that sends phases to a thread.
+pub(crate) type Orders = mpsc::Sender<(PhaseOrder, ReplySender)>;
 /// The thread's end.
-pub(crate) type Inbox = mpsc::Receiver<(PhaseOrder, Answer)>;
+pub(crate) type Inbox = mpsc::Receiver<(PhaseOrder, ReplySender)>;
 
 /// A phase, as the coordinator opens it.
 #[derive(Clone, Debug)]
@@ -35,12 +35,12 @@ pub(crate) struct PhaseOrder {
     pub(crate) planned_end: Nanos,
     /// When a closed phase ends, and when an open one gives up what is still unsent.
     pub(crate) end: Nanos,
-    /// Next open slot of this phase, shared by all who send.
+    /// The next open slot of this phase, shared by all sending threads.
     pub(crate) next_slot: Arc<AtomicU64>,
-    /// The bound on messages in flight of each who sends.
+    /// Each sending thread's bound on messages in flight.
     pub(crate) in_flight: u32,
     pub(crate) pacing: Pacing,
-    /// Called when the trial is to end early.
+    /// Triggered when the trial must end early.
     pub(crate) halt: Halt,
 }
 
@@ -68,23 +68,23 @@ impl PhaseOrder {
         }
     }
 
-    /// Gives it to all; each answers when it is done.
-    pub(crate) async fn give<'a>(&self, all: impl Iterator<Item = &'a Orders>) -> Vec<Answered> {
+    /// Sends the order to all threads; each replies when it is done.
+    pub(crate) async fn give<'a>(&self, all: impl Iterator<Item = &'a Orders>) -> Vec<ReplyReceiver> {
         let mut answers = Vec::new();
         for orders in all {
             let (answer, answered) = oneshot::channel();
-            // A thread that is gone says why when it is joined.
+            // A thread that has ended reports its error when it is joined.
             let _ = orders.send((self.clone(), answer)).await;
             answers.push(answered);
         }
         answers
     }
 
-    /// Waits until all who send are done and the phase has lasted as long as the profile says: what comes next, and
-    /// faults on the timeline, count on its length. A halt or an error ends the wait.
-    pub(crate) async fn carried_out(&self, answers: Vec<Answered>, who: &str) -> Result<(), TrialError> {
+    /// Waits until all sending threads are done and the phase has lasted its planned duration: later phases and the
+    /// fault timeline rely on that length. A halt or an error ends the wait.
+    pub(crate) async fn until_done(&self, answers: Vec<ReplyReceiver>, who: &str) -> Result<(), TrialError> {
         all_answered(answers, who).await?;
-        while !self.halt.is_called() {
+        while !self.halt.is_triggered() {
             let left = self.planned_end.saturating_sub(clock::now());
             if left == 0 {
                 break;
@@ -95,15 +95,15 @@ impl PhaseOrder {
     }
 }
 
-/// Waits for all answers, or the first that is an error; one that never comes is a panic of a `who`.
-pub(crate) async fn all_answered(answers: Vec<Answered>, who: &str) -> Result<(), TrialError> {
+/// Waits for all replies, or for the first error. A dropped channel is reported as a panic of a `who` thread.
+pub(crate) async fn all_answered(answers: Vec<ReplyReceiver>, who: &str) -> Result<(), TrialError> {
     for answered in answers {
         answered.await.map_err(|_| TrialError::Panicked(who.to_owned()))??;
     }
     Ok(())
 }
 
-/// Ends the load early, in every thread that has a copy. Holds when that was; the end of time until then.
+/// Ends the load early in every thread that has a clone. Holds the time of the halt, or `Nanos::MAX` before it.
 #[derive(Clone, Debug)]
 pub(crate) struct Halt(Arc<AtomicU64>);
 
@@ -112,21 +112,20 @@ impl Halt {
         Self(Arc::new(AtomicU64::new(Nanos::MAX)))
     }
 
-    pub(crate) fn call(&self) {
+    pub(crate) fn trigger(&self) {
         self.0.fetch_min(clock::now(), Ordering::Relaxed);
     }
 
-    pub(crate) fn called_at(&self) -> Nanos {
+    pub(crate) fn triggered_at(&self) -> Nanos {
         self.0.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn is_called(&self) -> bool {
-        self.called_at() != Nanos::MAX
+    pub(crate) fn is_triggered(&self) -> bool {
+        self.triggered_at() != Nanos::MAX
     }
 }
 
-/// Waits for `work`, telling the runner several times a second where the trial stands. A `stop` meanwhile calls
-/// `halt`.
+/// Waits for `work`, and reports progress to the runner several times a second. A `stop` meanwhile triggers `halt`.
 pub(crate) async fn with_progress<T>(
     work: impl Future<Output = T>,
     totals: impl Fn() -> Snapshot,
@@ -140,7 +139,7 @@ pub(crate) async fn with_progress<T>(
     loop {
         tokio::select! {
             result = &mut work => return result,
-            () = stop.cancelled(), if !halt.is_called() => halt.call(),
+            () = stop.cancelled(), if !halt.is_triggered() => halt.trigger(),
             _ = tick.tick() => {
                 let (now, totals) = (clock::now(), totals());
                 let span_s = clock::seconds(now - last.0);

@@ -1,4 +1,4 @@
-//! A producer: an I/O thread in which its client lives, and in open phases a pacing thread beside it.
+//! A producer: an I/O thread that runs its client, plus a pacing thread in open phases.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -10,15 +10,15 @@ use queuebench_system::queue::{Publisher, Queue};
 use tokio::sync::{mpsc, oneshot};
 
 use super::block_on::Parker;
-use super::phase::{Answer, Inbox, Orders, PhaseOrder};
-use super::sender::{Due, MOST_AT_ONCE, Sender, Settlement};
+use super::phase::{Inbox, Orders, PhaseOrder, ReplySender};
+use super::sender::{BATCH_MAX, Due, Sender, Settlement};
 use super::{SETTLE_DEADLINE, TrialError, TrialSpec, users};
 use crate::clock::{self, RealtimePriority};
 use crate::ledger::ProducerLedger;
 use crate::plan::Plan;
 use crate::recorder::{AckRecorder, Progress, SendRecorder, WindowClock, Windows};
 
-/// What a producer leaves.
+/// A producer's results.
 #[derive(Debug)]
 pub(crate) struct ProducerResult {
     pub(crate) id: u16,
@@ -35,7 +35,7 @@ pub(super) struct ProducerHandle {
     pub(super) thread: JoinHandle<Result<ProducerResult, TrialError>>,
 }
 
-/// What a producer is made of.
+/// The parameters of a producer.
 pub(super) struct ProducerSpec {
     /// Unique over all shards.
     pub(super) id: u16,
@@ -47,13 +47,13 @@ pub(super) struct ProducerSpec {
     pub(super) windows: WindowClock,
 }
 
-/// Starts a producer; it is ready when `ready` has answered.
+/// Starts a producer, which reports on `ready` when it has connected.
 pub(super) fn start<Q: Queue>(
     queue: Arc<Q>,
     plan: Arc<Plan>,
     trial: TrialSpec,
     spec: ProducerSpec,
-    ready: Answer,
+    ready: ReplySender,
 ) -> std::io::Result<ProducerHandle> {
     let phases = plan.phases.len();
     let recorder = AckRecorder::new(phases, Windows::new(spec.windows.clone()));
@@ -79,12 +79,12 @@ async fn work<Q: Queue>(
     settlement: Arc<Settlement>,
     sent: Arc<Progress>,
     mut inbox: Inbox,
-    ready: Answer,
+    ready: ReplySender,
 ) -> Result<ProducerResult, TrialError> {
     let publisher = match queue.publisher(Arc::clone(&settlement) as _).await {
         Ok(publisher) => publisher,
         Err(error) => {
-            // The coordinator reports the error; this thread has nothing to leave.
+            // The coordinator reports the error; this thread has no result.
             let _ = ready.send(Err(error.clone().into()));
             return Err(error.into());
         }
@@ -119,32 +119,32 @@ async fn work<Q: Queue>(
             break;
         }
     }
-    // Late outcomes may still come; they find the books through their own reference.
-    let mut books = settlement.books.lock();
-    let mut ledger = std::mem::take(&mut books.ledger);
+    // Late outcomes may still arrive through the client's reference to the settlement, so leave empty records there.
+    let mut records = settlement.records.lock();
+    let mut ledger = std::mem::take(&mut records.ledger);
     ledger.set_attempted(sender.attempted());
     let fresh = AckRecorder::new(plan.phases.len(), Windows::new(spec.windows));
-    let ack = std::mem::replace(&mut books.recorder, fresh);
+    let ack = std::mem::replace(&mut records.recorder, fresh);
     Ok(ProducerResult { id: spec.id, send: sender.recorder, ack, ledger })
 }
 
-/// As fast as it goes, with a fixed number in flight, on the I/O thread itself: no hop between threads
-/// stands between an acknowledgement and the next message.
+/// Runs a closed phase: sends as fast as possible with a fixed number in flight. It runs on the I/O thread, so there is
+/// no hop between threads from an acknowledgement to the next message.
 async fn closed_phase<P: Publisher>(
     sender: &mut Sender<P>,
     order: &PhaseOrder,
     spec: &ProducerSpec,
 ) -> Result<(), TrialError> {
     let settlement = Arc::clone(&sender.settlement);
-    // One timer for the phase: to make one for every wait costs more than the wait is worth.
+    // Use one timer for the whole phase: a timer for each wait would cost too much.
     let mut over = pin!(tokio::time::sleep(Duration::from_nanos(order.end.saturating_sub(clock::now()))));
     let mut slot = u64::from(spec.index);
     let mut since_pause = 0_u32;
-    // The place of a message whose fate was known at once serves the next one.
+    // If a message's outcome is known at once, the next message reuses its in-flight slot.
     let mut spare = None;
     loop {
-        // The sender looks at the clock for every message anyway; this look is the loop's.
-        if since_pause.is_multiple_of(16) && (clock::now() >= order.end || order.halt.is_called()) {
+        // The sender reads the clock for every message already, so the loop checks it only for every 16th.
+        if since_pause.is_multiple_of(16) && (clock::now() >= order.end || order.halt.is_triggered()) {
             break;
         }
         let place = match spare.take().or_else(|| settlement.in_flight.try_take()) {
@@ -163,7 +163,7 @@ async fn closed_phase<P: Publisher>(
         spare = sender.send(due).await.map_err(|e| publish_error(sender.id, &e))?;
         slot += u64::from(spec.of);
         since_pause += 1;
-        if since_pause >= MOST_AT_ONCE {
+        if since_pause >= BATCH_MAX {
             // The client's own tasks live on this thread; a loop that never waits would starve them.
             since_pause = 0;
             sender.pause();
@@ -177,7 +177,7 @@ async fn closed_phase<P: Publisher>(
     Ok(())
 }
 
-/// On schedule, on a pacing thread, while this one does the I/O.
+/// Runs an open phase on a pacing thread, while this thread does the I/O.
 async fn open_phase<P: Publisher>(
     sender: Sender<P>,
     plan: Arc<Plan>,
@@ -192,7 +192,7 @@ async fn open_phase<P: Publisher>(
     })?;
     match finished.await {
         Ok(back) => {
-            // It has sent its last word, so this does not block.
+            // The thread has sent its result, so this does not block.
             let _ = thread.join();
             Ok(back)
         }
@@ -207,7 +207,7 @@ fn pace<P: Publisher>(sender: &mut Sender<P>, plan: &Plan, order: &PhaseOrder) -
     let settlement = Arc::clone(&sender.settlement);
     let schedule =
         plan.phases[usize::from(order.index)].schedule.as_ref().expect("the caller looked: it is open");
-    let stopped = || order.halt.is_called();
+    let stopped = || order.halt.is_triggered();
     loop {
         let slot = order.next_slot.fetch_add(1, Ordering::Relaxed);
         if slot >= schedule.slots() {
@@ -225,7 +225,7 @@ fn pace<P: Publisher>(sender: &mut Sender<P>, plan: &Plan, order: &PhaseOrder) -
             None => (parker.block_on(settlement.in_flight.take()), true),
         };
         let due = Due { phase: order.index, slot, at: Some(due), place };
-        // A client takes no more while its connections or its server's queue are full.
+        // A client applies back-pressure while its connections or its server's queue are full.
         let (sent, was_held) = parker.wait_for(sender.send(due));
         sender.recorder.blocked[usize::from(order.index)] += u64::from(was_full || was_held);
         let spare = sent.map_err(|e| publish_error(sender.id, &e))?;

@@ -1,5 +1,5 @@
-//! What a producer does with one slot of the plan, in open and closed phases alike: build the message,
-//! remember it, hand it over; and, on the other side, settle it when its outcome arrives.
+//! Sends one slot of the plan, in open and closed phases alike: builds the message, tracks it as in flight and
+//! publishes it. Also records the outcome when it arrives.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -25,16 +25,16 @@ use crate::recorder::{AckRecorder, Progress, SendRecorder};
 pub(super) struct Settlement {
     pub(super) in_flight: InFlight,
     pub(super) progress: Progress,
-    /// Response, 95th percentile of the last finished window; 0 before there is one.
+    /// The 95th percentile of the response time in the last finished window; 0 before there is one.
     pub(super) recent_p95_ns: Arc<AtomicU64>,
-    /// Locked by whichever thread learns of an outcome; there is one at a time, so it does not contend. A thread that
-    /// only wants to know where the trial stands has the counters above: a pacing thread may be waiting for this.
-    pub(super) books: Mutex<Books>,
+    /// Locked by the thread that learns of an outcome. Only one does at a time, so there is no contention. To read
+    /// progress, use the counters above: a pacing thread may be waiting for this lock.
+    pub(super) records: Mutex<Records>,
 }
 
-/// What is known of the messages of one producer.
+/// The recorded outcomes of one producer's messages.
 #[derive(Debug)]
-pub(super) struct Books {
+pub(super) struct Records {
     pub(super) recorder: AckRecorder,
     pub(super) ledger: ProducerLedger,
 }
@@ -45,11 +45,11 @@ impl Settlement {
             in_flight: InFlight::new(capacity),
             progress: Progress::default(),
             recent_p95_ns: recorder.windows.recent_p95_ns(),
-            books: Mutex::new(Books { recorder, ledger: ProducerLedger::default() }),
+            records: Mutex::new(Records { recorder, ledger: ProducerLedger::default() }),
         }
     }
 
-    /// The message that is remembered at `place` had this outcome at `now`.
+    /// Records the outcome, at `now`, of the message in slot `place`, and frees the slot.
     pub(super) fn complete_at(&self, place: u32, outcome: Outcome, now: Nanos) {
         self.settle(self.in_flight.read(place), outcome, now);
         self.in_flight.free(place);
@@ -57,32 +57,32 @@ impl Settlement {
 
     fn settle(&self, message: Sent, outcome: Outcome, now: Nanos) {
         let phase = usize::from(message.phase);
-        let mut books = self.books.lock();
+        let mut records = self.records.lock();
         match outcome {
             Outcome::Acknowledged => {
-                books.ledger.acknowledge(message.sequence);
-                books.recorder.acknowledge(phase, message.due, message.sent, now);
+                records.ledger.acknowledge(message.sequence);
+                records.recorder.acknowledge(phase, message.due, message.sent, now);
                 Progress::add(&self.progress.done, 1);
             }
             Outcome::Rejected(_) => {
-                books.ledger.reject(message.sequence);
-                books.recorder.reject(phase, now);
+                records.ledger.reject(message.sequence);
+                records.recorder.reject(phase, now);
                 Progress::add(&self.progress.failed, 1);
             }
             Outcome::Unknown(_) => {
-                books.recorder.unknown[phase] += 1;
+                records.recorder.unknown[phase] += 1;
                 Progress::add(&self.progress.unknown, 1);
             }
         }
     }
 
-    /// Settles what was acknowledged as soon as it was sent, at the times that stand beside.
+    /// Records a batch of messages that were acknowledged immediately, each with its time of acknowledgement.
     fn settle_known(&self, known: &mut Vec<(Sent, Nanos)>) {
-        let mut books = self.books.lock();
+        let mut records = self.records.lock();
         let count = known.len() as u64;
         for (message, now) in known.drain(..) {
-            books.ledger.acknowledge(message.sequence);
-            books.recorder.acknowledge(usize::from(message.phase), message.due, message.sent, now);
+            records.ledger.acknowledge(message.sequence);
+            records.recorder.acknowledge(usize::from(message.phase), message.due, message.sent, now);
         }
         Progress::add(&self.progress.done, count);
     }
@@ -107,15 +107,16 @@ pub(super) struct Sender<P> {
     message_ids: MessageIds,
     sequence: u64,
     blocks: Blocks,
-    /// Acknowledged at once in a closed phase, and not yet in the books: one turn of their lock serves many.
+    /// Messages of a closed phase that were acknowledged immediately and are not recorded yet. They are recorded in a
+    /// batch, under one lock.
     known: Vec<(Sent, Nanos)>,
-    /// When the last of these was known, which is when the next one is due.
+    /// When the last of these was acknowledged, which is when the next message is due.
     free_since: Option<Nanos>,
 }
 
-/// The most messages that a closed phase sends before it pauses for others, and so the most whose known fate is
-/// kept out of the books.
-pub(super) const MOST_AT_ONCE: u32 = 64;
+/// The most messages that a closed phase sends before it yields, and so the largest batch of unrecorded
+/// acknowledgements.
+pub(super) const BATCH_MAX: u32 = 64;
 
 /// One message to send.
 pub(super) struct Due {
@@ -124,7 +125,7 @@ pub(super) struct Due {
     pub(super) slot: u64,
     /// When it is due; absent in a closed phase.
     pub(super) at: Option<Nanos>,
-    /// Where it is remembered.
+    /// Its slot in the in-flight table.
     pub(super) place: u32,
 }
 
@@ -149,12 +150,12 @@ impl<P: Publisher> Sender<P> {
             message_ids: spec.message_ids,
             sequence: 0,
             blocks: Blocks::default(),
-            known: Vec::with_capacity(MOST_AT_ONCE as usize),
+            known: Vec::with_capacity(BATCH_MAX as usize),
             free_since: None,
         }
     }
 
-    /// To be called before anything but the next message of a closed phase: writes down what is known.
+    /// Records the buffered acknowledgements. Call it before doing anything but sending a closed phase's next message.
     pub(super) fn pause(&mut self) {
         self.free_since = None;
         if !self.known.is_empty() {
@@ -167,9 +168,8 @@ impl<P: Publisher> Sender<P> {
         self.sequence
     }
 
-    /// Sends one message. A refusal is recorded; only a client that cannot go on is an error. Where the fate
-    /// is known at once, the place is given back for the next message, or for
-    /// [`free`](InFlight::free).
+    /// Sends one message. A refusal is recorded; only a permanent client failure is an error. If the outcome is known
+    /// at once, returns the in-flight slot, for the next message or for [`free`](InFlight::free).
     pub(super) async fn send(&mut self, due: Due) -> Result<Option<u32>, PublishError> {
         let (message, sent) = self.prepare(&due, None);
         match self.publisher.publish(message, Token(u64::from(due.place))).await {
@@ -177,7 +177,7 @@ impl<P: Publisher> Sender<P> {
             Ok(Submitted::Acknowledged) => {
                 let now = clock::now();
                 self.known.push((sent, now));
-                if due.at.is_some() || self.known.len() >= MOST_AT_ONCE as usize {
+                if due.at.is_some() || self.known.len() >= BATCH_MAX as usize {
                     self.pause();
                 } else {
                     self.free_since = Some(now);
@@ -194,13 +194,13 @@ impl<P: Publisher> Sender<P> {
                     }
                 };
                 self.settlement.settle(sent, Outcome::Rejected(reason), clock::now());
-                // A full queue is a result; all others would fail again for ever.
+                // A full queue is a result; every other error is permanent.
                 if error == PublishError::Full { Ok(Some(due.place)) } else { Err(error) }
             }
         }
     }
 
-    /// Makes one message, with the plan's body unless another is given, and remembers it as sent.
+    /// Builds one message, with the plan's body unless another is given, and records it as sent.
     pub(super) fn prepare(&mut self, due: &Due, body: Option<&Bytes>) -> (Message, Sent) {
         let sequence = self.sequence;
         self.sequence += 1;

@@ -1,4 +1,4 @@
-//! Trials over the null subject: the harness keeps its own books straight.
+//! Trials over the null subject, which check the harness's own accounting.
 
 use queuebench_reports::record::LoadVerdict;
 use queuebench_system::message::Message;
@@ -229,7 +229,7 @@ fn a_consumer_group_is_of_one_topic_of_one_trial() {
     assert_ne!(name(&others, 0, 1), name(&ours, 0, 1), "another trial has groups of its own");
 }
 
-/// A liar among generators: it leaves out slots of its plan and otherwise does as if nothing were missing.
+/// A faulty generator skips slots of its plan and does not report it.
 #[test]
 fn a_generator_that_skips_is_caught_with_the_exact_count() {
     let spec = spec(

@@ -1,4 +1,4 @@
-//! What this process costs.
+//! The resource use of this process.
 
 use procfs::process::Process;
 use queuebench_reports::record::Usage;
@@ -11,12 +11,12 @@ pub(crate) struct OwnUsage {
     pub(crate) cpu_s: f64,
     pub(crate) rss_peak_bytes: u64,
     pub(crate) disk_written_bytes: u64,
-    /// On the connections that are open, if they were looked at.
+    /// Bytes on the open connections, if they were sampled.
     pub(crate) network_bytes: Option<u64>,
 }
 
 impl OwnUsage {
-    /// Reads `/proc/self`; zeros where the kernel does not tell.
+    /// Reads `/proc/self`; values that the kernel does not report are zero.
     pub(crate) fn now() -> Self {
         let Ok(process) = Process::myself() else { return Self::default() };
         let ticks = procfs::ticks_per_second();
@@ -27,10 +27,10 @@ impl OwnUsage {
         Self { cpu_s, rss_peak_bytes, disk_written_bytes, network_bytes: None }
     }
 
-    /// Looks at the connections too, which takes a little longer.
+    /// Also samples the connections, which takes a little longer.
     pub(crate) fn with_network(self) -> Self {
         let own = i32::try_from(std::process::id()).unwrap_or_default();
-        Self { network_bytes: Traffic::default().look(&[own]), ..self }
+        Self { network_bytes: Traffic::default().sample(&[own]), ..self }
     }
 
     /// What was used since `before`, spread over `messages`.

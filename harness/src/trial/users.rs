@@ -1,4 +1,4 @@
-//! Phases that users make, in place of the plan's slots; they need the feature `journeys`.
+//! Phases in which simulated users generate the load instead of the plan's slots. They need the feature `journeys`.
 
 #[cfg(feature = "journeys")]
 mod user_phase;
@@ -6,7 +6,7 @@ mod user_phase;
 #[cfg(feature = "journeys")]
 pub(super) use user_phase::phase;
 
-/// Refuses: this program was built without them.
+/// Always fails: this program was built without the feature `journeys`.
 #[cfg(not(feature = "journeys"))]
 pub(super) async fn phase<Q: queuebench_system::queue::Queue, P>(
     _sender: super::sender::Sender<P>,

@@ -1,4 +1,4 @@
-//! The threads of a trial: made, counted, waited for and ended.
+//! Spawns, monitors and joins the threads of a trial.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::arrival::Arrival;
 use super::consumer::{self, ConsumerHandle, ConsumerResult, ConsumerSpec};
-use super::phase::{Answered, Halt, PhaseOrder, all_answered};
+use super::phase::{Halt, PhaseOrder, ReplyReceiver, all_answered};
 use super::producer::{self, ProducerHandle, ProducerResult, ProducerSpec};
 use super::{SETTLE_DEADLINE, TrialError, TrialSpec};
 use crate::clock::{self, Nanos};
@@ -22,19 +22,19 @@ use crate::plan::Plan;
 use crate::profile::Consumers;
 use crate::recorder::{Progress, ReceiveRecorder, WindowClock, Windows};
 
-/// How often one looks while waiting for the threads.
-pub(super) const LOOK: Duration = Duration::from_millis(2);
-/// Producers that do nothing for so long after the end of their phase, and have not ended, wait for room.
+/// The polling interval while waiting for the threads.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// Producers that make no progress for this long after the end of their phase count as blocked on a full queue.
 const STUCK: Duration = Duration::from_secs(1);
 
 /// Threads and signals of a trial under way.
 pub(super) struct WorkerPool {
     producers: Vec<ProducerHandle>,
     consumers: Vec<ConsumerHandle>,
-    /// True while consumers are to leave messages where they are.
+    /// True while consumers must not receive.
     pub(super) paused: watch::Sender<bool>,
     consumer_stop: CancellationToken,
-    /// For the producers.
+    /// Stops the producers.
     pub(super) halt: Halt,
     last_received: Arc<AtomicU64>,
     groups: u64,
@@ -54,7 +54,7 @@ impl WorkerPool {
         let shard = trial.shard;
         let here = workload.all_producers();
         let all_producers = here.saturating_mul(shard.of);
-        // Consumers that are to leave the first phase alone must not ask for its messages before it begins.
+        // Consumers that are paused or absent in the first phase must not fetch messages before it begins.
         let at_first = trial.profile.phases.first().map(|first| first.consumers).unwrap_or_default();
         let (paused, _) = watch::channel(at_first != Consumers::Running);
         let mut pool = Self {
@@ -68,8 +68,8 @@ impl WorkerPool {
         };
         let mut ready = Vec::new();
         for (topic, queue) in (0_u16..).zip(topics) {
-            for seat in 0..workload.groups * workload.consumers {
-                let (group, index) = (seat / workload.consumers, seat % workload.consumers);
+            for number in 0..workload.groups * workload.consumers {
+                let (group, index) = (number / workload.consumers, number % workload.consumers);
                 let (answer, answered) = oneshot::channel();
                 let sends = |producer: u16| producer % here / workload.producers == topic;
                 let spec = ConsumerSpec {
@@ -107,7 +107,7 @@ impl WorkerPool {
         Ok(pool)
     }
 
-    async fn await_ready(&self, ready: Vec<Answered>, what: &str) -> Result<(), TrialError> {
+    async fn await_ready(&self, ready: Vec<ReplyReceiver>, what: &str) -> Result<(), TrialError> {
         let result = match timeout(SETTLE_DEADLINE, all_answered(ready, "client")).await {
             Ok(result) => result,
             Err(_) => Err(TrialError::NotReady { what: what.to_owned(), waited: SETTLE_DEADLINE }),
@@ -119,7 +119,7 @@ impl WorkerPool {
     }
 
     /// Opens a phase; every producer answers when it is done.
-    pub(super) async fn open(&self, order: &PhaseOrder) -> Vec<Answered> {
+    pub(super) async fn open(&self, order: &PhaseOrder) -> Vec<ReplyReceiver> {
         order.give(self.producers.iter().map(|producer| &producer.orders)).await
     }
 
@@ -127,7 +127,7 @@ impl WorkerPool {
         self.producers.iter().map(|p| Progress::read(of(p))).sum()
     }
 
-    /// Where the trial stands; the caller computes the rate.
+    /// The trial's current totals; the caller computes the rate.
     pub(super) fn totals(&self, origin: Nanos) -> Snapshot {
         Snapshot {
             elapsed_s: clock::seconds(clock::now().saturating_sub(origin)),
@@ -176,27 +176,27 @@ impl WorkerPool {
         slowest.map(|ns| ns as f64 / 1e3)
     }
 
-    pub(super) fn arrival(&self, troubled: bool) -> Arrival {
+    pub(super) fn arrival(&self, counts_uncertain: bool) -> Arrival {
         let quiet_ns = clock::now().saturating_sub(self.last_received.load(Ordering::Relaxed));
         Arrival {
             outstanding: self.outstanding(),
-            troubled: troubled || self.unknown() > 0,
+            counts_uncertain: counts_uncertain || self.unknown() > 0,
             quiet: Duration::from_nanos(quiet_ns),
         }
     }
 
     pub(super) async fn until_received(&self) {
         while self.outstanding() > 0 {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Waits until the phase that ends at `end` is over, or stopped, and its producers do nothing any more.
+    /// Waits until the phase that ends at `end` is over or stopped, and its producers make no more progress.
     pub(super) async fn until_stuck(&self, end: Nanos) {
         let mut before = None;
         loop {
             tokio::time::sleep(STUCK).await;
-            let is_over = clock::now() >= end.min(self.halt.called_at());
+            let is_over = clock::now() >= end.min(self.halt.triggered_at());
             let now = is_over.then(|| (self.sent(), self.acknowledged(), self.unknown()));
             if now.is_some() && now == before {
                 return;
@@ -222,20 +222,20 @@ impl WorkerPool {
         let begin = std::time::Instant::now();
         while self.outstanding() > live && !stop.is_cancelled() {
             // Precise to half a percent. Waking more often would show in the CPU per message of a slow drain.
-            tokio::time::sleep(LOOK.max(begin.elapsed() / 200)).await;
+            tokio::time::sleep(POLL_INTERVAL.max(begin.elapsed() / 200)).await;
         }
         (self.received() - before, clock::now())
     }
 
     /// Ends all threads and collects what they recorded.
     pub(super) async fn join(self) -> Result<(Vec<ProducerResult>, Vec<ConsumerResult>), TrialError> {
-        self.halt.call();
+        self.halt.trigger();
         self.consumer_stop.cancel();
         let mut producers = Vec::new();
         let mut consumers = Vec::new();
         let (producer_threads, orders): (Vec<_>, Vec<_>) =
             self.producers.into_iter().map(|p| (p.thread, p.orders)).unzip();
-        // Without orders to come, producers finish.
+        // Producers finish when their order channel closes.
         drop(orders);
         for thread in producer_threads {
             producers.push(join(thread).await??);
@@ -257,7 +257,7 @@ async fn join<T: Send + 'static>(thread: JoinHandle<T>) -> Result<T, TrialError>
                 waited: SETTLE_DEADLINE,
             });
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     thread.join().map_err(|_| TrialError::Panicked(name))
 }

@@ -1,11 +1,12 @@
-//! One phase of users: goose starts them, lets them think and ends them; what they send and what became of it
-//! goes into the same books as every other load.
+//! One phase of simulated users. goose starts them, applies their think time and stops them. Their requests and
+//! outcomes are recorded like any other load.
 //!
-//! Each phase is one goose attack. Its users begin as many as the phase before had, spread over the first second,
-//! and become as many as this one's `in_flight` over the rest. A latency is what goose measured of the request, to
-//! the microsecond. When the phase is over, goose's counters must agree with the books.
+//! Each phase is one goose attack. It starts as many users as the previous phase had, spread over the first second, and
+//! then ramps to this phase's `in_flight`. A latency is goose's measurement of the request, to the microsecond. At the
+//! end of the phase, goose's counters must agree with ours.
 //!
-//! Bounds: users, one request each; time for an answer. Everything runs on the producer's thread.
+//! The number of users is bounded, each has one request in flight, and each request has a timeout. Everything runs on
+//! the producer's thread.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -30,15 +31,15 @@ use crate::subject::pipeline::{Answer, GatewayAccess, PATH, Pipeline};
 
 /// The name of every request in goose's metrics.
 const NAME: &str = "record";
-/// How often a stop of the trial is looked for.
-const LOOK: Duration = Duration::from_millis(100);
+/// How often the phase checks whether the trial was stopped.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// What the users of a phase share.
-struct Visit<P> {
+struct PhaseState<P> {
     /// Taken back when the phase is over; a user that comes later sends nothing.
     sender: Mutex<Option<Sender<P>>>,
     settlement: Arc<Settlement>,
-    door: GatewayAccess,
+    gateway: GatewayAccess,
     phase: u16,
 }
 
@@ -49,7 +50,7 @@ pub(in crate::trial) async fn phase<Q: Queue, P: Publisher>(
     profile: &Profile,
     order: PhaseOrder,
 ) -> Result<(Sender<P>, Result<(), TrialError>), TrialError> {
-    let door = Pipeline::door_of(queue).ok_or_else(|| {
+    let gateway = Pipeline::door_of(queue).ok_or_else(|| {
         TrialError::Users(format!("they visit a pipeline, and {} is none", queue.backend()))
     })?;
     let index = usize::from(order.index);
@@ -57,18 +58,18 @@ pub(in crate::trial) async fn phase<Q: Queue, P: Publisher>(
         0 => 0,
         _ => profile.phases[index - 1].in_flight(),
     };
-    // More users than this are never there, so none of them waits for a place.
+    // There are never more users than this, so none waits for an in-flight slot.
     sender.settlement.in_flight.set_bound(before.max(order.in_flight));
-    let visit = Arc::new(Visit {
+    let state = Arc::new(PhaseState {
         settlement: Arc::clone(&sender.settlement),
         sender: Mutex::new(Some(sender)),
-        door,
+        gateway,
         phase: order.index,
     });
-    let attack = attack(&visit, profile, before, &order).map_err(|error| failed(&error))?;
+    let attack = attack(&state, profile, before, &order).map_err(|error| failed(&error))?;
     let stopping = async {
-        while !order.halt.is_called() {
-            tokio::time::sleep(LOOK).await;
+        while !order.halt.is_triggered() {
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         goose::trigger_killswitch("the trial ends early");
         std::future::pending::<Infallible>().await
@@ -78,11 +79,11 @@ pub(in crate::trial) async fn phase<Q: Queue, P: Publisher>(
         never = stopping => match never {},
     };
     let result = match attacked {
-        Ok(_) if order.halt.is_called() => Ok(()),
-        Ok(metrics) => agree(&metrics, visit.counts()),
+        Ok(_) if order.halt.is_triggered() => Ok(()),
+        Ok(metrics) => agree(&metrics, state.counts()),
         Err(error) => Err(failed(&error)),
     };
-    let sender = visit.sender.lock().take().expect("only this function takes it, once");
+    let sender = state.sender.lock().take().expect("only this function takes it, once");
     Ok((sender, result))
 }
 
@@ -92,7 +93,7 @@ fn failed(error: &GooseError) -> TrialError {
 
 /// The attack of a phase that begins with `before` users.
 fn attack<P: Publisher>(
-    visit: &Arc<Visit<P>>,
+    state: &Arc<PhaseState<P>>,
     profile: &Profile,
     before: u32,
     order: &PhaseOrder,
@@ -103,10 +104,10 @@ fn attack<P: Publisher>(
         (1.., to) if seconds > 1 => format!("{before},1;{to},{};0,0", seconds - 1),
         (_, to) => format!("{to},{seconds};0,0"),
     };
-    let timeout = visit.door.timeout.as_secs_f64().to_string();
+    let timeout = state.gateway.timeout.as_secs_f64().to_string();
     let configuration = GooseConfiguration::parse_args_default(&[
         "--host",
-        &visit.door.url,
+        &state.gateway.url,
         "--test-plan",
         &plan,
         "--timeout",
@@ -128,10 +129,10 @@ fn attack<P: Publisher>(
             value: user.name.clone(),
             detail: error.to_string(),
         })?;
-        let visit = Arc::clone(visit);
+        let state = Arc::clone(state);
         let send: TransactionFunction = Arc::new(move |user| {
-            let (visit, bodies) = (Arc::clone(&visit), bodies.clone());
-            Box::pin(async move { visit.send(user, &bodies).await })
+            let (state, bodies) = (Arc::clone(&state), bodies.clone());
+            Box::pin(async move { state.send(user, &bodies).await })
         });
         let scenario = Scenario::new(&user.name)
             .register_transaction(Transaction::new(send))
@@ -142,8 +143,8 @@ fn attack<P: Publisher>(
     Ok(attack)
 }
 
-impl<P: Publisher> Visit<P> {
-    /// One record from a user's hands to its outcome.
+impl<P: Publisher> PhaseState<P> {
+    /// Sends one record as `user` and records its outcome.
     async fn send(&self, user: &mut GooseUser, bodies: &Bodies) -> TransactionResult {
         let place = self.settlement.in_flight.take().await;
         let slot = u64::try_from(user.get_iterations()).unwrap_or(0) + user.weighted_users_index as u64;
@@ -172,7 +173,9 @@ impl<P: Publisher> Visit<P> {
                 let status = response.status().as_u16();
                 let refused = response.headers().contains_key("retry-after");
                 match response.bytes().await {
-                    Ok(body) => self.door.outcome(&message.payload, Answer { status, refused, body: &body }),
+                    Ok(body) => {
+                        self.gateway.outcome(&message.payload, Answer { status, refused, body: &body })
+                    }
                     Err(_) => Outcome::Unknown(UnknownReason::Disconnected),
                 }
             }
@@ -184,16 +187,16 @@ impl<P: Publisher> Visit<P> {
         if outcome == Outcome::Acknowledged {
             return Ok(());
         }
-        // Whatever goose thought of the status.
+        // Count the request as failed, even if goose accepted the status.
         user.set_failure("not accepted", &mut answered.request, None, None)
     }
 
     fn counts(&self) -> Counts {
-        let books = self.settlement.books.lock();
+        let records = self.settlement.records.lock();
         let phase = usize::from(self.phase);
         Counts {
-            accepted: books.recorder.response[phase].len(),
-            failed: books.recorder.rejected[phase] + books.recorder.unknown[phase],
+            accepted: records.recorder.response[phase].len(),
+            failed: records.recorder.rejected[phase] + records.recorder.unknown[phase],
         }
     }
 }
@@ -205,7 +208,7 @@ struct Counts {
     failed: u64,
 }
 
-/// Holds goose's own counters against the books.
+/// Checks that goose's counters equal ours.
 fn agree(metrics: &GooseMetrics, ours: Counts) -> Result<(), TrialError> {
     let of_goose = metrics.requests.values().fold(Counts::default(), |sum, request| Counts {
         accepted: sum.accepted + request.success_count as u64,
