@@ -1,20 +1,19 @@
 //! NATS JetStream.
 //!
-//! Publishing pipelines: messages leave one after another over a connection, the server's acknowledgements
-//! come back over one inbox, and a table of slots tells which is whose ([`NatsPublisher`]). Consuming uses a
-//! durable pull consumer per group with an answer after processing ([`NatsSubscriber`]).
+//! Publishing is pipelined: messages go out back to back on a connection, the server's acknowledgements return to one
+//! inbox, and a slot table matches them to their messages ([`NatsPublisher`]). Each group consumes through a durable
+//! pull consumer and acknowledges after processing ([`NatsSubscriber`]).
 //!
-//! A message that is long worked on, or waits long for its turn, is not delivered again meanwhile.
+//! The server does not redeliver a message while a subscriber is processing or buffering it.
 //!
-//! Promises: at least once while the server keeps its files. A message with an id is stored once, also when
-//! it had to be sent again after a broken connection, since the server drops a second copy within its
-//! duplicate window. In a work queue a server that restarts forgets the ids of messages that were acknowledged: one
-//! that is sent again across a restart may then arrive twice. A message without an id is never sent again once it may have been stored: its fate is
-//! then unknown. Order per producer holds, also over a reconnect, unless the stream has replicas or refuses
-//! single messages.
+//! Promises: delivery is at least once while the server keeps its files. A message with an id is stored once, even if
+//! it is resent after a broken connection, because the server drops duplicates within its duplicate window. With
+//! work-queue retention, a restarted server forgets the ids of acknowledged messages, so a message resent across a
+//! restart may arrive twice. A message without an id is never resent once it may have been stored; its outcome is then
+//! unknown. Order per producer holds, even across a reconnect, unless the stream has replicas or refuses single
+//! messages.
 //!
-//! Bounds: `max_in_flight` without an outcome per connection, `prefetch` per subscriber, and a time limit
-//! for every wait.
+//! Bounds: `max_in_flight` messages per connection, `prefetch` per subscriber, and a timeout for every wait.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -66,7 +65,7 @@ use delivery::{DeliveryContext, History};
 use inbox::Inbox;
 use link::PublishConnection;
 use progress::InProgress;
-use subscriber::Allowed;
+use subscriber::PullLimits;
 
 const BACKEND: &str = "nats";
 
@@ -80,16 +79,16 @@ pub struct Nats {
 pub(crate) struct Inner {
     config: Arc<NatsConfig>,
     counters: Arc<Counters>,
-    /// For questions, not for messages.
+    /// For JetStream API requests, not for messages.
     js: Context,
     stream_created: bool,
     links: tokio::sync::Mutex<Vec<Arc<PublishConnection>>>,
     next_link: AtomicUsize,
-    consuming: tokio::sync::Mutex<Vec<Consuming>>,
+    consuming: tokio::sync::Mutex<Vec<ConsumeConnection>>,
     groups: Mutex<BTreeMap<String, Group>>,
-    /// Ends the connections' tasks.
+    /// Stops the connections' tasks.
     stop: CancellationToken,
-    /// Ends the subscribers' intake.
+    /// Stops the subscribers from receiving.
     closed: CancellationToken,
     closing: AtomicBool,
     tasks: TaskTracker,
@@ -98,14 +97,14 @@ pub(crate) struct Inner {
 /// A group that was subscribed to.
 #[derive(Debug, Default)]
 struct Group {
-    /// Whether its consumer was created by us.
+    /// Whether we created the group's consumer.
     created: bool,
     history: Arc<History>,
 }
 
 /// A connection that subscribers share; one per runtime, so that no message hops between threads.
 #[derive(Debug)]
-struct Consuming {
+struct ConsumeConnection {
     client: Client,
     connects: watch::Receiver<u64>,
     runtime: tokio::runtime::Id,
@@ -119,12 +118,11 @@ impl Drop for Inner {
 }
 
 impl Nats {
-    /// Connects, and creates the stream or makes sure that the one that is there has these settings.
+    /// Connects, then creates the stream or verifies the settings of the existing one.
     ///
     /// # Errors
-    /// [`QueueError::Setting`] for an impossible setting, [`QueueError::Unreachable`] when no server answers
-    /// in time, [`QueueError::Clash`] when the stream exists with other settings, else
-    /// [`QueueError::Failed`].
+    /// [`QueueError::Setting`] for an invalid setting, [`QueueError::Unreachable`] when no server answers in time,
+    /// [`QueueError::Clash`] when the stream exists with other settings, else [`QueueError::Failed`].
     pub async fn open(mut config: NatsConfig) -> Result<Self, QueueError> {
         config.validate()?;
         config.client.expect_tuned(BACKEND)?;
@@ -156,8 +154,8 @@ impl Inner {
         if self.closing.load(Relaxed) { Err(QueueError::Closed(BACKEND)) } else { Ok(()) }
     }
 
-    /// Gives up connecting when the queue is closed: closing waits for the task that holds the list of connections,
-    /// and nobody would end one that came later.
+    /// Cancels `connecting` when the queue is closed. `close` waits for the lock on the connection list, which the
+    /// connecting task holds, and it would miss a connection added later.
     async fn unless_closed<T>(
         &self,
         connecting: impl Future<Output = Result<T, QueueError>>,
@@ -165,7 +163,7 @@ impl Inner {
         self.closed.run_until_cancelled(connecting).await.unwrap_or(Err(QueueError::Closed(BACKEND)))
     }
 
-    /// The next publishing connection in turn; new ones are opened up to `connections`.
+    /// The next publishing connection, round robin. Opens new ones up to `connections`.
     async fn link(&self) -> Result<Arc<PublishConnection>, QueueError> {
         let mut links = self.links.lock().await;
         self.refuse_when_closed()?;
@@ -191,7 +189,7 @@ impl Inner {
         let runtime = tokio::runtime::Handle::current().id();
         let mut consuming = self.consuming.lock().await;
         self.refuse_when_closed()?;
-        // The counting end lives in the connection's own task, and goes with it.
+        // The connection's task owns the sender of `connects`, so a closed channel means a dead connection.
         consuming.retain(|c| c.connects.has_changed().is_ok());
         if let Some(there) = consuming.iter().find(|c| c.runtime == runtime) {
             return Ok((there.client.clone(), there.connects.clone()));
@@ -208,16 +206,16 @@ impl Inner {
         });
         let connecting = async {
             let client = connect::connect(&self.config, "queuebench-consume", 65_536, on_event).await?;
-            // The first connection is told by an event too; it must not pass for a second one later.
-            let told =
+            // The first connect also raises an event. Wait for it, so that it is not mistaken for a reconnect later.
+            let connected =
                 tokio::time::timeout(self.config.request_timeout(), connects.wait_for(|n| *n > 0)).await;
-            if !told.is_ok_and(|told| told.is_ok()) {
+            if !connected.is_ok_and(|connected| connected.is_ok()) {
                 return Err(failed("the connection for consuming broke at once"));
             }
             Ok(client)
         };
         let client = self.unless_closed(connecting).await?;
-        consuming.push(Consuming { client: client.clone(), connects: connects.clone(), runtime });
+        consuming.push(ConsumeConnection { client: client.clone(), connects: connects.clone(), runtime });
         Ok((client, connects))
     }
 }
@@ -278,7 +276,7 @@ impl Queue for Nats {
             .await
             .map_err(|error| failed(&format!("listening for messages: {}", chain(&error))))?;
         let gone = CancellationToken::new();
-        // The server lets no more out.
+        // The server delivers at most `max_ack_pending` unacknowledged messages.
         let most = match usize::try_from(consumer.max_ack_pending) {
             Ok(pending) if pending > 0 => options.prefetch.min(pending),
             _ => options.prefetch,
@@ -312,13 +310,13 @@ impl Queue for Nats {
             inbox_subject,
             requested: 0,
             prefetch: options.prefetch,
-            allowed: Allowed::by(&consumer),
+            allowed: PullLimits::by(&consumer),
             refusals: 0,
             refusal: String::new(),
             on_receipt: options.acknowledge == Acknowledge::OnReceive,
             received: None,
-            doubtful: false,
-            heard: Instant::now(),
+            consumer_may_be_gone: false,
+            last_heard: Instant::now(),
             flowing: false,
             check: subscriber::checks(),
             connects,

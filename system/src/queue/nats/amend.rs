@@ -1,7 +1,7 @@
-//! Changes a stream or a consumer that is there: only what was named, and what the promise rests on.
+//! Updates an existing stream or consumer. Only explicit settings and those that the promise needs are changed.
 //!
-//! An update replaces the whole configuration. So it starts from the one that the server has, as JSON, since the
-//! client's types leave out what newer servers know.
+//! An update replaces the whole configuration. It therefore starts from the server's configuration as JSON, because the
+//! client's types omit the fields of newer servers.
 
 use async_nats::jetstream::Context;
 use async_nats::jetstream::consumer::{self, pull};
@@ -14,8 +14,8 @@ use super::NatsConfig;
 use super::config::covers;
 use super::connect::chain;
 
-/// The settings of a stream that may be changed, as the server calls them.
-const OF_STREAMS: [&str; 13] = [
+/// The stream settings that may be changed, by their server-side names.
+const STREAM_SETTINGS: [&str; 13] = [
     "subjects",
     "storage",
     "retention",
@@ -31,103 +31,103 @@ const OF_STREAMS: [&str; 13] = [
     "persist_mode",
 ];
 
-/// The same of a consumer.
-const OF_CONSUMERS: [&str; 6] =
+/// The consumer settings that may be changed.
+const CONSUMER_SETTINGS: [&str; 6] =
     ["ack_policy", "deliver_policy", "filter_subject", "ack_wait", "max_ack_pending", "max_deliver"];
 
-/// What a stream that is there is to become. A setting at its default was not named and stays as it was found;
-/// `wanted` is what a new stream would get.
-pub(super) fn stream_to_be(config: &NatsConfig, wanted: &Config, found: &Config) -> Config {
-    let unnamed = NatsConfig::default();
-    let mut to_be = wanted.clone();
-    to_be.subjects = subjects_to_be(wanted, found);
-    to_be.max_message_size = found.max_message_size;
+/// The target configuration of an existing stream. `wanted` is what a new stream would get. A setting that `config`
+/// leaves at its default keeps the value in `found`.
+pub(super) fn target_stream(config: &NatsConfig, wanted: &Config, found: &Config) -> Config {
+    let defaults = NatsConfig::default();
+    let mut target = wanted.clone();
+    target.subjects = target_subjects(wanted, found);
+    target.max_message_size = found.max_message_size;
     if config.max_messages.is_none() {
-        to_be.max_messages = found.max_messages;
+        target.max_messages = found.max_messages;
     }
     if config.max_bytes.is_none() {
-        to_be.max_bytes = found.max_bytes;
+        target.max_bytes = found.max_bytes;
     }
     if config.max_age_ms.is_none() {
-        to_be.max_age = found.max_age;
+        target.max_age = found.max_age;
     }
-    if config.duplicate_window_ms == unnamed.duplicate_window_ms {
-        to_be.duplicate_window = found.duplicate_window;
+    if config.duplicate_window_ms == defaults.duplicate_window_ms {
+        target.duplicate_window = found.duplicate_window;
     }
-    if !to_be.max_age.is_zero() {
-        to_be.duplicate_window = to_be.duplicate_window.min(to_be.max_age);
+    if !target.max_age.is_zero() {
+        target.duplicate_window = target.duplicate_window.min(target.max_age);
     }
-    if config.replicas == unnamed.replicas {
-        to_be.num_replicas = found.num_replicas;
+    if config.replicas == defaults.replicas {
+        target.num_replicas = found.num_replicas;
     }
-    // Only at a limit does it matter what is discarded; there `old` loses messages that nobody has seen.
-    if to_be.max_messages <= 0 && to_be.max_bytes <= 0 && found.discard == DiscardPolicy::Old {
-        to_be.discard = DiscardPolicy::Old;
+    // The discard policy matters only with a limit. There, `old` would drop undelivered messages.
+    if target.max_messages <= 0 && target.max_bytes <= 0 && found.discard == DiscardPolicy::Old {
+        target.discard = DiscardPolicy::Old;
     }
-    to_be
+    target
 }
 
-/// Those that are there, and ours where none of them covers it.
-fn subjects_to_be(wanted: &Config, found: &Config) -> Vec<String> {
+/// The existing subjects, plus each of ours that none of them covers.
+fn target_subjects(wanted: &Config, found: &Config) -> Vec<String> {
     let mut subjects = found.subjects.clone();
     for own in &wanted.subjects {
-        if !subjects.iter().any(|there| covers(there, own)) {
-            // A stream may not take a subject twice.
-            subjects.retain(|there| !covers(own, there));
+        if !subjects.iter().any(|existing| covers(existing, own)) {
+            // A stream's subjects must not overlap.
+            subjects.retain(|existing| !covers(own, existing));
             subjects.push(own.clone());
         }
     }
     subjects
 }
 
-/// The same for a consumer.
-pub(super) fn consumer_to_be(
+/// The target configuration of an existing consumer. Settings left at their defaults keep the values in `found`.
+pub(super) fn target_consumer(
     config: &NatsConfig,
     wanted: &pull::Config,
     found: &consumer::Config,
 ) -> pull::Config {
-    let unnamed = NatsConfig::default();
-    let mut to_be = wanted.clone();
-    if config.ack_wait_ms == unnamed.ack_wait_ms {
-        to_be.ack_wait = found.ack_wait;
+    let defaults = NatsConfig::default();
+    let mut target = wanted.clone();
+    if config.ack_wait_ms == defaults.ack_wait_ms {
+        target.ack_wait = found.ack_wait;
     }
-    if config.max_ack_pending == unnamed.max_ack_pending && found.max_ack_pending > 0 {
-        to_be.max_ack_pending = found.max_ack_pending;
+    if config.max_ack_pending == defaults.max_ack_pending && found.max_ack_pending > 0 {
+        target.max_ack_pending = found.max_ack_pending;
     }
     if wanted.filter_subject.is_empty() && covers(&found.filter_subject, &config.subject) {
-        to_be.filter_subject.clone_from(&found.filter_subject);
+        target.filter_subject.clone_from(&found.filter_subject);
     }
-    to_be
+    target
 }
 
-/// Gives the stream those settings of `to_be` that may be changed, and leaves it all others.
-pub(super) async fn change_stream(js: &Context, to_be: &Config) -> Result<(), String> {
-    let name = &to_be.name;
-    let there = look_up(js, format!("STREAM.INFO.{name}")).await?;
-    let config = put_over(&there["config"], to_be, &OF_STREAMS)?;
+/// Updates the stream's changeable settings from `target` and keeps all others.
+pub(super) async fn change_stream(js: &Context, target: &Config) -> Result<(), String> {
+    let name = &target.name;
+    let existing = look_up(js, format!("STREAM.INFO.{name}")).await?;
+    let config = merge_settings(&existing["config"], target, &STREAM_SETTINGS)?;
     ask(js, format!("STREAM.UPDATE.{name}"), &config).await.map(drop)
 }
 
-/// The same for a consumer of a stream.
+/// Updates the consumer's changeable settings from `target` and keeps all others.
 pub(super) async fn change_consumer(
     js: &Context,
     stream: &str,
     group: &str,
-    to_be: &pull::Config,
+    target: &pull::Config,
 ) -> Result<(), String> {
-    let there = look_up(js, format!("CONSUMER.INFO.{stream}.{group}")).await?;
-    let config = put_over(&there["config"], to_be, &OF_CONSUMERS)?;
+    let existing = look_up(js, format!("CONSUMER.INFO.{stream}.{group}")).await?;
+    let config = merge_settings(&existing["config"], target, &CONSUMER_SETTINGS)?;
     let request = json!({ "stream_name": stream, "config": config, "action": "update" });
     ask(js, format!("CONSUMER.CREATE.{stream}.{group}"), &request).await.map(drop)
 }
 
-fn put_over(there: &Value, to_be: &impl Serialize, names: &[&str]) -> Result<Value, String> {
-    let to_be = serde_json::to_value(to_be).map_err(|error| error.to_string())?;
-    let mut config = there.as_object().cloned().ok_or("the server did not show its settings")?;
+fn merge_settings(existing: &Value, target: &impl Serialize, names: &[&str]) -> Result<Value, String> {
+    let target = serde_json::to_value(target).map_err(|error| error.to_string())?;
+    let mut config = existing.as_object().cloned().ok_or("the server did not show its settings")?;
     for name in names {
-        match to_be.get(name) {
+        match target.get(name) {
             Some(value) => config.insert((*name).to_owned(), value.clone()),
-            // Left out where it is the server's default.
+            // The client omits a field that has the server's default value.
             None => config.remove(*name),
         };
     }
@@ -135,17 +135,18 @@ fn put_over(there: &Value, to_be: &impl Serialize, names: &[&str]) -> Result<Val
 }
 
 async fn ask(js: &Context, subject: String, request: &Value) -> Result<Value, String> {
-    understood(js.request(subject, request).await.map_err(|error| chain(&error))?)
+    check_response(js.request(subject, request).await.map_err(|error| chain(&error))?)
 }
 
-/// Past the JetStream client, which sends JSON with every request: the server refuses that in a question about a consumer.
+/// Sends a request without a body. The JetStream client always sends JSON, which the server refuses in a consumer info
+/// request.
 async fn look_up(js: &Context, subject: String) -> Result<Value, String> {
     let answer = js.client().request(format!("$JS.API.{subject}"), Bytes::new()).await;
     let answer = answer.map_err(|error| chain(&error))?;
-    understood(serde_json::from_slice(&answer.payload).map_err(|error| error.to_string())?)
+    check_response(serde_json::from_slice(&answer.payload).map_err(|error| error.to_string())?)
 }
 
-fn understood(answer: Value) -> Result<Value, String> {
+fn check_response(answer: Value) -> Result<Value, String> {
     match answer["error"]["description"].as_str() {
         Some(refusal) => Err(refusal.to_owned()),
         None => Ok(answer),
@@ -172,13 +173,13 @@ mod tests {
         let wanted =
             Config { subjects: vec!["mine.m".to_owned()], max_messages: 7, num_replicas: 1, ..found.clone() };
         let config = NatsConfig { max_messages: Some(7), ..NatsConfig::default() };
-        let to_be = stream_to_be(&config, &wanted, &found);
-        assert_eq!(to_be, Config { max_messages: 7, ..found.clone() });
+        let target = target_stream(&config, &wanted, &found);
+        assert_eq!(target, Config { max_messages: 7, ..found.clone() });
 
         let younger = NatsConfig { max_age_ms: Some(10_000), replicas: 5, ..NatsConfig::default() };
         let wanted = Config { max_age: Duration::from_secs(10), num_replicas: 5, ..wanted };
-        let to_be = stream_to_be(&younger, &wanted, &found);
-        assert_eq!((to_be.num_replicas, to_be.duplicate_window), (5, Duration::from_secs(10)));
+        let target = target_stream(&younger, &wanted, &found);
+        assert_eq!((target.num_replicas, target.duplicate_window), (5, Duration::from_secs(10)));
     }
 
     #[test]
@@ -187,12 +188,12 @@ mod tests {
             subjects: subjects.iter().map(|&s| s.into()).collect(),
             ..Config::default()
         };
-        for (wanted, found, to_be) in [
+        for (wanted, found, target) in [
             ("a.b", &["a.*"][..], &["a.*"][..]),
             ("a.b", &["c"], &["c", "a.b"]),
             ("a.*", &["a.b", "c"], &["c", "a.*"]),
         ] {
-            assert_eq!(subjects_to_be(&stream(&[wanted]), &stream(found)), to_be);
+            assert_eq!(target_subjects(&stream(&[wanted]), &stream(found)), target);
         }
     }
 }

@@ -1,24 +1,24 @@
-//! Reads the server's answer to a JetStream publish. The usual answer is recognised by its first and last
-//! bytes, without parsing and without allocating; everything else is judged by error code, never by text.
+//! Parses the server's response to a JetStream publish. The usual response is recognised by its first and last bytes,
+//! without parsing JSON or allocating. Errors are classified by code, never by text.
 
 use async_nats::StatusCode;
 use serde::Deserialize;
 
 use crate::RejectReason;
 
-/// What the server said to one publish.
+/// The server's response to one publish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum PublishResponse {
     /// Stored.
     Stored,
-    /// A message of this id was there already.
+    /// The stream already had a message with this id.
     Duplicate,
-    /// Not stored, and it would be no use to send it again.
+    /// Not stored, and a retry would not help.
     Rejected(RejectReason),
-    /// Not stored because nobody could store it just now (start, election): worth another try.
+    /// Not stored because the stream is temporarily unavailable (start-up, election). Worth a retry.
     Unavailable,
-    /// Not an answer that we understand.
-    Garbled,
+    /// The response could not be parsed.
+    Malformed,
 }
 
 const PLAIN_START: &[u8] = b"{\"stream\":";
@@ -39,8 +39,8 @@ struct ApiError {
     code: u64,
 }
 
-impl Answer {
-    /// Judges one answer.
+impl PublishResponse {
+    /// Classifies one response.
     pub(super) fn read(payload: &[u8], status: Option<StatusCode>) -> Self {
         // `{"stream":"S","seq":17}`: a sequence number last means neither duplicate nor error.
         if payload.starts_with(PLAIN_START)
@@ -61,19 +61,19 @@ impl Answer {
             Ok(Ack { error: Some(error), .. }) => Self::of_error(&error),
             Ok(Ack { duplicate: true, stream: Some(_), .. }) => Self::Duplicate,
             Ok(Ack { stream: Some(_), .. }) => Self::Stored,
-            Ok(_) | Err(_) => Self::Garbled,
+            Ok(_) | Err(_) => Self::Malformed,
         }
     }
 
     /// Error codes as in the server's `errors.json`.
     fn of_error(error: &ApiError) -> Self {
         match error.err_code {
-            // Limits of account and server; store failed, which is what a full stream that discards new
-            // messages answers; its queue of messages not yet stored is full.
+            // Account and server limits; "store failed", which a full stream with `discard: new` returns; the stream's
+            // inbound queue is full.
             10002 | 10023 | 10028 | 10047 | 10077 | 10122 | 10167 => Self::Rejected(RejectReason::Full),
             // Payload or headers over the stream's limit.
             10054 | 10097 => Self::Rejected(RejectReason::TooLarge),
-            // Cluster without a leader or not ready; the same id is just being stored; stream offline.
+            // The cluster has no leader or is not ready; the same id is being stored right now; the stream is offline.
             10004..=10009 | 10118 | 10158 => Self::Unavailable,
             0 if error.code == 503 => Self::Unavailable,
             _ => Self::Rejected(RejectReason::Refused),
@@ -87,11 +87,14 @@ mod tests {
 
     #[test]
     fn usual_answers_are_told_apart() {
-        let read = |text: &str| Answer::read(text.as_bytes(), None);
-        assert_eq!(read(r#"{"stream":"S","seq":17}"#), Answer::Stored);
-        assert_eq!(read(r#"{"stream":"S","seq":17,"domain":"hub"}"#), Answer::Stored);
-        assert_eq!(read(r#"{"stream":"S","seq":17,"duplicate":true}"#), Answer::Duplicate);
-        assert_eq!(read(r#"{"stream":"S","seq":17,"domain":"hub","duplicate": true}"#), Answer::Duplicate);
+        let read = |text: &str| PublishResponse::read(text.as_bytes(), None);
+        assert_eq!(read(r#"{"stream":"S","seq":17}"#), PublishResponse::Stored);
+        assert_eq!(read(r#"{"stream":"S","seq":17,"domain":"hub"}"#), PublishResponse::Stored);
+        assert_eq!(read(r#"{"stream":"S","seq":17,"duplicate":true}"#), PublishResponse::Duplicate);
+        assert_eq!(
+            read(r#"{"stream":"S","seq":17,"domain":"hub","duplicate": true}"#),
+            PublishResponse::Duplicate
+        );
     }
 
     #[test]
@@ -100,20 +103,20 @@ mod tests {
             let text = format!(
                 r#"{{"error":{{"code":{code},"err_code":{err_code},"description":"maximum messages exceeded"}},"stream":"S","seq":0}}"#
             );
-            Answer::read(text.as_bytes(), None)
+            PublishResponse::read(text.as_bytes(), None)
         };
-        assert_eq!(error(503, 10077), Answer::Rejected(RejectReason::Full));
-        assert_eq!(error(500, 10047), Answer::Rejected(RejectReason::Full));
-        assert_eq!(error(400, 10054), Answer::Rejected(RejectReason::TooLarge));
-        assert_eq!(error(503, 10008), Answer::Unavailable);
-        assert_eq!(error(400, 10060), Answer::Rejected(RejectReason::Refused));
+        assert_eq!(error(503, 10077), PublishResponse::Rejected(RejectReason::Full));
+        assert_eq!(error(500, 10047), PublishResponse::Rejected(RejectReason::Full));
+        assert_eq!(error(400, 10054), PublishResponse::Rejected(RejectReason::TooLarge));
+        assert_eq!(error(503, 10008), PublishResponse::Unavailable);
+        assert_eq!(error(400, 10060), PublishResponse::Rejected(RejectReason::Refused));
     }
 
     #[test]
-    fn silence_of_responders_is_worth_a_retry_and_noise_is_not_an_answer() {
-        assert_eq!(Answer::read(b"", Some(StatusCode::NO_RESPONDERS)), Answer::Unavailable);
-        assert_eq!(Answer::read(b"", None), Answer::Garbled);
-        assert_eq!(Answer::read(b"{\"stream\":", None), Answer::Garbled);
-        assert_eq!(Answer::read(b"+OK", None), Answer::Garbled);
+    fn no_responders_is_retried_and_other_payloads_are_malformed() {
+        assert_eq!(PublishResponse::read(b"", Some(StatusCode::NO_RESPONDERS)), PublishResponse::Unavailable);
+        assert_eq!(PublishResponse::read(b"", None), PublishResponse::Malformed);
+        assert_eq!(PublishResponse::read(b"{\"stream\":", None), PublishResponse::Malformed);
+        assert_eq!(PublishResponse::read(b"+OK", None), PublishResponse::Malformed);
     }
 }

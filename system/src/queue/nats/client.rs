@@ -1,4 +1,4 @@
-//! The settings of a stream that is made for a while, and the ways in.
+//! The NATS `Client` implementation: default settings of a temporary stream, and credentials.
 
 use serde_json::{Value, json};
 
@@ -82,7 +82,7 @@ impl Client for Nats {
 }
 
 impl Credentials {
-    /// What NATS is told of who we are: the first of name and password, token and file that is there.
+    /// The NATS authentication method: the first that is set of user and password, token, and credentials file.
     pub fn nats_auth(&self) -> Option<NatsAuth> {
         match (&self.user, &self.password, &self.token, &self.credentials_file) {
             (Some(user), Some(password), ..) => {
@@ -94,7 +94,7 @@ impl Credentials {
         }
     }
 
-    /// These, with what an address says of who we are.
+    /// Adds the authentication taken from an address to these credentials.
     #[must_use]
     pub fn with_nats_auth(self, auth: NatsAuth) -> Self {
         match auth {
@@ -103,7 +103,7 @@ impl Credentials {
             }
             NatsAuth::Token(token) => Self { token: Some(token.reveal().to_owned()), ..self },
             NatsAuth::CredentialsFile(file) => Self { credentials_file: Some(file), ..self },
-            // No address carries one.
+            // An address cannot carry a seed.
             NatsAuth::NkeySeed(_) => self,
         }
     }

@@ -1,5 +1,4 @@
-//! What a user sets on the NATS backend: one table of documented defaults, unknown keys refused, every
-//! impossible combination found before anything is started.
+//! Settings of the NATS backend. Unknown keys and invalid combinations are refused before anything starts.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -24,23 +23,22 @@ pub struct NatsConfig {
     pub stream: String,
     /// The subject that messages go to. No wildcards.
     pub subject: String,
-    /// What the stream takes, if that is more than `subject`: a pattern that covers it, such as `orders.*`.
+    /// The stream's subject pattern, if it is wider than `subject`. It must cover `subject`, as `orders.*` does.
     pub stream_takes: Option<String>,
-    /// Change a stream or consumer that is there with other settings, where the server can, in place of refusing it.
-    /// Only what differs from the defaults here is changed, and what would lose messages; all else stays as the
-    /// server has it.
+    /// Update an existing stream or consumer whose settings differ, if the server allows it, instead of refusing it.
+    /// Only settings that differ from the defaults here, or that would lose messages, are changed.
     pub amend: bool,
     /// Where the server keeps the stream.
     pub storage: NatsStorage,
-    /// When the server forgets a message.
+    /// When the server deletes a message.
     pub retention: NatsRetention,
-    /// Most messages in the stream; a publish beyond it is rejected as full. Unset: no limit.
+    /// The maximum number of messages in the stream; a publish beyond it is rejected as full. Unset: no limit.
     pub max_messages: Option<u64>,
-    /// Most bytes in the stream; a publish beyond it is rejected as full. Unset: no limit.
+    /// The maximum number of bytes in the stream; a publish beyond it is rejected as full. Unset: no limit.
     pub max_bytes: Option<u64>,
-    /// Age at which messages are dropped, from 100. Unset: never.
+    /// The age at which the server drops messages, at least 100. Unset: never.
     pub max_age_ms: Option<u64>,
-    /// How long the server remembers message ids, from 100; no longer than `max_age_ms`.
+    /// How long the server remembers message ids: at least 100, and capped at `max_age_ms`.
     pub duplicate_window_ms: u64,
     /// Copies that the servers of a cluster keep.
     pub replicas: usize,
@@ -49,41 +47,42 @@ pub struct NatsConfig {
     pub durability: Durability,
     /// Which client code carries the messages.
     pub client: crate::ClientKind,
-    /// Most connections that publish; publishers take them in turn.
+    /// The maximum number of publishing connections. Publishers are assigned to them round robin.
     pub connections: usize,
-    /// Most messages without an outcome on one publishing connection; further ones wait.
+    /// The maximum number of messages in flight per publishing connection. Further messages wait.
     pub max_in_flight: usize,
-    /// How long the client waits for an acknowledgement before it connects anew and sends again.
+    /// How long the client waits for an acknowledgement before it reconnects and resends.
     pub ack_timeout_ms: u64,
-    /// How often a message with an id is sent in all. 1: never again, so every break is an unknown fate.
+    /// The maximum number of send attempts for a message with an id. With 1, every broken connection causes unknown
+    /// outcomes.
     pub max_tries: u32,
-    /// How long after its first sending a message may be sent again; below the duplicate window, or the
-    /// server would take the second copy for a new message. Shorter where the stream's window is.
+    /// How long after its first attempt a message may be resent. It must be below the duplicate window, or the server
+    /// would store the retry as a new message. The client shortens it if the stream's own window is shorter.
     pub retry_for_ms: u64,
     /// How long opening waits for the server.
     pub connect_timeout_ms: u64,
-    /// How long any other question to the server may take.
+    /// The timeout for all other requests to the server.
     pub request_timeout_ms: u64,
-    /// A silent server is given up after two to three of these.
+    /// The ping interval. The client drops a silent server after two to three intervals.
     pub ping_interval_ms: u64,
-    /// A delivery that its consumer let go of without an answer, or whose consumer is not heard of any more, is made
-    /// again after this long. What a consumer still holds is not, however long it takes.
+    /// The server redelivers a message after this long if its consumer dropped it without an ack or has gone silent. It
+    /// does not redeliver a message that a consumer still holds, however long processing takes.
     pub ack_wait_ms: u64,
-    /// Most deliveries of one message. Unset: no limit, which at-least-once needs.
+    /// The maximum number of deliveries of one message. Unset: no limit, which at-least-once needs.
     pub max_deliver: Option<u32>,
     /// Name of the durable consumer, in place of the group's; needs retention `work-queue`, where there is
     /// one group only.
     pub consumer: Option<String>,
-    /// Most messages that all subscribers of a group together may hold unanswered.
+    /// The maximum number of unacknowledged messages across all subscribers of a group.
     pub max_ack_pending: u32,
-    /// Whether an acknowledgement by a consumer waits for the server's confirmation. Only then is it sure
-    /// that the message does not come again; it costs a round trip.
+    /// Whether a consumer's ack waits for the server's confirmation. Only a confirmed ack rules out redelivery. It
+    /// costs a round trip.
     pub confirm_acks: bool,
     /// The credentials.
     pub auth: Option<NatsAuth>,
-    /// How the connection is protected. `None` with a `tls://` address: the system's authorities.
+    /// TLS settings. `None` with a `tls://` address uses the system's certificate authorities.
     pub tls: Option<NatsTls>,
-    /// `http://host:port` of the server's monitoring port, the only place that tells `sync_interval`.
+    /// `http://host:port` of the server's monitoring port, the only source of `sync_interval`.
     pub monitor_url: Option<String>,
 }
 
@@ -97,13 +96,13 @@ pub enum NatsStorage {
     Memory,
 }
 
-/// When the server forgets a message.
+/// When the server deletes a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum NatsRetention {
     /// At the stream's limits only: every group gets every message, and a full stream stays full.
     Limits,
-    /// When it is acknowledged: room comes back as in a queue, and there can be one group only.
+    /// When it is acknowledged. Space is freed as in a queue, and there can be only one group.
     WorkQueue,
 }
 
@@ -148,10 +147,10 @@ impl Default for NatsConfig {
 const MAX_IN_FLIGHT_LIMIT: usize = 1 << 20;
 
 impl NatsConfig {
-    /// Refuses what cannot work, before anything is started.
+    /// Validates the settings without connecting.
     ///
     /// # Errors
-    /// [`QueueError::Setting`] for the first impossible setting.
+    /// [`QueueError::Setting`] for the first invalid setting.
     pub fn validate(&self) -> Result<(), QueueError> {
         if self.servers.is_empty() {
             return Err(setting("servers", "is empty: name at least one address, as nats://host:port"));
@@ -247,8 +246,8 @@ impl NatsConfig {
         Ok(())
     }
 
-    /// Sends nothing again that the server may have forgotten; `window` is the stream's own.
-    pub(super) fn send_again_within(&mut self, window: Duration) {
+    /// Limits retries to the stream's actual duplicate window, so that the server can recognise every retry.
+    pub(super) fn limit_retries_to(&mut self, window: Duration) {
         let window_ms = u64::try_from(window.as_millis()).unwrap_or(u64::MAX);
         if self.retry_for_ms >= window_ms {
             self.retry_for_ms = window_ms / 2;
@@ -298,7 +297,7 @@ mod tests {
     fn nothing_is_sent_again_after_the_window_of_the_stream() {
         let within = |window| {
             let mut config = NatsConfig::default();
-            config.send_again_within(Duration::from_secs(window));
+            config.limit_retries_to(Duration::from_secs(window));
             (config.retry_for_ms, config.max_tries)
         };
         assert_eq!((within(120), within(60), within(0)), ((60_000, 5), (30_000, 5), (0, 1)));

@@ -1,11 +1,11 @@
-//! Connections to the server, with a time limit and with errors that say what was refused.
+//! Connects to the server, with a timeout and with errors that name the cause.
 //!
-//! A publishing connection does not reconnect by itself: what was written to a socket that broke is lost
-//! without a word, so its owner (`link`) must decide what to send again before anything newer leaves.
-//! The others reconnect by themselves, without limit, at most four seconds apart.
+//! A publishing connection does not reconnect by itself. Data written to a broken socket is lost silently, so its owner
+//! (`link`) must decide what to resend before any newer message goes out. Other connections reconnect by themselves,
+//! without limit, at most four seconds apart.
 //!
-//! Here and in `stream` and `settings` futures are boxed: the client's code behind them is then compiled with
-//! this crate, once, and not again in every program and test that uses a queue. None is on the way of a message.
+//! This module, `stream` and `settings` box their futures. The client library's code then compiles once, with this
+//! crate, and not again in every program and test that uses a queue. None of them is on the message path.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +26,7 @@ const ROUND_PAUSE: Duration = Duration::from_millis(100);
 /// No connection is ever made to port 0, so a client that knows only this address gives up at once.
 const NOWHERE: &str = "nats://127.0.0.1:0";
 
-/// What a connection tells its owner.
+/// The callback for a connection's events.
 pub(super) type OnEvent = Arc<dyn Fn(&Event) + Send + Sync>;
 
 /// A connection that reconnects by itself.
@@ -42,7 +42,7 @@ pub(super) fn connect<'a>(
         loop {
             let options = options(config, name, subscription_capacity, &on_event).await?;
             let outcome = timeout_at(attempts.deadline, options.connect(addresses.as_slice())).await;
-            if let Some(client) = attempts.judge(outcome.ok())? {
+            if let Some(client) = attempts.classify(outcome.ok())? {
                 return Ok(client);
             }
             attempts.pause().await;
@@ -50,7 +50,7 @@ pub(super) fn connect<'a>(
     })
 }
 
-/// A connection that is over when it breaks; [`Event::Disconnected`] tells.
+/// A connection that does not reconnect. [`Event::Disconnected`] reports that it broke.
 pub(super) fn connect_once<'a>(
     config: &'a NatsConfig,
     name: &'a str,
@@ -69,7 +69,7 @@ pub(super) fn connect_once<'a>(
                     .max_reconnects(1)
                     .reconnect_delay_callback(|_| Duration::ZERO);
                 let outcome = timeout_at(attempts.deadline, options.connect(address)).await;
-                if let Some(client) = attempts.judge(outcome.ok())? {
+                if let Some(client) = attempts.classify(outcome.ok())? {
                     client.set_server_pool(std::slice::from_ref(&nowhere)).await.map_err(|error| {
                         failed(&format!("the connection broke at once: {}", chain(&error)))
                     })?;
@@ -81,7 +81,7 @@ pub(super) fn connect_once<'a>(
     })
 }
 
-/// Repeated attempts to connect, for as long as the network is at fault and time is left.
+/// Retries connecting after network errors until the deadline.
 struct Attempts<'a> {
     config: &'a NatsConfig,
     deadline: Instant,
@@ -94,8 +94,11 @@ impl<'a> Attempts<'a> {
         Self { config, deadline, reason: "no answer".to_owned() }
     }
 
-    /// The connection, or an error that no further attempt would cure, or neither. `None`: out of time.
-    fn judge(&mut self, outcome: Option<Result<Client, ConnectError>>) -> Result<Option<Client>, QueueError> {
+    /// Returns the client, a permanent error, or `Ok(None)` to retry. An `outcome` of `None` is a timeout.
+    fn classify(
+        &mut self,
+        outcome: Option<Result<Client, ConnectError>>,
+    ) -> Result<Option<Client>, QueueError> {
         let addresses = || self.config.servers.join(", ");
         match outcome {
             Some(Ok(client)) => return Ok(Some(client)),
@@ -134,7 +137,7 @@ impl<'a> Attempts<'a> {
     }
 }
 
-/// Whether the TLS library said no; the network is not at fault then.
+/// Whether the error comes from the TLS library and not from the network.
 fn is_tls(error: &ConnectError) -> bool {
     let mut source = std::error::Error::source(error);
     while let Some(cause) = source {
@@ -154,8 +157,8 @@ async fn options(
     subscription_capacity: usize,
     on_event: &OnEvent,
 ) -> Result<ConnectOptions, QueueError> {
-    // The client takes the process's provider of cryptography, which is nobody where a program links two of them.
-    // One that was chosen before stays.
+    // The client uses the process's default crypto provider, and there is none if a program links two providers. A
+    // provider that is already installed stays.
     let _ = ring::default_provider().install_default();
     let on_event = Arc::clone(on_event);
     let mut options = ConnectOptions::new()

@@ -1,4 +1,4 @@
-//! One delivered message, and the answers to it.
+//! A delivered message and its ack or nack.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering, Ordering::Relaxed};
@@ -19,68 +19,67 @@ use crate::{AckError, Delivery, Position};
 const ACK: Bytes = Bytes::from_static(b"+ACK");
 const NAK: Bytes = Bytes::from_static(b"-NAK");
 
-/// What the deliveries of one subscriber share.
+/// State that the deliveries of one subscriber share.
 #[derive(Debug)]
 pub(super) struct DeliveryContext {
     pub(super) client: Client,
     pub(super) counters: Arc<Counters>,
-    /// Handed out and not yet answered.
+    /// The number of deliveries without an ack or nack.
     pub(super) held: AtomicUsize,
-    /// Told at every answer, so that intake can go on and closing can end.
+    /// Notified at every ack or nack, so that the subscriber can request more messages.
     pub(super) answered: Notify,
     /// Whether an acknowledgement waits for the server's confirmation.
     pub(super) confirm: bool,
     /// Whether the server waits for acknowledgements.
     pub(super) server_wants_acks: bool,
     pub(super) history: Arc<History>,
-    /// The highest stream sequence handed out here.
+    /// The highest stream sequence that this subscriber delivered.
     pub(super) highest: AtomicU64,
-    /// What is handed out, for the task that tells the server of it.
+    /// The unacknowledged deliveries, which the progress task reports to the server.
     pub(super) in_progress: InProgress,
-    /// Ends that task.
+    /// Stops the progress task when dropped.
     pub(super) _in_use: DropGuard,
 }
 
-/// How far a group has come, so that the server's delivery counts can be trusted or not.
+/// A group's highest delivered sequence, used to check the server's delivery counts.
 ///
-/// A server that is killed forgets deliveries that it had counted in memory only: it delivers such messages
-/// again and calls it the first time. The first time a consumer delivers a stream's messages in order, so a
-/// message that is not beyond all that its subscriber had, or beyond all that the group had before a
-/// reconnect, was delivered before, whatever the server says.
+/// A killed server loses the delivery counts that it kept only in memory, and then reports redeliveries as first
+/// deliveries. First deliveries come in stream order. So a message is a redelivery, whatever the server reports, unless
+/// its sequence is above both its subscriber's highest and the group's highest at the last reconnect.
 #[derive(Debug, Default)]
 pub(super) struct History {
-    /// The highest sequence handed out in the group.
+    /// The highest sequence delivered in the group.
     highest: AtomicU64,
     /// What `highest` was at the last reconnect.
-    doubtful_to: AtomicU64,
+    highest_at_reconnect: AtomicU64,
 }
 
 impl History {
-    /// From here on the server may have forgotten what it delivered so far.
+    /// Records a reconnect: the server may have lost the counts of all deliveries so far.
     pub(super) fn reconnected(&self) {
-        self.doubtful_to.fetch_max(self.highest.load(Relaxed), Relaxed);
+        self.highest_at_reconnect.fetch_max(self.highest.load(Relaxed), Relaxed);
     }
 
-    /// `own` is the highest sequence that the message's subscriber handed out.
-    fn attempt(&self, own: &AtomicU64, place: Place) -> Option<u32> {
-        if place.delivered > 1 {
-            return Some(place.delivered);
+    /// The attempt number, if known. `own` is the highest sequence that the message's subscriber delivered.
+    fn attempt(&self, own: &AtomicU64, metadata: AckMetadata) -> Option<u32> {
+        if metadata.delivered > 1 {
+            return Some(metadata.delivered);
         }
-        let before = own.fetch_max(place.sequence, Relaxed).max(self.doubtful_to.load(Relaxed));
-        self.highest.fetch_max(place.sequence, Relaxed);
-        (place.sequence > before).then_some(1)
+        let before = own.fetch_max(metadata.sequence, Relaxed).max(self.highest_at_reconnect.load(Relaxed));
+        self.highest.fetch_max(metadata.sequence, Relaxed);
+        (metadata.sequence > before).then_some(1)
     }
 }
 
-/// A message in a consumer's hands. Dropped without an answer, it comes again after the ack wait.
+/// A message delivered to a consumer. If it is dropped without an ack, the server redelivers it after the ack wait.
 #[derive(Debug)]
 pub struct NatsDelivery {
     message: Message,
-    /// Where the answer goes; `None` if the server wants none.
+    /// The subject for the ack; `None` if the server expects none.
     reply: Option<Subject>,
     attempt: Option<u32>,
     context: Arc<DeliveryContext>,
-    /// Where it stands among the messages in work.
+    /// The message's index in the in-progress table.
     entry: Option<usize>,
     open: bool,
 }
@@ -89,20 +88,20 @@ impl NatsDelivery {
     pub(super) fn new(message: Message, reply: Option<Subject>, context: &Arc<DeliveryContext>) -> Self {
         context.held.fetch_add(1, Ordering::AcqRel);
         context.counters.delivered.fetch_add(1, Relaxed);
-        let place = reply.as_deref().and_then(Place::read);
+        let metadata = reply.as_deref().and_then(AckMetadata::read);
         let reply = reply.filter(|_| context.server_wants_acks);
-        let attempt = place.and_then(|place| context.history.attempt(&context.highest, place));
-        if place.is_some() && attempt != Some(1) {
+        let attempt = metadata.and_then(|metadata| context.history.attempt(&context.highest, metadata));
+        if metadata.is_some() && attempt != Some(1) {
             context.counters.redelivered.fetch_add(1, Relaxed);
         }
-        let entry = match (&reply, place) {
-            (Some(reply), Some(place)) => context.in_progress.enter(reply, place.sequence),
+        let entry = match (&reply, metadata) {
+            (Some(reply), Some(metadata)) => context.in_progress.enter(reply, metadata.sequence),
             _ => None,
         };
         Self { message, reply, attempt, context: Arc::clone(context), entry, open: true }
     }
 
-    /// Counts it as processed at once, and says so to a server that wants to know.
+    /// Counts the message as processed at once, and sends an ack if the server expects one.
     pub(super) async fn acknowledge_receipt(&mut self) {
         if self.reply.is_some()
             && let Err(error) = self.answer(ACK).await
@@ -112,7 +111,7 @@ impl NatsDelivery {
         self.settle(true);
     }
 
-    /// From here on the server hears no more that it is being worked on.
+    /// Stops the progress reports for this message.
     fn release(&mut self) {
         if let Some(entry) = self.entry.take() {
             self.context.in_progress.remove(entry);
@@ -154,14 +153,15 @@ impl Delivery for NatsDelivery {
         self.attempt
     }
 
-    /// Also where the server has forgotten what it delivered.
+    /// Also true if the server has lost its delivery count.
     fn redelivered(&self) -> bool {
         self.attempt != Some(1)
     }
 
     /// Parsed on demand: only trials with faults ask.
     fn position(&self) -> Option<Position> {
-        Place::read(self.reply.as_deref()?).map(|place| Position { partition: 0, offset: place.sequence })
+        AckMetadata::read(self.reply.as_deref()?)
+            .map(|metadata| Position { partition: 0, offset: metadata.sequence })
     }
 
     async fn ack(mut self) -> Result<(), AckError> {
@@ -177,7 +177,7 @@ impl Delivery for NatsDelivery {
         if !self.open {
             return Err(AckError { backend: BACKEND, reason: "it was acknowledged on receipt".to_owned() });
         }
-        // First, else such a word could come after the answer and put off the next delivery.
+        // Stop progress reports first: one that followed the nack would delay the redelivery.
         self.release();
         let payload = if delay.is_zero() { NAK } else { nak_after(delay) };
         self.answer(payload).await?;
@@ -196,8 +196,8 @@ fn nak_after(delay: Duration) -> Bytes {
     Bytes::from(format!("-NAK {{\"delay\":{}}}", delay.as_nanos()))
 }
 
-/// Gives messages back that were never handed out.
-pub(super) async fn give_back(client: &Client, replies: Vec<Subject>) {
+/// Nacks messages that were prefetched but never delivered.
+pub(super) async fn nack_all(client: &Client, replies: Vec<Subject>) {
     for reply in replies {
         if client.publish(reply, NAK).await.is_err() {
             return;
@@ -205,16 +205,16 @@ pub(super) async fn give_back(client: &Client, replies: Vec<Subject>) {
     }
 }
 
-/// What an acknowledgement subject tells of its message.
+/// The message metadata in an acknowledgement subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct AckMetadata {
     /// How often the server says it has delivered the message.
     delivered: u32,
-    /// The message's place in the stream.
+    /// The message's stream sequence.
     sequence: u64,
 }
 
-impl Place {
+impl AckMetadata {
     /// Reads `$JS.ACK.<stream>.<consumer>.<delivered>.<sequence>.…` (9 words), or the form with domain and
     /// account hash before the stream (11 words or more).
     fn read(reply: &str) -> Option<Self> {
@@ -223,7 +223,7 @@ impl Place {
     }
 
     fn first_word(reply: &str) -> Option<usize> {
-        // For every message, and dots are counted faster than words are split off.
+        // This runs for every message, and counting dots is faster than splitting.
         match reply.bytes().filter(|byte| *byte == b'.').count() {
             8 => Some(4),
             10.. => Some(6),
@@ -245,23 +245,26 @@ mod tests {
 
     #[test]
     fn both_forms_of_the_subject_are_read() {
-        let place = |delivered, sequence| Some(Place { delivered, sequence });
-        assert_eq!(Place::read("$JS.ACK.S.C.3.17.18.1690000000000000000.5"), place(3, 17));
-        assert_eq!(Place::read("$JS.ACK._.hash.S.C.2.17.18.1690000000000000000.5"), place(2, 17));
-        assert_eq!(Place::read("$JS.ACK.hub.hash.S.C.4.19.18.1690000000000000000.5.token"), place(4, 19));
-        assert_eq!(Place::read("_INBOX.x.y"), None);
+        let metadata = |delivered, sequence| Some(AckMetadata { delivered, sequence });
+        assert_eq!(AckMetadata::read("$JS.ACK.S.C.3.17.18.1690000000000000000.5"), metadata(3, 17));
+        assert_eq!(AckMetadata::read("$JS.ACK._.hash.S.C.2.17.18.1690000000000000000.5"), metadata(2, 17));
+        assert_eq!(
+            AckMetadata::read("$JS.ACK.hub.hash.S.C.4.19.18.1690000000000000000.5.token"),
+            metadata(4, 19)
+        );
+        assert_eq!(AckMetadata::read("_INBOX.x.y"), None);
     }
 
     #[test]
-    fn what_a_killed_server_calls_the_first_time_is_not_believed() {
+    fn a_redelivery_is_recognised_after_the_server_loses_its_counts() {
         let (history, mine, other) = (History::default(), AtomicU64::new(0), AtomicU64::new(0));
-        let first = |own, sequence| history.attempt(own, Place { delivered: 1, sequence });
-        // Two subscribers hand out what they share in no particular order between them.
+        let first = |own, sequence| history.attempt(own, AckMetadata { delivered: 1, sequence });
+        // Two subscribers of a group deliver in no particular order relative to each other.
         assert_eq!([first(&mine, 1), first(&other, 4), first(&mine, 3)], [Some(1); 3]);
         assert_eq!([first(&mine, 2), first(&mine, 3), first(&mine, 5)], [None, None, Some(1)]);
         history.reconnected();
         assert_eq!([first(&other, 5), first(&other, 6)], [None, Some(1)]);
-        assert_eq!(history.attempt(&mine, Place { delivered: 2, sequence: 3 }), Some(2));
+        assert_eq!(history.attempt(&mine, AckMetadata { delivered: 2, sequence: 3 }), Some(2));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Between a [`Message`] and NATS headers.
+//! Converts between a [`Message`] and NATS headers.
 //!
 //! A message without id, key and headers is sent without a header block: the header map of the client
 //! library costs three to four allocations a message. The key travels as `Queuebench-Key` when it is text
@@ -22,7 +22,7 @@ const ID_HEX: &str = "Queuebench-Id-Hex";
 /// `NATS/1.0\r\n` and the closing line.
 const BLOCK_BYTES: usize = 12;
 
-/// What the header block of `message` takes on the wire; 0 without one.
+/// The size of the header block of `message` on the wire; 0 if it has none.
 ///
 /// # Errors
 /// [`PublishError::Invalid`] names the header that NATS cannot carry.

@@ -1,4 +1,4 @@
-//! What the server has sent to a subscriber and nobody was handed yet.
+//! Buffers the messages that the server sent to a subscriber until the subscriber delivers them.
 
 use std::collections::VecDeque;
 use std::task::{Context, Poll, Waker};
@@ -7,14 +7,14 @@ use async_nats::{Message, Subject};
 use futures_util::{FutureExt as _, StreamExt as _};
 use tokio::task::coop::unconstrained;
 
-/// The subscriber takes from it; meanwhile the task that reports messages in work may look into it.
+/// A subscriber's prefetched messages. The subscriber takes them, and the progress task inspects them.
 #[derive(Debug)]
 pub(super) struct Inbox {
-    /// `None` while it is being ended.
+    /// `None` while the subscriber unsubscribes.
     source: Option<async_nats::Subscriber>,
-    /// Was taken out of the source to be looked at, and comes before what is still in there.
+    /// Messages taken from the source for inspection. They come before those still in the source.
     seen: VecDeque<Message>,
-    /// Of the call that waits for a message.
+    /// The waker of the call that waits for a message.
     waker: Option<Waker>,
 }
 
@@ -23,7 +23,7 @@ impl Inbox {
         Self { source: Some(source), seen: VecDeque::new(), waker: None }
     }
 
-    /// The next message, as a stream gives it: `None` when there will be no more.
+    /// Polls for the next message; `None` when the subscription has ended.
     pub(super) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Message>> {
         if let Some(message) = self.seen.pop_front() {
             return Poll::Ready(Some(message));
@@ -39,7 +39,7 @@ impl Inbox {
         next
     }
 
-    /// The next message if it is there.
+    /// The next message, without waiting.
     pub(super) fn next_now(&mut self) -> Option<Option<Message>> {
         match self.seen.pop_front() {
             Some(message) => Some(Some(message)),
@@ -47,23 +47,23 @@ impl Inbox {
         }
     }
 
-    /// The next message if it is there, for a call that takes many.
-    pub(super) fn next_of_many(&mut self) -> Option<Message> {
+    /// The next message, without waiting and without the runtime's task budget. For batches.
+    pub(super) fn next_unconstrained(&mut self) -> Option<Message> {
         self.seen.pop_front().or_else(|| self.take())
     }
 
-    /// Where to answer the messages that were there at the last look too.
+    /// The reply subjects of the messages that were already buffered at the previous call.
     pub(super) fn old(&mut self) -> Vec<Subject> {
         let old = self.replies();
         self.look();
-        // The source now knows this look as who waits for it, and not the call that does.
+        // Polling the source replaced the waiting call's waker. Wake that call so that it registers again.
         if let Some(waker) = self.waker.take() {
             waker.wake();
         }
         old
     }
 
-    /// Lets the source be ended elsewhere; it has to be [`put_back`](Self::put_back).
+    /// Takes the source out for unsubscribing. The caller must return it with [`put_back`](Self::put_back).
     pub(super) fn take_source(&mut self) -> Option<async_nats::Subscriber> {
         self.source.take()
     }
@@ -72,7 +72,7 @@ impl Inbox {
         self.source = Some(source);
     }
 
-    /// Empties it; where to answer what was there.
+    /// Empties the inbox and returns the reply subjects of its messages.
     pub(super) fn clear(&mut self) -> Vec<Subject> {
         self.look();
         let replies = self.replies();
@@ -87,7 +87,7 @@ impl Inbox {
     }
 
     fn take(&mut self) -> Option<Message> {
-        // Else the runtime would call the source empty after a hundred messages or so, to let other tasks run.
+        // Otherwise tokio's task budget would make the source look empty after about a hundred messages.
         unconstrained(self.source.as_mut()?.next()).now_or_never()?
     }
 

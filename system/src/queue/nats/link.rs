@@ -1,13 +1,13 @@
-//! One publishing connection: its sessions, its window of messages without an outcome, and the task that
-//! reads acknowledgements.
+//! One publishing connection: its sessions, its messages in flight, and the task that reads acknowledgements.
 //!
-//! A *session* is one TCP connection with an inbox of its own, so an answer can never reach a message of an
-//! earlier session. When a session breaks, or an answer stays away for `ack_timeout_ms`, or the stream has
-//! no leader, the session is given up as a whole; a new one is opened once the stream answers, and what has
-//! no outcome is sent again by id in the order of acceptance, before anything newer. Messages without an id
-//! that may have been stored are not sent again: their fate is unknown.
+//! A *session* is one TCP connection with its own inbox, so a response can never match a message of an earlier session.
+//! The link drops the whole session when the connection breaks, a response is missing for `ack_timeout_ms`, or the
+//! stream has no leader. It opens a new session once the stream responds, and resends the messages in flight in
+//! acceptance order, before any newer message. It does not resend a message without an id that may have been stored;
+//! that message's outcome is unknown.
 //!
-//! Bounds: `max_in_flight` messages; `max_tries` sendings of each within `retry_for_ms`; then it is settled.
+//! Bounds: `max_in_flight` messages, and `max_tries` attempts for each within `retry_for_ms`. After that the link
+//! reports the message's outcome.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering::Relaxed};
@@ -33,9 +33,9 @@ mod supervisor;
 mod tests;
 
 use session::Session;
-use supervisor::SettleRest;
+use supervisor::SettleOnDrop;
 
-/// The clock ticks this often within an acknowledgement's time limit.
+/// The number of coarse clock ticks in one acknowledgement timeout.
 const TICKS_PER_ACK_TIMEOUT: u32 = 10;
 
 #[derive(Debug)]
@@ -60,8 +60,8 @@ enum State {
     Up(Arc<Session>),
     /// Messages wait in their slots for the next session.
     Down,
-    /// The task has ended: nobody would give a message its outcome.
-    Over,
+    /// The task has ended, so a new message would never get an outcome.
+    Ended,
 }
 
 impl PublishConnection {
@@ -86,7 +86,7 @@ impl PublishConnection {
             runtime: Handle::current(),
             task: Mutex::new(None),
         });
-        let task = tokio::spawn(supervisor::run(SettleRest(Arc::clone(&link)), session, acks));
+        let task = tokio::spawn(supervisor::run(SettleOnDrop(Arc::clone(&link)), session, acks));
         *link.task.lock() = Some(task);
         Ok(link)
     }
@@ -132,8 +132,8 @@ impl PublishConnection {
         if self.hand_over(slot, message, token, owner).await { Ok(()) } else { refuse(PublishError::Closed) }
     }
 
-    /// Fills a reserved slot, and sends at once if there is a session. False when the link is over: the message
-    /// is then not accepted, and the slot is free again.
+    /// Fills a reserved slot, and sends at once if a session is up. Returns false if the link has ended: the message is
+    /// then not accepted, and the slot is freed.
     async fn hand_over(&self, slot: u32, message: Message, token: Token, owner: &Arc<Owner>) -> bool {
         let payload = message.payload.clone();
         let header_map = headers::build(&message);
@@ -146,18 +146,18 @@ impl PublishConnection {
             message,
             session: 0,
             tries: 0,
-            doubtful: false,
+            maybe_stored: false,
             accepted_tick: tick,
             sent_tick: tick,
         };
-        // The entry is filled in under the lock, so that a change of session sees either all of it or none, and
-        // so that the end of the link leaves none behind.
+        // Store the entry under the lock, so that a session change sees all of it or none, and so that shutdown misses
+        // no entry.
         let session = {
             let state = self.state.read();
             let session = match &*state {
                 State::Up(session) => Some(session),
                 State::Down => None,
-                State::Over => {
+                State::Ended => {
                     self.slots.pool.release(slot);
                     return false;
                 }
@@ -167,30 +167,30 @@ impl PublishConnection {
             if let Some(session) = session {
                 entry.session = session.number;
                 entry.tries = 1;
-                entry.doubtful = true;
+                entry.maybe_stored = true;
             }
             self.slots.put(slot, entry);
             let Some(session) = session else { return true };
             Arc::clone(session)
         };
-        let mut handed = Handed { link: self, slot, order, session: session.number, done: false };
+        let mut guard = WithdrawOnCancel { link: self, slot, order, session: session.number, done: false };
         let sent = session.send(slot as usize, payload, header_map).await;
-        handed.done = true;
+        guard.done = true;
         let ours = |entry: &Entry| entry.order == order && entry.session == session.number;
         match sent {
             Ok(()) => {}
-            // The server's limit sank over a reconnect, while the message waited for its slot.
+            // The server's limit dropped across a reconnect while the message waited for its slot.
             Err(error) if is_oversize(error.kind()) => {
                 if let Some(entry) = self.slots.take_if(slot as usize, ours) {
                     self.settle(slot as usize, &entry, Outcome::Rejected(RejectReason::TooLarge));
                 }
             }
-            // The session is over; its successor sends the message, which never left.
+            // The session broke before the message was sent. The next session sends it.
             Err(_) => {
                 self.slots.with(slot as usize, |entry| {
                     if ours(entry) {
                         entry.session = 0;
-                        entry.doubtful = false;
+                        entry.maybe_stored = false;
                     }
                 });
             }
@@ -198,12 +198,12 @@ impl PublishConnection {
         true
     }
 
-    /// Stops intake; what was accepted goes on.
+    /// Stops accepting messages. Messages in flight continue.
     pub(super) fn close_intake(&self) {
         self.slots.pool.close();
     }
 
-    /// Stops the task, which settles what is left, and waits for its end at most `limit`.
+    /// Stops the task, which settles the remaining messages, and waits up to `limit` for it to end.
     pub(super) async fn stop(&self, limit: Duration) {
         self.close_intake();
         self.stop.cancel();
@@ -215,7 +215,7 @@ impl PublishConnection {
         }
     }
 
-    /// Reports the fate of what was taken out of `slot`, and frees the slot.
+    /// Reports the outcome of the entry taken from `slot`, and frees the slot.
     fn settle(&self, slot: usize, entry: &Entry, outcome: Outcome) {
         self.report(entry, outcome);
         self.free(slot);
@@ -244,30 +244,30 @@ impl PublishConnection {
         (self.config.ack_timeout() / TICKS_PER_ACK_TIMEOUT).max(Duration::from_millis(1))
     }
 
-    /// How many ticks a message may be sent again for.
+    /// The retry period in ticks.
     fn retry_ticks(&self) -> u32 {
         let ticks = u128::from(self.config.retry_for_ms) * 1_000_000 / self.tick_length().as_nanos();
         u32::try_from(ticks).unwrap_or(u32::MAX)
     }
 
-    fn may_send_again(&self, entry: &Entry) -> bool {
-        (entry.has_id() || !entry.doubtful)
+    fn may_resend(&self, entry: &Entry) -> bool {
+        (entry.has_id() || !entry.maybe_stored)
             && entry.tries < self.config.max_tries
             && self.age(entry.accepted_tick) < self.retry_ticks()
     }
 }
 
-/// What is left to say of a message that will not be sent again.
+/// The outcome of a message that will not be resent.
 fn final_outcome(entry: &Entry, doubt: UnknownReason) -> Outcome {
-    match (entry.doubtful, entry.tries) {
+    match (entry.maybe_stored, entry.tries) {
         (true, _) => Outcome::Unknown(doubt),
         (false, 0) => Outcome::Rejected(RejectReason::NotSent),
         (false, _) => Outcome::Rejected(RejectReason::Refused),
     }
 }
 
-/// Takes a message back whose sender gave up (dropped the future) before the session took it.
-struct Handed<'a> {
+/// Withdraws a message if the caller drops the publish future before the session has taken it.
+struct WithdrawOnCancel<'a> {
     link: &'a PublishConnection,
     slot: u32,
     order: u64,
@@ -275,7 +275,7 @@ struct Handed<'a> {
     done: bool,
 }
 
-impl Drop for Handed<'_> {
+impl Drop for WithdrawOnCancel<'_> {
     fn drop(&mut self) {
         if self.done {
             return;

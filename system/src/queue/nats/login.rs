@@ -1,14 +1,14 @@
-//! The log-in that an address may carry, as in `nats://user:password@host:4222` or `nats://token@host:4222`.
+//! Credentials inside an address, as in `nats://user:password@host:4222` or `nats://token@host:4222`.
 //!
-//! Addresses are shown in errors and logs, so it is taken out of them before they go anywhere.
+//! Errors and logs show addresses, so the credentials are removed first.
 
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use super::{NatsAuth, Secret};
 use crate::address::{split, split_scheme};
 
-/// The addresses without a log-in, and the first log-in among them: servers of one cluster share it. Several
-/// addresses have commas between them.
+/// Splits comma-separated addresses and removes their credentials. Also returns the first credentials found, which all
+/// servers of a cluster share.
 pub fn take_login(urls: &str) -> (Vec<String>, Option<NatsAuth>) {
     let mut auth = None;
     let servers = split(urls).into_iter().map(|url| {
@@ -21,8 +21,8 @@ pub fn take_login(urls: &str) -> (Vec<String>, Option<NatsAuth>) {
     (servers, auth)
 }
 
-/// The addresses with a log-in, for a program that takes it from there only. Nothing is added for a log-in that an
-/// address cannot carry, which is a file or a key.
+/// Adds credentials to the addresses, for a program that reads them only from there. Adds nothing for a credentials
+/// file or an nkey, which an address cannot carry.
 pub fn with_login(urls: &str, auth: &NatsAuth) -> String {
     let coded = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
     let login = match auth {

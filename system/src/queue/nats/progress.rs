@@ -1,9 +1,9 @@
-//! Tells the server which messages are still being worked on, so that it gives none of them to somebody else.
+//! Reports messages in progress to the server, so that it does not redeliver them.
 //!
-//! A message that takes longer than the ack wait, or waits that long for its turn, would be delivered again and
-//! worked on twice. One task per subscriber looks four times in each ack wait: what was already there at the last
-//! look is reported as in progress, so messages that are answered quickly cost nothing. It ends with the subscriber
-//! and all that it handed out; what a process held that was killed comes again after the ack wait.
+//! Without this, a message that is processed or buffered for longer than the ack wait would be processed twice. One
+//! task per subscriber scans four times per ack wait. It reports only messages that were also present at the previous
+//! scan, so quickly acknowledged messages cost nothing. The task ends when the subscriber and all its deliveries are
+//! dropped. The server redelivers a killed process's messages after the ack wait.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{OnceLock, Weak};
@@ -15,28 +15,28 @@ use parking_lot::Mutex;
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
-use super::delivery::{DeliveryContext, Place};
+use super::delivery::{AckMetadata, DeliveryContext};
 use super::inbox::Inbox;
 
 const PROGRESS: Bytes = Bytes::from_static(b"+WPI");
-/// Looks in one ack wait. A message is reported at the second one at the latest, which leaves as much time again.
-const LOOKS: u32 = 4;
+/// Scans per ack wait. A message is reported by its second scan, which leaves half of the ack wait as a margin.
+const SCANS_PER_ACK_WAIT: u32 = 4;
 
-/// The messages in a consumer's hands, by their place in the stream.
+/// The unacknowledged deliveries of one subscriber, by stream sequence.
 ///
-/// The subscriber enters them, and the task that answers one removes it. Neither waits, locks or allocates.
+/// The subscriber inserts a message, and the task that acks or nacks it removes it. Neither waits, locks or allocates.
 #[derive(Debug)]
 pub(super) struct InProgress {
-    /// Sequences in the stream; 0 where there is room.
+    /// Stream sequences; 0 marks a free entry.
     entries: Box<[AtomicU64]>,
-    /// Where the search for room begins.
+    /// Where the search for a free entry starts.
     next: AtomicUsize,
-    /// A subject for answers, without the sequence in its middle. They differ in nothing else that matters here.
+    /// The reply subject before and after the sequence. Other differences between reply subjects do not matter here.
     form: OnceLock<(String, String)>,
 }
 
 impl InProgress {
-    /// For at most `max` messages; twice the room, so that it is found quickly.
+    /// A table for at most `max` messages. It has twice as many entries, so that a free one is found quickly.
     pub(super) fn new(max: usize) -> Self {
         Self {
             entries: (0..max.max(1) * 2).map(|_| AtomicU64::new(0)).collect(),
@@ -45,9 +45,9 @@ impl InProgress {
         }
     }
 
-    /// Enters a message; only the subscriber may. What finds no room is not reported.
+    /// Inserts a message. Only the subscriber may call this. If the table is full, the message is not reported.
     pub(super) fn enter(&self, reply: &str, sequence: u64) -> Option<usize> {
-        self.form.get_or_init(|| Place::around_sequence(reply).unwrap_or_default());
+        self.form.get_or_init(|| AckMetadata::around_sequence(reply).unwrap_or_default());
         let start = self.next.load(Relaxed);
         let index = (start..self.entries.len())
             .chain(0..start)
@@ -61,7 +61,7 @@ impl InProgress {
         self.entries[index].store(0, Relaxed);
     }
 
-    /// Where to answer the messages that were there at the last look too. `last` is what was seen then.
+    /// The reply subjects of the messages that were also present at the previous scan, which `last` records.
     fn old(&self, last: &mut Vec<u64>) -> Vec<Subject> {
         last.resize(self.entries.len(), 0);
         let Some((before, after)) = self.form.get() else { return Vec::new() };
@@ -76,20 +76,20 @@ impl InProgress {
     }
 }
 
-/// Reports what `context` holds and what waits in `inbox` until `gone`.
+/// Reports the messages in `context` and `inbox` as in progress until `gone` is cancelled.
 pub(super) async fn report(
     context: Weak<DeliveryContext>,
     inbox: Weak<Mutex<Inbox>>,
     ack_wait: Duration,
     gone: CancellationToken,
 ) {
-    let mut looks = interval((ack_wait / LOOKS).max(Duration::from_millis(1)));
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut scans = interval((ack_wait / SCANS_PER_ACK_WAIT).max(Duration::from_millis(1)));
+    scans.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut last = Vec::new();
     let reporting = async {
         loop {
-            looks.tick().await;
-            // Held only for the look: the task must not keep alive what it waits for the end of.
+            scans.tick().await;
+            // Hold the context only during the scan: the task ends when the context is dropped.
             let Some((client, mut old)) =
                 context.upgrade().map(|context| (context.client.clone(), context.in_progress.old(&mut last)))
             else {
@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_was_there_at_the_last_look_is_reported() {
+    fn only_messages_present_at_the_previous_scan_are_reported() {
         let (work, mut last) = (InProgress::new(2), Vec::new());
         let reply = |sequence: u64| format!("$JS.ACK.S.C.1.{sequence}.9.1690000000000000000.5");
         let enter = |sequence| work.enter(&reply(sequence), sequence).unwrap();
@@ -127,7 +127,7 @@ mod tests {
         work.remove(first);
         assert_eq!(work.old(&mut last), [Subject::from(reply(8))]);
         work.remove(second);
-        // Room is found again however often it was used, and whoever stays keeps the others from none of it.
+        // Entries can be reused any number of times, and a long-lived entry does not block the others.
         enter(9);
         for sequence in 10..30 {
             work.remove(enter(sequence));

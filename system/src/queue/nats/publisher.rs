@@ -13,7 +13,7 @@ use super::link::PublishConnection;
 use crate::message::Message;
 use crate::{Completions, Outcome, PublishError, Publisher, Submitted, Token};
 
-/// Sends to a JetStream stream; clones share connection, window and sink.
+/// Publishes to a JetStream stream. Clones share the connection, the in-flight limit and the sink.
 ///
 /// Publishing needs no runtime of the caller: the connection lives on the runtime on which
 /// [`Queue::publisher`](crate::Queue::publisher) was called, and outcomes are reported from there.
@@ -72,7 +72,7 @@ impl Publisher for NatsPublisher {
     }
 }
 
-/// Whose messages they are: a sink, and how many of its tokens are open.
+/// A publisher's completions sink and the number of its messages in flight.
 pub(super) struct Owner {
     completions: Arc<dyn Completions>,
     outstanding: AtomicU64,
@@ -92,7 +92,7 @@ impl Owner {
         self.outstanding.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Takes an acceptance back: the caller gave up before the message was handed over.
+    /// Undoes `accept`: the caller cancelled before the session took the message.
     pub(super) fn withdraw(&self) {
         if self.outstanding.fetch_sub(1, Ordering::AcqRel) == 1 {
             self.idle.notify_waiters();

@@ -1,7 +1,7 @@
-//! What the server itself says of its version, limits and durability.
+//! Reads the server's version, limits and durability settings.
 //!
-//! The client protocol tells version, limits and the stream's settings. Whether the server syncs before it
-//! acknowledges is told by its monitoring port only (`/jsz?config=1`), so that part needs `monitor_url`.
+//! The client protocol reports the version, the limits and the stream's settings. Only the monitoring port
+//! (`/jsz?config=1`) reports whether the server syncs before it acknowledges, so that part needs `monitor_url`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,10 +18,10 @@ use super::config::setting;
 use super::connect::{chain, failed};
 use crate::{Durability, QueueError};
 
-/// The monitoring page measures a few kilobytes.
+/// The read limit for the monitoring page, which is normally a few kilobytes.
 const MAX_PAGE_BYTES: u64 = 1 << 20;
 
-/// Refuses a durability that the server does not keep.
+/// Fails if the server does not provide the configured durability.
 pub(super) fn check_durability(config: &NatsConfig) -> BoxFuture<'_, Result<(), QueueError>> {
     Box::pin(async move {
         if config.durability != Durability::PowerLoss {
@@ -76,7 +76,7 @@ pub(super) fn effective<'a>(
     })
 }
 
-/// Each field of a JSON object, under its name as the server wrote it.
+/// Copies each field of a JSON object into `into` as `prefix.name`.
 fn quote(prefix: &str, object: &Value, into: &mut BTreeMap<String, String>) {
     for (name, value) in object.as_object().into_iter().flatten() {
         let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
@@ -101,7 +101,7 @@ async fn get(url: &str, path: &str) -> Result<String, QueueError> {
         .ok_or_else(|| wrong("must look like http://host:port".to_owned()))?;
     let io = |error: std::io::Error| wrong(error.to_string());
     let mut stream = TcpStream::connect(authority).await.map_err(io)?;
-    // HTTP/1.0: the answer ends with the connection, and comes in one piece.
+    // With HTTP/1.0 the response is not chunked and ends when the connection closes.
     let request = format!("GET {path} HTTP/1.0\r\nHost: {authority}\r\n\r\n");
     stream.write_all(request.as_bytes()).await.map_err(io)?;
     let mut answer = String::new();

@@ -1,8 +1,8 @@
-//! The messages of one publishing connection that have no outcome yet.
+//! The messages in flight on one publishing connection.
 //!
-//! A slot is taken before a message is sent and given back when its fate is known; the reply subject of a
-//! message ends with its slot's number. Bounded by `max_in_flight`: publishers block when no slot is free. Each slot
-//! has a lock of its own, which only its holder and the one reader of acknowledgements ever take.
+//! A message takes a slot before it is sent and frees it when its outcome is known. Its reply subject ends with the
+//! slot's number. There are `max_in_flight` slots, and publishers block when none is free. Each slot has its own lock,
+//! which only its publisher and the acknowledgement reader take.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,28 +14,28 @@ use crate::Token;
 use crate::message::Message;
 use crate::slot_pool::SlotPool;
 
-/// A message without an outcome.
+/// A message in flight.
 #[derive(Debug)]
 pub(super) struct Entry {
-    /// Place in the order of acceptance; also tells this entry from the slot's next one.
+    /// The position in acceptance order. It also distinguishes this entry from the slot's next one.
     pub(super) order: u64,
     pub(super) token: Token,
     pub(super) owner: Arc<Owner>,
     pub(super) message: Message,
-    /// The session it was last given to; 0: none yet.
+    /// The last session that sent the message; 0: none yet.
     pub(super) session: u64,
-    /// How often it was given to a session.
+    /// The number of send attempts.
     pub(super) tries: u32,
     /// Whether a copy may have been stored without our knowing.
-    pub(super) doubtful: bool,
-    /// The clock when it was accepted.
+    pub(super) maybe_stored: bool,
+    /// The tick at which the message was accepted.
     pub(super) accepted_tick: u32,
-    /// The clock when it was last given to a session.
+    /// The tick of the last send attempt.
     pub(super) sent_tick: u32,
 }
 
 impl Entry {
-    /// Whether a second copy would be recognised by the server.
+    /// Whether the server can recognise a retry as a duplicate.
     pub(super) fn has_id(&self) -> bool {
         !self.message.id.is_empty()
     }
@@ -64,7 +64,7 @@ impl Slots {
 
     /// Waits for a free slot; `None` once closed.
     pub(super) async fn reserve(&self) -> Option<u32> {
-        // The first try spends none of the task's budget, so a publisher fills the window before it yields.
+        // `try_reserve` spends none of the task's budget, so a publisher fills all slots before it yields.
         match self.pool.try_reserve() {
             None => self.pool.reserve().await,
             slot => slot,
@@ -80,18 +80,18 @@ impl Slots {
         *self.slots[slot as usize].lock() = Some(entry);
     }
 
-    /// Takes out what is in a slot; the slot itself stays reserved until [`SlotPool::release`].
+    /// Takes the entry out of a slot. The slot stays reserved until [`SlotPool::release`].
     pub(super) fn take(&self, slot: usize) -> Option<Entry> {
         self.slots.get(slot)?.lock().take()
     }
 
-    /// Takes out what is in a slot if `of` says so.
+    /// Takes the entry out of a slot if it satisfies `of`.
     pub(super) fn take_if(&self, slot: usize, of: impl FnOnce(&Entry) -> bool) -> Option<Entry> {
         let mut held = self.slots.get(slot)?.lock();
         if held.as_ref().is_some_and(of) { held.take() } else { None }
     }
 
-    /// Looks at or changes what is in a slot.
+    /// Calls `of` on the slot's entry, if there is one.
     pub(super) fn with<R>(&self, slot: usize, of: impl FnOnce(&mut Entry) -> R) -> Option<R> {
         self.slots.get(slot)?.lock().as_mut().map(of)
     }

@@ -22,7 +22,7 @@ use crate::{
 /// The library's default for the messages that a subscription buffers.
 const SUBSCRIPTION_CAPACITY: usize = 65_536;
 
-/// The tuned client only creates, inspects and removes the stream.
+/// The stock NATS driver. It uses the tuned client only to create, inspect and remove the stream.
 #[derive(Debug)]
 pub struct StockNats(Nats);
 

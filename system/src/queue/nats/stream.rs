@@ -1,5 +1,5 @@
-//! The stream and the consumers on the server: created when they are missing, compared setting by setting
-//! when they are there, and changed only where `amend` asks for it.
+//! Creates the stream and its consumers if they are missing, and otherwise compares their settings one by one. Changes
+//! them only if `amend` is set.
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -14,8 +14,8 @@ use super::connect::{chain, failed};
 use super::{BACKEND, NatsConfig, NatsRetention, NatsStorage, amend};
 use crate::{Acknowledge, QueueError};
 
-/// Makes sure that the stream is there as configured; true if it was created now. What `config` leaves open is
-/// afterwards as the stream has it.
+/// Ensures that the stream exists as configured, and returns true if this call created it. Adjusts `config` to the
+/// stream's actual duplicate window and subjects.
 pub(super) fn ensure_stream<'a>(
     js: &'a Context,
     config: &'a mut NatsConfig,
@@ -24,7 +24,7 @@ pub(super) fn ensure_stream<'a>(
         let wanted = wanted_stream(config);
         match js.get_stream(&config.stream).await {
             Ok(stream) => {
-                settle_stream(js, config, wanted, &stream.cached_info().config).await?;
+                reconcile_stream(js, config, wanted, &stream.cached_info().config).await?;
                 return Ok(false);
             }
             Err(error) => match error.kind() {
@@ -38,7 +38,7 @@ pub(super) fn ensure_stream<'a>(
         }
         match js.create_stream(&wanted).await {
             Ok(_) => {
-                config.send_again_within(wanted.duplicate_window);
+                config.limit_retries_to(wanted.duplicate_window);
                 Ok(true)
             }
             Err(error) => match error.kind() {
@@ -50,12 +50,12 @@ pub(super) fn ensure_stream<'a>(
                         format!("subjects: another stream already takes `{}`", config.subject),
                     ))
                 }
-                // Somebody created it since we asked.
+                // Another client created the stream after our lookup.
                 CreateStreamErrorKind::JetStream(answer)
                     if answer.error_code() == ErrorCode::STREAM_NAME_EXIST =>
                 {
                     let info = stream_info(js, &config.stream).await?;
-                    settle_stream(js, config, wanted, &info.config).await?;
+                    reconcile_stream(js, config, wanted, &info.config).await?;
                     Ok(false)
                 }
                 CreateStreamErrorKind::JetStream(answer) => Err(refused(&config.stream, &answer)),
@@ -65,15 +65,15 @@ pub(super) fn ensure_stream<'a>(
     })
 }
 
-/// Compares a stream that is there, and changes it where that is asked for.
-async fn settle_stream(
+/// Compares an existing stream with `wanted`, and updates it if `amend` is set.
+async fn reconcile_stream(
     js: &Context,
     config: &mut NatsConfig,
     mut wanted: Config,
     found: &Config,
 ) -> Result<(), QueueError> {
     if config.amend {
-        wanted = amend::stream_to_be(config, &wanted, found);
+        wanted = amend::target_stream(config, &wanted, found);
     }
     match compare_stream(&wanted, found) {
         Err(QueueError::Clash { name, differences, .. }) if config.amend => {
@@ -81,22 +81,22 @@ async fn settle_stream(
         }
         compared => compared?,
     }
-    config.send_again_within(wanted.duplicate_window);
+    config.limit_retries_to(wanted.duplicate_window);
     if wanted.subjects != [config.subject.as_str()] || found.sources.is_some() {
-        // What else is in there is not for this queue's consumers.
+        // The stream holds other messages too, so this queue's consumers must filter by subject.
         config.stream_takes.get_or_insert_with(|| config.subject.clone());
     }
     Ok(())
 }
 
-/// What came of changing a stream or consumer whose settings differed.
+/// Logs a successful update of a stream or consumer, or turns a failed one into a clash.
 fn amended(name: &str, differences: &str, changed: Result<(), String>) -> Result<(), QueueError> {
     changed.map_err(|refusal| clash(name, format!("{differences}; changing it: {refusal}")))?;
     tracing::info!(name, differences, "settings on the NATS server were changed");
     Ok(())
 }
 
-/// What the server says of the stream now.
+/// Fetches the stream's current info.
 pub(super) fn stream_info<'a>(js: &'a Context, name: &'a str) -> BoxFuture<'a, Result<Info, QueueError>> {
     Box::pin(async move {
         let stream = js
@@ -120,7 +120,7 @@ fn wanted_stream(config: &NatsConfig) -> Config {
             NatsRetention::Limits => RetentionPolicy::Limits,
             NatsRetention::WorkQueue => RetentionPolicy::WorkQueue,
         },
-        // The server's default, old, drops messages that nobody has seen yet, without a word.
+        // The server's default, `old`, silently drops undelivered messages.
         discard: DiscardPolicy::New,
         max_messages: limit(config.max_messages),
         max_bytes: limit(config.max_bytes),
@@ -128,7 +128,7 @@ fn wanted_stream(config: &NatsConfig) -> Config {
         max_messages_per_subject: -1,
         max_consumers: -1,
         max_message_size: -1,
-        // Servers refuse one that is longer than they keep the messages.
+        // Servers refuse a duplicate window longer than `max_age`.
         duplicate_window: Duration::from_millis(
             config.duplicate_window_ms.min(config.max_age_ms.unwrap_or(u64::MAX)),
         ),
@@ -165,8 +165,8 @@ fn compare_stream(wanted: &Config, found: &Config) -> Result<(), QueueError> {
     differences.into_result(&wanted.name)
 }
 
-/// Makes sure that the group's consumer is there as configured; true if it was created now, and what the server
-/// says of it.
+/// Ensures that the group's consumer exists as configured. Returns whether this call created it, and its configuration
+/// on the server.
 pub(super) fn ensure_consumer<'a>(
     js: &'a Context,
     config: &'a NatsConfig,
@@ -179,7 +179,7 @@ pub(super) fn ensure_consumer<'a>(
             Some(found) => found,
             None => match js.create_consumer_on_stream(wanted.clone(), config.stream.as_str()).await {
                 Ok(created) => return Ok((true, created.cached_info().config.clone())),
-                // Perhaps somebody created it since we asked.
+                // Another client may have created the consumer after our lookup.
                 Err(error) => consumer_info(js, config, group).await?.ok_or_else(|| {
                     failed(&format!(
                         "creating consumer `{group}` of stream `{}`: {}",
@@ -190,7 +190,7 @@ pub(super) fn ensure_consumer<'a>(
             },
         };
         if config.amend {
-            wanted = amend::consumer_to_be(config, &wanted, &found.config);
+            wanted = amend::target_consumer(config, &wanted, &found.config);
         }
         match compare_consumer(&wanted, &found.config, &format!("{}/{group}", config.stream)) {
             Err(QueueError::Clash { name, differences, .. }) if config.amend => {
@@ -204,7 +204,7 @@ pub(super) fn ensure_consumer<'a>(
     })
 }
 
-/// What the server says of the group's consumer now, if it is there.
+/// Fetches the current info of the group's consumer; `None` if it does not exist.
 pub(super) fn consumer_info<'a>(
     js: &'a Context,
     config: &'a NatsConfig,
@@ -231,7 +231,7 @@ pub(super) fn consumer_info<'a>(
     })
 }
 
-/// A work queue takes no consumer without acknowledgements; there the client acknowledges on receipt.
+/// A work queue requires explicit acks, so for `OnReceive` the client acknowledges on receipt itself.
 pub(super) fn ack_policy(config: &NatsConfig, acknowledge: Acknowledge) -> AckPolicy {
     match (acknowledge, config.retention) {
         (Acknowledge::OnReceive, NatsRetention::Limits) => AckPolicy::None,
@@ -245,7 +245,7 @@ fn wanted_consumer(config: &NatsConfig, group: &str, acknowledge: Acknowledge) -
     pull::Config {
         durable_name: Some(group.to_owned()),
         name: Some(group.to_owned()),
-        // Others may put something else into a stream that takes more than this queue's subject.
+        // A stream with wider subjects may also hold other clients' messages.
         filter_subject: config.stream_takes.as_ref().map_or_else(String::new, |_| config.subject.clone()),
         deliver_policy: DeliverPolicy::All,
         replay_policy: ReplayPolicy::Instant,

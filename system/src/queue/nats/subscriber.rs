@@ -1,9 +1,8 @@
 //! The receiving side: a durable pull consumer, shared by the subscribers of a group.
 //!
-//! Requests for messages are made by hand over one inbox, so that never more than `prefetch` messages are
-//! requested, waiting here or in the consumer's hands. A request stands at the server until it is used up,
-//! which serves a live tail without a round trip per batch; a lost one is noticed by missing heartbeats or
-//! by a new connection, and made again.
+//! The subscriber sends its own pull requests over one inbox, so that at most `prefetch` messages are requested,
+//! buffered or unacknowledged. A request stays open on the server until it is filled, so a live tail needs no round
+//! trip per batch. Missing heartbeats or a reconnect show that a request is lost, and the subscriber repeats it.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -20,32 +19,32 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::connect::chain;
-use super::delivery::{DeliveryContext, NatsDelivery, give_back};
+use super::delivery::{DeliveryContext, NatsDelivery, nack_all};
 use super::inbox::Inbox;
 use super::{BACKEND, NatsConfig, headers, stream};
 use crate::{SubscribeError, Subscriber};
 
-/// A request stands this long at the server.
+/// How long a pull request stays open on the server.
 const EXPIRES: Duration = Duration::from_secs(30);
-/// While it stands without messages, the server says so this often.
+/// How often the server sends a heartbeat while a request is idle.
 const HEARTBEAT: Duration = Duration::from_secs(2);
-/// Silence of the server that means the request is lost.
+/// The request counts as lost after this much silence from the server.
 const SILENCE: Duration = Duration::from_millis(4_500);
-/// How often the subscriber looks after its request.
+/// How often the subscriber checks its request.
 const CHECK: Duration = Duration::from_millis(250);
 
-/// So many refusals in a row, a quarter of a second apart and more, mean that the server will take none.
-const MOST_REFUSALS: u32 = 10;
+/// The subscription fails after this many consecutive refusals, which are at least a quarter of a second apart.
+const MAX_REFUSALS: u32 = 10;
 
-/// What the server lets a request for messages ask for. It refuses one that asks for more.
+/// The server's limits on a pull request. The server refuses a request that exceeds them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Allowed {
+pub(super) struct PullLimits {
     batch: usize,
     expires: Duration,
 }
 
-impl Allowed {
-    /// As the consumer says; the server's own limits are in there too.
+impl PullLimits {
+    /// Reads the limits from the consumer's configuration, which includes the server's own limits.
     pub(super) fn by(consumer: &consumer::Config) -> Self {
         Self {
             batch: usize::try_from(consumer.max_batch).ok().filter(|&most| most > 0).unwrap_or(usize::MAX),
@@ -56,10 +55,10 @@ impl Allowed {
         }
     }
 
-    /// Asks for `room` messages, or for as many as may be asked for; returns how many that are.
+    /// Builds a request for `room` messages, capped at the batch limit. Returns the batch size and the request.
     fn request(self, room: usize) -> (usize, String) {
         let batch = room.min(self.batch);
-        // The server refuses a heartbeat that is longer than half the request's life.
+        // The server refuses a heartbeat interval longer than half the request's expiry.
         let heartbeat = HEARTBEAT.min(self.expires / 3);
         let request = format!(
             "{{\"batch\":{batch},\"expires\":{},\"idle_heartbeat\":{}}}",
@@ -70,7 +69,7 @@ impl Allowed {
     }
 }
 
-/// Receives from a durable pull consumer. Owned by one task; needs a tokio runtime only to be made.
+/// Receives from a durable pull consumer. One task owns it, and only creating it needs a tokio runtime.
 #[derive(Debug)]
 pub struct NatsSubscriber {
     pub(super) config: Arc<NatsConfig>,
@@ -78,33 +77,32 @@ pub struct NatsSubscriber {
     pub(super) group: String,
     pub(super) context: Arc<DeliveryContext>,
     pub(super) inbox: Arc<Mutex<Inbox>>,
-    /// What the inbox takes from, while it is being ended.
+    /// The inbox's source, while unsubscribing.
     pub(super) ending: Option<async_nats::Subscriber>,
     pub(super) inbox_subject: Subject,
     pub(super) next_subject: Subject,
     /// How many messages the server still owes us.
     pub(super) requested: usize,
     pub(super) prefetch: usize,
-    pub(super) allowed: Allowed,
+    pub(super) allowed: PullLimits,
     /// Requests that the server refused since the last message.
     pub(super) refusals: u32,
-    /// What it said of the last one.
+    /// The server's reason for the last refusal.
     pub(super) refusal: String,
-    /// Whether handing out counts as processed.
+    /// Whether a message counts as processed when it is delivered.
     pub(super) on_receipt: bool,
-    /// What is being acknowledged on receipt. Kept here, so that it is not lost when the caller gives up
-    /// meanwhile.
+    /// The delivery that is being acknowledged on receipt. It is stored here so that it survives a cancelled call.
     pub(super) received: Option<NatsDelivery>,
-    /// Whether the consumer may be gone, going by what the server said.
-    pub(super) doubtful: bool,
-    pub(super) heard: Instant,
+    /// Whether a status from the server suggests that the consumer is gone.
+    pub(super) consumer_may_be_gone: bool,
+    pub(super) last_heard: Instant,
     /// Whether a message came since the last check; saves reading the clock for each.
     pub(super) flowing: bool,
     pub(super) check: Interval,
-    /// Counts connections made; a change means that the request is gone.
+    /// Counts connects. A change means that the pull request is lost.
     pub(super) connects: watch::Receiver<u64>,
     pub(super) closed: CancellationToken,
-    /// Where the giving back of prefetched messages is waited for.
+    /// Tracks the tasks that nack prefetched messages, so that closing can wait for them.
     pub(super) tasks: TaskTracker,
     pub(super) runtime: tokio::runtime::Handle,
     pub(super) finished: bool,
@@ -125,10 +123,10 @@ enum Wake {
 }
 
 impl NatsSubscriber {
-    /// Asks for as many messages as there is room for, when all that was asked for has come.
+    /// Requests as many messages as `prefetch` allows, once the previous request is filled.
     ///
-    /// One request stands at a time, so what the server still owes is one number. A live tail pays a round trip
-    /// for each `prefetch` messages.
+    /// Only one request is open at a time, so one number tracks what the server still owes. A live tail pays a round
+    /// trip for each `prefetch` messages.
     async fn request_more(&mut self) -> Result<(), SubscribeError> {
         if self.requested > 0 {
             return Ok(());
@@ -138,9 +136,9 @@ impl NatsSubscriber {
             return Ok(());
         }
         let (batch, request) = self.allowed.request(room);
-        // Counted first: should the caller give up while we wait, rather too few are requested than too many.
+        // Count first: if the caller cancels during the send, too few messages are requested and never too many.
         self.requested = batch;
-        self.heard = Instant::now();
+        self.last_heard = Instant::now();
         self.context
             .client
             .publish_with_reply(self.next_subject.clone(), self.inbox_subject.clone(), Bytes::from(request))
@@ -148,7 +146,7 @@ impl NatsSubscriber {
             .map_err(|error| broken(&chain(&error)))
     }
 
-    /// Sorts a message from the server: one for the consumer is handed out, a status is noted.
+    /// Turns a data message into a delivery, or handles a status message.
     fn accept(&mut self, message: Message) -> Option<NatsDelivery> {
         let Some(status) = message.status else {
             self.requested = self.requested.saturating_sub(1);
@@ -157,12 +155,12 @@ impl NatsSubscriber {
             let body = headers::read(message.headers.as_ref(), message.payload);
             return Some(NatsDelivery::new(body, message.reply, &self.context));
         };
-        self.heard = Instant::now();
+        self.last_heard = Instant::now();
         match status {
             StatusCode::IDLE_HEARTBEAT => {}
             StatusCode::NO_RESPONDERS => {
                 self.requested = 0;
-                self.doubtful = true;
+                self.consumer_may_be_gone = true;
             }
             _ => {
                 let unused = message
@@ -174,7 +172,7 @@ impl NatsSubscriber {
                 if !matches!(status, StatusCode::TIMEOUT | StatusCode::NOT_FOUND) {
                     let reason = message.description.unwrap_or_default();
                     tracing::debug!(group = %self.group, %status, reason, "request for messages ended");
-                    self.doubtful = true;
+                    self.consumer_may_be_gone = true;
                     if status.as_u16() == 400 || reason.starts_with("Exceeded") {
                         self.refusals += 1;
                         self.refusal = reason;
@@ -185,7 +183,7 @@ impl NatsSubscriber {
         None
     }
 
-    /// The same, and acknowledged if that is to be done on receipt.
+    /// Like `accept`, and also acknowledges the delivery if `on_receipt` is set.
     async fn receive(&mut self, message: Message) -> Option<NatsDelivery> {
         let delivery = self.accept(message)?;
         if !self.on_receipt {
@@ -200,10 +198,10 @@ impl NatsSubscriber {
         self.received.take()
     }
 
-    /// A consumer that is gone will not come back; a server that is not ready will. A server that is just
-    /// starting may not know its consumers yet, so it is asked twice.
+    /// Fails if the consumer was deleted, but not if the server is only unavailable. A starting server may not know its
+    /// consumers yet, so this asks twice.
     async fn check_consumer(&mut self) -> Result<(), SubscribeError> {
-        if self.refusals >= MOST_REFUSALS {
+        if self.refusals >= MAX_REFUSALS {
             let refusal = &self.refusal;
             return Err(broken(&format!("the server refuses every request for messages: {refusal}")));
         }
@@ -211,9 +209,9 @@ impl NatsSubscriber {
             tokio::time::sleep(pause).await;
             match stream::consumer_info(&self.js, &self.config, &self.group).await {
                 Ok(None) => {}
-                // Somebody may have set other limits since.
+                // The consumer's limits may have changed.
                 Ok(Some(there)) => {
-                    self.allowed = Allowed::by(&there.config);
+                    self.allowed = PullLimits::by(&there.config);
                     return Ok(());
                 }
                 Err(error) => {
@@ -225,10 +223,10 @@ impl NatsSubscriber {
         Err(broken(&format!("consumer `{}` was deleted", self.group)))
     }
 
-    /// Waits for whatever comes next, having asked for all there is room for.
+    /// Requests more messages if there is room, then waits for the next event.
     async fn wait(&mut self) -> Result<Wake, SubscribeError> {
         let context = Arc::clone(&self.context);
-        // Listens before the room is measured, so that no answer slips through between the two.
+        // Register before computing the room, so that no ack in between is missed.
         let answered = context.answered.notified();
         self.request_more().await?;
         Ok(tokio::select! {
@@ -252,9 +250,9 @@ impl NatsSubscriber {
                 self.finish().await;
                 return Err(SubscribeError::Closed);
             }
-            if self.doubtful {
+            if self.consumer_may_be_gone {
                 let checked = self.check_consumer().await;
-                self.doubtful = false;
+                self.consumer_may_be_gone = false;
                 checked?;
             }
             let there = self.inbox.lock().next_now();
@@ -273,9 +271,9 @@ impl NatsSubscriber {
                     self.requested = 0;
                     self.context.history.reconnected();
                 }
-                Wake::Check if std::mem::take(&mut self.flowing) => self.heard = Instant::now(),
+                Wake::Check if std::mem::take(&mut self.flowing) => self.last_heard = Instant::now(),
                 Wake::Check => {
-                    if self.requested > 0 && self.heard.elapsed() > SILENCE {
+                    if self.requested > 0 && self.last_heard.elapsed() > SILENCE {
                         tracing::debug!(group = %self.group, "request for messages lost");
                         self.requested = 0;
                     }
@@ -285,13 +283,13 @@ impl NatsSubscriber {
         }
     }
 
-    /// Stops listening and gives back what waits here, so that another subscriber of the group gets it
-    /// before the ack wait is over.
+    /// Unsubscribes and nacks the buffered messages, so that another subscriber of the group gets them before the ack
+    /// wait expires.
     async fn finish(&mut self) {
         if std::mem::replace(&mut self.finished, true) {
             return;
         }
-        // Kept here meanwhile, so that nothing is lost when the caller gives up.
+        // Store the source in `self`, so that a cancelled call loses no message.
         self.ending = self.inbox.lock().take_source();
         if let Some(source) = &mut self.ending
             && let Err(error) = source.unsubscribe().await
@@ -299,10 +297,10 @@ impl NatsSubscriber {
             tracing::debug!(group = %self.group, %error, "unsubscribing");
         }
         let waiting = self.waiting();
-        give_back(&self.context.client, waiting).await;
+        nack_all(&self.context.client, waiting).await;
     }
 
-    /// Where to answer the messages that have arrived and were not handed out.
+    /// Empties the inbox and returns the reply subjects of its messages, if the server expects acks.
     fn waiting(&mut self) -> Vec<Subject> {
         let mut inbox = self.inbox.lock();
         if let Some(source) = self.ending.take() {
@@ -318,7 +316,7 @@ impl Drop for NatsSubscriber {
         let waiting = self.waiting();
         if !waiting.is_empty() {
             let context = Arc::clone(&self.context);
-            let task = async move { give_back(&context.client, waiting).await };
+            let task = async move { nack_all(&context.client, waiting).await };
             self.tasks.spawn_on(task, &self.runtime);
         }
     }
@@ -349,11 +347,11 @@ impl Subscriber for NatsSubscriber {
                 taken += 1;
             }
         }
-        // What needs no answer yet is taken in one go.
+        // Without ack on receipt nothing is awaited, so take the rest of the batch under one lock.
         let inbox = Arc::clone(&self.inbox);
         let mut inbox = inbox.lock();
         while !self.on_receipt && taken < max {
-            let Some(message) = inbox.next_of_many() else { break };
+            let Some(message) = inbox.next_unconstrained() else { break };
             if let Some(delivery) = self.accept(message) {
                 into.push(delivery);
                 taken += 1;
@@ -374,7 +372,7 @@ mod tests {
     #[test]
     fn no_more_is_asked_for_than_the_server_allows() {
         let limits = |max_batch, max_expires| {
-            Allowed::by(&consumer::Config { max_batch, max_expires, ..consumer::Config::default() })
+            PullLimits::by(&consumer::Config { max_batch, max_expires, ..consumer::Config::default() })
         };
         let (batch, request) = limits(0, Duration::ZERO).request(4_096);
         assert_eq!(batch, 4_096);

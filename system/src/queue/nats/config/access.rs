@@ -6,7 +6,7 @@ use super::{PathBuf, setting};
 use crate::QueueError;
 use crate::secret::Secret;
 
-/// How the client proves who it is.
+/// How the client authenticates.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub enum NatsAuth {
@@ -27,7 +27,7 @@ pub enum NatsAuth {
 }
 
 impl NatsAuth {
-    /// What an error message may say of it.
+    /// A description without secrets, for error messages.
     pub(in crate::nats) fn describe(&self) -> String {
         match self {
             Self::UserPassword { user, .. } => format!("user `{user}`"),
@@ -38,17 +38,17 @@ impl NatsAuth {
     }
 }
 
-/// How the connection is protected.
+/// TLS settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct NatsTls {
     /// PEM file of the authorities that may have signed the server's certificate. Unset: the system's.
     pub ca_file: Option<PathBuf>,
-    /// PEM file of our own certificate, for a server that asks for one.
+    /// PEM file of the client certificate, if the server requires one.
     pub cert_file: Option<PathBuf>,
     /// PEM file of its key.
     pub key_file: Option<PathBuf>,
-    /// Whether TLS begins before the server's first line, as its `handshake_first` wants.
+    /// Start TLS before the server's `INFO` line, as a server with `handshake_first` requires.
     pub handshake_first: bool,
 }
 

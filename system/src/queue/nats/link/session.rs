@@ -49,7 +49,7 @@ impl Session {
                 on_break.cancel();
             }
         };
-        // Twice the window: each message gets at most one answer in a session, so nothing ever waits here.
+        // Twice the in-flight limit. Each message gets at most one response per session, so this never fills.
         let capacity = config.max_in_flight * 2 + 64;
         let client = connect_once(config, name, capacity, Arc::new(on_event)).await?;
         let inbox = client.new_inbox();
@@ -86,13 +86,13 @@ impl Session {
         }
     }
 
-    /// The slot that an answer on `subject` is for.
+    /// The slot that a response on `subject` belongs to.
     pub(super) fn slot_of(&self, subject: &str) -> Option<usize> {
         subject.get(self.prefix..)?.parse().ok()
     }
 }
 
-/// After a restart the server takes connections before it takes messages for its streams.
+/// Checks that the stream responds. A restarted server accepts connections before its streams accept messages.
 async fn probe(client: &Client, stream: &str) -> Result<(), QueueError> {
     let answer = client
         .request(format!("$JS.API.STREAM.INFO.{stream}"), Bytes::new())

@@ -1,4 +1,4 @@
-//! The task of a link: reads acknowledgements, minds the time limits, replaces broken sessions.
+//! The task of a link: it reads acknowledgements, enforces timeouts and replaces broken sessions.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -10,12 +10,12 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::session::Session;
 use super::{PublishConnection, State, final_outcome, is_oversize};
-use crate::nats::answer::Answer;
+use crate::nats::answer::PublishResponse;
 use crate::nats::headers;
 use crate::{Outcome, QueueError, RejectReason, UnknownReason};
 
-/// Acknowledgements taken in one go before time limits and the stop signal are looked at again.
-const ACKS_IN_ONE_GO: usize = 256;
+/// The maximum number of acknowledgements handled between checks of the timeouts and the stop signal.
+const ACK_BATCH: usize = 256;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
@@ -26,7 +26,7 @@ enum End {
     Broken(UnknownReason),
 }
 
-pub(super) async fn run(link: SettleRest, session: Arc<Session>, acks: Subscriber) {
+pub(super) async fn run(link: SettleOnDrop, session: Arc<Session>, acks: Subscriber) {
     let link = &link.0;
     let mut ticker = interval(link.tick_length());
     ticker.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -41,7 +41,7 @@ pub(super) async fn run(link: SettleRest, session: Arc<Session>, acks: Subscribe
         }
         let number = session.number + 1;
         drop(session);
-        // No answer of the old session can arrive any more.
+        // No response from the old session can arrive any more.
         quarantine.into_iter().for_each(|slot| link.free(slot));
         let Some(next) = reopen(link, &mut ticker, number).await else { return };
         (session, acks) = next;
@@ -76,7 +76,7 @@ async fn serve(
         };
         let Some(message) = message else { return End::Broken(UnknownReason::Disconnected) };
         let mut available = link.on_answer(session, &message);
-        for _ in 1..ACKS_IN_ONE_GO {
+        for _ in 1..ACK_BATCH {
             let Some(Some(message)) = acks.next().now_or_never() else { break };
             available &= link.on_answer(session, &message);
         }
@@ -86,7 +86,7 @@ async fn serve(
     }
 }
 
-/// Opens the next session and sends again what has no outcome; `None` when told to stop.
+/// Opens the next session and resends the messages in flight; `None` if the link is stopped.
 async fn reopen(
     link: &PublishConnection,
     ticker: &mut Interval,
@@ -109,7 +109,7 @@ async fn reopen(
                 () = link.stop.cancelled() => return None,
                 _ = ticker.tick() => {
                     link.read_clock();
-                    link.give_up_old();
+                    link.expire_waiting();
                 }
                 outcome = &mut attempt => break outcome,
             }
@@ -122,16 +122,16 @@ async fn reopen(
 }
 
 impl PublishConnection {
-    /// Deals with one answer; false when the stream has nobody who stores.
+    /// Handles one response. Returns false if the stream is unavailable.
     fn on_answer(&self, session: &Session, message: &Message) -> bool {
         let Some(slot) = session.slot_of(&message.subject) else { return true };
-        match Answer::read(&message.payload, message.status) {
-            Answer::Stored => self.acknowledged(slot),
-            Answer::Duplicate => {
+        match PublishResponse::read(&message.payload, message.status) {
+            PublishResponse::Stored => self.acknowledged(slot),
+            PublishResponse::Duplicate => {
                 self.counters.deduplicated.fetch_add(1, Relaxed);
                 self.acknowledged(slot);
             }
-            Answer::Rejected(reason) => {
+            PublishResponse::Rejected(reason) => {
                 if let Some(entry) = self.slots.take(slot) {
                     // An earlier copy may have been stored before this one was refused.
                     let certain = entry.tries == 1;
@@ -143,11 +143,11 @@ impl PublishConnection {
                     self.settle(slot, &entry, outcome);
                 }
             }
-            Answer::Unavailable => {
-                self.slots.with(slot, |entry| entry.doubtful = entry.tries > 1);
+            PublishResponse::Unavailable => {
+                self.slots.with(slot, |entry| entry.maybe_stored = entry.tries > 1);
                 return false;
             }
-            Answer::Garbled => {
+            PublishResponse::Malformed => {
                 tracing::warn!(link = %self.name, bytes = message.payload.len(), "answer not understood");
             }
         }
@@ -160,15 +160,15 @@ impl PublishConnection {
         }
     }
 
-    /// Looks for answers that stay away. True when the session should be given up; messages that cannot be
-    /// sent again are settled, and their slots rest in `quarantine`, since a late answer may still come.
+    /// Handles timed-out messages, and returns true if the session should be dropped. Messages that cannot be resent
+    /// are settled. Their slots stay in `quarantine`, because a late response may still arrive.
     fn expire(&self, session: u64, quarantine: &mut Vec<usize>) -> bool {
         let late = |entry: &super::Entry| {
             entry.session == session && self.age(entry.sent_tick) > super::TICKS_PER_ACK_TIMEOUT
         };
         let mut give_up = false;
         for slot in self.slots.select(late) {
-            if self.slots.with(slot, |entry| late(entry) && self.may_send_again(entry)) == Some(true) {
+            if self.slots.with(slot, |entry| late(entry) && self.may_resend(entry)) == Some(true) {
                 give_up = true;
             } else if let Some(entry) = self.slots.take_if(slot, late) {
                 self.report(&entry, final_outcome(&entry, UnknownReason::TimedOut));
@@ -178,10 +178,10 @@ impl PublishConnection {
         give_up || quarantine.len() * 2 > self.slots.capacity()
     }
 
-    /// After the end of a session: what can be sent again waits for the next one, the rest is settled.
+    /// After a session breaks, keeps the messages that can be resent for the next session and settles the rest.
     fn after_break(&self, doubt: UnknownReason) {
         for slot in self.slots.select(|entry| entry.session != 0) {
-            if self.slots.with(slot, |entry| self.may_send_again(entry)) == Some(true) {
+            if self.slots.with(slot, |entry| self.may_resend(entry)) == Some(true) {
                 self.slots.with(slot, |entry| entry.session = 0);
             } else if let Some(entry) = self.slots.take(slot) {
                 self.settle(slot, &entry, final_outcome(&entry, doubt));
@@ -189,8 +189,8 @@ impl PublishConnection {
         }
     }
 
-    /// During an outage: settles what has waited too long to be sent again.
-    fn give_up_old(&self) {
+    /// During an outage, settles the messages whose retry period has expired.
+    fn expire_waiting(&self) {
         let old =
             |entry: &super::Entry| entry.session == 0 && self.age(entry.accepted_tick) >= self.retry_ticks();
         for slot in self.slots.select(old) {
@@ -200,7 +200,7 @@ impl PublishConnection {
         }
     }
 
-    /// Sends what waits, in order, and only then lets new messages go straight to `session`.
+    /// Sends the waiting messages in order, and only then lets new messages go straight to `session`.
     async fn replay(&self, session: &Arc<Session>) -> Result<(), QueueError> {
         loop {
             let waiting = self.slots.select(|entry| entry.session != session.number);
@@ -215,7 +215,7 @@ impl PublishConnection {
                 let parts = self.slots.with(slot, |entry| {
                     entry.session = session.number;
                     entry.tries += 1;
-                    entry.doubtful = true;
+                    entry.maybe_stored = true;
                     entry.sent_tick = self.tick.load(Relaxed);
                     (entry.message.payload.clone(), headers::build(&entry.message))
                 });
@@ -234,15 +234,15 @@ impl PublishConnection {
     }
 }
 
-/// Settles what is left when the task ends, also when it ends with its runtime or before its first step: no
-/// token may stay without an outcome.
-pub(super) struct SettleRest(pub(super) Arc<PublishConnection>);
+/// Settles the remaining messages when the task ends, so that every token gets an outcome. This also works if the
+/// runtime shuts down or the task is never polled.
+pub(super) struct SettleOnDrop(pub(super) Arc<PublishConnection>);
 
-impl Drop for SettleRest {
+impl Drop for SettleOnDrop {
     fn drop(&mut self) {
         let link = &self.0;
         link.slots.pool.close();
-        *link.state.write() = State::Over;
+        *link.state.write() = State::Ended;
         for slot in link.slots.select(|_| true) {
             if let Some(entry) = link.slots.take(slot) {
                 link.settle(slot, &entry, final_outcome(&entry, UnknownReason::TimedOut));

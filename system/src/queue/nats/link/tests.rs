@@ -1,9 +1,9 @@
 use super::*;
 use crate::Completions;
 
-struct Nobody;
+struct NoOutcomeExpected;
 
-impl Completions for Nobody {
+impl Completions for NoOutcomeExpected {
     fn complete(&self, token: Token, outcome: Outcome) {
         panic!("{token:?} was never accepted, yet its outcome is {outcome:?}");
     }
@@ -26,13 +26,13 @@ fn without_session() -> Arc<PublishConnection> {
     })
 }
 
-/// The link ends between the moment at which a message gets its slot and that at which it fills it.
+/// The link ends after a message reserves its slot and before it fills the slot.
 #[tokio::test]
 async fn a_message_that_comes_too_late_for_the_end_is_not_accepted() {
     let link = without_session();
-    let owner = Arc::new(Owner::new(Arc::new(Nobody)));
+    let owner = Arc::new(Owner::new(Arc::new(NoOutcomeExpected)));
     let slot = link.slots.reserve().await.unwrap();
-    drop(SettleRest(Arc::clone(&link)));
+    drop(SettleOnDrop(Arc::clone(&link)));
     assert!(!link.hand_over(slot, Message::new("late"), Token(1), &owner).await);
     assert_eq!((owner.outstanding(), link.counters.in_flight()), (0, 0));
     assert!(link.slots.select(|_| true).is_empty());
