@@ -5,11 +5,11 @@
 //! - Receiving is at least once, with offsets committed after processing. See [`KafkaSubscriber`].
 //! - A [`Message`](crate::message::Message)'s key is the record's key; its id travels as header
 //!   `message_id`, other headers as they are.
-//! - With [`KafkaConfig::transactions`] messages become visible in committed groups, and this crate's
-//!   subscribers read only those. That is exactly once from `publish` to the log and from the log to a
-//!   consumer that answers what it was given: retries, broker restarts, lost connections and aborted groups
-//!   neither lose nor duplicate an acknowledged message. It does not cover a consumer that dies, is
-//!   expelled or gives back after it has acted: those messages come again, as its effects elsewhere are not
+//! - With [`KafkaConfig::transactions`] messages become visible when their transaction commits, and this crate's
+//!   subscribers read only committed messages. That is exactly once from `publish` to the log, and from the log to a
+//!   consumer that acknowledges its deliveries: retries, broker restarts, lost connections and aborted transactions
+//!   neither lose nor duplicate an acknowledged message. It does not cover a consumer that crashes, is evicted from its
+//!   group or nacks after it has acted. Those messages are redelivered, because the consumer's side effects are not
 //!   part of the transaction.
 //!
 //! Blocking calls run on threads of their own; no runtime is needed.
@@ -53,7 +53,7 @@ use self::admin::Admin;
 use self::counters::Counters;
 use self::membership::{Membership, Phase};
 use self::publisher::{Core, Registry};
-use self::stats::ClientNotes;
+use self::stats::ClientStatus;
 use crate::{
     Acknowledge, Completions, DeliveryPromise, Depth, Promise, Queue, QueueError, Statistics,
     SubscribeOptions,
@@ -61,7 +61,7 @@ use crate::{
 
 const BACKEND: &str = "kafka";
 
-/// How often closing looks whether consumers have answered.
+/// How often `close` checks for unacknowledged deliveries.
 const DRAIN_STEP: Duration = Duration::from_millis(5);
 
 /// One topic, created or checked.
@@ -84,15 +84,15 @@ impl Kafka {
     /// Connects, and creates the topic or compares it with the settings.
     ///
     /// # Errors
-    /// [`QueueError::Setting`] before anything is tried, [`QueueError::Unreachable`] with what librdkafka
-    /// said last, [`QueueError::Clash`] naming every setting of an existing topic that differs.
+    /// [`QueueError::Setting`] before connecting, [`QueueError::Unreachable`] with librdkafka's last errors,
+    /// [`QueueError::Clash`] naming every setting of an existing topic that differs.
     pub async fn open(config: KafkaConfig) -> Result<Self, QueueError> {
         config.validate()?;
         config.client.expect_tuned(BACKEND)?;
         let counters = Arc::new(Counters::default());
-        let notes = Arc::new(ClientNotes::new(Arc::clone(&counters)));
+        let status = Arc::new(ClientStatus::new(Arc::clone(&counters)));
         let settings = config.clone();
-        let admin = blocking::run("open", move || Admin::open(settings, notes)).await??;
+        let admin = blocking::run("open", move || Admin::open(settings, status)).await??;
         tracing::info!(topic = config.topic, created = admin.created(), "topic open");
         Ok(Self(Arc::new(Inner {
             config,
@@ -146,7 +146,7 @@ impl Queue for Kafka {
         })
         .await??;
         let publisher = KafkaPublisher::new(core, Arc::clone(&self.0.publishers));
-        // Dropping it drains it, if the queue was closed meanwhile.
+        // If the queue was closed meanwhile, dropping the publisher drains it.
         self.check_open()?;
         Ok(publisher)
     }
@@ -171,7 +171,7 @@ impl Queue for Kafka {
             inner.config.transactions.is_some(),
             Arc::clone(&inner.counters),
         ));
-        // Made before the wait, so that giving up the wait stops the thread.
+        // Create the subscriber before waiting, so that cancelling the wait drops it and stops the thread.
         let subscriber = KafkaSubscriber::new(Arc::clone(&shared));
         let (joined, result) = oneshot::channel();
         poller::start(&inner.config, Arc::clone(&shared), joined)?;
@@ -184,9 +184,9 @@ impl Queue for Kafka {
         }
     }
 
-    /// From the broker: the log's ends less the group's committed positions; of the largest group where
-    /// several subscribed here, of all messages where none did. What members elsewhere have in hand counts
-    /// as ready, and so do a transaction's markers until a member here has passed them.
+    /// The consumer lag on the broker: log end offsets minus committed offsets. With several groups this is the largest
+    /// lag; with none it is all messages. Messages held by members in other processes count as ready, and so do
+    /// transaction markers until a local member has passed them.
     async fn depth(&self) -> Result<Depth, QueueError> {
         self.check_open()?;
         let inner = Arc::clone(&self.0);
@@ -237,7 +237,7 @@ impl Inner {
                 .iter()
                 .map(|lag| (lag.end - lag.committed.unwrap_or(lag.begin).max(lag.begin)).max(0))
                 .collect();
-            // Members here know better: what they have processed is committed up to a second later.
+            // Prefer the local members' positions: commits lag processing by up to a second.
             let members: Vec<_> =
                 self.subscribers.lock().iter().filter(|member| member.group == group).cloned().collect();
             for member in members {

@@ -1,6 +1,6 @@
-//! Finding the cluster, creating or checking the topic, asking for depth and settings, deleting.
+//! Admin operations: connecting, creating or checking the topic, reading depth and settings, deleting the topic.
 //!
-//! Everything here blocks, within the configured limit, and is called on threads of its own.
+//! Every call here blocks, up to the configured timeout, and runs on its own thread.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -18,14 +18,14 @@ use rdkafka::types::RDKafkaErrorCode;
 use rdkafka::{ClientContext, Offset, Statistics, TopicPartitionList};
 
 use super::config::builtin_features;
-use super::stats::ClientNotes;
+use super::stats::ClientStatus;
 use super::{BACKEND, KafkaConfig};
 use crate::QueueError;
 
-/// How often a step that waits for the cluster looks again.
+/// The polling interval while waiting for the cluster.
 const STEP: Duration = Duration::from_millis(20);
 
-/// Settings of a topic that decide what an acknowledgement survives and what it takes.
+/// The topic settings that decide durability and limits, recorded as evidence.
 const TOPIC_EVIDENCE: &[&str] = &[
     "cleanup.policy",
     "compression.type",
@@ -38,7 +38,7 @@ const TOPIC_EVIDENCE: &[&str] = &[
     "unclean.leader.election.enable",
 ];
 
-/// The same of a broker.
+/// The broker settings that are recorded as evidence.
 const BROKER_EVIDENCE: &[&str] = &[
     "broker.id",
     "default.replication.factor",
@@ -55,8 +55,8 @@ const BROKER_EVIDENCE: &[&str] = &[
     "transaction.state.log.min.isr",
 ];
 
-/// A client that only asks.
-pub(super) struct Probe(Arc<ClientNotes>);
+/// The context of a client that only queries metadata and offsets.
+pub(super) struct Probe(Arc<ClientStatus>);
 
 impl ClientContext for Probe {
     fn log(&self, level: RDKafkaLogLevel, facility: &str, line: &str) {
@@ -72,13 +72,13 @@ impl ClientContext for Probe {
 
 impl ConsumerContext for Probe {}
 
-/// The topic and the connection to ask about it.
+/// The topic and the client that queries it.
 pub(super) struct Admin {
     config: KafkaConfig,
     probe: BaseConsumer<Probe>,
-    notes: Arc<ClientNotes>,
+    status: Arc<ClientStatus>,
     created: bool,
-    /// Members of no group that may read a group's committed offsets.
+    /// One client per group to read its committed offsets. These clients do not join the group.
     readers: Mutex<HashMap<String, Arc<BaseConsumer>>>,
 }
 
@@ -94,15 +94,15 @@ fn failed(what: &str, error: &dyn std::fmt::Display) -> QueueError {
 
 impl Admin {
     /// Connects, and creates the topic or checks it.
-    pub(super) fn open(config: KafkaConfig, notes: Arc<ClientNotes>) -> Result<Self, QueueError> {
+    pub(super) fn open(config: KafkaConfig, status: Arc<ClientStatus>) -> Result<Self, QueueError> {
         let until = Instant::now() + config.connect_timeout();
         let probe: BaseConsumer<Probe> = config
             .admin()
-            // Else a log seems to end at its first open transaction, and a queue with a backlog seems empty.
+            // Otherwise a log seems to end at its first open transaction, and a queue with a backlog seems empty.
             .set("isolation.level", "read_uncommitted")
-            .create_with_context(Probe(Arc::clone(&notes)))
+            .create_with_context(Probe(Arc::clone(&status)))
             .map_err(|error| failed("client", &error))?;
-        let mut admin = Self { config, probe, notes, created: false, readers: Mutex::default() };
+        let mut admin = Self { config, probe, status, created: false, readers: Mutex::default() };
         if admin.find_topic(until)?.is_none() {
             admin.created = admin.create_topic(until)?;
         }
@@ -110,7 +110,7 @@ impl Admin {
         Ok(admin)
     }
 
-    /// Whether opening made the topic.
+    /// Whether `open` created the topic.
     pub(super) fn created(&self) -> bool {
         self.created
     }
@@ -122,11 +122,11 @@ impl Admin {
             backend: BACKEND,
             address: self.config.brokers.clone(),
             waited: self.config.connect_timeout(),
-            reason: self.notes.last_words(),
+            reason: self.status.recent_errors(),
         }
     }
 
-    /// Partitions and replicas of the topic, if it is there. Asks until a broker answers.
+    /// The topic's partition and replica counts; `None` if it does not exist. Retries until a broker responds.
     fn find_topic(&self, until: Instant) -> Result<Option<(usize, usize)>, QueueError> {
         loop {
             let left = until.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
@@ -152,8 +152,8 @@ impl Admin {
                     }
                 }
                 Err(_) => {
-                    if let Some(refusal) = self.notes.refusal() {
-                        return Err(failed(refusal, &self.notes.last_words()));
+                    if let Some(refusal) = self.status.refusal() {
+                        return Err(failed(refusal, &self.status.recent_errors()));
                     }
                 }
             }
@@ -182,7 +182,7 @@ impl Admin {
         runtime.block_on(ask(&client, &options))
     }
 
-    /// `false` when somebody else was faster.
+    /// Creates the topic. Returns `false` if another client created it first.
     fn create_topic(&self, until: Instant) -> Result<bool, QueueError> {
         let config = &self.config;
         let record_bytes = config.max_record_bytes().to_string();
@@ -219,8 +219,7 @@ impl Admin {
         metadata.map_or(0, |metadata| metadata.brokers().len())
     }
 
-    /// Compares the topic with what is wanted, whoever made it: for our own this is the proof that the
-    /// broker took the settings.
+    /// Compares the topic with the settings. For a topic that we created, this proves that the broker applied them.
     fn check_topic(&mut self, until: Instant) -> Result<(), QueueError> {
         let (partitions, replicas) = loop {
             match self.find_topic(until)? {
@@ -294,7 +293,7 @@ impl Admin {
         self.describe(until, ResourceSpecifier::Topic(&self.config.topic))
     }
 
-    /// What the cluster says of the topic and of one broker.
+    /// The settings that the cluster reports for the topic and for one broker.
     pub(super) fn evidence(&self) -> Result<BTreeMap<String, String>, QueueError> {
         let until = Instant::now() + self.config.connect_timeout();
         let metadata = self
@@ -326,8 +325,7 @@ impl Admin {
         Ok(evidence)
     }
 
-    /// Messages of the topic that `group` has not processed: for each partition the end of the log and the
-    /// committed position (the log's begin where there is none).
+    /// For each partition, the log's first and end offsets and the committed offset of `group`.
     pub(super) fn lag(&self, group: Option<&str>) -> Result<Vec<Lag>, QueueError> {
         let limit = self.config.connect_timeout();
         let mut all = Vec::new();
@@ -374,8 +372,8 @@ impl Admin {
         Ok(reader)
     }
 
-    /// Deletes the topic, and with it, by the broker, every group's offsets in it. A group itself may hold
-    /// offsets of other topics, so groups are left alone.
+    /// Deletes the topic; the broker then deletes every group's offsets for it. The groups stay, because they may hold
+    /// offsets of other topics.
     pub(super) fn remove(&self) -> Result<(), QueueError> {
         let until = Instant::now() + self.config.connect_timeout();
         let topic = self.config.topic.as_str();
@@ -390,10 +388,10 @@ impl Admin {
     }
 }
 
-/// Where one partition stands.
+/// The offsets of one partition.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Lag {
-    /// The first offset still there.
+    /// The first offset that the log retains.
     pub(super) begin: i64,
     /// The offset after the last message.
     pub(super) end: i64,

@@ -1,7 +1,7 @@
 //! Copies small byte ranges into shared blocks, so that a received message costs no allocation of its own.
 //!
-//! Bounds: a block is 64 KiB, so a message that is kept keeps at most that much alive beside itself.
-//! Ranges over 16 KiB get memory of their own.
+//! Bounds: a block is 64 KiB, so a retained message keeps at most that much other memory alive. Ranges over 16 KiB get
+//! their own allocation.
 
 use bytes::{Bytes, BytesMut};
 

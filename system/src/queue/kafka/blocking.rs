@@ -1,8 +1,8 @@
 //! Runs librdkafka's blocking calls on a thread of their own, so that an async caller never blocks and
 //! needs no runtime.
 //!
-//! Only for rare calls (open, depth, flush, close): a thread costs some 30 µs. Every call given here has
-//! a time limit of its own; a caller that stops waiting leaves the thread to run into it.
+//! Only for rare calls (open, depth, flush, close): a thread costs about 30 µs. Every such call has its own timeout. If
+//! the caller stops waiting, the thread runs on until the call returns.
 
 use tokio::sync::oneshot;
 

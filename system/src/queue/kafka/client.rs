@@ -1,4 +1,4 @@
-//! The settings of a topic that is made for a while, and the ways in.
+//! The Kafka `Client` implementation: default settings of a temporary topic, and credentials.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! Settings of the Kafka backend: what a user writes, its defaults and why.
+//! Settings of the Kafka backend, with their defaults and the reasons for them.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ pub(super) use native::{Assignors, builtin_features};
 /// Room for the batch header, keys and headers beside the largest payload.
 pub(super) const ENVELOPE_BYTES: usize = 64 * 1024;
 
-/// What a batch of one record has beside the payload.
+/// The overhead of a batch of one record, beyond the payload.
 const AROUND_PAYLOAD: usize = 128;
 
 /// One topic of one Kafka cluster and how this client works with it.
@@ -28,72 +28,69 @@ const AROUND_PAYLOAD: usize = 128;
 pub struct KafkaConfig {
     /// Bootstrap servers, `host:port` separated by commas. Default `127.0.0.1:9092`.
     pub brokers: String,
-    /// The topic. Created when it is not there, else compared with these settings and never changed.
-    /// Default `queuebench`.
+    /// The topic. It is created if it does not exist. An existing topic is compared with these settings and never
+    /// changed. Default `queuebench`.
     pub topic: String,
     /// Partitions of the topic; messages of one key go to one partition. Default 4.
     pub partitions: u32,
-    /// Take a topic that is there with whatever number of partitions it has, rather than refuse one with another
-    /// number than `partitions`. Default off.
+    /// Accept an existing topic even if its partition count differs from `partitions`. Default off.
     pub any_partitions: bool,
-    /// Replicas of each partition; 0 for as many as the broker gives, and a topic that is there is then taken with
-    /// however many it has. Default 1.
+    /// Replicas of each partition. 0 uses the broker's default and accepts any count on an existing topic. Default 1.
     pub replication: u16,
     /// What an acknowledgement survives: `process-crash` (page cache, the default) or `power-loss`, which
     /// sets the topic's `flush.messages=1`: the log is flushed before each batch is acknowledged.
     pub durability: Durability,
     /// Which client code carries the messages.
     pub client: crate::ClientKind,
-    /// Further settings of the topic (`retention.ms`, `min.insync.replicas`, …), applied when it is
-    /// created and compared when it was there. Batches are kept below a `max.message.bytes`. Default none.
+    /// Further topic settings (`retention.ms`, `min.insync.replicas`, …), applied to a new topic and compared on an
+    /// existing one. If `max.message.bytes` is set, batches stay below it. Default none.
     pub topic_settings: BTreeMap<String, String>,
     /// The largest payload. The topic is created with room for it. Default 1 MiB.
     pub max_payload_bytes: usize,
 
-    /// The most messages without an outcome, per publisher; at the bound `publish` waits. Default 10,000:
-    /// more only lengthens the time in our own queue (at 1 KiB: p50 13 ms against 86 ms at 100,000),
-    /// except for the highest rate at 100 B, which wants 100,000. With small batches take no more than are sent
-    /// within `linger_ms`: librdkafka keeps one batch a partition on its way, and its thread never sleeps while
-    /// another one has waited for longer than that.
+    /// The maximum number of messages in flight per publisher; at the limit `publish` waits. Default 10,000. A higher
+    /// limit only adds time in the client's queue (at 1 KiB: p50 13 ms against 86 ms at 100,000), except that the
+    /// highest rate at 100 B needs 100,000. With small batches, allow no more than are sent within `linger_ms`:
+    /// librdkafka keeps one batch per partition in flight, and its thread spins while another batch has waited longer
+    /// than that.
     pub max_in_flight: usize,
-    /// The most bytes waiting in librdkafka, per publisher. Default 256 MiB.
+    /// The maximum number of bytes queued in librdkafka, per publisher. Default 256 MiB.
     pub max_in_flight_bytes: usize,
-    /// How long a batch waits for more messages. Default 1: from some 5,000 messages/s on it has the same p50
-    /// and p95 as 0 at a third of the CPU. For fewer messages 0 answers sooner; for the highest rate
-    /// take 5.
+    /// How long a batch waits for more messages. Default 1: above about 5,000 messages/s it gives the same p50 and p95
+    /// as 0 at a third of the CPU. At lower rates 0 gives lower latency; for the highest rate use 5.
     pub linger_ms: u32,
-    /// The largest batch. Default 1 MiB: at 16 KiB, Kafka's own default, requests are the cost, and 1 KiB
-    /// messages go at a quarter of the rate. Up to 64 KiB, messages without a key are spread over all
-    /// partitions; above, they go to one partition after the other, for twice `linger_ms` each.
+    /// The largest batch. Default 1 MiB. At 16 KiB, Kafka's own default, request overhead dominates and 1 KiB messages
+    /// reach a quarter of the rate. Up to 64 KiB, messages without a key are spread over all partitions; above that,
+    /// they go to one partition at a time, for twice `linger_ms` each.
     pub batch_bytes: usize,
-    /// The most messages of a batch. Default 100,000, so that `batch_bytes` decides.
+    /// The maximum number of messages in a batch. Default 100,000, so that `batch_bytes` decides.
     pub batch_messages: u32,
     /// Compression of batches. Default none.
     pub compression: Compression,
-    /// After this long without an answer a message's outcome is unknown. Default 30,000.
+    /// After this long without a response, a message's outcome is unknown. Default 30,000.
     pub delivery_timeout_ms: u32,
-    /// After this long without an answer a request is sent again, over a new connection (without duplicates, as the
-    /// producer is idempotent). Default 10,000.
+    /// After this long without a response, the producer retries a request on a new connection. It is idempotent, so
+    /// this creates no duplicates. Default 10,000.
     pub request_timeout_ms: u32,
     /// Publish in transactions and read only what is committed. Default off.
     pub transactions: Option<Transactions>,
 
-    /// After this long without a heartbeat a consumer is taken for dead. With `group.protocol = "consumer"` among the
-    /// `properties` the broker's own setting counts. Default 20,000.
+    /// After this long without a heartbeat, the broker evicts a consumer. If `properties` has
+    /// `group.protocol = "consumer"`, the broker's own setting applies instead. Default 20,000.
     pub session_timeout_ms: u32,
-    /// How often processed offsets are committed; 0 for as soon as possible, every 10. Default 1,000.
+    /// How often processed offsets are committed. 0 means as soon as possible, which is every 10 ms. Default 1,000.
     pub commit_interval_ms: u32,
     /// How long the broker may wait for data before it answers a fetch. Default 500.
     pub fetch_wait_ms: u32,
 
-    /// The limit on connecting, creating the topic and joining a group. Default 10,000.
+    /// The timeout for connecting, creating the topic and joining a group. Default 10,000.
     pub connect_timeout_ms: u32,
     /// Encrypt the connection. Needs the cargo feature `kafka-tls`. Default off.
     pub tls: Option<Tls>,
-    /// Log in. Default off.
+    /// SASL authentication. Default off.
     pub sasl: Option<Sasl>,
-    /// Further librdkafka properties, for both directions. They go over the settings above and over what
-    /// this backend chooses by itself; those that its promises rest on are refused. Default none.
+    /// Further librdkafka properties for producers and consumers. They override the settings above and this backend's
+    /// own choices. Properties that its promises depend on are refused. Default none.
     pub properties: BTreeMap<String, String>,
 }
 
@@ -112,17 +109,17 @@ pub enum Compression {
     Lz4,
 }
 
-/// The exactly-once mode: messages become visible in groups, all of a group or none.
+/// The exactly-once mode: the messages of a transaction become visible together or not at all.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Transactions {
     /// Names the producer across restarts: a new one fences the old one. Each publisher of a queue appends
     /// its number (`name-0`, `name-1`).
     pub transactional_id: String,
-    /// Commit at this many messages. Default 1,000.
+    /// Commit when the transaction holds this many messages. Default 1,000.
     #[serde(default = "Transactions::default_max_messages")]
     pub max_messages: usize,
-    /// Commit at this age of the first message. Default 50.
+    /// Commit when the transaction's first message is this old. Default 50.
     #[serde(default = "Transactions::default_interval_ms")]
     pub interval_ms: u32,
     /// The broker aborts a transaction that is open this long. Default 30,000.
@@ -131,7 +128,7 @@ pub struct Transactions {
 }
 
 impl Transactions {
-    /// The defaults under an id.
+    /// The default settings with this transactional id.
     pub fn new(transactional_id: impl Into<String>) -> Self {
         Self {
             transactional_id: transactional_id.into(),
@@ -154,15 +151,15 @@ impl Transactions {
     }
 }
 
-/// Encryption, and who the two ends are.
+/// TLS settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Tls {
     /// Certificates to trust, PEM. Default: those of the system.
     pub ca: Option<PathBuf>,
-    /// Our own certificate, PEM, where the broker asks for one.
+    /// The client certificate, PEM, if the broker requires one.
     pub certificate: Option<PathBuf>,
-    /// Its key, PEM.
+    /// The client certificate's key, PEM.
     pub key: Option<PathBuf>,
     /// The key's password.
     pub key_password: Option<Secret>,
@@ -170,15 +167,15 @@ pub struct Tls {
     pub skip_host_check: bool,
 }
 
-/// A login.
+/// SASL credentials.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Sasl {
-    /// How.
+    /// The authentication mechanism.
     pub mechanism: SaslMechanism,
-    /// Who.
+    /// The user name.
     pub username: String,
-    /// Never printed.
+    /// The password. It is never printed.
     pub password: Secret,
 }
 
@@ -186,7 +183,7 @@ pub struct Sasl {
 /// because librdkafka takes its hash functions from OpenSSL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SaslMechanism {
-    /// Name and password as they are.
+    /// The user name and password in plain text.
     #[serde(rename = "PLAIN")]
     Plain,
     /// Challenge and response.
@@ -235,7 +232,7 @@ impl KafkaConfig {
         }
     }
 
-    /// The limit on connecting and on administrative requests.
+    /// The timeout for connecting and for administrative requests.
     pub(super) fn connect_timeout(&self) -> Duration {
         Duration::from_millis(self.connect_timeout_ms.into())
     }

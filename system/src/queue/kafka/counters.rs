@@ -1,4 +1,4 @@
-//! What one Kafka client counts, without locks.
+//! Lock-free counters of one Kafka client.
 //!
 //! Producers and librdkafka's delivery thread write at the same time at full rate, so the two groups of
 //! counters sit on cache lines of their own.
@@ -45,7 +45,7 @@ impl Counters {
         self.intake.accepted.fetch_add(1, Relaxed);
     }
 
-    /// The client took the message and then could not hand it to librdkafka.
+    /// Undoes `accepted` when librdkafka did not take the message.
     pub(super) fn not_accepted(&self) {
         self.intake.accepted.fetch_sub(1, Relaxed);
     }
@@ -86,15 +86,14 @@ impl Counters {
         self.receive.in_hand.fetch_sub(1, Relaxed);
     }
 
-    /// Deliveries that a consumer has not answered.
+    /// Deliveries without an ack or nack.
     pub(super) fn in_hand(&self) -> u64 {
         u64::try_from(self.receive.in_hand.load(Relaxed)).unwrap_or(0)
     }
 
     pub(super) fn snapshot(&self) -> Statistics {
         Statistics {
-            // The answers are read first, so that a message on its way is never counted as answered but
-            // not accepted.
+            // Read the outcomes first, so that a message is never counted as completed but not accepted.
             acknowledged: self.answers.acknowledged.load(Relaxed),
             rejected: self.answers.rejected.load(Relaxed),
             unknown: self.answers.unknown.load(Relaxed),

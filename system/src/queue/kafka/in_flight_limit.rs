@@ -1,9 +1,9 @@
 //! Limits the messages in flight. librdkafka holds the messages, so a count takes the place of a slot table.
 //!
-//! Entering and leaving are one atomic operation each. A publisher at the bound waits on a
-//! [`tokio::sync::Notify`], which needs no runtime, so it may be an ordinary thread that blocks on the
-//! future. It is woken when a sixteenth of the window is free again rather than at the first free place:
-//! librdkafka answers whole batches, and a wake-up per message would cost more than the message.
+//! Entering and leaving are one atomic operation each. At the limit a publisher waits on a [`tokio::sync::Notify`].
+//! That needs no runtime, so an ordinary thread can block on the future. The publisher is woken when a sixteenth of the
+//! window is free, not at the first free permit: librdkafka completes whole batches, and a wake-up per message would
+//! cost more than the message.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::time::{Duration, Instant};
@@ -26,7 +26,7 @@ pub(super) struct Window {
     idle: Condvar,
 }
 
-/// The window was closed; nothing more gets in.
+/// The window is closed and admits no more messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Closed;
 
@@ -47,11 +47,11 @@ impl Window {
         }
     }
 
-    /// Takes a place if there is one.
+    /// Takes a permit if one is free.
     pub(super) fn try_enter(&self) -> Result<bool, Closed> {
         let entered =
             self.in_flight.fetch_update(SeqCst, SeqCst, |now| (now < self.most).then_some(now + 1)).is_ok();
-        // Looked at after entering, so that the closing thread either sees this message in flight or is seen.
+        // Check after entering, so that either the closing thread sees this message or this thread sees the close.
         if self.closed.load(SeqCst) {
             if entered {
                 self.leave();
@@ -61,7 +61,7 @@ impl Window {
         Ok(entered)
     }
 
-    /// Takes a place, waiting for one.
+    /// Waits for a permit and takes it.
     pub(super) async fn enter(&self) -> Result<(), Closed> {
         if self.try_enter()? {
             return Ok(());
@@ -77,15 +77,15 @@ impl Window {
         }
     }
 
-    /// Gives back the place of a message that has its answer.
+    /// Releases the permit of a message that has its outcome.
     pub(super) fn leave(&self) {
         self.give_back(self.wake_below);
     }
 
-    /// Gives back a place that was not used, to wait for [`progress`](Self::progress). That is none for the
-    /// others who wait: they would only wake each other, round and round. But nobody else wakes them when
-    /// this was the last place.
-    pub(super) fn step_back(&self) {
+    /// Releases an unused permit before a wait for [`progress`](Self::progress). This does not wake other waiters,
+    /// because they would wake each other in a loop. The exception is the last permit, since nothing else would wake
+    /// them.
+    pub(super) fn release_unused(&self) {
         self.give_back(0);
     }
 
@@ -100,8 +100,8 @@ impl Window {
         }
     }
 
-    /// Waits until something in flight is answered; returns at once (after letting others run) when
-    /// nothing is. For a client that is full by another measure than the count.
+    /// Waits until a message in flight completes. If none is in flight, yields and returns. Used when the client is
+    /// full by another limit than the message count.
     pub(super) async fn progress(&self) {
         let _waiting = Waiting::new(&self.waiting);
         let mut freed = std::pin::pin!(self.freed.notified());
@@ -118,20 +118,20 @@ impl Window {
         self.in_flight.load(SeqCst)
     }
 
-    /// Lets nothing more in and sends the waiting away.
+    /// Admits no more messages and wakes all waiters.
     pub(super) fn close(&self) {
         self.closed.store(true, SeqCst);
-        // One permit stays for a waiter that is about to wait; it passes the news on.
+        // `notify_one` stores a wake-up for a task that is about to wait.
         self.freed.notify_waiters();
         self.freed.notify_one();
     }
 
-    /// Blocks until nothing is in flight, or the deadline; returns what still is.
+    /// Blocks until nothing is in flight or the deadline passes. Returns the number still in flight.
     pub(super) fn wait_idle(&self, until: Instant) -> usize {
         self.idle_waiting.fetch_add(1, SeqCst);
         let mut lock = self.idle_lock.lock();
         while self.in_flight() > 0 {
-            // The bound on one wait covers a `leave` that looked before this thread was counted.
+            // Limit each wait, in case a `leave` checked for waiters before this thread was counted.
             let step = (Instant::now() + Duration::from_millis(50)).min(until);
             if self.idle.wait_until(&mut lock, step).timed_out() && Instant::now() >= until {
                 break;
@@ -214,23 +214,23 @@ mod tests {
     }
 
     #[test]
-    fn who_steps_back_wakes_the_others_only_from_the_last_place() {
+    fn an_unused_permit_wakes_waiters_only_if_it_is_the_last() {
         let window = Window::new(64);
         let mut context = std::task::Context::from_waker(std::task::Waker::noop());
         for _ in 0..3 {
             assert_eq!(window.try_enter(), Ok(true));
         }
-        window.step_back();
+        window.release_unused();
         let mut first = std::pin::pin!(window.progress());
         assert!(first.as_mut().poll(&mut context).is_pending());
-        window.step_back();
+        window.release_unused();
         assert!(first.as_mut().poll(&mut context).is_pending(), "one message is still to be answered");
-        window.step_back();
+        window.release_unused();
         assert!(first.as_mut().poll(&mut context).is_ready(), "nobody is left to wake it");
     }
 
     #[test]
-    fn closing_sends_every_waiter_away() {
+    fn closing_fails_every_waiter() {
         let window = Arc::new(Window::new(1));
         assert_eq!(window.try_enter(), Ok(true));
         let waiters: Vec<_> = (0..3)

@@ -1,7 +1,7 @@
-//! What a subscriber, its poller thread and librdkafka's group callbacks share.
+//! State shared by a subscriber, its poller thread and librdkafka's group callbacks.
 //!
-//! The poller hands records over in batches; the subscriber swaps the whole batch out, so a record costs
-//! no lock of its own. Bounds: the tracker's prefetch covers all that was received and not answered.
+//! The poller hands records over in batches, and the subscriber swaps out the whole batch, so a record costs no lock of
+//! its own. Bounds: the tracker's prefetch limit covers every received and unacknowledged record.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,8 +19,8 @@ use rdkafka::{ClientContext, Offset, Statistics, TopicPartitionList};
 
 use super::counters::Counters;
 use super::native::Route;
-use super::stats::ClientNotes;
-use super::tracker::{Ticket, Tracker};
+use super::stats::ClientStatus;
+use super::tracker::{RecordHandle, Tracker};
 use crate::message::Message;
 use crate::{Position, SubscribeError};
 
@@ -28,18 +28,18 @@ use crate::{Position, SubscribeError};
 #[derive(Debug)]
 pub(super) struct Record {
     pub(super) message: Message,
-    pub(super) ticket: Ticket,
+    pub(super) handle: RecordHandle,
     pub(super) position: Position,
     /// Deliveries so far by this subscriber.
     pub(super) attempts: u32,
 }
 
-/// How far a subscription is on its way to its end.
+/// The shutdown phase of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
-    /// Receives.
+    /// Receives and delivers messages.
     Running = 0,
-    /// Hands nothing more out; answers still count.
+    /// Delivers no more messages, but still accepts acks.
     Draining = 1,
     /// Leaves the group.
     Stopping = 2,
@@ -51,10 +51,10 @@ pub(super) struct Membership {
     pub(super) topic: String,
     pub(super) group: String,
     pub(super) counters: Arc<Counters>,
-    pub(super) notes: Arc<ClientNotes>,
+    pub(super) status: Arc<ClientStatus>,
     pub(super) tracker: Mutex<Tracker>,
     pub(super) on_receive: bool,
-    /// Reads only what is committed, so the log holds more than the messages.
+    /// Whether the consumer reads only committed messages. The log then also holds markers and aborted messages.
     pub(super) transactional: bool,
     pub(super) waker: AtomicWaker,
     pub(super) revocations: AtomicU64,
@@ -87,7 +87,7 @@ impl Membership {
         Self {
             topic,
             group,
-            notes: Arc::new(ClientNotes::new(Arc::clone(&counters))),
+            status: Arc::new(ClientStatus::new(Arc::clone(&counters))),
             counters,
             tracker: Mutex::new(Tracker::new(prefetch)),
             on_receive,
@@ -114,7 +114,7 @@ impl Membership {
         }
     }
 
-    /// Goes on to a later phase; never back.
+    /// Advances to `phase`. The phase never goes back.
     pub(super) fn advance(&self, phase: Phase) {
         self.phase.fetch_max(phase as u8, SeqCst);
         if phase >= Phase::Draining {
@@ -126,7 +126,7 @@ impl Membership {
         self.wake_poller();
     }
 
-    /// Nothing more comes; what waits is left to the next member of the group.
+    /// Ends the subscription and drops the buffered records, which the group's next member receives.
     pub(super) fn end(&self, reason: SubscribeError) {
         let mut ready = self.ready.lock();
         ready.records.clear();
@@ -169,7 +169,7 @@ impl Membership {
         }
     }
 
-    /// Hands over what was given back and is due; returns when the next one is.
+    /// Hands over the nacked records whose delay has expired. Returns when the next one is due.
     pub(super) fn redeliver_due(&self) -> Option<Instant> {
         let mut later = self.later.lock();
         if later.is_empty() {
@@ -186,12 +186,12 @@ impl Membership {
         next
     }
 
-    /// Called by the poller thread on itself.
-    pub(super) fn i_am_the_poller(&self) {
+    /// Registers the current thread as the poller.
+    pub(super) fn register_poller(&self) {
         let _ = self.poller.set(std::thread::current());
     }
 
-    /// Blocks the poller until a consumer answers or `limit` is over.
+    /// Blocks the poller until acks free prefetch capacity, or for at most `limit`.
     pub(super) fn await_room(&self, limit: Duration) {
         self.starved.store(true, SeqCst);
         if self.tracker.lock().room() == 0 && self.phase() == Phase::Running {
@@ -200,7 +200,7 @@ impl Membership {
         self.starved.store(false, SeqCst);
     }
 
-    /// A consumer answered; `refill_due` as the tracker sees it.
+    /// Called after an ack. Wakes a blocked poller if the tracker says that a refill is due.
     pub(super) fn answered(&self, refill_due: bool) {
         if refill_due && self.starved.load(SeqCst) {
             self.wake_poller();
@@ -213,7 +213,7 @@ impl Membership {
         }
     }
 
-    /// The poller's last act.
+    /// Marks the poller as ended and wakes the threads that wait for it.
     pub(super) fn poller_ended(&self) {
         self.end(SubscribeError::Closed);
         *self.ended.lock() = true;
@@ -236,13 +236,13 @@ impl Membership {
         *ended
     }
 
-    /// The positions that moved, as librdkafka wants them.
+    /// The offsets that advanced since the last call, as a librdkafka list.
     pub(super) fn moved_positions(&self) -> Option<TopicPartitionList> {
         self.take_moved(&mut self.tracker.lock())
     }
 
-    /// Forgets what was received from partitions that leave, and returns the positions that moved until then.
-    /// Both at once, so that every answer either counts or is told that it came too late.
+    /// Forgets the messages of revoked partitions and returns the offsets that advanced until then. Both happen under
+    /// one lock, so that every ack either counts or fails as too late.
     fn revoke(&self, partitions: &TopicPartitionList) -> Option<TopicPartitionList> {
         let mut tracker = self.tracker.lock();
         let positions = if self.on_receive { None } else { self.take_moved(&mut tracker) };
@@ -272,15 +272,15 @@ pub(super) struct GroupEvents(pub(super) Arc<Membership>);
 
 impl ClientContext for GroupEvents {
     fn log(&self, level: rdkafka::config::RDKafkaLogLevel, facility: &str, line: &str) {
-        self.0.notes.log(level, facility, line);
+        self.0.status.log(level, facility, line);
     }
 
     fn error(&self, error: KafkaError, reason: &str) {
-        self.0.notes.error(&error, reason);
+        self.0.status.error(&error, reason);
     }
 
     fn stats(&self, report: Statistics) {
-        self.0.notes.report(&report);
+        self.0.status.report(&report);
     }
 }
 
@@ -290,7 +290,7 @@ impl ConsumerContext for GroupEvents {
         match rebalance {
             Rebalance::Assign(partitions) => {
                 for element in partitions.elements() {
-                    // Before the partition is fetched, so that its first message goes the new way.
+                    // Route the partition before it is fetched, so that even its first message reaches our queue.
                     if let Some(route) = &*shared.route.lock() {
                         route.take(&shared.topic, element.partition());
                     }
@@ -301,9 +301,9 @@ impl ConsumerContext for GroupEvents {
                 tracing::info!(group = shared.group, partitions = partitions.count(), "partitions assigned");
             }
             Rebalance::Revoke(partitions) => {
-                // What is processed is committed before the next owner looks; what is not is forgotten
-                // here and delivered there. Only stored here: librdkafka commits what is stored when it gives
-                // the partitions up, after this, and would put an older position over one committed here.
+                // Processed offsets are committed before the next owner starts, and that owner receives the unprocessed
+                // messages. Only store the offsets here. librdkafka commits the stored offsets when it releases the
+                // partitions, after this callback, and would overwrite a direct commit with an older offset.
                 if let Some(positions) = shared.revoke(partitions)
                     && let Err(error) = consumer.store_offsets(&positions)
                 {
@@ -355,25 +355,25 @@ mod tests {
             .unwrap();
         consumer.subscribe(&[TOPIC]).unwrap();
         let until = Instant::now() + PATIENCE;
-        let mut tickets = Vec::new();
-        while tickets.len() < 10 {
-            assert!(Instant::now() < until, "received {} of 10", tickets.len());
+        let mut handles = Vec::new();
+        while handles.len() < 10 {
+            assert!(Instant::now() < until, "received {} of 10", handles.len());
             if let Some(Ok(message)) = consumer.poll(Duration::from_millis(100)) {
-                tickets.push(shared.tracker.lock().arrived(0, message.offset()).unwrap());
+                handles.push(shared.tracker.lock().arrived(0, message.offset()).unwrap());
             }
         }
-        let process = |tickets: &[Ticket]| {
-            for ticket in tickets {
-                shared.tracker.lock().finish(*ticket).unwrap();
+        let process = |handles: &[RecordHandle]| {
+            for handle in handles {
+                shared.tracker.lock().finish(*handle).unwrap();
             }
         };
-        process(&tickets[..3]);
+        process(&handles[..3]);
         consumer.store_offsets(&shared.moved_positions().unwrap()).unwrap();
-        process(&tickets[3..7]);
+        process(&handles[3..7]);
 
-        // Leaves the group, which takes the partition away and ends when all commits are answered.
+        // Leaves the group, which revokes the partition and waits for all commits.
         drop(consumer);
-        assert_eq!(shared.tracker.lock().finish(tickets[7]), Err(Revoked), "an answer that cannot count");
+        assert_eq!(shared.tracker.lock().finish(handles[7]), Err(Revoked), "an answer that cannot count");
         assert_eq!(mock::committed(&config, "g"), Some(7));
     }
 }

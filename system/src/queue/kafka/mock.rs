@@ -1,6 +1,5 @@
-//! A Kafka within the test process, librdkafka's own, for tests that must delay its answers or look at what
-//! librdkafka does by itself. It has no administrative requests, so [`Kafka::open`](super::Kafka::open) is
-//! not for it.
+//! librdkafka's in-process mock cluster, for tests that delay responses or observe librdkafka's own behaviour. It
+//! supports no admin requests, so [`Kafka::open`](super::Kafka::open) does not work with it.
 
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -25,14 +24,14 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 /// One broker.
 pub(super) struct Broker(MockCluster<'static, DefaultProducerContext>);
 
-/// The outcomes as they come.
-pub(super) type Told = mpsc::Receiver<(Token, Outcome)>;
+/// Receives the outcomes in the order in which they are reported.
+pub(super) type OutcomeReceiver = mpsc::Receiver<(Token, Outcome)>;
 
-struct Tell(mpsc::Sender<(Token, Outcome)>);
+struct ChannelSink(mpsc::Sender<(Token, Outcome)>);
 
-impl Completions for Tell {
+impl Completions for ChannelSink {
     fn complete(&self, token: Token, outcome: Outcome) {
-        // The test may have seen enough.
+        // The test may have dropped the receiver.
         let _ = self.0.send((token, outcome));
     }
 }
@@ -48,7 +47,7 @@ impl Broker {
         KafkaConfig::new(self.0.bootstrap_servers(), TOPIC)
     }
 
-    /// Holds every answer back for this long.
+    /// Delays every response by this long.
     pub(super) fn delay(&self, delay: Duration) {
         self.0.broker_round_trip_time(1, delay).unwrap();
     }
@@ -59,27 +58,27 @@ impl Broker {
     }
 }
 
-/// A producer, and what becomes of its messages.
-pub(super) fn core(config: &KafkaConfig) -> (Arc<Core>, Told) {
-    let (tell, told) = mpsc::channel();
-    let sink: Arc<dyn Completions> = Arc::new(Tell(tell));
-    (Core::open(config, 0, &sink, &Arc::default()).unwrap(), told)
+/// A producer and the receiver of its outcomes.
+pub(super) fn core(config: &KafkaConfig) -> (Arc<Core>, OutcomeReceiver) {
+    let (sender, outcomes) = mpsc::channel();
+    let sink: Arc<dyn Completions> = Arc::new(ChannelSink(sender));
+    (Core::open(config, 0, &sink, &Arc::default()).unwrap(), outcomes)
 }
 
-/// The same as a publisher.
-pub(super) fn publisher(config: &KafkaConfig) -> (KafkaPublisher, Told) {
-    let (core, told) = core(config);
-    (KafkaPublisher::new(core, Arc::default()), told)
+/// A publisher and the receiver of its outcomes.
+pub(super) fn publisher(config: &KafkaConfig) -> (KafkaPublisher, OutcomeReceiver) {
+    let (core, outcomes) = core(config);
+    (KafkaPublisher::new(core, Arc::default()), outcomes)
 }
 
-/// Publishes so many messages and waits until they are there.
+/// Publishes `messages` messages and waits until they are acknowledged.
 pub(super) async fn fill(config: &KafkaConfig, messages: u64) {
-    let (publisher, told) = publisher(config);
+    let (publisher, outcomes) = publisher(config);
     for token in 0..messages {
         let _ = publisher.publish(Message::new(format!("{token}")), Token(token)).await.unwrap();
     }
     for _ in 0..messages {
-        assert_eq!(told.recv_timeout(PATIENCE).unwrap().1, Outcome::Acknowledged);
+        assert_eq!(outcomes.recv_timeout(PATIENCE).unwrap().1, Outcome::Acknowledged);
     }
 }
 

@@ -4,7 +4,7 @@
 //!   header, and looks the topic up each time; a handle does neither.
 //! - [`FetchQueue`]: messages in batches and apart from the consumer's events. The wrapper makes one event
 //!   per message (0.8 µs) and panics on a header name that is not UTF-8, which any foreign producer may send.
-//! - [`message_status`]: whether a failed message may be on the broker all the same.
+//! - [`message_status`]: whether the broker may have stored a failed message.
 
 use std::ffi::{CString, c_char, c_int, c_void};
 use std::marker::PhantomData;
@@ -34,7 +34,7 @@ pub(super) const MESSAGE_ID: &[u8] = b"message_id";
 pub(super) enum Persisted {
     /// It was never sent, or the broker refused it.
     No,
-    /// It was sent and the answer never came.
+    /// It was sent and no response came.
     Possibly,
     /// The broker has it.
     Yes,
@@ -152,7 +152,7 @@ fn last_error() -> c::rd_kafka_resp_err_t {
     unsafe { c::rd_kafka_last_error() }
 }
 
-/// A native header list that is not yet librdkafka's.
+/// A native header list that we own until librdkafka takes it.
 struct HeaderList(NonNull<c::rd_kafka_headers_t>);
 
 impl HeaderList {
@@ -195,7 +195,7 @@ impl Drop for HeaderList {
     }
 }
 
-/// Where the messages of the partitions routed to it arrive, apart from the consumer's other events.
+/// A queue for the messages of the partitions routed to it, separate from the consumer's other events.
 ///
 /// Must be dropped before its consumer: the poller owns both and drops them in that order.
 #[derive(Debug)]
@@ -210,7 +210,7 @@ unsafe impl Send for Route {}
 unsafe impl Sync for Route {}
 
 impl Route {
-    /// A queue of its own on a live consumer's native client.
+    /// Creates a queue on a live consumer's native client.
     pub(super) fn new<C: ConsumerContext>(consumer: &BaseConsumer<C>) -> Option<Self> {
         let client = consumer.client().native_ptr();
         // SAFETY: the client of a live consumer.
@@ -218,8 +218,8 @@ impl Route {
         Some(Self { queue, client })
     }
 
-    /// Sends a partition's messages here instead of to the consumer's common queue. Takes hold when called
-    /// before the partition is assigned.
+    /// Routes a partition's messages here instead of to the consumer's common queue. Call it before the partition is
+    /// assigned.
     pub(super) fn take(&self, topic: &str, partition: i32) {
         let Ok(topic) = CString::new(topic) else { return };
         // SAFETY: client and queue are live; the partition's queue handle is released at once, the
@@ -288,8 +288,8 @@ impl FetchQueue {
         }
         let queue = self.route.queue.as_ptr();
         let wait_ms = c_int::try_from(wait.as_millis()).unwrap_or(c_int::MAX);
-        // The batch call waits until the batch is full, so it never gets time to wait. If the batch call
-        // finds nothing, the single one does the waiting.
+        // The batch call would wait for a full batch, so its timeout is zero. If it finds nothing, the single-message
+        // call waits.
         // SAFETY: the buffer has room for `most` pointers; librdkafka writes as many as it returns.
         let taken = unsafe {
             let count = c::rd_kafka_consume_batch_queue(queue, 0, self.pointers.as_mut_ptr(), most);

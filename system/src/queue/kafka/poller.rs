@@ -1,9 +1,8 @@
-//! The thread behind one subscriber: takes batches from librdkafka, hands them over, stores what was
-//! processed, and serves the group's events.
+//! The poller thread of one subscriber. It fetches batches from librdkafka, hands them to the subscriber, stores
+//! processed offsets and serves the group's events.
 //!
-//! All offsets are stored and committed on this one thread, so a rebalance can never race an
-//! acknowledgement. At the prefetch bound it stops taking messages and goes on serving events. It ends
-//! when told to, after storing what is processed and leaving the group.
+//! This thread stores and commits all offsets, so a rebalance can never race an acknowledgement. At the prefetch limit
+//! it stops fetching but still serves events. On shutdown it stores the processed offsets and leaves the group.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,13 +25,13 @@ use crate::{QueueError, SubscribeError};
 /// Messages taken at a time.
 const BATCH: usize = 1_000;
 
-/// The longest wait for a message, and so the longest that a group event or an answer waits.
+/// The longest wait for a message, and so the longest delay for a group event or an ack.
 const WAIT: Duration = Duration::from_millis(20);
 
-/// The same at the prefetch bound.
+/// The longest wait at the prefetch limit.
 const WAIT_FOR_ROOM: Duration = Duration::from_millis(5);
 
-/// Starts the thread. `joined` learns when the group has taken this member in, or why not.
+/// Starts the thread. `joined` receives the result of joining the group.
 pub(super) fn start(
     config: &KafkaConfig,
     shared: Arc<Membership>,
@@ -47,9 +46,9 @@ pub(super) fn start(
     std::thread::Builder::new()
         .name("kafka-poll".to_owned())
         .spawn(move || {
-            // Also when this thread panics: its subscriber must not wait for ever.
+            // Ends the subscription even if this thread panics, so that the subscriber does not wait for ever.
             let _end = End(Arc::clone(&shared));
-            shared.i_am_the_poller();
+            shared.register_poller();
             let Some(route) = Route::new(&consumer).map(Arc::new) else { return };
             *shared.route.lock() = Some(Arc::clone(&route));
             let mut poller = Poller {
@@ -72,7 +71,7 @@ pub(super) fn start(
     Ok(())
 }
 
-/// A client for the group, which it has not joined yet.
+/// Creates a consumer for the group, without joining it.
 fn member(
     config: &KafkaConfig,
     shared: &Arc<Membership>,
@@ -89,7 +88,7 @@ impl Drop for End {
     }
 }
 
-/// Somebody waits for this member to be taken in.
+/// A pending join whose result the caller awaits.
 struct Joining {
     joined: oneshot::Sender<Result<(), QueueError>>,
     started: Instant,
@@ -98,14 +97,14 @@ struct Joining {
 }
 
 struct Poller {
-    // The queue before the consumer: it is destroyed first.
+    // Declared before the consumer, so that it is dropped first.
     queue: FetchQueue,
     shared: Arc<Membership>,
     consumer: BaseConsumer<GroupEvents>,
     fetched: Vec<Fetched>,
     joining: Option<Joining>,
     config: KafkaConfig,
-    /// What it offers to the group.
+    /// The assignors that this member offers to the group.
     assignors: Assignors,
 }
 
@@ -133,7 +132,7 @@ impl Poller {
                 self.shared.await_room(WAIT_FOR_ROOM.min(wait));
                 continue;
             }
-            // While joining, events matter more than messages, of which there are none.
+            // No messages arrive while joining, so check for events more often.
             let wait = if self.joining.is_some() { wait.min(Duration::from_millis(2)) } else { wait };
             self.queue.fetch(wait, room.min(BATCH), &mut self.fetched);
             if self.fetched.is_empty() && self.shared.transactional && !self.shared.on_receive {
@@ -143,42 +142,42 @@ impl Poller {
         }
     }
 
-    /// Rebalances, errors, logs, statistics. Messages only come this way in the moment before a partition
-    /// was routed. Returns when nothing came for as long as `wait`.
+    /// Serves rebalances, errors, logs and statistics until no event arrives for `wait`. Messages come this way only
+    /// just before their partition is routed.
     fn serve_events(&mut self, wait: Duration) {
-        let mut has_nothing_in_common = false;
+        let mut has_no_common_assignor = false;
         while let Some(event) = self.consumer.poll(wait) {
             match event {
                 Ok(message) => self.fetched.push(native::convert_borrowed(&message)),
                 Err(error @ KafkaError::MessageConsumptionFatal(_)) => {
-                    let reason = format!("{error}; {}", self.shared.notes.last_words());
+                    let reason = format!("{error}; {}", self.shared.status.recent_errors());
                     self.shared.end(SubscribeError::Client { backend: BACKEND, reason });
                     self.shared.advance(Phase::Stopping);
                 }
                 Err(error)
                     if error.rdkafka_error_code() == Some(RDKafkaErrorCode::InconsistentGroupProtocol) =>
                 {
-                    has_nothing_in_common = true;
+                    has_no_common_assignor = true;
                     break;
                 }
-                // librdkafka goes on by itself.
+                // librdkafka recovers by itself.
                 Err(error) => tracing::debug!(%error, "consumer event"),
             }
         }
-        if has_nothing_in_common && let Err(reason) = self.offer_other_assignors() {
+        if has_no_common_assignor && let Err(reason) = self.offer_other_assignors() {
             self.shared.end(SubscribeError::Client { backend: BACKEND, reason });
             self.shared.advance(Phase::Stopping);
         }
     }
 
-    /// Joins anew: the group's other members share out partitions in a way that this one did not offer.
+    /// Rejoins with the other kind of assignors, because the group's members support none that this member offered.
     fn offer_other_assignors(&mut self) -> Result<(), String> {
         let shared = Arc::clone(&self.shared);
         self.assignors = self.assignors.other();
         tracing::info!(group = shared.group, assignors = ?self.assignors, "joining as the other members do");
         let consumer = member(&self.config, &shared, self.assignors).map_err(|error| error.to_string())?;
         let route = Route::new(&consumer).map(Arc::new).ok_or("librdkafka gives no queue")?;
-        // The old queue goes before its consumer, which gives up what it had.
+        // Drop the old queue before its consumer. Dropping the consumer releases its partitions.
         *shared.route.lock() = None;
         self.queue = FetchQueue::new(Arc::clone(&route), BATCH);
         drop(std::mem::replace(&mut self.consumer, consumer));
@@ -188,17 +187,20 @@ impl Poller {
 
     fn report_joined(&mut self) {
         let Some(joining) = &self.joining else { return };
-        let notes = &self.shared.notes;
-        let result = if self.shared.assigned.load(SeqCst) || notes.group_joined() {
+        let status = &self.shared.status;
+        let result = if self.shared.assigned.load(SeqCst) || status.group_joined() {
             Ok(())
-        } else if let Some(refusal) = notes.refusal() {
-            Err(QueueError::Failed { backend: BACKEND, reason: format!("{refusal}: {}", notes.last_words()) })
+        } else if let Some(refusal) = status.refusal() {
+            Err(QueueError::Failed {
+                backend: BACKEND,
+                reason: format!("{refusal}: {}", status.recent_errors()),
+            })
         } else if joining.started.elapsed() >= joining.limit {
             Err(QueueError::Unreachable {
                 backend: BACKEND,
                 address: joining.brokers.clone(),
                 waited: joining.limit,
-                reason: format!("no place in group `{}`: {}", self.shared.group, notes.last_words()),
+                reason: format!("no place in group `{}`: {}", self.shared.group, status.recent_errors()),
             })
         } else {
             return;
@@ -222,9 +224,9 @@ impl Poller {
         for fetched in self.fetched.drain(..) {
             match (fetched.record, u32::try_from(fetched.partition)) {
                 (Ok(message), Ok(partition)) => {
-                    if let Some(ticket) = tracker.arrived(partition, fetched.offset) {
+                    if let Some(handle) = tracker.arrived(partition, fetched.offset) {
                         let position = crate::Position { partition, offset: fetched.offset.cast_unsigned() };
-                        records.push(Record { message, ticket, position, attempts: 0 });
+                        records.push(Record { message, handle, position, attempts: 0 });
                     }
                 }
                 (Err(error), _) => tracing::debug!(%error, partition = fetched.partition, "fetch"),
@@ -237,8 +239,8 @@ impl Poller {
         }
     }
 
-    /// At most once: the positions after these messages are committed before anybody gets them. `false`
-    /// when that was not possible and they must be dropped.
+    /// For at-most-once delivery, commits the offsets after the fetched messages before they are delivered. Returns
+    /// `false` if that failed and the messages must be dropped.
     fn commit_before_delivery(&mut self) -> bool {
         while self.shared.phase() == Phase::Running {
             let Some(positions) = self.positions_after_fetched() else { return false };
@@ -254,7 +256,7 @@ impl Poller {
         false
     }
 
-    /// `None` when one cannot be named.
+    /// The offset after the last fetched message of each partition; `None` if librdkafka rejects one.
     fn positions_after_fetched(&self) -> Option<TopicPartitionList> {
         let mut last = BTreeMap::new();
         for fetched in self.fetched.iter().filter(|fetched| fetched.record.is_ok()) {
@@ -268,8 +270,8 @@ impl Poller {
         Some(positions)
     }
 
-    /// Serves events with fetched messages in hand. Those of partitions that leave belong to another member,
-    /// or come again: the partition's next owner reads it from the committed position.
+    /// Serves events while holding fetched messages, and drops those of revoked partitions. The next owner of such a
+    /// partition reads it from the committed offset.
     fn serve_rebalance(&mut self) {
         let shared = Arc::clone(&self.shared);
         let assignment = |tracker: &Tracker, fetched: &Fetched| {
@@ -287,7 +289,7 @@ impl Poller {
         });
     }
 
-    /// In an idle moment: what librdkafka passed over without giving it to us needs no answer.
+    /// While idle, advances past the offsets that librdkafka skipped, such as transaction markers. They need no ack.
     fn skip_markers(&mut self) {
         let Ok(positions) = self.consumer.position() else { return };
         let mut tracker = self.shared.tracker.lock();
@@ -312,7 +314,7 @@ impl Poller {
         }
     }
 
-    /// Commits what is processed and leaves the group. Answers after this come too late.
+    /// Commits the processed offsets and leaves the group. Later acks fail.
     fn leave(self) {
         let Self { queue, shared, consumer, .. } = self;
         if !shared.on_receive
@@ -329,7 +331,7 @@ impl Poller {
         }
         *shared.route.lock() = None;
         drop(queue);
-        // Revokes all partitions, so that late answers are refused, and leaves the group.
+        // Revokes all partitions, so that late acks are refused, and leaves the group.
         drop(consumer);
     }
 }
@@ -368,12 +370,12 @@ mod tests {
             poller.serve_events(Duration::from_millis(10));
         }
 
-        // Partition 1 leaves while commits fail, as the group's callback would have it.
+        // Revoke partition 1 while commits fail, as the rebalance callback would.
         poller.fetched = vec![fetched(0), fetched(1)];
         let refusal = RDKafkaRespErr::RD_KAFKA_RESP_ERR_INVALID_COMMIT_OFFSET_SIZE;
         broker.refuse(RDKafkaApiKey::OffsetCommit, &[refusal; 40]);
         let revoking = std::thread::spawn(move || {
-            // Into the refusals; the result is the same wherever it falls.
+            // Aim for the time when commits fail. The result is the same whenever the revocation happens.
             std::thread::sleep(Duration::from_millis(100));
             shared.tracker.lock().revoke(1);
             shared.revocations.fetch_add(1, SeqCst);

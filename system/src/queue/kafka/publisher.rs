@@ -4,8 +4,8 @@
 //! report, on librdkafka's delivery thread, which calls the completions sink. Nothing is allocated per
 //! message on our side. In flight is bounded by a [`Window`]; at the bound `publish` waits.
 //!
-//! The last clone of a publisher may be dropped with messages in flight: they are still sent and reported,
-//! by a thread that ends with the last of them or at the delivery time-out.
+//! The last clone of a publisher may be dropped with messages in flight. A background thread then waits until they are
+//! sent and reported, at most for the delivery timeout.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use super::counters::Counters;
 use super::in_flight_limit::{Closed, Window};
 use super::native::{self, TopicHandle};
 use super::reports::Reports;
-use super::stats::ClientNotes;
+use super::stats::ClientStatus;
 use super::transaction::Transaction;
 use super::{BACKEND, KafkaConfig, blocking};
 use crate::message::Message;
@@ -31,7 +31,7 @@ const _: () = assert!(size_of::<usize>() >= size_of::<u64>(), "kafka needs a 64-
 /// How long closing waits for the reports of messages it purged.
 const PURGE: Duration = Duration::from_secs(2);
 
-/// One native producer and what belongs to it.
+/// One native producer and its state.
 pub(super) struct Core {
     topic: TopicHandle<Reports>,
     reports: Arc<Reports>,
@@ -43,7 +43,7 @@ pub(super) struct Core {
 pub(super) type Registry = Mutex<Vec<Arc<Core>>>;
 
 impl Core {
-    /// Creates the producer and waits until its first message need not wait. Blocks.
+    /// Creates the producer and blocks until it can send without delay.
     pub(super) fn open(
         config: &KafkaConfig,
         number: usize,
@@ -52,18 +52,18 @@ impl Core {
     ) -> Result<Arc<Self>, QueueError> {
         let started = Instant::now();
         let limit = config.connect_timeout();
-        let notes = Arc::new(ClientNotes::new(Arc::clone(counters)));
+        let status = Arc::new(ClientStatus::new(Arc::clone(counters)));
         let window = Arc::new(Window::new(config.max_in_flight));
         let transaction = config.transactions.clone().map(|settings| Arc::new(Transaction::new(settings)));
         let failed = |reason: String| QueueError::Failed { backend: BACKEND, reason };
-        let unreachable = |notes: &ClientNotes| QueueError::Unreachable {
+        let unreachable = |status: &ClientStatus| QueueError::Unreachable {
             backend: BACKEND,
             address: config.brokers.clone(),
             waited: started.elapsed(),
-            reason: notes.last_words(),
+            reason: status.recent_errors(),
         };
         let context = Reports {
-            notes: Arc::clone(&notes),
+            status: Arc::clone(&status),
             window: Arc::clone(&window),
             sink: Arc::clone(sink),
             counters: Arc::clone(counters),
@@ -76,17 +76,17 @@ impl Core {
         if let Some(transaction) = &transaction {
             transaction
                 .init(&producer, limit)
-                .map_err(|reason| failed(format!("{reason}; {}", notes.last_words())))?;
+                .map_err(|reason| failed(format!("{reason}; {}", status.recent_errors())))?;
         }
         // Without this the first message would wait for the partitions' leaders.
         if let Err(error) = producer.client().fetch_metadata(Some(&config.topic), limit) {
             tracing::debug!(%error, "no metadata for a new producer");
-            return Err(unreachable(&notes));
+            return Err(unreachable(&status));
         }
-        // And for the producer's id, which takes half a second.
-        while !notes.producer_ready() {
+        // It would also wait for the producer id, which takes half a second.
+        while !status.producer_ready() {
             if started.elapsed() >= limit {
-                return Err(unreachable(&notes));
+                return Err(unreachable(&status));
             }
             std::thread::sleep(Duration::from_millis(5));
         }
@@ -116,15 +116,15 @@ impl Core {
         &self.reports.window
     }
 
-    /// Lets nothing more in; what is in flight goes on.
+    /// Stops accepting messages. Messages in flight continue.
     pub(super) fn stop_intake(&self) {
         self.window().close();
         if let Some(transaction) = &self.reports.transaction {
-            transaction.demand();
+            transaction.request_end();
         }
     }
 
-    /// Waits for what is in flight, and at the deadline gives it up; returns how many that were. Blocks.
+    /// Blocks until nothing is in flight, and purges what is left at the deadline. Returns the number purged.
     pub(super) fn finish(&self, until: Instant) -> usize {
         let left = self.window().wait_idle(until);
         if left > 0 {
@@ -191,10 +191,10 @@ impl Core {
         }
     }
 
-    /// Hands over a message that has its place in the window, and gives the place back when it cannot.
+    /// Hands over a message that holds a window permit, and releases the permit on failure.
     async fn send(&self, message: &Message, token: Token) -> Result<(), PublishError> {
         loop {
-            // Counted before librdkafka has it, because its answer may be faster than we are.
+            // Count first, because the delivery report may arrive before this call returns.
             self.reports.counters.accepted();
             let handed_over = self.hand_over(message, token);
             if !matches!(handed_over, Ok(true)) {
@@ -203,10 +203,10 @@ impl Core {
             match handed_over {
                 Ok(true) => return Ok(()),
                 Ok(false) => {
-                    // Our own place must not count as progress to wait for.
-                    self.window().step_back();
+                    // Release our own permit, so that we do not wait for our own message to complete.
+                    self.window().release_unused();
                     match &self.reports.transaction {
-                        Some(transaction) if transaction.is_closed_for_now() => transaction.reopened().await,
+                        Some(transaction) if transaction.is_ending() => transaction.reopened().await,
                         _ => self.window().progress().await,
                     }
                     self.window().enter().await.map_err(|Closed| PublishError::Closed)?;
@@ -283,7 +283,7 @@ impl crate::Publisher for KafkaPublisher {
             return 0;
         }
         if let Some(transaction) = &core.reports.transaction {
-            transaction.demand();
+            transaction.request_end();
         }
         let waiting = Arc::clone(core);
         let until = Instant::now() + deadline;
@@ -301,8 +301,8 @@ impl Drop for Handle {
             core.finish(Instant::now() + core.drain);
             registry.lock().retain(|other| !Arc::ptr_eq(other, &core));
         };
-        // Dropping a producer joins its thread, which is not for an async caller to wait for. Without a
-        // thread the registry keeps the producer until the queue is closed.
+        // Dropping a producer joins its thread, which must not block an async caller. If no thread can be spawned, the
+        // registry keeps the producer until the queue is closed.
         if let Err(error) = std::thread::Builder::new().name("kafka-drain".to_owned()).spawn(drain) {
             tracing::warn!(%error, "a producer is kept until its queue is closed");
         }
@@ -330,7 +330,7 @@ mod tests {
         for token in 0..2 {
             let _ = publisher.publish(message(), Token(token)).await.unwrap();
         }
-        // Two fit. The next two wait for them, each looking again only after an answer.
+        // Two messages fit. The next two wait, and each is polled again only after a delivery report.
         let polls = std::cell::Cell::new(0);
         let count = async |token| {
             let mut publish = std::pin::pin!(publisher.publish(message(), Token(token)));
@@ -349,7 +349,7 @@ mod tests {
         }
     }
 
-    /// One batch a partition is on its way at a time: what goes to a single partition waits in a row.
+    /// Only one batch per partition is in flight, so batches for a single partition are sent serially.
     #[tokio::test]
     async fn messages_without_a_key_go_to_all_partitions_when_batches_are_small() {
         let broker = Broker::start(4);

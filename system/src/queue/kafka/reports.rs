@@ -1,4 +1,4 @@
-//! What librdkafka says of the messages it was given, and what that proves.
+//! Turns librdkafka's delivery reports into outcomes.
 
 use std::sync::Arc;
 
@@ -11,13 +11,13 @@ use rdkafka::{ClientContext, Statistics};
 use super::counters::Counters;
 use super::in_flight_limit::Window;
 use super::native::{self, Persisted};
-use super::stats::ClientNotes;
+use super::stats::ClientStatus;
 use super::transaction::Transaction;
 use crate::{Completions, Outcome, RejectReason, Token, UnknownReason};
 
 /// Receives delivery reports on librdkafka's thread.
 pub(super) struct Reports {
-    pub(super) notes: Arc<ClientNotes>,
+    pub(super) status: Arc<ClientStatus>,
     pub(super) window: Arc<Window>,
     pub(super) sink: Arc<dyn Completions>,
     pub(super) counters: Arc<Counters>,
@@ -25,7 +25,7 @@ pub(super) struct Reports {
 }
 
 impl Reports {
-    /// The one place where a message's fate is told.
+    /// Reports a message's outcome. Every outcome passes through here.
     pub(super) fn complete(&self, token: Token, outcome: Outcome) {
         self.counters.outcome(outcome);
         self.sink.complete(token, outcome);
@@ -35,15 +35,15 @@ impl Reports {
 
 impl ClientContext for Reports {
     fn log(&self, level: rdkafka::config::RDKafkaLogLevel, facility: &str, line: &str) {
-        self.notes.log(level, facility, line);
+        self.status.log(level, facility, line);
     }
 
     fn error(&self, error: KafkaError, reason: &str) {
-        self.notes.error(&error, reason);
+        self.status.error(&error, reason);
     }
 
     fn stats(&self, report: Statistics) {
-        self.notes.report(&report);
+        self.status.report(&report);
     }
 }
 
@@ -63,8 +63,8 @@ impl ProducerContext for Reports {
     }
 }
 
-/// What a failed delivery proves. Only what librdkafka never sent, or the broker answered with a refusal,
-/// is certainly not there.
+/// The outcome of a failed delivery. A message counts as rejected only if librdkafka never sent it or the broker
+/// refused it.
 fn outcome_of(code: Option<RDKafkaErrorCode>, persisted: Persisted) -> Outcome {
     use RDKafkaErrorCode as Code;
     match (code, persisted) {

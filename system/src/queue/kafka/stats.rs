@@ -1,5 +1,4 @@
-//! What a client learns from librdkafka's own callbacks: its last words, its reconnects, and how far it
-//! has got with becoming usable.
+//! Client state gathered from librdkafka's callbacks: recent errors, reconnects and readiness.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::SeqCst};
@@ -12,29 +11,29 @@ use rdkafka::error::KafkaError;
 
 use super::counters::Counters;
 
-/// How often librdkafka reports. Short, because it is also how a start learns that the producer has its id
-/// and the consumer its place in the group; a report costs some 50 µs.
+/// How often librdkafka reports statistics. The interval is short because start-up learns from the reports that the
+/// producer has its id and that the consumer has joined its group. A report costs about 50 µs.
 pub(super) const INTERVAL_MS: u32 = 200;
 
-/// Lines kept of what librdkafka said last.
-const WORDS: usize = 4;
+/// The number of recent warning and error lines to keep.
+const KEPT_ERRORS: usize = 4;
 
-/// What one client said and reported.
+/// The recent errors and the readiness of one client.
 #[derive(Debug)]
-pub(super) struct ClientNotes {
+pub(super) struct ClientStatus {
     counters: Arc<Counters>,
-    words: Mutex<VecDeque<String>>,
+    errors: Mutex<VecDeque<String>>,
     refusal: OnceLock<&'static str>,
     connects: AtomicI64,
     producer_ready: AtomicBool,
     group_joined: AtomicBool,
 }
 
-impl ClientNotes {
+impl ClientStatus {
     pub(super) fn new(counters: Arc<Counters>) -> Self {
         Self {
             counters,
-            words: Mutex::default(),
+            errors: Mutex::default(),
             refusal: OnceLock::new(),
             connects: AtomicI64::new(0),
             producer_ready: AtomicBool::new(false),
@@ -46,7 +45,7 @@ impl ClientNotes {
     pub(super) fn log(&self, level: RDKafkaLogLevel, facility: &str, line: &str) {
         if (level as i32) <= RDKafkaLogLevel::Warning as i32 {
             tracing::warn!(facility, line, "librdkafka");
-            self.say(line);
+            self.record_error(line);
         } else {
             tracing::debug!(facility, line, "librdkafka");
         }
@@ -64,33 +63,33 @@ impl ClientNotes {
         if let Some(refusal) = refusal {
             let _ = self.refusal.set(refusal);
         }
-        // Says only that the other errors were all there is.
+        // `AllBrokersDown` only summarises the other errors.
         if error.rdkafka_error_code() != Some(Code::AllBrokersDown) {
-            self.say(reason);
+            self.record_error(reason);
         }
     }
 
-    fn say(&self, line: &str) {
-        let mut words = self.words.lock();
-        if words.back().is_some_and(|last| last == line) {
+    fn record_error(&self, line: &str) {
+        let mut errors = self.errors.lock();
+        if errors.back().is_some_and(|last| last == line) {
             return;
         }
-        if words.len() == WORDS {
-            words.pop_front();
+        if errors.len() == KEPT_ERRORS {
+            errors.pop_front();
         }
-        words.push_back(line.to_owned());
+        errors.push_back(line.to_owned());
     }
 
     /// The last lines, oldest first.
-    pub(super) fn last_words(&self) -> String {
-        let words = self.words.lock();
-        if words.is_empty() {
+    pub(super) fn recent_errors(&self) -> String {
+        let errors = self.errors.lock();
+        if errors.is_empty() {
             return "nothing was heard".to_owned();
         }
-        words.iter().map(String::as_str).collect::<Vec<_>>().join("; ")
+        errors.iter().map(String::as_str).collect::<Vec<_>>().join("; ")
     }
 
-    /// How the broker and we turned each other away, if so: waiting longer will not help.
+    /// The authentication or TLS failure, if there was one. Waiting longer will not help then.
     pub(super) fn refusal(&self) -> Option<&'static str> {
         self.refusal.get().copied()
     }
@@ -121,7 +120,7 @@ impl ClientNotes {
         self.producer_ready.load(SeqCst)
     }
 
-    /// Whether the consumer has its place in the group.
+    /// Whether the consumer has joined its group.
     pub(super) fn group_joined(&self) -> bool {
         self.group_joined.load(SeqCst)
     }

@@ -20,10 +20,10 @@ use crate::message::{Message, MessageId};
 use crate::{Depth, Outcome, Promise, Queue as _, QueueError, RejectReason, SubscribeOptions, UnknownReason};
 
 const ID_HEADER: &str = "message_id";
-/// How long `FutureProducer::send` waits, too, when the library's queue is full.
+/// The pause when the library's queue is full. `FutureProducer::send` uses the same.
 const QUEUE_FULL_PAUSE: Duration = Duration::from_millis(100);
 
-/// The tuned client only creates, inspects and removes the topic.
+/// The stock Kafka driver. It uses the tuned client only to create, inspect and remove the topic.
 #[derive(Debug)]
 pub struct StockKafka(Kafka);
 
@@ -32,7 +32,7 @@ impl Driver for StockKafka {
     type Config = KafkaConfig;
     type Producer = (FutureProducer, String);
     type Consumer = Arc<(StreamConsumer, String)>;
-    /// With partition and offset.
+    /// The consumer, the partition and the offset.
     type Receipt = (Self::Consumer, i32, i64);
 
     fn fresh(place: &Place<'_>) -> KafkaConfig {

@@ -1,10 +1,9 @@
 //! The receiving side: a member of a consumer group with offsets stored after processing.
 //!
-//! Delivery is at least once: an offset is committed only when everything before it in its partition was
-//! acknowledged. A delivery that is given back, or dropped, is delivered again by this subscriber, after
-//! the messages already waiting; after a rebalance or a restart it is the group that delivers it again.
-//! With [`Acknowledge::OnReceive`](crate::Acknowledge::OnReceive) positions are committed before
-//! messages are handed out: at most once, at the price of a round trip per batch.
+//! Delivery is at least once: an offset is committed only when every earlier message of its partition is acknowledged.
+//! This subscriber redelivers a nacked or dropped delivery after the messages already buffered. After a rebalance or a
+//! restart, the group redelivers it. With [`Acknowledge::OnReceive`](crate::Acknowledge::OnReceive) offsets are
+//! committed before messages are delivered: at most once, at the price of a round trip per batch.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -15,7 +14,7 @@ use std::time::Duration;
 
 use super::BACKEND;
 use super::membership::{Membership, Phase, Record};
-use super::tracker::{Revoked, Ticket};
+use super::tracker::{RecordHandle, Revoked};
 use crate::message::Message;
 use crate::{AckError, Position, SubscribeError};
 
@@ -41,7 +40,7 @@ impl KafkaSubscriber {
         if revocations != self.revocations {
             self.revocations = revocations;
             let tracker = self.shared.tracker.lock();
-            self.local.retain(|record| tracker.is_current(record.ticket));
+            self.local.retain(|record| tracker.is_current(record.handle));
         }
         self.local.pop_front()
     }
@@ -54,27 +53,27 @@ impl KafkaSubscriber {
             }
             self.shared.take_ready(&mut self.local)?;
             if !self.local.is_empty() {
-                // What was taken may be of a partition that was revoked before we looked.
+                // Force a revocation check: the new records may be from a partition that was revoked earlier.
                 self.revocations = self.revocations.wrapping_sub(1);
                 continue;
             }
             if registered {
                 return Poll::Pending;
             }
-            // Registered first, then looked once more, so that no hand-over falls between.
+            // Register, then check once more, so that no hand-over in between is missed.
             self.shared.waker.register(context.waker());
             registered = true;
         }
     }
 
     fn deliver(&self, record: Record) -> KafkaDelivery {
-        let Record { message, ticket, position, attempts } = record;
+        let Record { message, handle, position, attempts } = record;
         if attempts > 0 {
             self.shared.counters.redelivered();
         }
-        let mut open = Some(ticket);
+        let mut open = Some(handle);
         if self.shared.on_receive {
-            settle(&self.shared, ticket);
+            settle(&self.shared, handle);
             self.shared.counters.acked();
             open = None;
         }
@@ -82,9 +81,9 @@ impl KafkaSubscriber {
     }
 }
 
-fn settle(shared: &Membership, ticket: Ticket) -> bool {
+fn settle(shared: &Membership, handle: RecordHandle) -> bool {
     let mut tracker = shared.tracker.lock();
-    let result = tracker.finish(ticket);
+    let result = tracker.finish(handle);
     let refill_due = tracker.refill_due();
     drop(tracker);
     shared.answered(refill_due);
@@ -110,7 +109,7 @@ impl crate::Subscriber for KafkaSubscriber {
         }
         let first = poll_fn(|context| self.poll_next(context)).await?;
         let mut taken = 1;
-        // Counted before they are delivered: an answer must not come before its delivery.
+        // Count before delivering, so that an ack is never counted before its delivery.
         self.shared.counters.delivered(1);
         into.push(self.deliver(first));
         while taken < max {
@@ -129,26 +128,26 @@ impl Drop for KafkaSubscriber {
     }
 }
 
-/// A message in a consumer's hands.
+/// A message delivered to a consumer.
 #[derive(Debug)]
 pub struct KafkaDelivery {
     shared: Arc<Membership>,
     message: Message,
-    /// The answer that is owed.
-    open: Option<Ticket>,
+    /// `Some` until the delivery is acked or nacked.
+    open: Option<RecordHandle>,
     position: Position,
     attempts: u32,
 }
 
 impl KafkaDelivery {
-    fn give_back(&mut self, ticket: Ticket, delay: Duration) -> bool {
+    fn give_back(&mut self, handle: RecordHandle, delay: Duration) -> bool {
         self.shared.counters.nacked();
-        if !self.shared.tracker.lock().is_current(ticket) {
+        if !self.shared.tracker.lock().is_current(handle) {
             return false;
         }
         let record = Record {
             message: std::mem::take(&mut self.message),
-            ticket,
+            handle,
             position: self.position,
             attempts: self.attempts,
         };
@@ -175,7 +174,7 @@ impl crate::Delivery for KafkaDelivery {
         if self.open.is_some() { self.message.clone() } else { std::mem::take(&mut self.message) }
     }
 
-    /// Kafka does not count deliveries: known from the second one by the same subscriber on.
+    /// Kafka does not count deliveries, so the attempt is known only when this subscriber redelivers a message.
     fn attempt(&self) -> Option<u32> {
         (self.attempts > 1).then_some(self.attempts)
     }
@@ -185,8 +184,8 @@ impl crate::Delivery for KafkaDelivery {
     }
 
     async fn ack(mut self) -> Result<(), AckError> {
-        let Some(ticket) = self.open.take() else { return Ok(()) };
-        if settle(&self.shared, ticket) {
+        let Some(handle) = self.open.take() else { return Ok(()) };
+        if settle(&self.shared, handle) {
             self.shared.counters.acked();
             Ok(())
         } else {
@@ -196,15 +195,15 @@ impl crate::Delivery for KafkaDelivery {
     }
 
     async fn nack(mut self, delay: Duration) -> Result<(), AckError> {
-        let Some(ticket) = self.open.take() else { return Ok(()) };
-        if self.give_back(ticket, delay) { Ok(()) } else { Err(self.too_late()) }
+        let Some(handle) = self.open.take() else { return Ok(()) };
+        if self.give_back(handle, delay) { Ok(()) } else { Err(self.too_late()) }
     }
 }
 
 impl Drop for KafkaDelivery {
     fn drop(&mut self) {
-        if let Some(ticket) = self.open.take() {
-            self.give_back(ticket, Duration::ZERO);
+        if let Some(handle) = self.open.take() {
+            self.give_back(handle, Duration::ZERO);
         }
     }
 }

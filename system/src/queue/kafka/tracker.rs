@@ -1,31 +1,30 @@
-//! Which received messages are processed, per partition, and up to where that makes an offset that may be
-//! committed.
+//! Tracks the processed messages of each partition and computes the offset that may be committed.
 //!
-//! Kafka commits a position, not a message: what is committed says "everything before is processed". So an
-//! acknowledgement out of order waits here until those before it have come. Pure bookkeeping: no clock, no
-//! I/O, no locks. Bounds: the caller asks [`Tracker::room`] before it takes more.
+//! Kafka commits an offset, not a message: a commit means that everything before it is processed. So an out-of-order
+//! acknowledgement waits here for the earlier ones. The tracker uses no clock, I/O or lock. Bounds: the caller checks
+//! [`Tracker::room`] before it fetches more.
 
 use std::collections::VecDeque;
 
-/// How many messages behind an unanswered one may be held processed but uncommitted, at least.
+/// The minimum limit on uncommitted messages, including those processed behind an unacknowledged one.
 const SPAN: usize = 65_536;
 
-/// Names one received message.
+/// Identifies one received message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Ticket {
+pub(super) struct RecordHandle {
     partition: u32,
     epoch: u32,
     sequence: u64,
 }
 
-/// The partition went to another consumer, or was taken anew, since the message was received.
+/// The partition was revoked, and perhaps assigned again, after the message was received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Revoked;
 
 #[derive(Debug, Default)]
 struct Partition {
     assigned: bool,
-    /// Counts assignments, so that tickets of an earlier one are told apart.
+    /// Counts assignments, so that a handle from an earlier assignment is recognised.
     epoch: u32,
     /// The sequence of the first entry.
     first: u64,
@@ -34,7 +33,7 @@ struct Partition {
     processed: Option<i64>,
     /// `processed` has moved since it was last taken.
     moved: bool,
-    /// The offset after the last message received or passed over.
+    /// The offset after the last message received or skipped.
     position: Option<i64>,
 }
 
@@ -51,7 +50,7 @@ pub(super) struct Tracker {
     prefetch: usize,
     /// Received and not processed.
     outstanding: usize,
-    /// Received and not yet part of a processed prefix: those and the ones that wait behind them.
+    /// Received and not yet in a processed prefix: outstanding messages and the processed ones behind them.
     held: usize,
 }
 
@@ -60,7 +59,7 @@ impl Tracker {
         Self { partitions: Vec::new(), prefetch: prefetch.max(1), outstanding: 0, held: 0 }
     }
 
-    /// How many more messages may be taken.
+    /// How many more messages may be fetched.
     pub(super) fn room(&self) -> usize {
         let span = self.prefetch.saturating_mul(16).max(SPAN);
         self.prefetch.saturating_sub(self.outstanding).min(span.saturating_sub(self.held))
@@ -71,18 +70,18 @@ impl Tracker {
         self.outstanding
     }
 
-    /// Whether so much has been answered that a consumer stopped at the bound should go on.
+    /// Whether enough messages are acknowledged for a poller at the prefetch limit to resume.
     pub(super) fn refill_due(&self) -> bool {
         self.outstanding <= self.prefetch / 2
     }
 
-    /// The partition is ours from now on.
+    /// Marks the partition as assigned to this consumer.
     pub(super) fn assign(&mut self, partition: u32) {
         let partition = self.partition(partition);
         partition.assigned = true;
     }
 
-    /// The partition is no longer ours; what was received from it is forgotten.
+    /// Marks the partition as revoked and forgets its received messages.
     pub(super) fn revoke(&mut self, partition: u32) {
         let state = self.partition(partition);
         let held = state.entries.len();
@@ -92,8 +91,8 @@ impl Tracker {
         self.outstanding -= outstanding;
     }
 
-    /// A message was received. `None` when its partition is not ours (any more).
-    pub(super) fn arrived(&mut self, partition: u32, offset: i64) -> Option<Ticket> {
+    /// Records a received message; `None` if its partition is not assigned.
+    pub(super) fn arrived(&mut self, partition: u32, offset: i64) -> Option<RecordHandle> {
         let state = self.partition(partition);
         if !state.assigned {
             return None;
@@ -104,27 +103,27 @@ impl Tracker {
         state.position = Some(offset + 1);
         self.outstanding += 1;
         self.held += 1;
-        Some(Ticket { partition, epoch, sequence })
+        Some(RecordHandle { partition, epoch, sequence })
     }
 
-    /// Tells a partition's assignments to us apart; `None` while it is not ours.
+    /// The partition's assignment epoch; `None` while it is not assigned.
     pub(super) fn assignment(&self, partition: u32) -> Option<u32> {
         self.partitions.get(partition as usize).filter(|state| state.assigned).map(|state| state.epoch)
     }
 
     /// Whether a received message is still ours to process.
-    pub(super) fn is_current(&self, ticket: Ticket) -> bool {
-        self.partitions.get(ticket.partition as usize).is_some_and(|state| state.epoch == ticket.epoch)
+    pub(super) fn is_current(&self, handle: RecordHandle) -> bool {
+        self.partitions.get(handle.partition as usize).is_some_and(|state| state.epoch == handle.epoch)
     }
 
-    /// A message was processed. A second answer for the same ticket changes nothing.
-    pub(super) fn finish(&mut self, ticket: Ticket) -> Result<(), Revoked> {
-        let state = self.partitions.get_mut(ticket.partition as usize).ok_or(Revoked)?;
-        if state.epoch != ticket.epoch {
+    /// Marks a message as processed. A second call for the same message changes nothing.
+    pub(super) fn finish(&mut self, handle: RecordHandle) -> Result<(), Revoked> {
+        let state = self.partitions.get_mut(handle.partition as usize).ok_or(Revoked)?;
+        if state.epoch != handle.epoch {
             return Err(Revoked);
         }
-        // Before the first entry: answered already.
-        let Some(index) = ticket.sequence.checked_sub(state.first) else { return Ok(()) };
+        // A sequence before the first entry is already processed.
+        let Some(index) = handle.sequence.checked_sub(state.first) else { return Ok(()) };
         let Some(entry) = usize::try_from(index).ok().and_then(|index| state.entries.get_mut(index)) else {
             return Ok(());
         };
@@ -142,8 +141,8 @@ impl Tracker {
         Ok(())
     }
 
-    /// The log up to `offset` holds nothing more for us (markers of transactions, aborted messages): when
-    /// everything received is processed, so is that.
+    /// Skips to `offset` over transaction markers and aborted messages. The skipped range counts as processed if all
+    /// received messages are.
     pub(super) fn skip_to(&mut self, partition: u32, offset: i64) {
         let state = self.partition(partition);
         if state.assigned {
@@ -165,8 +164,8 @@ impl Tracker {
         }
     }
 
-    /// For each partition of ours that has begun: its number, the position after what was received from
-    /// it, and how many of those messages are not processed.
+    /// For each assigned partition with a position: its number, the offset after the last received message, and the
+    /// number of unprocessed messages.
     pub(super) fn progress(&self) -> impl Iterator<Item = (u32, i64, usize)> + '_ {
         (0..).zip(&self.partitions).filter(|(_, state)| state.assigned).filter_map(|(number, state)| {
             let open = state.entries.iter().filter(|entry| !entry.done).count();
@@ -198,13 +197,13 @@ mod tests {
     fn an_answer_out_of_order_waits_for_those_before_it() {
         let mut tracker = Tracker::new(10);
         tracker.assign(2);
-        let tickets: Vec<_> = [5, 6, 9].map(|offset| tracker.arrived(2, offset).unwrap()).into();
-        tracker.finish(tickets[1]).unwrap();
+        let handles: Vec<_> = [5, 6, 9].map(|offset| tracker.arrived(2, offset).unwrap()).into();
+        tracker.finish(handles[1]).unwrap();
         assert_eq!(moved(&mut tracker), []);
-        tracker.finish(tickets[0]).unwrap();
+        tracker.finish(handles[0]).unwrap();
         assert_eq!(moved(&mut tracker), [(2, 7)]);
         assert_eq!(moved(&mut tracker), [], "taken once");
-        tracker.finish(tickets[2]).unwrap();
+        tracker.finish(handles[2]).unwrap();
         assert_eq!(moved(&mut tracker), [(2, 10)], "offsets may have gaps");
         assert_eq!(tracker.outstanding(), 0);
     }
@@ -233,8 +232,8 @@ mod tests {
         let slow = tracker.arrived(0, 0).unwrap();
         let mut taken = 1;
         while tracker.room() > 0 {
-            let ticket = tracker.arrived(0, taken).unwrap();
-            tracker.finish(ticket).unwrap();
+            let handle = tracker.arrived(0, taken).unwrap();
+            tracker.finish(handle).unwrap();
             taken += 1;
         }
         assert_eq!(usize::try_from(taken).unwrap(), SPAN);
@@ -248,11 +247,11 @@ mod tests {
         tracker.skip_to(0, 5);
         assert_eq!(moved(&mut tracker), [], "not ours");
         tracker.assign(0);
-        let ticket = tracker.arrived(0, 3).unwrap();
+        let handle = tracker.arrived(0, 3).unwrap();
         tracker.skip_to(0, 5);
         assert_eq!(moved(&mut tracker), [], "a message is still open");
         assert_eq!(tracker.progress().collect::<Vec<_>>(), [(0, 5, 1)]);
-        tracker.finish(ticket).unwrap();
+        tracker.finish(handle).unwrap();
         tracker.skip_to(0, 5);
         assert_eq!(moved(&mut tracker), [(0, 5)]);
         tracker.skip_to(0, 4);
@@ -261,8 +260,8 @@ mod tests {
     }
 
     proptest! {
-        // In whatever order messages are answered: what is to be committed is exactly the processed
-        // prefix, and the counts agree with a naive model.
+        // For any order of acknowledgements, the committed offset is exactly the end of the processed prefix, and the
+        // counts agree with a naive model.
         #[test]
         fn only_the_processed_prefix_is_committed(
             count in 1_usize..60,
@@ -270,14 +269,14 @@ mod tests {
         ) {
             let mut tracker = Tracker::new(100);
             tracker.assign(0);
-            let tickets: Vec<_> =
+            let handles: Vec<_> =
                 (0..count).map(|n| tracker.arrived(0, i64::try_from(n).unwrap() * 3).unwrap()).collect();
             let mut done = vec![false; count];
             let mut committed = None;
             for answer in answers {
                 let index = answer.index(count);
                 done[index] = true;
-                tracker.finish(tickets[index]).unwrap();
+                tracker.finish(handles[index]).unwrap();
                 tracker.take_moved(|_, offset| committed = Some(offset));
                 let prefix = done.iter().take_while(|&&done| done).count();
                 let expected = (prefix > 0).then(|| i64::try_from(prefix - 1).unwrap() * 3 + 1);

@@ -1,10 +1,10 @@
-//! The exactly-once mode of a publisher: messages become visible in groups, all of a group or none.
+//! The exactly-once mode of a publisher: the messages of a transaction become visible together or not at all.
 //!
-//! A group is committed at a number of messages or an age, whichever comes first, on a thread of its own;
-//! while it commits, publishers wait. A message's outcome is known with its group's: acknowledged when the
-//! commit was, rejected when it was aborted, unknown when neither got an answer in time. The call is repeated
-//! all the same until it has one (another could contradict it), and publishers wait. Bounds: one group open
-//! at a time, at most the window's messages in it.
+//! A dedicated thread commits the transaction at a message count or an age, whichever comes first. Publishers wait
+//! during the commit. Messages share their transaction's outcome: acknowledged on commit, rejected on abort, unknown on
+//! timeout. After a timeout the thread still repeats the same call until it gets a result, because a different call
+//! could contradict it, and publishers keep waiting. Bounds: one open transaction, with at most `max_in_flight`
+//! messages.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
@@ -25,17 +25,17 @@ use crate::{Outcome, RejectReason, Token, UnknownReason};
 /// How long reports of purged messages may take.
 const REPORTS: Duration = Duration::from_secs(10);
 
-/// The longest that librdkafka has us wait before we look whether anybody still does.
+/// The longest that one librdkafka call blocks before the thread checks for shutdown.
 const STEP: Duration = Duration::from_millis(500);
 
-/// Between two calls of which the first may have been refused at once.
+/// The pause between retries, since a call may fail at once.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// The open group and who commits it.
+/// The open transaction and the thread that commits it.
 #[derive(Debug)]
 pub(super) struct Transaction {
     settings: Transactions,
-    /// Held shared to put a message into the group, exclusively to end it.
+    /// Held shared to add a message to the transaction, and exclusively to end the transaction.
     gate: RwLock<()>,
     ending: AtomicBool,
     reopened: Notify,
@@ -49,7 +49,7 @@ pub(super) struct Transaction {
 #[derive(Debug, Default)]
 struct State {
     first: Option<Instant>,
-    demand: bool,
+    end_requested: bool,
     give_up: bool,
     stop: bool,
 }
@@ -69,8 +69,8 @@ impl Transaction {
         }
     }
 
-    /// Registers the transactional id, fencing an earlier producer of the same name, and opens the first
-    /// group. Blocks.
+    /// Registers the transactional id, fencing an earlier producer of the same name, and begins the first transaction.
+    /// Blocks.
     pub(super) fn init(&self, producer: &ThreadedProducer<Reports>, limit: Duration) -> Result<(), String> {
         let until = Instant::now() + limit;
         loop {
@@ -91,7 +91,7 @@ impl Transaction {
             .spawn(move || {
                 while this.wait() {
                     let Some(core) = core.upgrade() else { return };
-                    this.end_group(&core);
+                    this.end_transaction(&core);
                 }
             })
             .map_err(|error| format!("cannot start a thread: {error}"))?;
@@ -99,7 +99,7 @@ impl Transaction {
         Ok(())
     }
 
-    /// Puts a message into the open group; `None` while a group is being ended.
+    /// Adds a message to the open transaction; `None` while a transaction is ending.
     pub(super) fn within(
         &self,
         produce: impl FnOnce() -> Result<(), RDKafkaErrorCode>,
@@ -118,45 +118,45 @@ impl Transaction {
         Some(result)
     }
 
-    /// A message of the open group has its delivery report; its outcome is the group's.
+    /// Records a message's delivery report. Its outcome will be that of the transaction.
     pub(super) fn delivered(&self, token: Token, outcome: Outcome) {
         if outcome != Outcome::Acknowledged {
-            // librdkafka now refuses to commit, so the group ends as one.
+            // librdkafka now refuses to commit, so the whole transaction aborts.
             tracing::debug!(?token, ?outcome, "a message failed within a transaction");
         }
         self.delivered.lock().push(token);
     }
 
-    /// Ends the group soon.
-    pub(super) fn demand(&self) {
-        self.state.lock().demand = true;
+    /// Asks the thread to end the transaction soon.
+    pub(super) fn request_end(&self) {
+        self.state.lock().end_requested = true;
         self.wake.notify_all();
     }
 
-    /// Ends the group by abort: its messages were purged.
+    /// Asks the thread to abort the transaction, whose messages were purged.
     pub(super) fn give_up(&self) {
         let mut state = self.state.lock();
         state.give_up = true;
-        state.demand = true;
+        state.end_requested = true;
         drop(state);
         self.wake.notify_all();
     }
 
-    /// Whether a group is being ended.
-    pub(super) fn is_closed_for_now(&self) -> bool {
+    /// Whether a transaction is ending.
+    pub(super) fn is_ending(&self) -> bool {
         self.ending.load(SeqCst)
     }
 
-    /// Waits until the next group is open.
+    /// Waits until the next transaction is open.
     pub(super) async fn reopened(&self) {
         let mut reopened = std::pin::pin!(self.reopened.notified());
         reopened.as_mut().enable();
-        if self.is_closed_for_now() {
+        if self.is_ending() {
             reopened.await;
         }
     }
 
-    /// Ends the thread after what it is doing, and waits for it. Blocks.
+    /// Stops the thread after its current step, and joins it. Blocks.
     pub(super) fn stop(&self) {
         self.state.lock().stop = true;
         self.wake.notify_all();
@@ -169,7 +169,7 @@ impl Transaction {
         }
     }
 
-    /// Blocks until a group is to be ended; `false` at the end.
+    /// Blocks until the transaction is due to end. Returns `false` on shutdown.
     fn wait(&self) -> bool {
         let interval = Duration::from_millis(self.settings.interval_ms.into());
         let mut state = self.state.lock();
@@ -178,14 +178,16 @@ impl Transaction {
             let due = state.first.map(|first| first + interval);
             let now = Instant::now();
             if sent > 0
-                && (state.demand || sent >= self.settings.max_messages || due.is_some_and(|due| due <= now))
+                && (state.end_requested
+                    || sent >= self.settings.max_messages
+                    || due.is_some_and(|due| due <= now))
             {
                 return true;
             }
             if state.stop {
                 return false;
             }
-            state.demand = false;
+            state.end_requested = false;
             match due {
                 Some(due) => drop(self.wake.wait_until(&mut state, due)),
                 None => self.wake.wait(&mut state),
@@ -193,32 +195,33 @@ impl Transaction {
         }
     }
 
-    fn end_group(&self, core: &Core) {
+    fn end_transaction(&self, core: &Core) {
         self.ending.store(true, SeqCst);
         let gate = self.gate.write();
         let outcome = self.end(core);
         self.await_reports(core, outcome);
-        self.tell(core, outcome);
+        self.complete_delivered(core, outcome);
         self.sent.store(0, SeqCst);
         let mut state = self.state.lock();
         state.first = None;
-        state.demand = false;
+        state.end_requested = false;
         drop(state);
         if let Err(error) = core.producer().begin_transaction()
-            && !self.is_over()
+            && !self.is_shutting_down()
         {
-            // From here on librdkafka refuses every message, and publishers say why.
+            // From here on librdkafka refuses every message, and publishers return its error.
             tracing::error!(%error, "no further transaction can begin");
         }
-        // The gate first: a publisher that finds it shut must find a group being ended, or it would wait for the next.
+        // Release the gate before clearing `ending`. Otherwise a publisher could find the gate locked with no
+        // transaction ending, and would wait for the next one.
         drop(gate);
         self.ending.store(false, SeqCst);
         self.reopened.notify_waiters();
     }
 
-    /// Commits the group or aborts it. A call without an answer goes on within librdkafka, which takes no
-    /// other before that one was repeated to its end. So it is, however long the broker is away; but the
-    /// group's messages wait no longer than the time-out for their outcome.
+    /// Commits or aborts the transaction. A call that times out continues inside librdkafka, which accepts no other
+    /// call until that one has been repeated to completion. So this repeats it for as long as the broker is down, but
+    /// reports the messages' outcome as unknown after the transaction timeout.
     fn end(&self, core: &Core) -> Outcome {
         let limit = Duration::from_millis(self.settings.timeout_ms.into());
         let mut until = Instant::now() + limit;
@@ -227,32 +230,32 @@ impl Transaction {
             let late = Instant::now() >= until;
             let answer = if aborting { abort(core.producer()) } else { commit(core.producer(), !late) };
             match answer {
-                Answer::Ended(outcome) => return outcome,
-                Answer::MustAbort => {
+                EndResult::Ended(outcome) => return outcome,
+                EndResult::MustAbort => {
                     aborting = true;
                     until = Instant::now() + limit;
                     continue;
                 }
-                Answer::Pending => {}
+                EndResult::Pending => {}
             }
             let unknown = Outcome::Unknown(UnknownReason::TimedOut);
-            if late && self.tell(core, unknown) > 0 {
+            if late && self.complete_delivered(core, unknown) > 0 {
                 tracing::error!(aborting, "the end of a transaction got no answer in time; it is awaited");
             }
-            if self.is_over_after(PAUSE) {
+            if self.is_shutting_down_after(PAUSE) {
                 return unknown;
             }
         }
     }
 
-    /// Whether nobody wants the open group or the next one any more.
-    fn is_over(&self) -> bool {
+    /// Whether the publisher is shutting down.
+    fn is_shutting_down(&self) -> bool {
         let state = self.state.lock();
         state.give_up || state.stop
     }
 
-    /// The same after a pause, which ends with it.
-    fn is_over_after(&self, pause: Duration) -> bool {
+    /// Waits up to `pause` for shutdown, then returns whether the publisher is shutting down.
+    fn is_shutting_down_after(&self, pause: Duration) -> bool {
         let mut state = self.state.lock();
         if !state.give_up && !state.stop {
             self.wake.wait_for(&mut state, pause);
@@ -260,8 +263,8 @@ impl Transaction {
         state.give_up || state.stop
     }
 
-    /// Tells the outcome of the messages that have their report, and returns how many those were.
-    fn tell(&self, core: &Core, outcome: Outcome) -> usize {
+    /// Completes the messages that have a delivery report with `outcome`, and returns their number.
+    fn complete_delivered(&self, core: &Core, outcome: Outcome) -> usize {
         let tokens = std::mem::take(&mut *self.delivered.lock());
         self.sent.fetch_sub(tokens.len(), SeqCst);
         for token in &tokens {
@@ -270,7 +273,7 @@ impl Transaction {
         tokens.len()
     }
 
-    /// Every message of the group gets a report, purged ones too; waits for the last of them.
+    /// Waits until every message of the transaction has a delivery report. Purged messages get one too.
     fn await_reports(&self, core: &Core, outcome: Outcome) {
         if outcome != Outcome::Acknowledged {
             core.producer().purge(PurgeConfig::default().queue().inflight());
@@ -282,49 +285,49 @@ impl Transaction {
     }
 }
 
-/// What librdkafka said when it was to end a group.
-enum Answer {
+/// The result of a commit or abort call.
+enum EndResult {
     Ended(Outcome),
     MustAbort,
-    /// Nothing yet: the same call must follow.
+    /// No result yet: the same call must be repeated.
     Pending,
 }
 
-/// `may_wait`: messages of the group may still be on their way.
-fn commit(producer: &ThreadedProducer<Reports>, may_wait: bool) -> Answer {
+/// Commits the transaction. `may_wait` allows a retry while its messages are still in flight.
+fn commit(producer: &ThreadedProducer<Reports>, may_wait: bool) -> EndResult {
     match producer.commit_transaction(STEP) {
-        Ok(()) => Answer::Ended(Outcome::Acknowledged),
-        Err(KafkaError::Flush(_)) if may_wait => Answer::Pending,
+        Ok(()) => EndResult::Ended(Outcome::Acknowledged),
+        Err(KafkaError::Flush(_)) if may_wait => EndResult::Pending,
         Err(KafkaError::Transaction(error)) if error.is_fatal() => lost(&error),
         Err(KafkaError::Transaction(error)) if error.is_retriable() => {
             tracing::debug!(%error, "a commit is repeated");
-            Answer::Pending
+            EndResult::Pending
         }
         Err(KafkaError::Transaction(error)) if !error.txn_requires_abort() => lost(&error),
-        // Also when not all messages were delivered, so the commit was not begun.
+        // This includes a flush timeout: not all messages were delivered, so the commit never began.
         Err(error) => {
             tracing::warn!(%error, "a transaction is aborted");
-            Answer::MustAbort
+            EndResult::MustAbort
         }
     }
 }
 
-fn abort(producer: &ThreadedProducer<Reports>) -> Answer {
+fn abort(producer: &ThreadedProducer<Reports>) -> EndResult {
     match producer.abort_transaction(STEP) {
-        Ok(()) => Answer::Ended(Outcome::Rejected(RejectReason::NotSent)),
+        Ok(()) => EndResult::Ended(Outcome::Rejected(RejectReason::NotSent)),
         Err(KafkaError::Transaction(error))
             if !error.is_fatal() && (error.is_retriable() || error.txn_requires_abort()) =>
         {
             tracing::debug!(%error, "an abort is repeated");
-            Answer::Pending
+            EndResult::Pending
         }
         Err(error) => lost(&error),
     }
 }
 
-fn lost(error: &dyn std::fmt::Display) -> Answer {
+fn lost(error: &dyn std::fmt::Display) -> EndResult {
     tracing::error!(%error, "the transactional producer is lost");
-    Answer::Ended(Outcome::Unknown(UnknownReason::Disconnected))
+    EndResult::Ended(Outcome::Unknown(UnknownReason::Disconnected))
 }
 
 #[cfg(test)]
@@ -335,17 +338,17 @@ mod tests {
     use crate::kafka::mock::{self, Broker, PATIENCE};
     use crate::message::Message;
 
-    /// A publisher whose first message is in the log, and a broker that then is slow to commit it.
+    /// A publisher whose first message is in the log, and a broker that delays the commit.
     async fn slow_commit(
         timeout_ms: u32,
         delay: Duration,
-    ) -> (Broker, Arc<Core>, KafkaPublisher, mock::Told) {
+    ) -> (Broker, Arc<Core>, KafkaPublisher, mock::OutcomeReceiver) {
         let broker = Broker::start(1);
         let mut config = broker.config();
         config.linger_ms = 0;
         config.transactions =
             Some(Transactions { interval_ms: 60_000, timeout_ms, ..Transactions::new("name") });
-        let (core, told) = mock::core(&config);
+        let (core, outcomes) = mock::core(&config);
         let publisher = KafkaPublisher::new(Arc::clone(&core), Arc::default());
         let _ = publisher.publish(Message::new("0"), Token(0)).await.unwrap();
         let transaction = core.reports().transaction.as_ref().unwrap();
@@ -355,29 +358,29 @@ mod tests {
             std::thread::yield_now();
         }
         broker.delay(delay);
-        transaction.demand();
-        (broker, core, publisher, told)
+        transaction.request_end();
+        (broker, core, publisher, outcomes)
     }
 
     #[tokio::test]
     async fn a_commit_that_is_answered_too_late_does_not_end_the_publisher() {
-        let (broker, core, publisher, told) = slow_commit(1_000, Duration::from_millis(1_500)).await;
+        let (broker, core, publisher, outcomes) = slow_commit(1_000, Duration::from_millis(1_500)).await;
         let unknown = Outcome::Unknown(UnknownReason::TimedOut);
-        assert_eq!(told.recv_timeout(PATIENCE).unwrap(), (Token(0), unknown));
+        assert_eq!(outcomes.recv_timeout(PATIENCE).unwrap(), (Token(0), unknown));
         broker.delay(Duration::ZERO);
         // Waits until the commit is answered.
         let _ = publisher.publish(Message::new("1"), Token(1)).await.unwrap();
-        core.reports().transaction.as_ref().unwrap().demand();
-        assert_eq!(told.recv_timeout(PATIENCE).unwrap(), (Token(1), Outcome::Acknowledged));
+        core.reports().transaction.as_ref().unwrap().request_end();
+        assert_eq!(outcomes.recv_timeout(PATIENCE).unwrap(), (Token(1), Outcome::Acknowledged));
     }
 
     #[tokio::test]
     async fn closing_does_not_wait_for_the_answer_to_a_commit() {
-        let (_broker, core, _publisher, told) = slow_commit(30_000, Duration::from_secs(20)).await;
+        let (_broker, core, _publisher, outcomes) = slow_commit(30_000, Duration::from_secs(20)).await;
         let started = Instant::now();
         core.stop_intake();
         assert_eq!(core.finish(started + Duration::from_millis(100)), 1);
         assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
-        assert!(matches!(told.try_recv().unwrap(), (Token(0), Outcome::Unknown(_))));
+        assert!(matches!(outcomes.try_recv().unwrap(), (Token(0), Outcome::Unknown(_))));
     }
 }

@@ -1,30 +1,29 @@
-//! What the settings become for librdkafka.
+//! Translates the settings into librdkafka properties.
 
 use rdkafka::ClientConfig;
 
 use super::{Compression, KafkaConfig, SaslMechanism};
 use crate::kafka::stats::INTERVAL_MS;
 
-/// Properties that librdkafka knows by a second name as well, which stands first here. Of two names for one
-/// property either could win.
-const SECOND_NAMES: &[(&str, &str)] = &[
+/// librdkafka's property aliases, as (alias, the name that we set). If both names were set, either could win.
+const ALIASES: &[(&str, &str)] = &[
     ("compression.codec", "compression.type"),
     ("queue.buffering.max.ms", "linger.ms"),
     ("sasl.mechanisms", "sasl.mechanism"),
 ];
 
-/// What the members of a group offer for sharing out its partitions. librdkafka offers one kind or the other, and a
-/// group has place for members that have one in common.
+/// The partition assignors that a group member offers. librdkafka offers one kind or the other, and a member can join a
+/// group only if it shares an assignor with the other members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::kafka) enum Assignors {
     /// Partitions that stay with a member are not interrupted by a rebalance.
     Cooperative,
-    /// What older clients know.
+    /// The assignors that older clients support.
     Eager,
 }
 
 impl Assignors {
-    /// For a group whose members did not know these.
+    /// The other kind, for a group whose members do not support this one.
     pub(in crate::kafka) fn other(self) -> Self {
         match self {
             Self::Cooperative => Self::Eager,
@@ -40,10 +39,10 @@ impl Assignors {
     }
 }
 
-/// `commit_interval_ms = 0` in milliseconds: librdkafka would take it for never.
+/// The interval used for `commit_interval_ms = 0`, because 0 disables commits in librdkafka.
 const AT_ONCE_MS: u32 = 10;
 
-/// Up to here a batch is full before lingering pays.
+/// Batches up to this size fill up too quickly for sticky partitioning to help.
 const SMALL_BATCH_BYTES: usize = 64 * 1024;
 
 impl SaslMechanism {
@@ -57,16 +56,16 @@ impl SaslMechanism {
 }
 
 impl KafkaConfig {
-    /// The user's own properties, which go over ours.
+    /// Applies the user's properties, which override ours.
     fn with_properties(&self, mut config: ClientConfig) -> ClientConfig {
         for (name, value) in &self.properties {
-            let second = SECOND_NAMES.iter().find(|(second, _)| second == name);
-            config.set(second.map_or(name.as_str(), |(_, first)| first), value);
+            let alias = ALIASES.iter().find(|(alias, _)| alias == name);
+            config.set(alias.map_or(name.as_str(), |(_, canonical)| canonical), value);
         }
         config
     }
 
-    /// How long a connection may owe an answer before it is given up, within librdkafka's bounds.
+    /// How long a connection waits for a response before it is dropped, within librdkafka's bounds.
     fn socket_timeout_ms(&self) -> u32 {
         self.request_timeout_ms.clamp(10, 300_000)
     }
@@ -140,18 +139,18 @@ impl KafkaConfig {
             .set("batch.size", self.batch_bytes.to_string())
             .set("batch.num.messages", self.batch_messages.to_string())
             .set("compression.type", compression)
-            // Messages are counted until their delivery report is destroyed, which is after our callback
-            // has let the next ones in; hence twice the window.
+            // librdkafka counts a message until its delivery report is destroyed, and by then our callback has admitted
+            // the next messages. Hence twice the in-flight limit.
             .set("queue.buffering.max.messages", (2 * self.max_in_flight).to_string())
             .set("queue.buffering.max.kbytes", (self.max_in_flight_bytes / 1024).to_string())
             .set("request.timeout.ms", self.request_timeout_ms.min(self.delivery_timeout_ms).to_string())
-            // The former is kept by the broker, this one by us when the broker is silent.
+            // The broker enforces the request timeout. The client enforces this one when the broker is silent.
             .set("socket.timeout.ms", self.socket_timeout_ms().to_string())
             .set("delivery.timeout.ms", self.delivery_timeout_ms.to_string())
             .set("statistics.interval.ms", INTERVAL_MS.to_string());
         if self.batch_bytes <= SMALL_BATCH_BYTES {
-            // Without a key messages stick to one partition for a while, to fill its batch. These are full soon,
-            // and librdkafka has one batch a partition on its way: all would go one after the other.
+            // By default, messages without a key stick to one partition for a while to fill its batch. Small batches
+            // fill quickly, and librdkafka keeps one batch per partition in flight, so they would be sent serially.
             config.set("sticky.partitioning.linger.ms", "0");
         }
         if let Some(transactions) = &self.transactions {
@@ -177,12 +176,12 @@ impl KafkaConfig {
         config
     }
 
-    /// Requests on their way to a broker at a time: one fewer than there are partitions, but two at least, since the
-    /// broker would wait for a single one, and no more than an idempotent producer may have.
+    /// Requests in flight per broker: one fewer than the partition count. The minimum is two, because with one the
+    /// broker would idle. The maximum is five, the limit for an idempotent producer.
     ///
-    /// Such a producer has one batch a partition on its way: librdkafka counts the messages in it where it means to
-    /// count requests (its pull request 4989). While more is due, its thread looks again and again without sleeping,
-    /// on a core that the broker may need. With one request held back it sleeps: half the CPU at the same rate.
+    /// An idempotent producer keeps one batch per partition in flight, because librdkafka counts messages where it
+    /// means to count requests (its pull request 4989). While more batches are due, its thread spins on a core that the
+    /// broker may need. With one request held back the thread sleeps: half the CPU at the same rate.
     fn requests_in_flight(&self) -> u32 {
         self.partitions.saturating_sub(1).clamp(2, 5)
     }
@@ -200,7 +199,7 @@ impl KafkaConfig {
         }
         let commit_interval_ms =
             if self.commit_interval_ms == 0 { AT_ONCE_MS } else { self.commit_interval_ms };
-        // A fetch may rightly take as long as it waits for messages, and librdkafka wants a second beside that.
+        // A fetch can take its whole wait time, and librdkafka requires one more second on top.
         let socket_timeout_ms =
             self.socket_timeout_ms().max(self.fetch_wait_ms.saturating_add(1_000)).min(300_000);
         config
@@ -214,8 +213,8 @@ impl KafkaConfig {
             // By default fetching pauses for a second whenever 100,000 messages are queued, which leaves a
             // consumer of small messages idle three quarters of the time.
             .set("fetch.queue.backoff.ms", "2")
-            // Messages fetched ahead of a consumer that does not take them. The default of 100,000 would load
-            // broker and network for seconds while a consumer is stopped.
+            // The number of prefetched messages. The default of 100,000 would load the broker and the network for
+            // seconds while a consumer is stopped.
             .set("queued.min.messages", "20000")
             .set("statistics.interval.ms", INTERVAL_MS.to_string())
             .set(
@@ -226,7 +225,7 @@ impl KafkaConfig {
     }
 }
 
-/// What this build of librdkafka can do, in its own words.
+/// The `builtin.features` list of this librdkafka build.
 pub(in crate::kafka) fn builtin_features() -> String {
     ClientConfig::new()
         .create_native_config()

@@ -1,17 +1,17 @@
-//! What is impossible is refused here, by name, before any broker is asked.
+//! Validates the settings before connecting. Each error names its setting.
 
 use super::{ENVELOPE_BYTES, KafkaConfig, SaslMechanism, builtin_features};
 use crate::{Durability, QueueError, kafka::BACKEND};
 
-/// Properties on which the promises of this backend rest, by all their names.
+/// The properties that this backend's promises depend on, with all their aliases.
 const RESERVED: &[&str] = &[
     "acks",
     "auto.commit.enable",
     "auto.offset.reset",
     "bootstrap.servers",
-    // Without a report for each message none would have an outcome.
+    // Every message needs a delivery report to get an outcome.
     "delivery.report.only.error",
-    // Also counted on by a caller that waits for an outcome.
+    // A caller that waits for an outcome also relies on this timeout.
     "delivery.timeout.ms",
     "enable.auto.commit",
     "enable.auto.offset.store",
@@ -28,7 +28,7 @@ const RESERVED: &[&str] = &[
     "partitioner",
     "request.required.acks",
     "retries",
-    // Reports tell when a client is ready.
+    // Statistics reports show when a client is ready.
     "statistics.interval.ms",
     "transaction.timeout.ms",
     "transactional.id",
@@ -38,7 +38,7 @@ impl KafkaConfig {
     /// Checks what can be checked without a broker.
     ///
     /// # Errors
-    /// [`QueueError::Setting`] naming the first setting that is impossible and what would be right.
+    /// [`QueueError::Setting`] naming the first invalid setting and its valid values.
     pub fn validate(&self) -> Result<(), QueueError> {
         let wrong = |setting, reason: String| Err(QueueError::Setting { backend: BACKEND, setting, reason });
         if self.brokers.split(',').any(|broker| broker.trim().is_empty()) {
@@ -136,7 +136,7 @@ impl KafkaConfig {
         self.validate_security()
     }
 
-    /// What this build of librdkafka cannot do is said here, not by a broker that does not answer.
+    /// Refuses security settings that this librdkafka build lacks. They would otherwise look like a silent broker.
     fn validate_security(&self) -> Result<(), QueueError> {
         let needs_tls = |setting, what: &str| QueueError::Setting {
             backend: BACKEND,
