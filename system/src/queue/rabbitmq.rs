@@ -12,7 +12,7 @@
 //! [`Queue::declare_group`] on; a message that no group would get is rejected. The server keeps no position in a
 //! stream, so a group's consumers share a stream's messages within one process only.
 //!
-//! Bounds: `max_in_flight` for each publisher, `prefetch` for each subscriber, a time limit for every answer.
+//! Bounds: `max_in_flight` for each publisher, `prefetch` for each subscriber, a timeout for every response.
 #![cfg(feature = "rabbitmq")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,19 +45,20 @@ use consumer::Consumer;
 
 const BACKEND: &str = "rabbitmq";
 
-/// RabbitMQ 4.2 saves the name of a new Raft group late. Each quorum queue is such a group, and so is the coordinator
-/// that the first stream starts. Killed before that, a single node comes back without the group's log and never serves
-/// the queue again ("name_not_registered", "Stream not found"). So publishers wait until a queue is this old.
+/// RabbitMQ 4.2 persists the name of a new Raft group with a delay. Each quorum queue is such a group, and so is the
+/// coordinator that the first stream starts. A single node that is killed before then restarts without the group's log
+/// and never serves the queue again ("name_not_registered", "Stream not found"). So publishers wait until a queue is
+/// this old.
 const REGISTERED_AFTER: Duration = Duration::from_millis(1_500);
 
 #[derive(Debug, Default)]
 struct Queues {
     used: BTreeSet<String>,
-    /// Those that were not there before, and when we created them.
+    /// The queues that we created, and when.
     created: BTreeMap<String, Instant>,
 }
 
-/// What a server says of itself when a client connects: `version`, `cluster_name`, `platform`.
+/// The properties that a server reports when a client connects: `version`, `cluster_name`, `platform`.
 ///
 /// # Errors
 /// As [`Rabbitmq::open`].
@@ -75,7 +76,7 @@ pub type RabbitmqSubscriber = PrefetchSubscriber<u64>;
 #[derive(Debug)]
 pub struct Rabbitmq {
     config: Arc<RabbitmqConfig>,
-    /// Whether the exchange was not there before.
+    /// Whether we created the exchange.
     created: bool,
     queues: Mutex<Queues>,
     /// A stream has one reader for each group.
@@ -86,11 +87,11 @@ pub struct Rabbitmq {
 }
 
 impl Rabbitmq {
-    /// Connects and creates the exchange unless it is there.
+    /// Connects and creates the exchange if it does not exist.
     ///
     /// # Errors
-    /// [`QueueError::Setting`] for an impossible setting, [`QueueError::Unreachable`] when no server answers in time,
-    /// else [`QueueError::Failed`] with the server's own words.
+    /// [`QueueError::Setting`] for an invalid setting, [`QueueError::Unreachable`] when no server answers in time, else
+    /// [`QueueError::Failed`] with the server's error message.
     pub async fn open(config: RabbitmqConfig) -> Result<Self, QueueError> {
         config.validate()?;
         let mut connection = Connection::open(&config).await?;
@@ -204,7 +205,7 @@ impl Queue for Rabbitmq {
         Ok(())
     }
 
-    /// Of a stream it is unknown: the server reports its length seconds late.
+    /// The depth of a stream is unknown, because the server reports its length seconds late.
     async fn depth(&self) -> Result<Depth, QueueError> {
         if self.config.kind == RabbitmqKind::Stream {
             return Ok(Depth::default());
@@ -223,7 +224,7 @@ impl Queue for Rabbitmq {
         self.connections.counters.read(None)
     }
 
-    /// The server refuses to declare a queue that it has with another type, so a declaration proves the type.
+    /// The server refuses to declare an existing queue with another type, so a successful declaration proves the type.
     async fn effective_settings(&self) -> Result<BTreeMap<String, String>, QueueError> {
         let mut connection = Connection::open(&self.config).await?;
         let mut settings = connection.properties.clone();

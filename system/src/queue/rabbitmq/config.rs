@@ -1,4 +1,4 @@
-//! What a user sets on the RabbitMQ backend, and the defaults of a comparison.
+//! Settings of the RabbitMQ backend, and their defaults for a trial.
 
 use std::time::Duration;
 
@@ -33,9 +33,9 @@ pub struct RabbitmqConfig {
     pub durability: Durability,
     /// Longer payloads are refused. Keep it within the server's `max_message_size`.
     pub max_payload_bytes: usize,
-    /// Most messages without a confirm, for each publisher; further ones wait.
+    /// The maximum number of unconfirmed messages per publisher. Further messages wait.
     pub max_in_flight: usize,
-    /// After this long without an answer the connection is given up.
+    /// The client drops the connection after this long without a response.
     pub answer_timeout_ms: u64,
     /// How long opening waits for a server.
     pub connect_timeout_ms: u64,
@@ -81,10 +81,10 @@ impl Default for RabbitmqConfig {
 }
 
 impl RabbitmqConfig {
-    /// Refuses what cannot work.
+    /// Validates the settings without connecting.
     ///
     /// # Errors
-    /// [`QueueError::Setting`] for the first impossible setting.
+    /// [`QueueError::Setting`] for the first invalid setting.
     pub fn validate(&self) -> Result<(), QueueError> {
         if self.address.contains('@') {
             return Err(setting("address", "must not hold a password, which would be shown: set `password`"));

@@ -13,7 +13,7 @@ use super::{BACKEND, RabbitmqConfig, RabbitmqKind, Secret};
 use crate::QueueError;
 use crate::wire::{self, Stream};
 
-/// Between two attempts to connect.
+/// The delay between connection attempts.
 pub(super) const PAUSE: Duration = Duration::from_millis(100);
 /// How often we send a heartbeat and check for silence.
 const TICK: Duration = Duration::from_secs(1);
@@ -52,7 +52,7 @@ pub(super) struct Connection {
     pub(super) longest_frame: usize,
     pub(super) properties: BTreeMap<String, String>,
     limit: Duration,
-    heard: Instant,
+    last_read: Instant,
     tick: Interval,
 }
 
@@ -119,7 +119,7 @@ impl Connection {
             longest_frame: 0,
             properties: BTreeMap::new(),
             limit: config.answer_timeout(),
-            heard: Instant::now(),
+            last_read: Instant::now(),
             tick: interval_at(Instant::now() + TICK, TICK),
         };
         this.tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -156,7 +156,7 @@ impl Connection {
         Ok(this)
     }
 
-    /// Writes or reads once, or lets a tick pass. Cancel-safe.
+    /// Writes once, reads once or handles one heartbeat tick, whichever is ready first. Cancel-safe.
     pub(super) async fn transfer(&mut self) -> Result<(), Failure> {
         let Self { reader, writer, input, output, is_flushed, .. } = self;
         if input.capacity() - input.len() < 4096 {
@@ -173,10 +173,10 @@ impl Connection {
             written = write, if has_output => written?,
             read = reader.read_buf(input) => match read? {
                 0 => return Err(Failure::Broken(io::ErrorKind::UnexpectedEof.into())),
-                _ => self.heard = Instant::now(),
+                _ => self.last_read = Instant::now(),
             },
             _ = self.tick.tick() => {
-                if self.heard.elapsed() > self.limit + TICK {
+                if self.last_read.elapsed() > self.limit + TICK {
                     return Err(timed_out());
                 }
                 if self.longest_frame > 0 {
@@ -187,7 +187,7 @@ impl Connection {
         Ok(())
     }
 
-    /// A frame that was read already. A close by the server is an error.
+    /// The next buffered frame, if it is complete. A close by the server is an error.
     pub(super) fn next_frame(&mut self) -> Result<Option<Frame>, Failure> {
         match frame::next(&mut self.input)? {
             Some(Frame::Method(frame::CONNECTION_CLOSE | frame::CHANNEL_CLOSE, mut reason)) => {
@@ -224,14 +224,14 @@ impl Connection {
         }
     }
 
-    /// `None` for "not found", which costs the channel: this opens it again.
+    /// Maps "not found" to `None`. The server closes the channel on that error, so this reopens it.
     async fn if_found(&mut self, reply: Result<Bytes, Failure>) -> Result<Option<Bytes>, Failure> {
         let Err(Failure::Closed(NOT_FOUND, _)) = reply else { return reply.map(Some) };
         self.send(frame::CHANNEL_CLOSE_OK, |to| to);
         self.call(frame::CHANNEL_OPEN, |to| to.short("")).await.map(|_| None)
     }
 
-    /// Returns whether it had to be created.
+    /// Declares the exchange and returns whether it is new.
     pub(super) async fn ensure_exchange(&mut self, name: &str) -> Result<bool, Failure> {
         let reply = self.declare_exchange(name, PASSIVE).await;
         let is_new = self.if_found(reply).await?.is_none();
@@ -243,7 +243,7 @@ impl Connection {
         self.call(frame::EXCHANGE_DECLARE, |to| to.u16(0).short(name).short("fanout").u8(flags).u32(0)).await
     }
 
-    /// `None` where there is no such queue.
+    /// The number of ready messages; `None` if the queue does not exist.
     pub(super) async fn ready_messages(&mut self, queue: &str) -> Result<Option<u32>, Failure> {
         let reply = self.call(frame::QUEUE_DECLARE, |to| to.u16(0).short(queue).u8(PASSIVE).u32(0)).await;
         let Some(mut reply) = self.if_found(reply).await? else { return Ok(None) };
@@ -287,7 +287,7 @@ impl Connection {
         self.call(frame::CONFIRM_SELECT, |to| to.u8(0)).await.map(drop)
     }
 
-    /// Closes the channel first, so that the server handles what was sent on it. A failure changes nothing.
+    /// Closes the channel before the connection, so that the server handles what was sent on it. Ignores errors.
     pub(super) async fn close(mut self) {
         for method in [frame::CHANNEL_CLOSE, frame::CONNECTION_CLOSE] {
             drop(timeout(TICK, self.call(method, |to| to.u16(200).short("").u32(0))).await);

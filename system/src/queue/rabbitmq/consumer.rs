@@ -16,7 +16,7 @@ use super::{RabbitmqConfig, RabbitmqKind};
 use crate::delivery::{Answer, DeliveryContext, Entry};
 
 const CONSUMER_TAG: &str = "qb";
-/// Answers that are sent together.
+/// The maximum number of acks and nacks sent together.
 const BATCH: usize = 1_024;
 const MULTIPLE: u8 = 1;
 const NO_WAIT: u8 = 1;
@@ -32,7 +32,7 @@ pub(super) struct Consumer {
     pub(super) answers: mpsc::UnboundedReceiver<Answer<u64>>,
     pub(super) unacknowledged: Arc<AtomicU64>,
     pub(super) stop: CancellationToken,
-    /// Where a stream is read on after a reconnect.
+    /// The stream offset at which to resume after a reconnect.
     pub(super) next_offset: i64,
 }
 
@@ -41,7 +41,7 @@ pub(super) struct Consumer {
 struct Deliveries {
     base: u64,
     last: u64,
-    /// Ids without an answer, ascending.
+    /// The ids of unacknowledged deliveries, ascending.
     open: VecDeque<u64>,
     is_cancelled: bool,
 }
@@ -58,7 +58,7 @@ impl Consumer {
         consumed.await.map(drop)
     }
 
-    /// Ends when nobody can answer any more, or when the queue is closed and all answers are sent.
+    /// Ends when the subscriber and all its deliveries are gone, or when the queue is closed and all acks are sent.
     pub(super) async fn run(mut self, mut connection: Connection) {
         let mut base = 0;
         loop {

@@ -1,4 +1,4 @@
-//! Between a [`Message`] and AMQP content: the id is `message-id`, the key a header.
+//! Converts between a [`Message`] and AMQP content: the id is `message-id`, the key a header.
 
 use std::io;
 
@@ -20,10 +20,10 @@ const BEFORE_ID: [u16; 3] = [1 << 10, 1 << 9, 1 << 8];
 const MESSAGE_ID: u16 = 1 << 7;
 
 const PERSISTENT: u8 = 2;
-/// The server returns a message that no queue takes.
+/// Makes the server return a message that it cannot route to any queue.
 const MANDATORY: u8 = 1;
 
-/// Appends the frames that publish `message`; false, with nothing appended, where AMQP cannot carry its headers.
+/// Appends the frames that publish `message`. Returns false and appends nothing if AMQP cannot carry its headers.
 pub(super) fn publish(into: &mut BytesMut, exchange: &str, message: &Message, longest_frame: usize) -> bool {
     let Message { id, key, payload, headers } = message;
     let has_headers = !key.is_empty() || !headers.is_empty();
@@ -57,7 +57,7 @@ pub(super) fn publish(into: &mut BytesMut, exchange: &str, message: &Message, lo
 /// A message whose header frame has arrived.
 pub(super) struct Incoming {
     pub(super) message: Message,
-    /// Its place in a stream.
+    /// The message's offset, if it comes from a stream.
     pub(super) offset: Option<i64>,
     length: usize,
     parts: BytesMut,

@@ -39,7 +39,7 @@ const END: u8 = 0xCE;
 
 /// The only channel that a connection opens.
 pub(super) const CHANNEL: u16 = 1;
-/// The longest frame that we offer to take, RabbitMQ's default.
+/// The maximum frame size that we offer, RabbitMQ's default.
 pub(super) const LONGEST: u32 = 128 * 1024;
 /// Type, channel and length before a frame's content, and the end mark behind it.
 pub(super) const OVERHEAD: usize = 8;

@@ -17,7 +17,7 @@ use crate::{Outcome, RejectReason, Token, UnknownReason};
 /// Messages that are written at a time.
 const BATCH: usize = 512;
 
-/// Ends when every accepted message has its outcome and no more come, or when told to stop.
+/// Ends when the outbox is closed and every accepted message has an outcome, or when `stop` is cancelled.
 pub(super) async fn run(
     config: Arc<RabbitmqConfig>,
     connection: Connection,
@@ -55,7 +55,7 @@ async fn send(
 ) -> Result<(), Failure> {
     let mut batch = Vec::with_capacity(BATCH);
     let mut progress = Instant::now();
-    // The server returns a message that no queue takes, and then confirms it like any other.
+    // The server returns an unroutable message and then confirms it like any other.
     let mut returned = 0_usize;
     loop {
         while let Some(frame) = connection.next_frame()? {
@@ -66,7 +66,8 @@ async fn send(
                     outbox.settle(unconfirmed.take(number, multiple).map(|token| {
                         let outcome = match (method, returned) {
                             (frame::BASIC_ACK, 0) => Outcome::Acknowledged,
-                            // A queue that failed may have the message all the same, and so may the other groups'.
+                            // After a nack, the failed queue may still have the message, and so may other groups'
+                            // queues.
                             (_, 0) => Outcome::Unknown(UnknownReason::Disconnected),
                             _ => Outcome::Rejected(RejectReason::Refused),
                         };
@@ -111,7 +112,7 @@ async fn send(
 /// Sent messages by their number on the channel, from 1. Confirms may come in any order.
 #[derive(Default)]
 struct Unconfirmed {
-    /// Messages before the first of `tokens`.
+    /// The number of messages before the first of `tokens`.
     confirmed: u64,
     tokens: VecDeque<Option<Token>>,
 }
