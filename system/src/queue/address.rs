@@ -1,5 +1,4 @@
-//! Addresses as people give them: several with commas between them, and perhaps a log-in in front of a host, which
-//! nobody but the server may see.
+//! Parses comma-separated server addresses. An address may carry credentials, which only the server may see.
 
 use std::net::IpAddr;
 
@@ -7,10 +6,10 @@ use percent_encoding::percent_decode_str;
 
 use crate::secret::Secret;
 
-/// Each of several addresses.
+/// Splits a comma-separated list of addresses.
 ///
-/// A comma may stand in a password too. So where no scheme follows it, one that comes before the `@` of a log-in
-/// belongs to that log-in.
+/// A password may contain a comma too. A comma before the `@` of a login belongs to that login, unless a scheme follows
+/// the comma.
 pub fn split(addresses: &str) -> Vec<&str> {
     let mut found = Vec::new();
     let mut begin = 0;
@@ -36,26 +35,26 @@ fn is_whole(before: &str, after: &str) -> bool {
     port.parse::<u16>().is_ok() || after.trim_start().starts_with(&format!("{login}@"))
 }
 
-/// `nats://` and what follows it; the first is empty where there is none.
+/// Splits an address into its scheme, such as `nats://`, and the rest. The scheme is empty if there is none.
 pub fn split_scheme(address: &str) -> (&str, &str) {
     address.split_at(address.find("://").map_or(0, |scheme| scheme + 3))
 }
 
-/// An address taken apart: the credentials in it, and the server.
+/// A parsed address: the credentials and the server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Url {
     /// Without `://`; empty where there is none.
     pub scheme: String,
-    /// What follows the log-in.
+    /// Everything after the credentials: host, port and path.
     pub place: String,
     /// The user name.
     pub user: Option<String>,
-    /// What proves it.
+    /// The password.
     pub password: Option<Secret>,
 }
 
 impl Url {
-    /// Reads `scheme://user:password@place`, of which only the place must be there.
+    /// Parses `scheme://user:password@place`. Only the place is required.
     pub fn read(address: &str) -> Self {
         let plain = |text: &str| {
             let text = percent_decode_str(text).decode_utf8_lossy().into_owned();
@@ -73,7 +72,7 @@ impl Url {
     }
 }
 
-/// The first host among several addresses that is not this machine. One behind a socket is, and so is loopback.
+/// The first remote host in a list of addresses. Local sockets and loopback addresses count as this machine.
 pub fn elsewhere(addresses: &str) -> Option<&str> {
     split(addresses).into_iter().find_map(|address| {
         let (scheme, rest) = split_scheme(address);
@@ -93,7 +92,7 @@ pub fn elsewhere(addresses: &str) -> Option<&str> {
     })
 }
 
-/// The addresses without the log-ins that they may carry: for messages and records.
+/// The addresses with their credentials masked, for messages and records.
 pub fn without_login(addresses: &str) -> String {
     let hide = |address: &str| {
         let (scheme, rest) = split_scheme(address);

@@ -1,8 +1,8 @@
-//! One type for whichever backend the settings name.
+//! One queue type for all backends, selected by the settings at run time.
 //!
-//! [`AnyQueue`] and its publisher, subscriber and delivery are enums over the backends of this crate, so a
-//! program that learns its backend at run time keeps the traits' promises: no boxed future and no
-//! allocation is added per message. [`SingleQueue`] is the same without the composite, whose children it is.
+//! [`AnyQueue`] and its publisher, subscriber and delivery are enums over this crate's backends. The dispatch adds no
+//! boxed future and no allocation per message. [`SingleQueue`] covers every backend except the composite, and is the
+//! type of a composite's children.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ type PublisherOf<Q> = <Q as Queue>::Publisher;
 type SubscriberOf<Q> = <Q as Queue>::Subscriber;
 type DeliveryOf<Q> = <SubscriberOf<Q> as Subscriber>::Delivery;
 
-/// Four enums with the same variants, and the queue traits for them.
+/// Defines four enums with the same variants and implements the queue traits for them.
 macro_rules! family {
     (
         $(#[$about:meta])*
@@ -159,7 +159,8 @@ macro_rules! family {
             ) -> Result<usize, SubscribeError> {
                 match self {
                     $($(#[cfg($gate)])? Self::$variant(inner, taken) => {
-                        // Not empty after a call that was given up, or that failed, with messages in hand.
+                        // The buffer still holds messages if an earlier call was cancelled or failed after receiving
+                        // them.
                         if taken.is_empty() {
                             inner.recv_batch(max, taken).await?;
                         }

@@ -1,8 +1,8 @@
-//! What is known of a backend before one of its queues is open: its word, its settings, and how they are made for
-//! somebody who needs a queue for a while, as a comparison does.
+//! Describes a backend before a queue is open: its name, its settings, and the defaults for a temporary queue such as a
+//! trial uses.
 //!
-//! With the queue traits this is all that the rest of the workspace knows of a backend's client. What is known of its
-//! server is one file of the crate that starts servers.
+//! The rest of the workspace uses a backend's client only through this module and the queue traits. The server side of
+//! each backend is one file in the crate that starts servers.
 
 use std::fmt::Debug;
 use std::path::PathBuf;
@@ -15,9 +15,9 @@ use crate::{Durability, Queue, QueueError};
 
 /// A backend's client: how its queues are described and opened.
 pub trait Client: Queue + Sized {
-    /// The word for the backend in settings, flags and records.
+    /// The backend's name in settings, flags and records.
     const NAME: &'static str;
-    /// Whether it takes a second copy of a message for the same one, by its id.
+    /// Whether the backend deduplicates messages by id.
     const KNOWS_IDS: bool = false;
     /// The settings of a queue.
     type Config: Clone + Debug + PartialEq + Eq + Serialize + DeserializeOwned + Send + Sync + 'static;
@@ -25,27 +25,27 @@ pub trait Client: Queue + Sized {
     /// Opens a queue.
     fn connect(config: Self::Config) -> impl Future<Output = Result<Self, QueueError>> + Send;
 
-    /// Refuses what cannot work, without connecting.
+    /// Validates the settings without connecting.
     ///
     /// # Errors
-    /// The first impossible setting.
+    /// The first invalid setting.
     fn check(config: &Self::Config) -> Result<(), QueueError>;
 
-    /// The settings of a queue that is made for `place`.
+    /// The default settings of a new queue at `place`.
     fn fresh(place: &Place<'_>) -> Self::Config;
 
-    /// Makes them those of one queue among several, whose names differ. The first, 0, is left as it is.
+    /// Gives the queue a distinct name as queue `number` of several. Queue 0 keeps its name.
     fn among(config: &mut Self::Config, number: u16);
 
-    /// The longest payload that they allow, where that is known without the server.
+    /// The longest payload that the settings allow, if that is known without the server.
     fn longest_payload(_config: &Self::Config) -> Option<usize> {
         None
     }
 
-    /// Adds to `settings`, as JSON, what the server asks for. Typed settings do not write their secrets.
+    /// Adds the credentials to `settings`. It works on JSON because typed settings do not serialise their secrets.
     fn admit(_settings: &mut Value, _credentials: &Credentials) {}
 
-    /// Hands `visitor` the client that these settings choose, where a backend has several.
+    /// Calls `visitor` with the client that the settings select. A backend may have several clients.
     fn choose<V: Visit>(config: &Self::Config, visitor: V) -> V::Output {
         visitor.visit::<Self>(config)
     }
@@ -63,7 +63,7 @@ pub enum ClientKind {
 }
 
 impl ClientKind {
-    /// Refuses to open the tuned client with settings that ask for the other one.
+    /// Fails if the settings ask for the stock client.
     #[cfg(any(feature = "nats", feature = "kafka"))]
     pub(crate) fn expect_tuned(self, backend: &'static str) -> Result<(), QueueError> {
         let reason = "`stock` works for a subject of one backend only; want `tuned` here".to_owned();
@@ -71,36 +71,36 @@ impl ClientKind {
     }
 }
 
-/// Something to do with a backend's settings, whichever it is.
+/// An operation on the settings of any backend.
 pub trait Visit {
-    /// What comes of it.
+    /// The result of the operation.
     type Output;
 
-    /// Does it.
+    /// Runs the operation for client `C`.
     fn visit<C: Client>(self, config: &C::Config) -> Self::Output;
 }
 
-/// Where a queue is made, and for whom.
+/// Where to create a queue, and what it must provide.
 #[derive(Clone, Copy, Debug)]
 pub struct Place<'a> {
-    /// Letters, digits and dashes; whatever is created on the server carries it.
+    /// Letters, digits and dashes. Everything created on the server is named after it.
     pub name: &'a str,
-    /// The server's; as the settings have it unless given.
+    /// The server's address; `None` keeps the backend's default.
     pub address: Option<&'a str>,
-    /// Where the server tells its figures.
+    /// The address of the server's monitoring endpoint.
     pub monitoring: Option<&'a str>,
-    /// Parts of the queue in which order is kept, where the backend has them.
+    /// The number of partitions, if the backend has them. Order holds within a partition.
     pub partitions: u16,
-    /// The most messages without an outcome.
+    /// The maximum number of messages in flight.
     pub in_flight: usize,
-    /// What an acknowledgement shall survive. A backend whose weakest promise is more gives that.
+    /// What an acknowledgement must survive. A backend whose weakest class is stronger provides that class.
     pub durability: Durability,
     /// How many servers keep each message.
     pub replicas: u8,
 }
 
 impl<'a> Place<'a> {
-    /// A queue with one partition on one server, which asks for no durability.
+    /// A queue with one partition, one replica and no durability.
     pub fn new(name: &'a str, address: &'a str) -> Self {
         Self {
             name,
@@ -114,12 +114,12 @@ impl<'a> Place<'a> {
     }
 }
 
-/// What a server may ask for. Secrets are not printed.
+/// Credentials and TLS files for a server. Debug output hides the secrets.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Credentials {
     /// User name (Kafka: SASL).
     pub user: Option<String>,
-    /// Its password.
+    /// The password.
     pub password: Option<String>,
     /// NATS token.
     pub token: Option<String>,
@@ -131,9 +131,9 @@ pub struct Credentials {
     pub sasl_mechanism: Option<String>,
     /// Certificate authorities, PEM.
     pub tls_ca: Option<PathBuf>,
-    /// Own certificate, PEM.
+    /// The client certificate, PEM.
     pub tls_certificate: Option<PathBuf>,
-    /// Its key, PEM.
+    /// The client certificate's key, PEM.
     pub tls_key: Option<PathBuf>,
 }
 

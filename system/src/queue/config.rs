@@ -1,4 +1,4 @@
-//! Settings that name a backend, and how they become a queue.
+//! Settings that select a backend and open its queue.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -11,7 +11,7 @@ use crate::message::Message;
 
 macro_rules! configurations {
     ($($(#[cfg($gate:meta)])? $variant:ident($client:ty)),+ $(,)?) => {
-        /// Which backend and with which settings. In TOML one table named after the backend:
+        /// A backend and its settings. In TOML this is one table named after the backend:
         /// `memory = { capacity = 1000 }`.
         #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
         #[serde(rename_all = "kebab-case", deny_unknown_fields)]
@@ -23,11 +23,11 @@ macro_rules! configurations {
         }
 
         impl QueueConfig {
-            /// The backends that a queue can be of, but for the composite.
+            /// The names of all backends except the composite.
             pub const SINGLE: &'static [&'static str] =
                 &[<Memory<Message> as Client>::NAME, $($(#[cfg($gate)])? <$client as Client>::NAME),+];
 
-            /// The settings of a queue of `backend` that is made for `place`; `None` for a word that is not in
+            /// The default settings of a new `backend` queue at `place`; `None` if `backend` is not in
             /// [`SINGLE`](Self::SINGLE).
             pub fn fresh(backend: &str, place: &Place<'_>) -> Option<Self> {
                 if backend == <Memory<Message> as Client>::NAME {
@@ -39,14 +39,14 @@ macro_rules! configurations {
                 None
             }
 
-            /// Adds to a backend's settings, as JSON, what its server asks for.
+            /// Adds the credentials to a backend's JSON settings.
             pub fn admit(backend: &str, settings: &mut Value, credentials: &Credentials) {
                 $($(#[cfg($gate)])? if backend == <$client as Client>::NAME {
                     <$client>::admit(settings, credentials);
                 })+
             }
 
-            /// Makes them those of one queue among several, whose names differ; children included.
+            /// Gives the queue and its children distinct names as queue `number` of several.
             pub fn among(&mut self, number: u16) {
                 match self {
                     Self::Memory(config) => Memory::<Message>::among(config, number),
@@ -57,7 +57,7 @@ macro_rules! configurations {
                 }
             }
 
-            /// Does something with the settings as those of the backend's own client; `None` for a composite.
+            /// Calls `visitor` with the backend's client and its settings; `None` for a composite.
             pub fn visit<V: Visit>(&self, visitor: V) -> Option<V::Output> {
                 Some(match self {
                     Self::Memory(config) => visitor.visit::<Memory<Message>>(config),
@@ -122,12 +122,12 @@ impl Visit for LongestPayload {
 }
 
 impl QueueConfig {
-    /// The kind of backend, as [`Queue::backend`](super::Queue::backend) says it.
+    /// The backend's name, as [`Queue::backend`](super::Queue::backend) returns it.
     pub fn backend(&self) -> &'static str {
         self.visit(Name).unwrap_or("composite")
     }
 
-    /// Whether a message's id keeps a second copy of it away. A composite drops the copies of its children itself.
+    /// Whether the backend deduplicates messages by id. A composite drops its children's duplicates itself.
     pub fn knows_ids(&self) -> bool {
         self.visit(KnowsIds).unwrap_or(true)
     }
@@ -140,10 +140,10 @@ impl QueueConfig {
         }
     }
 
-    /// Checks what can be checked without connecting, children included.
+    /// Validates the settings, children included, without connecting.
     ///
     /// # Errors
-    /// The first impossible setting.
+    /// The first invalid setting.
     pub fn validate(&self) -> Result<(), QueueError> {
         let Self::Composite(config) = self else { return self.visit(Check).unwrap_or(Ok(())) };
         config.validate()?;
@@ -161,11 +161,11 @@ impl QueueConfig {
         Ok(())
     }
 
-    /// Validates everything, then connects: a composite's children in their order. If one fails, those
-    /// opened before it are closed again.
+    /// Validates all settings, then connects. A composite opens its children in order. If one fails, it closes those
+    /// that are already open.
     ///
     /// # Errors
-    /// An impossible setting, or what a backend says when it cannot be opened as set.
+    /// An invalid setting, or the backend's error if it cannot open the queue.
     pub async fn open(self) -> Result<AnyQueue, QueueError> {
         self.validate()?;
         match self {

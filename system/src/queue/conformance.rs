@@ -1,4 +1,4 @@
-//! What every queue backend must do, as one suite that any backend's tests can run, a user's own included.
+//! The conformance suite that every queue backend must pass. Your own backend's tests can run it too.
 //!
 //! Write a [`Factory`] that opens fresh queues and says what the backend can do, then call [`run_all`], or
 //! [`run_all_disturbed`] with a closure that restarts the broker:
@@ -72,16 +72,16 @@ pub trait Factory {
     fn open(&self, wanted: Wanted) -> impl Future<Output = Result<Self::Queue, QueueError>> + Send;
 }
 
-/// What a case needs of its queue.
+/// What a case requires of its queue.
 #[derive(Clone, Copy, Debug)]
 pub struct Wanted {
-    /// The case's name, of letters and underscores; part of a good stream or topic name.
+    /// The case's name. It has only letters and underscores, so it can be part of a stream or topic name.
     pub case: &'static str,
     /// The number of messages after which the queue must be full; no case but [`full_queue`] asks for one.
     pub capacity: Option<usize>,
 }
 
-/// What a backend can do; a case about something that it cannot do is skipped and says so.
+/// What a backend supports. A case that needs a missing capability is reported as skipped.
 #[derive(Clone, Copy, Debug)]
 pub struct Capabilities {
     /// The largest payload that is accepted, if there is such a limit.
@@ -90,16 +90,16 @@ pub struct Capabilities {
     pub full: Full,
     /// Several groups can each get all messages.
     pub groups: bool,
-    /// A message given back comes again to the same subscriber.
+    /// A nacked message is redelivered to the same subscriber.
     pub redelivers_after_nack: bool,
     /// A second copy of a message id, published later, is dropped.
     pub deduplicates: bool,
     /// Headers arrive.
     pub headers: bool,
-    /// [`Queue::depth`] knows the messages waiting.
+    /// [`Queue::depth`] reports the number of waiting messages.
     pub depth: bool,
-    /// The longest that any single step may take. Must exceed the time after which the backend delivers
-    /// an unanswered message of a lost consumer again.
+    /// The timeout for each step. It must exceed the time after which the backend redelivers a lost consumer's
+    /// unacknowledged messages.
     pub patience: Duration,
 }
 
@@ -124,7 +124,7 @@ impl Capabilities {
 pub enum Full {
     /// Refuses it: at once ([`Full`](super::PublishError::Full)) or as its outcome.
     Rejects,
-    /// Lets the publisher wait for room.
+    /// Blocks the publisher until there is space.
     Waits,
     /// There is no bound that a test could reach.
     Never,
@@ -170,7 +170,7 @@ pub async fn run_all_disturbed<F: Factory>(
     report
 }
 
-/// Turns a panic and a hang outside the waits that have deadlines of their own into a failure.
+/// Turns a panic into a failure, and also a hang that no step's own timeout catches.
 async fn guarded(capabilities: Capabilities, case: impl Future<Output = CaseResult>) -> CaseResult {
     let whole = capabilities.patience * 12;
     match tokio::time::timeout(whole, AssertUnwindSafe(Box::pin(case)).catch_unwind()).await {

@@ -1,4 +1,4 @@
-//! The tasks and counters that one queue's publishers and subscribers share, and how they end.
+//! The tasks and counters that a queue's publishers and subscribers share, and their shutdown.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::counters::Counters;
 use crate::outbox::{Outbox, OutboxPublisher};
 use crate::{Completions, QueueError};
 
-/// How often closing checks for unanswered messages.
+/// How often `close` checks for outstanding messages.
 const DRAIN_STEP: Duration = Duration::from_millis(2);
 /// Tasks get this long to send their last acknowledgements, even past the deadline.
 const LAST_WRITES: Duration = Duration::from_millis(500);
@@ -23,9 +23,9 @@ pub(crate) struct Connections {
     backend: &'static str,
     pub(crate) counters: Arc<Counters>,
     outboxes: Mutex<Vec<Weak<Outbox>>>,
-    /// Subscribers hand out no more messages.
+    /// When cancelled, subscribers deliver no more messages.
     pub(crate) closed: CancellationToken,
-    /// The tasks end.
+    /// When cancelled, the tasks stop.
     pub(crate) stop: CancellationToken,
     pub(crate) tasks: TaskTracker,
 }
@@ -53,7 +53,7 @@ impl Connections {
         if self.closed.is_cancelled() { Err(QueueError::Closed(self.backend)) } else { Ok(()) }
     }
 
-    /// A publisher whose messages the task `send` takes from an outbox. What the task leaves there is rejected.
+    /// Creates a publisher and spawns `send` to drain its outbox. Messages left there when the task ends are rejected.
     pub(crate) fn publisher<F: Future<Output = ()> + Send + 'static>(
         &self,
         max_in_flight: usize,

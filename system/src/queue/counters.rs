@@ -1,4 +1,4 @@
-//! The counters of one client of a server, without locks.
+//! Lock-free counters of one client.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 

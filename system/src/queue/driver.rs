@@ -1,4 +1,4 @@
-//! A backend from a client library: implement [`Driver`], and [`Driven`] supplies the queue traits.
+//! Builds a backend on a client library: implement [`Driver`], and [`Driven`] supplies the queue traits.
 //!
 //! A driver only connects, sends, receives and acknowledges. `Driven` adds the in-flight limit, time limits, counters,
 //! reconnection, cancel-safe receiving and an orderly close. It costs one allocation a message, for the pending
@@ -25,9 +25,9 @@ mod subscriber;
 
 pub use subscriber::{DrivenDelivery, DrivenSubscriber};
 
-/// The longest that a driver may take to connect or to have a message acknowledged.
+/// The timeout for a driver to connect or to get a message acknowledged.
 const TIME_LIMIT: Duration = Duration::from_secs(30);
-/// Messages without an outcome, for each publisher.
+/// The maximum number of messages in flight per publisher.
 const MAX_IN_FLIGHT: usize = 65_536;
 
 /// What a driver's methods return. Any error will do.
@@ -36,7 +36,7 @@ pub type DriverResult<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 /// A message as a driver received it.
 #[derive(Debug)]
 pub struct Received<R> {
-    /// The harness needs the payload only.
+    /// The message. The harness needs only its payload.
     pub message: Message,
     /// Whether the server delivered it before, or may have.
     pub redelivered: bool,
@@ -49,9 +49,9 @@ pub struct Received<R> {
 /// After an error of [`send`](Self::send) or [`receive`](Self::receive) the producer or consumer is dropped and
 /// opened again.
 pub trait Driver: Sized + Send + Sync + 'static {
-    /// The word for the backend in flags, profiles and records.
+    /// The backend's name in flags, profiles and records.
     const NAME: &'static str;
-    /// Whether the server drops a second copy of a message by its id.
+    /// Whether the server deduplicates messages by id.
     const KNOWS_IDS: bool = false;
     /// The settings of a queue. A profile's `[subjects.NAME]` sets its fields.
     type Config: Clone + Debug + Eq + Serialize + DeserializeOwned + Send + Sync + 'static;
@@ -65,13 +65,13 @@ pub trait Driver: Sized + Send + Sync + 'static {
     /// The default settings of a queue at `place`.
     fn fresh(place: &Place<'_>) -> Self::Config;
 
-    /// Makes the queue's name that of topic `number` among several.
+    /// Gives the queue a distinct name as topic `number` of several.
     fn among(config: &mut Self::Config, number: u16);
 
     /// See [`Client::check`].
     ///
     /// # Errors
-    /// The first impossible setting.
+    /// The first invalid setting.
     fn check(_config: &Self::Config) -> Result<(), QueueError> {
         Ok(())
     }
@@ -79,7 +79,7 @@ pub trait Driver: Sized + Send + Sync + 'static {
     /// Creates the queue at the server.
     fn open(config: Self::Config) -> impl Future<Output = DriverResult<Self>> + Send;
 
-    /// What the ledger holds the queue to.
+    /// The guarantees that the ledger checks.
     fn promise(&self) -> Promise;
 
     /// Opens a connection that sends.

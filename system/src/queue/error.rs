@@ -5,18 +5,18 @@ use std::time::Duration;
 /// The client did not accept a message: nothing was sent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PublishError {
-    /// At its bound, and the policy is to refuse. Retry later.
+    /// The queue is full and its policy is to refuse. Retry later.
     #[error("queue is full")]
     Full,
-    /// Closed; no retry will help.
+    /// The queue is closed. Do not retry.
     #[error("queue is closed")]
     Closed,
-    /// Over the backend's limit.
+    /// The message exceeds the backend's size limit.
     #[error("payload of {size} bytes is over the limit of {limit} bytes")]
     TooLarge {
-        /// What the message measures.
+        /// The message's size in bytes.
         size: usize,
-        /// What the backend takes.
+        /// The backend's limit in bytes.
         limit: usize,
     },
     /// The message cannot be written in the backend's format (for instance a header name with a colon).
@@ -32,15 +32,15 @@ pub enum PublishError {
     Client {
         /// Which backend.
         backend: &'static str,
-        /// What it said.
+        /// The client's error message.
         reason: String,
     },
 }
 
-/// Why no further message comes.
+/// Why a subscriber receives no more messages.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SubscribeError {
-    /// The queue was closed and everything in it was handed out.
+    /// The queue is closed and all its messages were delivered.
     #[error("queue is closed")]
     Closed,
     /// The client failed and will not recover by itself.
@@ -48,32 +48,32 @@ pub enum SubscribeError {
     Client {
         /// Which backend.
         backend: &'static str,
-        /// What it said.
+        /// The client's error message.
         reason: String,
     },
 }
 
-/// An answer to a delivery did not reach the backend, so the message may be delivered again.
+/// An ack or nack did not reach the backend, so the message may be delivered again.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{backend} did not take the answer: {reason}")]
 pub struct AckError {
     /// Which backend.
     pub backend: &'static str,
-    /// What it said.
+    /// The client's error message.
     pub reason: String,
 }
 
-/// A queue could not be opened, asked or closed.
+/// A queue could not be opened, queried or closed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QueueError {
-    /// A setting is impossible; nothing was started.
+    /// A setting is invalid; nothing was started.
     #[error("{backend} setting `{setting}`: {reason}")]
     Setting {
         /// Which backend.
         backend: &'static str,
         /// Which setting.
         setting: &'static str,
-        /// What is wrong and what would be right.
+        /// What is wrong, and which values are valid.
         reason: String,
     },
     /// The server did not answer in time.
@@ -81,21 +81,21 @@ pub enum QueueError {
     Unreachable {
         /// Which backend.
         backend: &'static str,
-        /// Where it was looked for.
+        /// The address that was tried.
         address: String,
-        /// How long.
+        /// How long the client waited.
         waited: Duration,
-        /// The last thing that was heard.
+        /// The last error.
         reason: String,
     },
-    /// Something of this name is there with other settings; it was left as it is.
+    /// A stream or topic of this name exists with other settings. It was not changed.
     #[error("{backend} `{name}` exists with other settings: {differences}")]
     Clash {
         /// Which backend.
         backend: &'static str,
         /// The stream or topic.
         name: String,
-        /// Each setting that differs: what is there and what was wanted.
+        /// Each setting that differs, with its actual and its requested value.
         differences: String,
     },
     /// The server refused, or the client failed.
@@ -103,18 +103,18 @@ pub enum QueueError {
     Failed {
         /// Which backend.
         backend: &'static str,
-        /// What was said.
+        /// The error message.
         reason: String,
     },
-    /// The queue was closed before.
+    /// The queue is already closed.
     #[error("{0} queue is closed")]
     Closed(&'static str),
-    /// Closing took longer than allowed; it is closed all the same.
+    /// Closing exceeded its deadline. The queue is closed anyway.
     #[error("{backend} closed at its deadline with {outstanding} messages unanswered")]
     CloseDeadline {
         /// Which backend.
         backend: &'static str,
-        /// Messages without an outcome or without a consumer's answer.
+        /// Messages still in flight, plus deliveries without an ack or nack.
         outstanding: u64,
     },
 }

@@ -1,14 +1,12 @@
-//! The trait family that every queue backend implements, and that a user implements for a backend of
-//! their own.
+//! The traits that every queue backend implements. Implement them to add a backend of your own.
 //!
-//! A [`Queue`] hands out [`Publisher`]s and [`Subscriber`]s. Publishing has two moments: the client accepts
-//! the message ([`Publisher::publish`] returns), and later its fate is known ([`Outcome`]). The second one
-//! is reported to a [`Completions`] sink under the caller's [`Token`], on the thread that received the
-//! answer; [`producer::Producer`] turns that into a future per message for callers who prefer one. Neither form
-//! allocates per message, and no future is boxed.
+//! A [`Queue`] creates [`Publisher`]s and [`Subscriber`]s. Publishing has two steps. First the client accepts the
+//! message, and [`Publisher::publish`] returns. Later the client reports the message's [`Outcome`] to a [`Completions`]
+//! sink under the caller's [`Token`], on the thread that received the response. [`producer::Producer`] turns that
+//! callback into one future per message. Neither form allocates per message or boxes a future.
 //!
-//! What it costs, on one core of a small virtual machine (`cargo bench --bench queue_memory`), to publish and
-//! receive through memory, where no server hides it:
+//! The table shows the cost to publish and receive one item in memory, without a server, on one core of a small virtual
+//! machine (`cargo bench --bench queue_memory`):
 //!
 //! | One 152-byte item | ns |
 //! |---|---|
@@ -17,8 +15,8 @@
 //! | the same, acknowledged by the consumer | 41 |
 //! | a [`Message`] with a key through the traits of an [`AnyQueue`], acknowledged by the consumer | 400 to 470 |
 //!
-//! Delivery is at least once unless a backend's [`Promise`] says otherwise: a [`Delivery`] that is neither
-//! acknowledged nor given back is delivered again.
+//! Delivery is at least once unless a backend's [`Promise`] says otherwise: the backend redelivers a [`Delivery`] that
+//! is not acknowledged.
 //!
 //! ```
 //! use queuebench_queue::message::Message;
@@ -47,7 +45,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Every backend that has a server, by its client. A new one is its module below and a line here.
+/// Lists the client of every backend that has a server. A new backend needs a module below and a line here.
 macro_rules! with_clients {
     ($then:ident) => {
         $then! {
@@ -110,12 +108,12 @@ use crate::message::Message;
 
 /// One queue (a stream, a topic, a buffer) of one backend, with its settings applied and verified.
 pub trait Queue: Send + Sync + 'static {
-    /// What sends.
+    /// The sending side.
     type Publisher: Publisher;
-    /// What receives.
+    /// The receiving side.
     type Subscriber: Subscriber;
 
-    /// The kind of backend: `memory`, `nats`, `kafka`, `composite`, or a user's own word.
+    /// The backend's name, such as `memory`, `nats`, `kafka` or `composite`.
     fn backend(&self) -> &'static str;
 
     /// What this queue, as configured, promises about delivery and order.
@@ -143,7 +141,7 @@ pub trait Queue: Send + Sync + 'static {
         async { Ok(()) }
     }
 
-    /// The room that the queue takes at the server, where the backend reports it.
+    /// The disk space that the queue uses on the server, if the backend reports it.
     fn storage(&self) -> impl Future<Output = Result<Option<Storage>, QueueError>> + Send {
         async { Ok(None) }
     }
@@ -151,17 +149,16 @@ pub trait Queue: Send + Sync + 'static {
     /// Counters of this client since it was opened; for a composite also each child's.
     fn statistics(&self) -> Statistics;
 
-    /// What the server says of its version and of the settings that decide durability and limits, as
-    /// evidence for a report: quoted from the server, not from our configuration.
+    /// The server's version and the settings that decide durability and limits, as evidence for a report. The values
+    /// come from the server, not from our configuration.
     fn effective_settings(&self)
     -> impl Future<Output = Result<BTreeMap<String, String>, QueueError>> + Send;
 
-    /// Stops intake at once, waits until every accepted message has an outcome and what was delivered is
-    /// acknowledged or given back, at most `deadline` long; then disconnects. Idempotent.
+    /// Stops accepting messages at once. Then waits up to `deadline` for every accepted message to get an outcome and
+    /// every delivery an ack or nack, and disconnects. Idempotent.
     ///
     /// # Errors
-    /// [`QueueError::CloseDeadline`] when something was still open at the deadline; the queue is closed
-    /// all the same.
+    /// [`QueueError::CloseDeadline`] if messages were still outstanding at the deadline. The queue is closed anyway.
     fn close(&self, deadline: Duration) -> impl Future<Output = Result<(), QueueError>> + Send;
 
     /// Deletes what opening this queue created on the server (stream, topic). Data that was there before
@@ -171,41 +168,39 @@ pub trait Queue: Send + Sync + 'static {
 
 /// The sending side. A clone shares the connection and the completions sink.
 pub trait Publisher: Clone + Send + Sync + 'static {
-    /// Hands one message to the client. Returns [`Submitted::Acknowledged`] where the fate is known at
-    /// once (the sink is then not called), else [`Submitted::Pending`]: the sink is called exactly once
-    /// with `token`. Waits only for room in the client's own bounded buffer.
+    /// Passes one message to the client. Returns [`Submitted::Acknowledged`] if the message is acknowledged at once;
+    /// the sink is then not called. Otherwise returns [`Submitted::Pending`], and the sink is called exactly once with
+    /// `token`. Waits only for space in the client's own bounded buffer.
     fn publish(
         &self,
         message: Message,
         token: Token,
     ) -> impl Future<Output = Result<Submitted, PublishError>> + Send;
 
-    /// Hands over the messages from the front of `batch` in order, for as long as they are accepted, and
-    /// leaves the others in it. Each goes on as if published alone: one failed message fails alone.
-    /// Tokens whose fate is known at once are reported to the sink as well.
-    /// Returns how many were accepted, at least one unless `batch` is empty; dropping the future loses no
-    /// message that was not accepted.
+    /// Publishes messages from the front of `batch`, in order, until the client refuses one. The rest stay in `batch`.
+    /// Each message succeeds or fails on its own, and the sink gets every outcome, even one that is known at once.
+    /// Returns the number accepted, which is at least one unless `batch` is empty. Dropping the future loses no message
+    /// that was not accepted.
     ///
     /// # Errors
-    /// The message at the front was not accepted, and stays there. A refusal further back is no error yet:
-    /// it is when that message is at the front.
+    /// The client refused the first message, which stays in `batch`. If it refuses a later message, the call succeeds;
+    /// the error comes when that message is the first.
     fn publish_batch(
         &self,
         batch: &mut std::collections::VecDeque<(Message, Token)>,
     ) -> impl Future<Output = Result<usize, PublishError>> + Send;
 
-    /// Waits until every message accepted so far has its outcome, at most `deadline`; returns how many
-    /// have none.
+    /// Waits up to `deadline` until every message accepted so far has an outcome. Returns how many have none.
     fn flush(&self, deadline: Duration) -> impl Future<Output = usize> + Send;
 }
 
-/// The receiving side; one owner.
+/// The receiving side. It has a single owner.
 pub trait Subscriber: Send + 'static {
-    /// What is handed out.
+    /// The type of a received message.
     type Delivery: Delivery;
 
-    /// The next message; waits for one. Without a way of its own a backend has this one, a batch of one, which
-    /// allocates its `Vec` for each message: every backend here has a cheaper one, and so should yours.
+    /// Waits for the next message. The default implementation receives a batch of one and allocates a `Vec` per
+    /// message. Every backend here overrides it with a cheaper one, and so should yours.
     ///
     /// # Errors
     /// [`SubscribeError::Closed`] when the queue was closed and nothing is left.
@@ -217,8 +212,8 @@ pub trait Subscriber: Send + 'static {
         }
     }
 
-    /// Waits for one message, then takes those that are already here, up to `max` in all, and appends
-    /// them. Cancel-safe: a message is either appended or still in the queue.
+    /// Waits for one message, then also takes those that have already arrived, up to `max` in total, and appends them
+    /// to `into`. Cancel-safe: a message is either appended or still in the queue.
     fn recv_batch(
         &mut self,
         max: usize,
@@ -226,52 +221,52 @@ pub trait Subscriber: Send + 'static {
     ) -> impl Future<Output = Result<usize, SubscribeError>> + Send;
 }
 
-/// A message in a consumer's hands. Dropping it without an answer gives it back for redelivery, as soon as
-/// the backend can (memory: at once; NATS: after the ack wait; Kafka: after a rebalance or restart).
+/// A message delivered to a consumer. If it is dropped without an ack or nack, the backend redelivers it as soon as it
+/// can (memory: at once; NATS: after the ack wait; Kafka: after a rebalance or restart).
 pub trait Delivery: Send + 'static {
-    /// What was delivered.
+    /// The delivered message.
     fn message(&self) -> &Message;
 
-    /// Takes the message out, for instance to give it to a worker; the answer is still owed.
+    /// Takes the message out, for instance to pass it to a worker. The delivery still needs an ack or nack.
     fn take_message(&mut self) -> Message;
 
-    /// Which delivery of this message this is, counted from 1, where the backend knows.
+    /// The delivery count of this message, from 1, if the backend knows it.
     fn attempt(&self) -> Option<u32>;
 
-    /// Whether it was delivered before, or may have been: such a message can come after later ones of its key
-    /// without a promise being broken.
+    /// Whether the message was, or may have been, delivered before. A redelivered message may arrive after later
+    /// messages of its key without breaking the order promise.
     fn redelivered(&self) -> bool {
         self.attempt().is_some_and(|attempt| attempt > 1)
     }
 
-    /// Where the message lies, if the backend is a log.
+    /// The message's position, if the backend is a log.
     fn position(&self) -> Option<Position> {
         None
     }
 
-    /// Processed: do not deliver again.
+    /// Marks the message as processed, so that the backend does not redeliver it.
     fn ack(self) -> impl Future<Output = Result<(), AckError>> + Send;
 
-    /// Not processed: deliver again, not before `delay` where the backend can wait.
+    /// Asks the backend to redeliver the message, after `delay` if the backend supports delays.
     fn nack(self, delay: Duration) -> impl Future<Output = Result<(), AckError>> + Send;
 }
 
-/// A place in a log. Every reader must find the same message there.
+/// A position in a log. Every reader must find the same message at the same position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
-    /// From 0; a log without partitions has only that one.
+    /// The partition, from 0. A log without partitions uses 0.
     pub partition: u32,
     /// Rises with each message of the partition, possibly with gaps.
     pub offset: u64,
 }
 
-/// Receives the fate of published messages, on the thread that learned of it. Must not block.
+/// Receives the outcomes of published messages, on the thread that learns them. Must not block.
 pub trait Completions: Send + Sync + 'static {
     /// Called exactly once for every token that was [`Submitted::Pending`].
     fn complete(&self, token: Token, outcome: Outcome);
 }
 
-/// Who subscribes and how.
+/// The options of a subscription.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SubscribeOptions {
     /// Subscribers of the same group share the messages.
@@ -285,9 +280,9 @@ pub struct SubscribeOptions {
 /// When a delivered message counts as processed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acknowledge {
-    /// When the consumer says so: at least once.
+    /// When the consumer acknowledges it: at least once.
     Explicit,
-    /// When it is handed out: at most once, and cheaper.
+    /// When it is delivered: at most once, and cheaper.
     OnReceive,
 }
 
@@ -297,16 +292,16 @@ pub enum Acknowledge {
 pub enum Durability {
     /// Nothing: the message lives in the memory of this process.
     Volatile,
-    /// The death of the server process: the message is in the operating system's page cache.
+    /// A crash of the server process: the message is in the operating system's page cache.
     ProcessCrash,
     /// The loss of power: the message was flushed to the disk before it was acknowledged.
     PowerLoss,
-    /// The death of any one node with its disk: another node had the message before it was acknowledged. This says
+    /// The loss of any one node and its disk: another node had the message before it was acknowledged. This says
     /// nothing about flushing, so the class does not include [`PowerLoss`](Self::PowerLoss).
     NodeLoss,
 }
 
-/// What a queue, as configured, promises. A broken promise is a violation; anything else is a figure.
+/// The guarantees of a queue as configured. A broken promise is a violation; anything else is only measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Promise {
     /// How often an acknowledged message arrives.

@@ -1,15 +1,15 @@
-//! What travels through a queue: an id, an optional key, a payload and headers.
+//! The message type: an id, an optional key, a payload and headers.
 //!
 //! All parts are reference-counted byte ranges, so cloning a message (for a retry, or for the second child
 //! of a composite) copies no payload.
 
 use bytes::Bytes;
 
-/// One message as a producer hands it over and a consumer gets it back.
+/// One message, as a producer publishes it and a consumer receives it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Message {
-    /// Names this message among all others, so that a backend can drop a second copy (NATS `Nats-Msg-Id`,
-    /// the composite's window). Empty: no identity, no deduplication.
+    /// A unique id that lets a backend drop duplicates (NATS `Nats-Msg-Id`, the composite's window). Empty: no id and
+    /// no deduplication.
     pub id: MessageId,
     /// Messages of one key keep their order where the backend promises order. Empty: no key.
     pub key: Bytes,
@@ -25,14 +25,14 @@ impl Message {
         Self { payload: payload.into(), ..Self::default() }
     }
 
-    /// The same message under an id.
+    /// Sets the id.
     #[must_use]
     pub fn with_id(mut self, id: impl Into<MessageId>) -> Self {
         self.id = id.into();
         self
     }
 
-    /// The same message under a key.
+    /// Sets the key.
     #[must_use]
     pub fn with_key(mut self, key: impl Into<Bytes>) -> Self {
         self.key = key.into();
@@ -64,7 +64,7 @@ impl MessageId {
         &self.0
     }
 
-    /// Whether this is the "no id" id.
+    /// Whether the id is empty, which means that the message has none.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -97,10 +97,10 @@ impl std::fmt::Display for MessageId {
 /// Header names and values in the order in which they were added; empty headers own no memory.
 pub type Headers = Vec<(Bytes, Bytes)>;
 
-/// Whether backends with headers give this value back as it was.
+/// Whether backends with headers carry this header value unchanged.
 #[doc(hidden)]
 pub fn fits_a_header(value: &[u8]) -> bool {
-    // The NATS client trims by Unicode's idea of a space.
+    // The NATS client trims Unicode white space.
     std::str::from_utf8(value).is_ok_and(|text| text.trim().len() == text.len())
         && !value.iter().any(|b| matches!(b, b'\r' | b'\n'))
 }

@@ -1,7 +1,7 @@
-//! The fate of a published message.
+//! The outcome of a published message.
 
-/// The caller's name for one published message, given back with its outcome. Unique among the messages
-/// without an outcome, of one publisher.
+/// The caller's identifier for a published message, returned with its outcome. It must be unique among the publisher's
+/// messages in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Token(pub u64);
 
@@ -15,14 +15,14 @@ pub enum Submitted {
     Pending,
 }
 
-/// The fate of a message that the client accepted.
+/// The outcome of a message that the client accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The backend has it, to the configured durability.
+    /// The backend stored the message with the configured durability.
     Acknowledged,
-    /// The backend certainly does not have it.
+    /// The backend certainly did not store the message.
     Rejected(RejectReason),
-    /// No clear answer came. It may or may not be there: neither lost nor failed.
+    /// No clear response came, so the message may or may not be stored. It counts as neither lost nor failed.
     Unknown(UnknownReason),
 }
 
@@ -32,24 +32,24 @@ pub enum RejectReason {
     /// The queue is at its limit.
     #[error("the queue is full")]
     Full,
-    /// Larger than the backend takes.
+    /// The message exceeds the backend's size limit.
     #[error("the message is larger than the backend takes")]
     TooLarge,
     /// The backend answered with an error.
     #[error("the backend refused the message")]
     Refused,
-    /// Never left the client, because it was closed or a transaction was aborted.
+    /// The message never left the client, because the client was closed or a transaction was aborted.
     #[error("the client was closed before the message left it")]
     NotSent,
 }
 
-/// Why there is no clear answer.
+/// Why an outcome is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnknownReason {
-    /// No answer in time.
+    /// The response timed out.
     #[error("no answer in time")]
     TimedOut,
-    /// The connection broke before the answer came.
+    /// The connection broke before the response arrived.
     #[error("the connection broke before the answer came")]
     Disconnected,
     /// Some children of a composite have it and others do not.

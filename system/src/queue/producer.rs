@@ -1,9 +1,9 @@
 //! A future per published message, over any [`Publisher`].
 //!
-//! [`Producer::publish`] returns when the client has accepted the message, with an [`Acknowledgement`]: a
-//! future that resolves to acknowledged, rejected or unknown. Outcomes travel through a table of slots that
-//! is allocated once; its size is the bound on messages in flight, and publishing waits for a free slot.
-//! Dropping an acknowledgement is safe: its slot is freed when the answer comes.
+//! [`Producer::publish`] returns an [`Acknowledgement`] when the client has accepted the message. That future resolves
+//! to acknowledged, rejected or unknown. Outcomes pass through a slot table that is allocated once. Its size bounds the
+//! messages in flight, and publishing waits for a free slot. Dropping an acknowledgement is safe: its slot is freed
+//! when the outcome arrives.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -21,7 +21,7 @@ mod tests;
 
 use slots::Slots;
 
-/// Publishes and hands back a future for each message's fate. A clone shares the slots.
+/// A publisher that returns a future for each message's outcome. Clones share the slots.
 #[derive(Clone, Debug)]
 pub struct Producer<P> {
     publisher: P,
@@ -29,10 +29,10 @@ pub struct Producer<P> {
 }
 
 impl<P: Publisher> Producer<P> {
-    /// A producer on `queue` with at most `in_flight` messages without an outcome.
+    /// Opens a producer on `queue` with at most `in_flight` messages in flight.
     ///
     /// # Errors
-    /// `in_flight` is zero or over four thousand million, or the queue gives no publisher.
+    /// `in_flight` is zero or above `u32::MAX`, or the queue cannot open a publisher.
     pub async fn open<Q>(queue: &Q, in_flight: usize) -> Result<Self, QueueError>
     where
         Q: Queue<Publisher = P>,
@@ -48,7 +48,7 @@ impl<P: Publisher> Producer<P> {
         Ok(Self { publisher, slots })
     }
 
-    /// Waits for a slot and for the client to accept `message`; the returned future tells its fate.
+    /// Waits for a slot and for the client to accept `message`. The returned future resolves to its outcome.
     ///
     /// Dropping this future before it is ready abandons the message: it may or may not have been accepted.
     ///
@@ -62,9 +62,9 @@ impl<P: Publisher> Producer<P> {
         }
     }
 
-    /// Hands over messages from the front of `batch`, as many as have slots and are accepted, and appends
-    /// an acknowledgement for each. The others stay in `batch`, in order, also when this future is dropped.
-    /// Waits for the first slot only. Allocates per call, not per message.
+    /// Publishes messages from the front of `batch` while slots are free and the client accepts them, and appends an
+    /// acknowledgement for each. The rest stay in `batch`, in order, even if this future is dropped. Waits for the
+    /// first slot only. Allocates per call, not per message.
     ///
     /// # Errors
     /// The client did not accept the message at the front, which stays there.
@@ -77,18 +77,17 @@ impl<P: Publisher> Producer<P> {
             return Ok(0);
         }
         let mut token = Some(self.slots.reserve().await);
-        let mut handed = Handed { slots: &self.slots, batch, into, messages: VecDeque::new() };
+        let mut guard = BatchGuard { slots: &self.slots, batch, into, messages: VecDeque::new() };
         while let Some(reserved) = token {
-            let message = handed.batch.pop_front().expect("a slot is reserved only for a waiting message");
-            handed.messages.push_back((message, reserved));
-            handed.into.push(Acknowledgement { slot: Some((Arc::clone(&self.slots), reserved)) });
-            token = if handed.batch.is_empty() { None } else { self.slots.try_reserve() };
+            let message = guard.batch.pop_front().expect("a slot is reserved only for a waiting message");
+            guard.messages.push_back((message, reserved));
+            guard.into.push(Acknowledgement { slot: Some((Arc::clone(&self.slots), reserved)) });
+            token = if guard.batch.is_empty() { None } else { self.slots.try_reserve() };
         }
-        self.publisher.publish_batch(&mut handed.messages).await
+        self.publisher.publish_batch(&mut guard.messages).await
     }
 
-    /// Waits until every message accepted so far has its outcome, at most `deadline`; returns how many
-    /// have none.
+    /// Waits up to `deadline` until every message accepted so far has an outcome. Returns how many have none.
     pub async fn flush(&self, deadline: Duration) -> usize {
         self.publisher.flush(deadline).await
     }
@@ -118,16 +117,16 @@ impl Drop for Reserved<'_> {
     }
 }
 
-/// A batch in the client's hands. What the client left goes back to where it came from, in order, and its
-/// slots are freed, whether the call ended or was dropped.
-struct Handed<'a> {
+/// Guards a batch while the client publishes it. When the call returns or is cancelled, the guard moves the unaccepted
+/// messages back in order and frees their slots.
+struct BatchGuard<'a> {
     slots: &'a Slots,
     batch: &'a mut VecDeque<Message>,
     into: &'a mut Vec<Acknowledgement>,
     messages: VecDeque<(Message, Token)>,
 }
 
-impl Drop for Handed<'_> {
+impl Drop for BatchGuard<'_> {
     fn drop(&mut self) {
         while let Some((message, token)) = self.messages.pop_back() {
             self.batch.push_front(message);
@@ -139,8 +138,7 @@ impl Drop for Handed<'_> {
     }
 }
 
-/// Resolves to the fate of one message. Dropping it forgets the message, not the bound: the slot stays
-/// taken until the answer comes.
+/// Resolves to the outcome of one message. If it is dropped, the message keeps its slot until the outcome arrives.
 #[derive(Debug)]
 #[must_use = "the message's fate is unknown until this is awaited"]
 pub struct Acknowledgement {

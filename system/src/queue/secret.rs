@@ -13,7 +13,7 @@ impl Secret {
         Self(text.into())
     }
 
-    /// The text, for the log-in.
+    /// The plain text, for authentication.
     pub fn reveal(&self) -> &str {
         &self.0
     }

@@ -11,7 +11,7 @@ pub(crate) struct SlotPool {
     /// A stack, so that few messages in flight use few slots. That keeps them in the processor's cache, and their
     /// reply subjects among the 500 or so that a NATS server caches.
     free: Mutex<Vec<u32>>,
-    /// One permit for each free slot. A slot goes back before its permit does.
+    /// One permit for each free slot. A slot is released before its permit.
     permits: Semaphore,
 }
 
@@ -43,7 +43,7 @@ impl SlotPool {
         self.permits.available_permits()
     }
 
-    /// Fails all reservations, also those that wait.
+    /// Fails all reservations, including those that are waiting.
     #[cfg(feature = "nats")]
     pub(crate) fn close(&self) {
         self.permits.close();
@@ -55,7 +55,7 @@ impl SlotPool {
     }
 }
 
-/// Names one use of a slot. The generation tells a late answer from the answer to the slot's next message.
+/// Identifies one use of a slot. The generation distinguishes a late response from one for the slot's next message.
 pub(crate) fn token_of(slot: u32, generation: u32) -> Token {
     Token((u64::from(generation) << 32) | u64::from(slot))
 }

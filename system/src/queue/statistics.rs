@@ -1,11 +1,11 @@
-//! What a queue counts.
+//! A queue's counters, depth and storage use.
 
 use serde::Serialize;
 
 /// Counters of one client since it was opened.
 ///
 /// They add up: `accepted = acknowledged + rejected + unknown + in flight`, and
-/// `delivered = acked + nacked + in hand` once every drop has been taken back.
+/// `delivered = acked + nacked + held by consumers` once the backend has counted every dropped delivery.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Statistics {
     /// Messages the client accepted.
@@ -14,13 +14,13 @@ pub struct Statistics {
     pub acknowledged: u64,
     /// Of these, certainly refused by the backend.
     pub rejected: u64,
-    /// Of these, without a clear answer.
+    /// Of these, with an unknown outcome.
     pub unknown: u64,
     /// Messages that only some of a composite's children have.
     pub partial: u64,
     /// Messages the client itself refused (full, closed, too large); not part of `accepted`.
     pub refused: u64,
-    /// Acknowledgements that said "already there" (deduplicated by id).
+    /// Messages that the backend acknowledged as duplicates of an id it already had.
     pub deduplicated: u64,
     /// Messages handed to consumers, redeliveries included.
     pub delivered: u64,
@@ -28,17 +28,17 @@ pub struct Statistics {
     pub redelivered: u64,
     /// Deliveries acknowledged by consumers.
     pub acked: u64,
-    /// Deliveries given back, dropped ones included.
+    /// Deliveries that consumers nacked or dropped.
     pub nacked: u64,
-    /// Times the connection was lost and made again.
+    /// Reconnects after a lost connection.
     pub reconnects: u64,
-    /// Most messages that fit, where there is such a bound.
+    /// The maximum number of messages in the queue, if it is bounded.
     pub capacity: Option<u64>,
     /// A composite's children, by name. The figures above then count logical messages, not copies.
     pub children: Vec<(String, Statistics)>,
 }
 
-/// How much is in a queue, as the backend counts it. Unknown is absent, never a number.
+/// The number of messages in a queue, as the backend counts them. An unknown count is `None`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Depth {
     /// Messages waiting to be delivered.
@@ -54,11 +54,11 @@ impl Depth {
     }
 }
 
-/// The room that a queue takes at its server.
+/// The disk space that a queue uses on its server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Storage {
     /// Data and indexes.
     pub bytes: u64,
-    /// Rows that were deleted or replaced and still take room.
+    /// Rows that were deleted or replaced and still use space.
     pub dead_rows: u64,
 }

@@ -1,4 +1,4 @@
-//! A connection to a server whose protocol we speak ourselves, plain or encrypted.
+//! Plain and TLS connections for backends that implement their server's protocol themselves.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,19 +13,19 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
-/// Encryption, and who the two ends are.
+/// TLS settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Tls {
     /// Certificates to trust, PEM. Default: those of the system.
     pub ca: Option<PathBuf>,
-    /// Our own certificate, PEM, where the server asks for one.
+    /// The client certificate, PEM, if the server requires one.
     pub certificate: Option<PathBuf>,
-    /// Its key, PEM.
+    /// The client certificate's key, PEM.
     pub key: Option<PathBuf>,
 }
 
-/// Either kind of connection. Dispatched by read and write, not by message.
+/// A plain or TLS connection. Dynamic dispatch happens per read and write, not per message.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for T {}
@@ -53,7 +53,7 @@ impl Tls {
         let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
         let name = ServerName::try_from(host).map_err(io::Error::other)?;
         let connector = TlsConnector::from(Arc::new(self.client()?));
-        // Callers try again after all but invalid input, and a certificate that was refused will be refused again.
+        // Report a rejected certificate as invalid input: that is the only error that callers do not retry.
         let secured = connector.connect(name, stream).await.map_err(|error| match error.kind() {
             io::ErrorKind::InvalidData => io::Error::new(io::ErrorKind::InvalidInput, error),
             _ => error,
@@ -61,7 +61,7 @@ impl Tls {
         Ok(Box::new(secured?))
     }
 
-    /// The same for a server that has to be asked first, and says with one byte that it will.
+    /// Like `secure`, but first sends `question` and expects the server to agree to TLS with the byte `yes`.
     #[cfg(feature = "postgres")]
     pub(crate) async fn secure_after(
         &self,

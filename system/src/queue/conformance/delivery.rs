@@ -1,4 +1,4 @@
-//! Cases about what arrives, in which order, and what arrives again.
+//! Cases about delivery, order and redelivery.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -7,8 +7,8 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 
 use super::support::{
-    ack, acknowledged, ensure, fail, id, ids, numbered, on_queue, plain, producer, publish_all, receive,
-    receive_until_all, said, submit, subscriber, within,
+    ack, acknowledged, ensure, fail, id, ids, in_step, numbered, on_queue, plain, producer, publish_all,
+    receive, receive_until_all, submit, subscriber, within,
 };
 use super::{CaseResult, Factory, Verdict};
 use crate::message::Message;
@@ -54,7 +54,7 @@ pub async fn ordering_per_key<F: Factory>(factory: &F) -> CaseResult {
     .await
 }
 
-/// What a consumer held when it went away arrives at another consumer of its group.
+/// A dropped consumer's unacknowledged messages are redelivered to another consumer of its group.
 pub async fn redelivery_after_crash<F: Factory>(factory: &F) -> CaseResult {
     const COUNT: usize = 20;
     on_queue(factory, plain("redelivery_after_crash"), async |queue, patience| {
@@ -95,7 +95,7 @@ pub async fn redelivery_after_crash<F: Factory>(factory: &F) -> CaseResult {
     .await
 }
 
-/// A message given back comes again, and counts its attempts where the backend does.
+/// A nacked message is redelivered, with the right attempt number if the backend counts attempts.
 pub async fn redelivery_after_nack<F: Factory>(factory: &F) -> CaseResult {
     if !factory.capabilities().redelivers_after_nack {
         return Ok(Verdict::Skipped("the backend does not redeliver a single message"));
@@ -125,7 +125,7 @@ pub async fn redelivery_after_nack<F: Factory>(factory: &F) -> CaseResult {
                     "delivery {given_back} of {id} counts as attempt {attempt:?}"
                 );
                 let what = "giving a message back";
-                said(what, within(patience, what, delivery.nack(Duration::ZERO)).await?)?;
+                in_step(what, within(patience, what, delivery.nack(Duration::ZERO)).await?)?;
             } else {
                 ack(delivery, patience).await?;
                 acked.insert(id);
@@ -146,7 +146,7 @@ pub async fn cancelled_receive<F: Factory>(factory: &F) -> CaseResult {
         let mut missing: BTreeSet<String> = ids("cancel", COUNT).collect();
         let mut taken = Vec::new();
         for number in 0..COUNT {
-            // One poll, then dropped: it has a waiter registered, or it has taken what was there.
+            // Poll once and drop: the call has either registered a waiter or taken the available messages.
             let _ = subscriber.recv_batch(8, &mut taken).now_or_never();
             publish_all(&producer, [numbered("cancel", number)], patience).await?;
             let _ = subscriber.recv_batch(8, &mut taken).now_or_never();
@@ -221,7 +221,7 @@ pub async fn batches<F: Factory>(factory: &F) -> CaseResult {
             let (before, left) = (pending.len(), batch.len());
             let what = "publishing a batch";
             let publishing = producer.publish_batch(&mut batch, &mut pending);
-            let accepted = said(what, within(patience, what, publishing).await?)?;
+            let accepted = in_step(what, within(patience, what, publishing).await?)?;
             ensure!(
                 accepted > 0 && accepted == left - batch.len() && accepted == pending.len() - before,
                 "a batch of {left} counts {accepted} accepted, {} left, {} acknowledgements",
@@ -236,7 +236,8 @@ pub async fn batches<F: Factory>(factory: &F) -> CaseResult {
         let mut taken = Vec::new();
         while expected < COUNT {
             let what = format!("receiving a batch after {expected} messages");
-            let count = said(&what, within(patience, &what, subscriber.recv_batch(MOST, &mut taken)).await?)?;
+            let count =
+                in_step(&what, within(patience, &what, subscriber.recv_batch(MOST, &mut taken)).await?)?;
             ensure!(
                 count == taken.len() && (1..=MOST).contains(&count),
                 "a receive of at most {MOST} says {count} and gave {}",

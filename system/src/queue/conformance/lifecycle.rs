@@ -1,12 +1,12 @@
-//! Cases about counting and about the end.
+//! Cases about counters and shutdown.
 
 use std::time::Duration;
 
 use tokio::task::JoinSet;
 
 use super::support::{
-    ack, ensure, eventually, fail, ids, numbered, on_queue, plain, producer, publish_all, receive,
-    receive_until_all, said, subscriber, within,
+    ack, ensure, eventually, fail, ids, in_step, numbered, on_queue, plain, producer, publish_all, receive,
+    receive_until_all, subscriber, within,
 };
 use super::{CaseResult, Factory, Verdict};
 use crate::{Delivery, Outcome, PublishError, Queue, QueueError, Statistics, SubscribeError, Subscriber};
@@ -27,7 +27,7 @@ pub async fn statistics_add_up<F: Factory>(factory: &F) -> CaseResult {
             if nack && nacked == 0 {
                 nacked += 1;
                 let what = "giving a message back";
-                said(what, within(patience, what, delivery.nack(Duration::ZERO)).await?)?;
+                in_step(what, within(patience, what, delivery.nack(Duration::ZERO)).await?)?;
             } else {
                 missing.remove(delivery.message().id.as_str());
                 acked += 1;
@@ -52,7 +52,7 @@ pub async fn statistics_add_up<F: Factory>(factory: &F) -> CaseResult {
     .await
 }
 
-/// The depth rises with what is published, tells ready from delivered, and falls to nothing.
+/// The depth rises as messages are published, separates ready from delivered messages, and falls to zero.
 pub async fn depth_follows<F: Factory>(factory: &F) -> CaseResult {
     const COUNT: u64 = 20;
     if !factory.capabilities().depth {
@@ -62,7 +62,7 @@ pub async fn depth_follows<F: Factory>(factory: &F) -> CaseResult {
         let mut subscriber = subscriber(queue, "workers", patience).await?;
         let producer = producer(queue, patience).await?;
         publish_all(&producer, (0..20).map(|number| numbered("depth", number)), patience).await?;
-        let ask = async || said("asking for the depth", queue.depth().await);
+        let ask = async || in_step("asking for the depth", queue.depth().await);
         let what = format!("depth after {COUNT} messages");
         eventually(&what, patience, ask, |depth| depth.total().or(depth.ready) == Some(COUNT)).await?;
 
@@ -81,8 +81,8 @@ pub async fn depth_follows<F: Factory>(factory: &F) -> CaseResult {
     .await
 }
 
-/// Closing while others publish: every accepted message gets an outcome, every publisher comes to an
-/// end with "closed", nothing hangs and nothing panics.
+/// Closing while tasks publish: every accepted message gets an outcome, every publisher ends with "closed", and nothing
+/// hangs or panics.
 pub async fn close_during_publish<F: Factory>(factory: &F) -> CaseResult {
     const PUBLISHERS: usize = 4;
     const BEFORE_CLOSE: usize = 25;
@@ -131,12 +131,12 @@ pub async fn close_during_publish<F: Factory>(factory: &F) -> CaseResult {
         let closed = within(patience * 2, "closing during publish", queue.close(patience)).await?;
         while let Some(ended) = within(patience * 2, "a publisher's end", publishers.join_next()).await? {
             match ended {
-                Ok(result) => said("a publisher", result)?,
+                Ok(result) => in_step("a publisher", result)?,
                 Err(error) => fail!("a publisher panicked: {error}"),
             }
         }
-        said("the consumer", within(patience, "the consumer's end", consumer).await?)?;
-        said("closing during publish", closed)?;
+        in_step("the consumer", within(patience, "the consumer's end", consumer).await?)?;
+        in_step("closing during publish", closed)?;
         let end = queue.statistics();
         ensure!(
             end.accepted == end.acknowledged + end.rejected + end.unknown,
@@ -157,31 +157,32 @@ async fn outcome(pending: crate::Acknowledgement, patience: Duration) -> Result<
 pub async fn publish_after_close<F: Factory>(factory: &F) -> CaseResult {
     on_queue(factory, plain("publish_after_close"), async |queue, patience| {
         let producer = producer(queue, patience).await?;
-        said("closing", within(patience * 2, "closing", queue.close(patience)).await?)?;
+        in_step("closing", within(patience * 2, "closing", queue.close(patience)).await?)?;
         match within(patience, "publishing after close", producer.publish(numbered("late", 0))).await? {
             Err(PublishError::Closed) => {}
             Err(error) => fail!("publishing after close should fail as closed, but: {error}"),
             Ok(_) => fail!("a closed queue accepted a message"),
         }
-        let again = within(patience, "opening a producer after close", queue.publisher(nobody())).await?;
+        let again =
+            within(patience, "opening a producer after close", queue.publisher(ignore_outcomes())).await?;
         match again {
             Err(QueueError::Closed(_)) => {}
             Err(error) => fail!("opening a publisher after close should fail as closed, but: {error}"),
             Ok(_) => fail!("a closed queue gave a publisher"),
         }
-        said("closing again", within(patience, "closing again", queue.close(patience)).await?)
+        in_step("closing again", within(patience, "closing again", queue.close(patience)).await?)
     })
     .await
 }
 
-/// A subscriber that waits when its queue is closed is told so.
+/// A waiting subscriber gets "closed" when its queue is closed.
 pub async fn receive_after_close<F: Factory>(factory: &F) -> CaseResult {
     on_queue(factory, plain("receive_after_close"), async |queue, patience| {
         let mut subscriber = subscriber(queue, "workers", patience).await?;
         let receiving = tokio::spawn(async move { subscriber.recv().await.map(drop) });
         tokio::task::yield_now().await;
-        said("closing", within(patience * 2, "closing", queue.close(patience)).await?)?;
-        match said("the subscriber", within(patience, "the subscriber's end", receiving).await?)? {
+        in_step("closing", within(patience * 2, "closing", queue.close(patience)).await?)?;
+        match in_step("the subscriber", within(patience, "the subscriber's end", receiving).await?)? {
             Err(SubscribeError::Closed) => Ok(()),
             Err(error) => fail!("a subscriber of a closed queue should end as closed, but: {error}"),
             Ok(()) => fail!("a subscriber of an empty, closed queue received a message"),
@@ -190,8 +191,8 @@ pub async fn receive_after_close<F: Factory>(factory: &F) -> CaseResult {
     .await
 }
 
-/// A sink for a publisher that is never to be opened.
-fn nobody() -> std::sync::Arc<dyn crate::Completions> {
+/// A sink that ignores all outcomes.
+fn ignore_outcomes() -> std::sync::Arc<dyn crate::Completions> {
     struct IgnoreOutcomes;
     impl crate::Completions for IgnoreOutcomes {
         fn complete(&self, _: crate::Token, _: Outcome) {}

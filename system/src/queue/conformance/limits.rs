@@ -1,4 +1,4 @@
-//! Cases about what does not fit.
+//! Cases about capacity and size limits.
 
 use std::future::Future;
 use std::pin::pin;
@@ -7,8 +7,8 @@ use bytes::Bytes;
 use futures_util::poll;
 
 use super::support::{
-    ack, acknowledged, ensure, eventually, fail, numbered, on_queue, plain, producer, publish_all, receive,
-    said, submit, subscriber, within,
+    ack, acknowledged, ensure, eventually, fail, in_step, numbered, on_queue, plain, producer, publish_all,
+    receive, submit, subscriber, within,
 };
 use super::{CaseResult, Factory, Full, Verdict, Wanted};
 use crate::message::Message;
@@ -43,11 +43,11 @@ pub async fn full_queue<F: Factory>(factory: &F) -> CaseResult {
             // Delivered and not yet acknowledged still counts; acknowledged does not.
             let delivery = receive(&mut subscriber, "receiving from the full queue", patience).await?;
             ack(delivery, patience).await?;
-            // Room everywhere first: of a composite, the child whose copy was delivered has it at once and
-            // another only when its own copy came too. Tried in between, each would take one half of a pair
-            // of attempts and be full again.
+            // Wait until every child of a composite has space. The child whose copy was delivered has space at once,
+            // the others only after their copies arrive. Publishing earlier would fill each child with a different
+            // attempt, and the queue would be full again.
             if factory.capabilities().depth {
-                let ask = async || said("asking for the depth", queue.depth().await);
+                let ask = async || in_step("asking for the depth", queue.depth().await);
                 let has_room = |depth: &Depth| {
                     depth.total().or(depth.ready).is_some_and(|depth| depth < CAPACITY as u64)
                 };
@@ -69,7 +69,7 @@ pub async fn full_queue<F: Factory>(factory: &F) -> CaseResult {
                     tokio::time::Instant::now() < end,
                     "still full {patience:?} after an acknowledgement made room"
                 );
-                // A server frees the room when it has seen the acknowledgement.
+                // A server frees the space only after it has processed the acknowledgement.
                 tokio::time::sleep(std::time::Duration::from_millis(10)).await;
             }
         } else {
@@ -97,7 +97,7 @@ pub async fn full_queue<F: Factory>(factory: &F) -> CaseResult {
     .await
 }
 
-/// Lets everything else on the runtime run a few times; whether `future` waits all the same.
+/// Yields to the runtime a few times and returns whether `future` is still pending.
 async fn stays_pending<T: Future>(mut future: std::pin::Pin<&mut T>) -> bool {
     for _ in 0..20 {
         if poll!(future.as_mut()).is_ready() {
@@ -108,7 +108,8 @@ async fn stays_pending<T: Future>(mut future: std::pin::Pin<&mut T>) -> bool {
     true
 }
 
-/// 1 MiB arrives (or as much as the backend takes); one byte above the limit is refused, alone.
+/// A payload of 1 MiB (or the backend's limit) arrives. One byte above the limit is refused, and the next message is
+/// not affected.
 pub async fn payload_limit<F: Factory>(factory: &F) -> CaseResult {
     const MIB: usize = 1024 * 1024;
     let limit = factory.capabilities().max_payload_bytes;

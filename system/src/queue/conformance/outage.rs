@@ -1,16 +1,16 @@
-//! The case about a broker that goes away and returns.
+//! The broker restart case.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::support::{
-    ack, ensure, fail, id, ids, numbered, on_queue, plain, producer, publish_all, receive, said, subscriber,
-    within,
+    ack, ensure, fail, id, ids, in_step, numbered, on_queue, plain, producer, publish_all, receive,
+    subscriber, within,
 };
 use super::{CaseResult, Factory};
 use crate::{Delivery, Outcome, Producer, PublishError, Publisher, Queue};
 
-/// Messages published before, during and after a broker restart all arrive. A message whose fate is not
-/// clear is published again under its id; a backend that deduplicates delivers it once all the same.
+/// Messages published before, during and after a broker restart all arrive. A message with an unknown outcome is
+/// published again with the same id; a backend that deduplicates still delivers it only once.
 pub async fn broker_restart<F: Factory>(
     factory: &F,
     disturb: impl AsyncFnOnce() -> Result<(), String>,
@@ -34,7 +34,7 @@ pub async fn broker_restart<F: Factory>(
             Ok(())
         };
         let (restarted, published) = tokio::join!(restarting, publishing);
-        said("the restart", restarted?)?;
+        in_step("the restart", restarted?)?;
         published?;
         drop(held);
 
@@ -48,7 +48,7 @@ pub async fn broker_restart<F: Factory>(
                 *first_attempts.entry(id.clone()).or_insert(0) += 1;
             }
             missing.remove(&id);
-            // The answer may be lost with the old connection; then the message comes again.
+            // The ack may be lost with the old connection; the message is then redelivered.
             let _ = within(patience, "acknowledging", delivery.ack()).await?;
         }
         if deduplicates {

@@ -1,4 +1,4 @@
-//! How a case ends and how a whole suite is told.
+//! The results of single cases and of the whole suite.
 
 use std::any::Any;
 use std::fmt;
@@ -11,7 +11,7 @@ pub type CaseResult = Result<Verdict, Failure>;
 pub enum Verdict {
     /// The backend did what it must.
     Passed,
-    /// The backend does not claim the ability that the case is about.
+    /// The backend lacks the capability that the case tests.
     Skipped(&'static str),
 }
 
@@ -21,7 +21,7 @@ pub enum Verdict {
 pub struct Failure(String);
 
 impl Failure {
-    /// A failure in words.
+    /// A failure with this description.
     pub fn new(what: impl Into<String>) -> Self {
         Self(what.into())
     }
@@ -36,7 +36,7 @@ impl Failure {
 /// All cases by name, in the order in which they ran. Its `Display` is one line per case.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
-    /// Name and end of each case.
+    /// The name and result of each case.
     pub cases: Vec<(&'static str, CaseResult)>,
 }
 

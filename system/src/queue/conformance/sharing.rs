@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::support::{
-    ack, ensure, id, ids, numbered, on_queue, plain, producer, publish_all, receive_until_all, said,
+    ack, ensure, id, ids, in_step, numbered, on_queue, plain, producer, publish_all, receive_until_all,
     subscriber,
 };
 use super::{CaseResult, Factory, Failure, Verdict};
@@ -16,8 +16,8 @@ pub async fn two_consumers_share<F: Factory>(factory: &F) -> CaseResult {
         let mut one = subscriber(queue, "workers", patience).await?;
         let mut two = subscriber(queue, "workers", patience).await?;
         let producer = producer(queue, patience).await?;
-        // A broker may hand over the first rounds to one consumer while it still assigns the work, so
-        // rounds go on until both had some.
+        // A broker may deliver the first rounds to one consumer while it is still assigning work, so publish rounds
+        // until both consumers have received messages.
         let mut shares = [0_u32; 2];
         let mut published = 0;
         let mut missing: BTreeSet<String> = BTreeSet::new();
@@ -33,7 +33,7 @@ pub async fn two_consumers_share<F: Factory>(factory: &F) -> CaseResult {
             publish_all(&producer, round.map(|number| numbered("share", number)), patience).await?;
             while !missing.is_empty() {
                 let waited = tokio::time::timeout(patience, async {
-                    // The one that waited longer goes first, so that neither starves the other.
+                    // Poll the consumer with the smaller share first, so that neither starves the other.
                     if shares[0] <= shares[1] {
                         tokio::select! { biased; got = one.recv() => (0, got), got = two.recv() => (1, got) }
                     } else {
@@ -46,7 +46,7 @@ pub async fn two_consumers_share<F: Factory>(factory: &F) -> CaseResult {
                         missing.len()
                     ))
                 })?;
-                let delivery = said("receiving", got)?;
+                let delivery = in_step("receiving", got)?;
                 let id = delivery.message().id.to_string();
                 let again = delivery.attempt().is_some_and(|attempt| attempt == 1);
                 ensure!(missing.remove(&id) || !again, "{id} was delivered twice as a first attempt");

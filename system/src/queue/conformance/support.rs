@@ -1,4 +1,4 @@
-//! Steps that the cases share: every wait with a deadline, every failure with what was being done.
+//! Steps that the cases share. Every wait has a timeout, and every failure names its step.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -15,7 +15,7 @@ use crate::{
 /// Messages in flight of the suite's producers.
 const IN_FLIGHT: usize = 256;
 
-/// Fails a case, in words.
+/// Fails a case with a formatted message.
 macro_rules! fail {
     ($($words:tt)*) => { return Err($crate::conformance::Failure::new(format!($($words)*))) };
 }
@@ -27,7 +27,7 @@ macro_rules! ensure {
 
 pub(super) use {ensure, fail};
 
-/// Runs `body` on a fresh queue, then closes and removes the queue whatever came out.
+/// Runs `body` on a fresh queue, then closes and removes the queue whatever the result.
 pub(super) async fn on_queue<F: Factory>(
     factory: &F,
     wanted: Wanted,
@@ -41,7 +41,7 @@ pub(super) async fn on_queue<F: Factory>(
     let removed = within(patience, "removing the queue", queue.remove()).await;
     result?;
     match closed? {
-        // What a case leaves behind on purpose is not at issue here; lifecycle cases look at it.
+        // A case may leave messages outstanding on purpose. The lifecycle cases test closing.
         Ok(()) | Err(QueueError::CloseDeadline { .. }) => {}
         Err(error) => fail!("closing the queue: {error}"),
     }
@@ -53,7 +53,7 @@ pub(super) fn plain(case: &'static str) -> Wanted {
     Wanted { case, capacity: None }
 }
 
-/// `future`, at most `patience` long.
+/// Awaits `future` with a timeout of `patience`.
 pub(super) async fn within<T>(
     patience: Duration,
     what: &str,
@@ -63,8 +63,8 @@ pub(super) async fn within<T>(
     waited.map_err(|_| Failure::new(format!("{what}: nothing after {patience:?}")))
 }
 
-/// Puts what was being done before an error.
-pub(super) fn said<T, E: Display>(what: &str, result: Result<T, E>) -> Result<T, Failure> {
+/// Prefixes an error with the step that failed.
+pub(super) fn in_step<T, E: Display>(what: &str, result: Result<T, E>) -> Result<T, Failure> {
     result.map_err(|error| Failure::new(format!("{what}: {error}")))
 }
 
@@ -72,7 +72,7 @@ pub(super) async fn producer<Q: Queue>(
     queue: &Q,
     patience: Duration,
 ) -> Result<Producer<Q::Publisher>, Failure> {
-    said(
+    in_step(
         "opening a producer",
         within(patience, "opening a producer", Producer::open(queue, IN_FLIGHT)).await?,
     )
@@ -85,7 +85,7 @@ pub(super) async fn subscriber<Q: Queue>(
 ) -> Result<Q::Subscriber, Failure> {
     let options =
         SubscribeOptions { group: group.to_owned(), prefetch: 64, acknowledge: Acknowledge::Explicit };
-    said("subscribing", within(patience, "subscribing", queue.subscriber(options)).await?)
+    in_step("subscribing", within(patience, "subscribing", queue.subscriber(options)).await?)
 }
 
 /// Publishes without waiting for the outcome.
@@ -95,10 +95,10 @@ pub(super) async fn submit<P: Publisher>(
     patience: Duration,
 ) -> Result<Acknowledgement, Failure> {
     let what = format!("publishing {:?}", message.id);
-    said(&what, within(patience, &what, producer.publish(message)).await?)
+    in_step(&what, within(patience, &what, producer.publish(message)).await?)
 }
 
-/// Waits until `acknowledgement` says acknowledged.
+/// Waits for the outcome and fails unless it is `Acknowledged`.
 pub(super) async fn acknowledged(
     acknowledgement: Acknowledgement,
     what: &str,
@@ -138,15 +138,15 @@ pub(super) async fn receive<S: Subscriber>(
     what: &str,
     patience: Duration,
 ) -> Result<S::Delivery, Failure> {
-    said(what, within(patience, what, subscriber.recv()).await?)
+    in_step(what, within(patience, what, subscriber.recv()).await?)
 }
 
 pub(super) async fn ack<D: Delivery>(delivery: D, patience: Duration) -> Result<(), Failure> {
-    said("acknowledging", within(patience, "acknowledging", delivery.ack()).await?)
+    in_step("acknowledging", within(patience, "acknowledging", delivery.ack()).await?)
 }
 
-/// Receives and acknowledges until each of `ids` has come at least once; returns how often each id came,
-/// strangers included.
+/// Receives and acknowledges until each of `ids` has arrived at least once. Returns how often each id arrived,
+/// unexpected ids included.
 pub(super) async fn receive_until_all<S: Subscriber>(
     subscriber: &mut S,
     ids: impl IntoIterator<Item = String>,
@@ -165,7 +165,7 @@ pub(super) async fn receive_until_all<S: Subscriber>(
     Ok(seen)
 }
 
-/// Asks again, every 20 ms, until `holds` says so of the answer.
+/// Calls `ask` every 20 ms until its result satisfies `holds`.
 pub(super) async fn eventually<T: std::fmt::Debug>(
     what: &str,
     patience: Duration,
@@ -183,7 +183,7 @@ pub(super) async fn eventually<T: std::fmt::Debug>(
     }
 }
 
-/// A message named `prefix-number`, under its name as the key.
+/// A message whose id, key and payload are all `prefix-number`.
 pub(super) fn numbered(prefix: &str, number: usize) -> Message {
     let id = id(prefix, number);
     Message::new(id.clone()).with_key(id.clone()).with_id(id)

@@ -12,7 +12,7 @@ use super::{Driver, TIME_LIMIT};
 use crate::outbox::Outbox;
 use crate::{Outcome, Token, UnknownReason};
 
-/// Reports a message's outcome when dropped, so that a stopped task leaves none without.
+/// Reports a message's outcome when dropped, so every message gets one even if the task is stopped.
 struct InFlight<'a> {
     outbox: &'a Outbox,
     token: Token,
@@ -50,7 +50,7 @@ pub(super) async fn run<D: Driver>(
                 InFlight { outbox: &outbox, token, outcome: Outcome::Unknown(UnknownReason::Disconnected) };
             if let Ok(Ok(answer)) = timeout(TIME_LIMIT, D::send(&mut producer, message)).await {
                 drop(sent.send(in_flight.settle(answer)));
-                // A library that never waits would keep the outcomes from being read.
+                // Yield now and then. Otherwise a library that never waits would starve the reading of outcomes.
                 tokio::task::consume_budget().await;
                 continue;
             }

@@ -14,7 +14,7 @@ use crate::counters::Counters;
 use crate::message::Message;
 use crate::{AckError, Acknowledge, Delivery, SubscribeError, SubscribeOptions, Subscriber};
 
-/// Between two attempts to reconnect.
+/// The delay between reconnect attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// The subscriber of a [`Driven`] queue.
@@ -102,7 +102,7 @@ impl<D: Driver> Subscriber for DrivenSubscriber<D> {
     }
 }
 
-/// A message of a [`Driven`] queue. One that is given back comes again when the server stops waiting for it.
+/// A delivery from a [`Driven`] queue. After a nack, the server redelivers it when its own timeout expires.
 pub struct DrivenDelivery<D: Driver> {
     received: Received<Option<D::Receipt>>,
     counters: Arc<Counters>,

@@ -1,9 +1,8 @@
 //! The slot table behind [`Producer`](super::Producer): one slot per message in flight.
 //!
-//! A token names a slot and the slot's generation, so an answer that comes after its slot was given to
-//! another message is recognised and dropped. A slot whose future was dropped stays taken until its answer
-//! comes: the number of slots is therefore a true bound on messages in flight. Nothing here
-//! allocates after construction.
+//! A token holds a slot's index and generation, so a late outcome for a reused slot is recognised and dropped. A slot
+//! whose future was dropped stays taken until its outcome arrives. The number of slots is therefore a true bound on
+//! messages in flight. Nothing here allocates after construction.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
@@ -15,9 +14,9 @@ use crate::{Completions, Outcome, RejectReason, Token, UnknownReason};
 
 /// No message has this slot.
 const FREE: u8 = 0;
-/// A message waits for its outcome, and somebody waits for it.
+/// The message is in flight, and its future is alive.
 const PENDING: u8 = 1;
-/// A message waits for its outcome, and nobody cares.
+/// The message is in flight, and its future was dropped.
 const ABANDONED: u8 = 2;
 
 #[derive(Debug, Default)]
@@ -55,7 +54,7 @@ impl Slots {
 
     fn mark(&self, index: u32) -> Token {
         let state = &self.slots[index as usize].state;
-        // A free slot has no other writer: a late answer carries an older generation and changes nothing.
+        // A free slot has no other writer: a late outcome carries an older generation and changes nothing.
         let generation = generation_of(state.load(Ordering::Acquire)).wrapping_add(1);
         state.store(pack(generation, PENDING), Ordering::Release);
         token_of(index, generation)
@@ -87,7 +86,7 @@ impl Slots {
         }
     }
 
-    /// Nobody waits for this outcome any more; the slot is freed when it comes.
+    /// Marks the slot's future as dropped. The slot is freed when the outcome arrives.
     pub(super) fn abandon(&self, token: Token) {
         let (index, generation) = split(token);
         let swapped = self.slots[index as usize].state.compare_exchange(
@@ -97,7 +96,7 @@ impl Slots {
             Ordering::Acquire,
         );
         if swapped.is_err() {
-            // The outcome was there already, unread.
+            // The outcome had already arrived.
             self.release(token);
         }
     }

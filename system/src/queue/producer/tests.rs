@@ -5,14 +5,14 @@ use futures_util::FutureExt;
 use super::*;
 use crate::{RejectReason, UnknownReason};
 
-/// A publisher that accepts and keeps the tokens, for the test to answer.
+/// A publisher that records the tokens it accepts, so that the test can complete them.
 #[derive(Clone)]
-struct Asked {
+struct RecordingPublisher {
     tokens: Arc<Mutex<Vec<Token>>>,
     accepts: usize,
 }
 
-impl Publisher for Asked {
+impl Publisher for RecordingPublisher {
     async fn publish(&self, _: Message, token: Token) -> Result<Submitted, PublishError> {
         let mut tokens = self.tokens.lock().unwrap();
         if tokens.len() >= self.accepts {
@@ -39,19 +39,19 @@ impl Publisher for Asked {
     }
 }
 
-fn asked(slots: u32, accepts: usize) -> (Producer<Asked>, Arc<Mutex<Vec<Token>>>) {
+fn recording_producer(slots: u32, accepts: usize) -> (Producer<RecordingPublisher>, Arc<Mutex<Vec<Token>>>) {
     let tokens = Arc::new(Mutex::new(Vec::new()));
-    let publisher = Asked { tokens: Arc::clone(&tokens), accepts };
+    let publisher = RecordingPublisher { tokens: Arc::clone(&tokens), accepts };
     (Producer { publisher, slots: Arc::new(Slots::new(slots)) }, tokens)
 }
 
-fn submit(producer: &Producer<Asked>) -> Acknowledgement {
+fn submit(producer: &Producer<RecordingPublisher>) -> Acknowledgement {
     producer.publish(Message::new("x")).now_or_never().expect("a slot is free").expect("it accepts")
 }
 
 #[test]
 fn every_outcome_arrives_as_it_was_reported() {
-    let (producer, tokens) = asked(8, 100);
+    let (producer, tokens) = recording_producer(8, 100);
     for outcome in [
         Outcome::Acknowledged,
         Outcome::Rejected(RejectReason::Full),
@@ -72,7 +72,7 @@ fn every_outcome_arrives_as_it_was_reported() {
 
 #[tokio::test]
 async fn publishing_waits_for_a_slot_and_an_outcome_frees_one() {
-    let (producer, tokens) = asked(2, 100);
+    let (producer, tokens) = recording_producer(2, 100);
     let (first, _second) = (submit(&producer), submit(&producer));
     let mut third = Box::pin(producer.publish(Message::new("third")));
     assert!(futures_util::poll!(third.as_mut()).is_pending());
@@ -84,7 +84,7 @@ async fn publishing_waits_for_a_slot_and_an_outcome_frees_one() {
 
 #[test]
 fn a_dropped_acknowledgement_keeps_its_slot_until_the_answer_comes() {
-    let (producer, tokens) = asked(1, 100);
+    let (producer, tokens) = recording_producer(1, 100);
     drop(submit(&producer));
     assert_eq!(producer.in_flight(), 1);
     producer.slots.complete(tokens.lock().unwrap()[0], Outcome::Acknowledged);
@@ -98,7 +98,7 @@ fn a_dropped_acknowledgement_keeps_its_slot_until_the_answer_comes() {
 
 #[test]
 fn an_answer_to_an_earlier_message_of_a_slot_is_ignored() {
-    let (producer, tokens) = asked(1, 100);
+    let (producer, tokens) = recording_producer(1, 100);
     let first = submit(&producer);
     let late = tokens.lock().unwrap()[0];
     producer.slots.complete(late, Outcome::Acknowledged);
@@ -112,7 +112,7 @@ fn an_answer_to_an_earlier_message_of_a_slot_is_ignored() {
 
 #[test]
 fn a_refused_message_takes_no_slot() {
-    let (producer, _) = asked(4, 0);
+    let (producer, _) = recording_producer(4, 0);
     let refused = producer.publish(Message::new("x")).now_or_never().unwrap();
     assert!(matches!(refused, Err(PublishError::Full)));
     assert_eq!(producer.in_flight(), 0);
@@ -120,7 +120,7 @@ fn a_refused_message_takes_no_slot() {
 
 #[test]
 fn a_batch_hands_over_what_has_slots_and_is_accepted_and_keeps_the_rest_in_order() {
-    let (producer, tokens) = asked(4, 3);
+    let (producer, tokens) = recording_producer(4, 3);
     let mut batch: VecDeque<Message> = (0..6).map(|n| Message::new(format!("{n}"))).collect();
     let mut pending = Vec::new();
     let accepted = producer.publish_batch(&mut batch, &mut pending).now_or_never().unwrap();
@@ -144,7 +144,7 @@ fn a_batch_hands_over_what_has_slots_and_is_accepted_and_keeps_the_rest_in_order
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn answers_from_another_thread_wake_their_own_message() {
     const COUNT: u64 = 20_000;
-    let (producer, tokens) = asked(16, usize::MAX);
+    let (producer, tokens) = recording_producer(16, usize::MAX);
     let slots = Arc::clone(&producer.slots);
     let answers = std::thread::spawn(move || {
         let mut answered = 0;
