@@ -18,7 +18,7 @@ impl AsRef<[u8]> for Base64Bytes {
 
 impl fmt::Debug for Base64Bytes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Values may be secrets or a megabyte long: a log line shows neither.
+        // Log only the length: a value may be secret, or a megabyte long.
         write!(f, "{} bytes", self.0.len())
     }
 }

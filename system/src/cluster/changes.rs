@@ -1,4 +1,4 @@
-//! What two assignments differ in, as orders to copy data, and as a plan for people.
+//! The difference between two assignments, as data moves and as a rebalance plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use super::{
     placement::{Assignment, Placement},
 };
 
-/// One order: who gets a partition's data, and from whom.
+/// One move of a partition's data: its target and its sources.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Move {
     pub(super) partition: PartitionId,
@@ -24,9 +24,9 @@ pub(super) struct Move {
     pub(super) new_primary: NodeId,
 }
 
-/// The orders that lead from one assignment to another. Partitions that are only in one of them have none.
+/// The moves from one assignment to another. A partition that is in only one of them has no moves.
 ///
-/// `lost` are nodes whose data is gone although they are listed: they are targets as if new, never sources.
+/// `lost` holds members that have lost their data. They are targets, like new members, and never sources.
 pub(super) fn moves(before: &Assignment, after: &Assignment, lost: &BTreeSet<NodeId>) -> Vec<Move> {
     let pairs = before.iter().zip(after.iter());
     pairs.flat_map(|((id, before), (_, after))| moves_of(id, before, after, lost)).collect()
@@ -59,7 +59,7 @@ fn moves_of(
     new_primary.into_iter().chain(new_replicas).map(to_move).collect()
 }
 
-/// Fills the orders with what is known of the members; sources that are none any more are left out.
+/// Turns moves into events with the members' details. Drops sources that are not members.
 pub(super) fn to_events(
     moves: Vec<Move>,
     members: &BTreeMap<&NodeId, &Member>,
@@ -82,10 +82,10 @@ pub(super) fn to_events(
     moves.into_iter().filter_map(to_event).collect()
 }
 
-/// What a rebalance would do, to be looked at before it is done.
+/// A preview of a rebalance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct RebalancePlan {
-    /// What it was made for; a rebalance that names it is refused once it is overtaken.
+    /// The topology version that the plan is based on. A rebalance with an outdated version is refused.
     pub topology_version: u64,
     /// How many partitions there are.
     pub partitions: usize,
@@ -98,11 +98,11 @@ pub struct RebalancePlan {
 /// One partition that a rebalance would change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct PlannedChange {
-    /// As it is.
+    /// The current placement.
     pub before: Partition,
-    /// As it would be.
+    /// The placement after the rebalance.
     pub after: Partition,
-    /// Who would have to copy it.
+    /// The nodes that would have to copy the partition.
     pub copy_to: Vec<NodeId>,
 }
 
@@ -129,7 +129,7 @@ impl RebalancePlan {
         Self { topology_version, partitions: after.len(), changes, copies }
     }
 
-    /// Whose partitions change.
+    /// The nodes that hold a changed partition, before or after.
     #[must_use]
     pub fn nodes_affected(&self) -> Vec<NodeId> {
         let of = |partition: &Partition| partition.nodes().cloned().collect::<Vec<_>>();
@@ -156,7 +156,7 @@ mod tests {
         Assignment::from_placements(vec![Placement::new(ids(text)).unwrap()]).unwrap()
     }
 
-    /// (target, sources, holds it already) of each order.
+    /// (target, sources, already a holder) of each move.
     fn orders(before: &str, after: &str, lost: &str) -> Vec<(String, String, bool)> {
         let lost: BTreeSet<_> = ids(lost).into_iter().collect();
         let text = |from: &[NodeId]| from.iter().map(NodeId::as_str).collect::<Vec<_>>().join(" ");

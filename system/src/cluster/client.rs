@@ -1,4 +1,4 @@
-//! Requests from one node to another: small JSON, a deadline each, answers bounded.
+//! The HTTP client between nodes: small JSON bodies, a timeout per request, and a limit on response size.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,13 +11,13 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use queuebench_raft::tls::connector::Connector;
 
-/// The largest answer that is read.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+/// Maximum size of a response body.
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
-/// Tells which disk a node runs on, so that a node that plays another's part is noticed.
+/// Carries the responder's Raft id, which exposes another node running under a member's name.
 pub(super) const RAFT_ID_HEADER: &str = "x-cluster-raft-id";
 
-/// There was no answer, or none that could be understood.
+/// A request got no usable response.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ClientError {
     #[error("{address} did not answer within {waited:?}")]
@@ -28,7 +28,7 @@ pub(super) enum ClientError {
     Status { address: String, status: StatusCode, text: String },
 }
 
-pub(super) struct Answer {
+pub(super) struct PeerResponse {
     pub(super) status: StatusCode,
     pub(super) raft_id: Option<u64>,
     pub(super) body: Bytes,
@@ -55,7 +55,7 @@ impl PeerClient {
         path: &str,
         body: Bytes,
         deadline: Duration,
-    ) -> Result<Answer, ClientError> {
+    ) -> Result<PeerResponse, ClientError> {
         let broken = |reason: String| ClientError::Broken { address: address.to_owned(), reason };
         let mut request = Request::builder().method(method).uri(format!("{}://{address}{path}", self.scheme));
         if !body.is_empty() {
@@ -69,10 +69,10 @@ impl PeerClient {
             let response = self.client.request(request).await;
             let response = response.map_err(|error| broken(queuebench_raft::program::reason(&error)))?;
             let (parts, body) = response.into_parts();
-            let read = Limited::new(body, ANSWER_BYTES_MAX).collect().await;
+            let read = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
             let body = read.map_err(|error| broken(error.to_string()))?.to_bytes();
             let raft_id = parts.headers.get(RAFT_ID_HEADER).and_then(|id| id.to_str().ok()?.parse().ok());
-            Ok(Answer { status: parts.status, raft_id, body })
+            Ok(PeerResponse { status: parts.status, raft_id, body })
         };
         let timeout = || ClientError::Timeout { address: address.to_owned(), waited: deadline };
         tokio::time::timeout(deadline, exchange).await.unwrap_or_else(|_| Err(timeout()))
@@ -83,7 +83,7 @@ impl PeerClient {
         address: &str,
         path: &str,
         deadline: Duration,
-    ) -> Result<Answer, ClientError> {
+    ) -> Result<PeerResponse, ClientError> {
         self.send(Method::GET, address, path, Bytes::new(), deadline).await
     }
 
@@ -93,13 +93,13 @@ impl PeerClient {
         path: &str,
         body: &(impl Serialize + Sync),
         deadline: Duration,
-    ) -> Result<Answer, ClientError> {
+    ) -> Result<PeerResponse, ClientError> {
         let broken = |reason| ClientError::Broken { address: address.to_owned(), reason };
         let body = serde_json::to_vec(body).map_err(|error| broken(error.to_string()))?;
         self.send(Method::POST, address, path, body.into(), deadline).await
     }
 
-    /// Posts, and reads the answer of a success.
+    /// Posts JSON and parses the body of a successful response.
     pub(super) async fn ask<A: DeserializeOwned>(
         &self,
         address: &str,

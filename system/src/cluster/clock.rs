@@ -1,33 +1,33 @@
-//! The time that a leader's commands carry, by which leases end and rebalances follow.
+//! The leader's clock. It timestamps commands, and so drives lease expiry and rebalance delays.
 //!
-//! A leader looks at the clock on the wall once in its term: for the command that announces it
-//! ([`Operation::LeaderStarted`](crate::Operation::LeaderStarted)), from which every lease has its full time again.
-//! From there it counts by itself. So neither a clock that is set, nor one that is ahead of the last leader's,
-//! ends a lease early.
+//! A leader reads the wall clock once per term, for the command that announces it
+//! ([`Operation::LeaderStarted`](crate::Operation::LeaderStarted)). That command resets every lease to its full TTL.
+//! The leader then counts monotonic time. A lease therefore never expires early because the wall clock jumps or is
+//! ahead of the previous leader's.
 //!
-//! Time in which the leader did not run hardly counts, whether its machine was suspended or only its process
-//! stopped: nobody could keep a lease then. So a lease may last longer than it was granted for, never shorter.
+//! Time in which the leader's machine was suspended or its process stopped hardly counts, because no client could renew
+//! a lease then. A lease may therefore last longer than its TTL, but never shorter.
 
 use std::time::Duration;
 
 use jiff::Timestamp;
 
-/// The most that passes between two looks at the clock; a leader that runs looks at it more often.
+/// The most the clock advances between two reads. A running leader reads it more often.
 pub const LONGEST_STEP: Duration = Duration::from_millis(500);
 
-/// One leader's clock, begun anew in each term.
+/// A leader's clock, reset in each term.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TermClock {
     term: u64,
     now: Timestamp,
-    /// When it was last looked at; none until the announcement is applied.
+    /// Monotonic time of the last read. `None` until the announcement is applied.
     seen: Option<Duration>,
 }
 
 impl TermClock {
-    /// The time of a term's first command: the wall's, or the state's where that is ahead, since a former leader's
-    /// clock may have been. All of earlier terms must be applied. When it is asked for again in the same term,
-    /// because the command may have got lost, the wall counts no more.
+    /// Returns the timestamp for a term's first command: the later of `wall` and `applied`, since a previous leader's
+    /// clock may have been ahead. All entries of earlier terms must be applied first. A retry in the same term, after
+    /// the command may have been lost, ignores `wall`.
     pub fn announce(&mut self, term: u64, wall: Timestamp, applied: Timestamp) -> Timestamp {
         if self.term != term {
             *self = Self { term, now: wall, seen: None };
@@ -36,20 +36,20 @@ impl TermClock {
         self.now
     }
 
-    /// Runs from now on: the first command of the term is applied. `at` is any time that never goes back.
+    /// Starts the clock once the term's first command is applied. `at` is any monotonic time.
     pub fn begin(&mut self, term: u64, at: Duration) {
         if self.term == term {
             self.seen.get_or_insert(at);
         }
     }
 
-    /// Now; none before the term's first command is applied, when nothing else may be proposed.
+    /// The current time. `None` until the term's first command is applied; nothing else may be proposed until then.
     pub fn now(&mut self, term: u64, at: Duration) -> Option<Timestamp> {
         self.tick(at);
         self.seen.filter(|_| self.term == term).map(|_| self.now)
     }
 
-    /// Lets time pass, if the clock runs.
+    /// Advances the clock if it has started.
     pub fn tick(&mut self, at: Duration) {
         if let Some(seen) = &mut self.seen {
             let passed = at.saturating_sub(*seen).min(LONGEST_STEP);

@@ -1,9 +1,9 @@
-//! What may be written to the log: every change of the cluster's state, as data.
+//! The commands of the replicated log. Every change to the cluster's state is one command.
 //!
-//! An entry is JSON, `{"version":1,"operation":…,"data":…,"timestamp":…}`. Operation names and their data
-//! are a contract with existing tools; fields beyond it are optional on reading. Everything a command
-//! depends on that is not in the state (the time, drawn ids) travels in the command, so that every node
-//! that applies it comes to the same state. An entry of a later version is refused, not guessed at.
+//! An entry is JSON: `{"version":1,"operation":…,"data":…,"timestamp":…}`. Operation names and their data are a
+//! contract with existing tools; additional fields are optional when reading. A command carries every input that is not
+//! in the state (the time, random ids), so all nodes that apply it reach the same state. An entry with a newer version
+//! is refused.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -27,7 +27,7 @@ fn first_version() -> u32 {
 /// One entry of the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Command {
-    /// Which rules it was written by.
+    /// The encoding version.
     #[serde(default = "first_version")]
     pub version: u32,
     /// What to do.
@@ -51,21 +51,21 @@ impl Command {
 pub enum Operation {
     /// Names the cluster and fixes its partition count; the first command of every cluster.
     InitCluster(ClusterConfig),
-    /// A node has become the leader. Leases begin anew, since its clock is another's.
+    /// A node has become the leader. All leases restart, because its clock differs from its predecessor's.
     LeaderStarted {
-        /// Which node.
+        /// The new leader.
         leader: NodeId,
-        /// In which term.
+        /// Its term.
         term: u64,
     },
-    /// A member joins, returns, or has changed what it says of itself.
+    /// Adds a new or returning member, or updates a member's details.
     AddNode(AddNode),
-    /// A member goes.
+    /// Removes a member.
     #[serde(deserialize_with = "remove_node")]
     RemoveNode(RemoveNode),
     /// Assigns all partitions for the first time.
     CreatePartitions(SetPartitions),
-    /// Assigns them again, for the members there are now.
+    /// Reassigns all partitions to the current members.
     RebalancePartitions(SetPartitions),
     /// Patches one partition until the next rebalance.
     UpdatePartition(UpdatePartition),
@@ -76,47 +76,47 @@ pub enum Operation {
         /// The bytes.
         value: Base64Bytes,
     },
-    /// Removes one value; one that is not there is fine.
+    /// Deletes one value. A missing key is not an error.
     DeleteCustomData(String),
-    /// Opens a lease, or confirms that it is open.
+    /// Grants a lease, or renews it if the same owner holds it.
     GrantLease {
-        /// Chosen by the owner, so that asking twice is asking once.
+        /// The lease id. The owner chooses it, which makes the command idempotent.
         lease: String,
-        /// Who holds it, for people.
+        /// A human-readable name of the owner.
         owner: String,
-        /// How long it lives without being kept.
+        /// Its time to live, unless renewed.
         ttl_ms: u64,
     },
-    /// Lets a lease live for its full time from now.
+    /// Renews a lease for its full TTL.
     KeepLease(String),
     /// Ends a lease and frees its locks.
     RevokeLease(String),
     /// Takes a lock under a lease.
     AcquireLock {
-        /// Which lock.
+        /// The lock's name.
         lock: String,
-        /// Under which lease.
+        /// The lease that will hold the lock.
         lease: String,
     },
-    /// Gives a lock back.
+    /// Releases a lock.
     ReleaseLock {
-        /// Which lock.
+        /// The lock's name.
         lock: String,
         /// The lease it was taken under.
         lease: String,
     },
-    /// Only moves the clock, which ends the leases that are due.
+    /// Only advances the clock, which expires the leases that are due.
     ExpireLeases {},
 }
 
-/// Fixed for the life of a cluster.
+/// Settings that are fixed for the life of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterConfig {
     /// Id and name of the cluster.
     pub cluster_name: String,
     /// How many partitions the key space is cut into.
     pub partition_count: u32,
-    /// How many nodes are in charge of each, the primary included.
+    /// How many nodes hold each partition, including the primary.
     pub replication_factor: usize,
 }
 
@@ -126,46 +126,46 @@ pub struct AddNode {
     /// The member.
     #[serde(flatten)]
     pub member: Member,
-    /// Drawn at every start of the process: the same one again is a repeated request, another one a
-    /// restart. Absent in requests of older nodes, which always count as a restart.
+    /// A random id for each start of the process. The same id means a retried request, and a new id a restart. Older
+    /// nodes omit it; their requests always count as a restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incarnation: Option<u64>,
-    /// When the leader last heard of it, if it is a member.
+    /// When the leader last heard from the node, if it is a member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_seen: Option<Timestamp>,
 }
 
-/// Why a member goes.
+/// Why a member is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LeaveReason {
-    /// Several members agreed that it does not answer.
+    /// Several members agreed that it is unresponsive.
     HealthCheckFailure,
-    /// It said so itself.
+    /// The member asked to leave.
     GracefulShutdown,
-    /// Somebody asked for it.
+    /// An administrator removed it.
     #[default]
     RemovedByAdmin,
 }
 
-/// Which member goes.
+/// The removal of a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoveNode {
     /// Its id.
     pub id: NodeId,
-    /// Why.
+    /// Why it is removed.
     #[serde(default)]
     pub reason: LeaveReason,
-    /// Only if it is still this start of it: a node that came back meanwhile stays.
+    /// If set, only this incarnation is removed, so a node that has restarted since stays.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incarnation: Option<u64>,
-    /// When the leader last heard of it, if it is removed for its silence.
+    /// When the leader last heard from it, if it is removed for failed health checks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_seen: Option<Timestamp>,
 }
 
 impl RemoveNode {
-    /// Whichever start of it this is.
+    /// Removes the member regardless of its incarnation.
     #[must_use]
     pub fn new(id: NodeId, reason: LeaveReason) -> Self {
         Self { id, reason, incarnation: None, last_seen: None }
@@ -188,11 +188,11 @@ fn remove_node<'de, D: Deserializer<'de>>(from: D) -> Result<RemoveNode, D::Erro
 /// A partition as it is written in JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Partition {
-    /// Which one.
+    /// The partition's id.
     pub id: PartitionId,
-    /// Who decides.
+    /// Its primary.
     pub primary_node: NodeId,
-    /// Who else holds it, in order.
+    /// Its replicas, in rank order.
     #[serde(default)]
     pub replica_nodes: Vec<NodeId>,
 }
@@ -216,7 +216,7 @@ pub struct SetPartitions {
     /// An explicit assignment, which lasts until the next rebalance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partitions: Option<BTreeMap<PartitionId, Partition>>,
-    /// Only if the topology is still the one a plan was made for.
+    /// If set, the command is refused unless the topology still has this version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub if_topology_version: Option<u64>,
 }
@@ -224,7 +224,7 @@ pub struct SetPartitions {
 /// A patch of one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdatePartition {
-    /// Which one.
+    /// The partition to patch.
     pub id: PartitionId,
     /// Its new primary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -234,13 +234,13 @@ pub struct UpdatePartition {
     pub replica_nodes: Option<Vec<NodeId>>,
 }
 
-/// What an applied command answers.
+/// The result of an applied command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// Done; nothing more to say.
+    /// The command succeeded and returns no data.
     Done,
-    /// The member is listed.
+    /// The node is a member.
     Joined {
         /// The cluster it is in.
         cluster_id: String,
@@ -249,17 +249,17 @@ pub enum Outcome {
     },
     /// The partitions are assigned.
     Assigned {
-        /// In how many partitions something changed.
+        /// How many partitions changed.
         changed: usize,
     },
-    /// The lease is open.
+    /// The lease is granted or renewed.
     Lease {
-        /// When it ends if it is not kept, by the leader's clock.
+        /// When it expires unless renewed, by the leader's clock.
         expires_at: Timestamp,
     },
     /// The lock is held.
     Lock {
-        /// Grows with every taking of any lock; hand it to whatever the lock protects.
+        /// The fencing token, which grows with each acquisition of any lock. Pass it to the protected resource.
         token: u64,
     },
 }
@@ -271,16 +271,16 @@ pub enum Refusal {
     /// The entry was written by a later version of this program.
     #[error("log entry has version {0}, this program knows versions up to {ENCODING_VERSION}")]
     Version(u32),
-    /// A field breaks a rule.
+    /// A field is invalid.
     #[error("{0}")]
     Invalid(String),
-    /// The cluster has no name yet.
+    /// The cluster is not initialized yet.
     #[error("cluster not initialized")]
     NotInitialized,
-    /// It has another name or other numbers.
+    /// The cluster is already initialized with other settings.
     #[error("cluster `{0}` exists with other settings; its partition count never changes")]
     OtherCluster(String),
-    /// At the bound of members.
+    /// The cluster has reached its member limit.
     #[error("cluster is full: {0} members")]
     TooManyMembers(usize),
     /// No such member.
@@ -292,64 +292,64 @@ pub enum Refusal {
     /// Too few members to create partitions.
     #[error("not enough nodes ({nodes}) for replication factor ({replication_factor})")]
     NotEnoughNodes {
-        /// How many there are.
+        /// The number of members.
         nodes: usize,
-        /// How many it takes.
+        /// The number of members required.
         replication_factor: usize,
     },
-    /// Nothing to rebalance.
+    /// No partitions exist yet.
     #[error("partition map not initialized")]
     NoPartitions,
-    /// They were created before.
+    /// The partitions already exist.
     #[error("partitions exist already")]
     PartitionsExist,
     /// No such partition.
     #[error("partition {0} not found")]
     UnknownPartition(PartitionId),
-    /// A plan was overtaken.
+    /// The topology has changed since the plan was made.
     #[error("topology is at version {now}, the plan was made for {planned}; make a new plan")]
     PlanOvertaken {
-        /// What the plan was made for.
+        /// The topology version of the plan.
         planned: u64,
-        /// What it is.
+        /// The current topology version.
         now: u64,
     },
-    /// Over the bound of one value.
+    /// The value exceeds the size limit.
     #[error("value too large (max 1MB, got {0} bytes)")]
     ValueTooLarge(usize),
-    /// At the bound of all values together.
+    /// The total size of the custom data would exceed its limit.
     #[error("custom data is full: {bytes} bytes would exceed the limit of {limit}")]
     CustomDataFull {
-        /// What it would come to.
+        /// The total size that would result.
         bytes: usize,
-        /// The bound.
+        /// The limit.
         limit: usize,
     },
-    /// A lease of this id belongs to somebody else.
+    /// A lease with this id belongs to another owner.
     #[error("lease `{lease}` belongs to `{owner}`")]
     LeaseTaken {
         /// The lease.
         lease: String,
-        /// Who has it.
+        /// Its owner.
         owner: String,
     },
-    /// No such lease, or not any more.
+    /// The lease has ended or was never granted.
     #[error("lease `{0}` not found: it has ended or was never granted")]
     LeaseUnknown(String),
-    /// At the bound of leases or locks.
+    /// The limit on leases or locks is reached.
     #[error("too many {what}: at most {limit}")]
     TooMany {
-        /// What there are too many of.
+        /// `leases` or `locks`.
         what: String,
-        /// The bound.
+        /// The limit.
         limit: usize,
     },
-    /// Somebody else has the lock.
+    /// Another lease holds the lock.
     #[error("lock `{lock}` is held by `{owner}`")]
     LockHeld {
         /// The lock.
         lock: String,
-        /// Who has it.
+        /// The owner of the lease that holds it.
         owner: String,
     },
     /// The lock is not held under this lease.
@@ -357,10 +357,10 @@ pub enum Refusal {
     LockNotHeld(String),
 }
 
-/// A lease lives at least this long.
+/// The minimum TTL of a lease.
 pub const MIN_LEASE: Duration = Duration::from_millis(100);
 
-/// A lease lives at most this long without being kept.
+/// The maximum TTL of a lease.
 pub const MAX_LEASE: Duration = Duration::from_hours(24);
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
-//! What a leader has to do next, decided from the applied state and the Raft membership alone.
+//! Decides the leader's next action from the applied state and the Raft membership.
 //!
-//! The member list in the state is the truth; the Raft membership follows it. So a step that a leader did
-//! not live to finish (a vote without a member, a member without a vote, a leave without its rebalance) is
-//! seen and finished by the next leader. Duties are carried out one at a time and asked for again after
-//! each, since each changes what they are decided from.
+//! The member list in the state is authoritative, and the Raft membership follows it. A new leader therefore finds and
+//! finishes what its predecessor left incomplete: a voter that is not a member, a member that is not a voter, or a
+//! leave without its rebalance. The leader performs one duty at a time and then decides again, because each duty
+//! changes the inputs.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,10 +18,10 @@ use super::{
     state::State,
 };
 
-/// A rebalance is put off for at most so many delays.
+/// A rebalance is postponed for at most this many rebalance delays.
 pub const MOST_DELAYS: u32 = 8;
 
-/// What a leader looks at.
+/// The inputs to the leader's decision.
 #[derive(Clone, Debug)]
 pub struct LeaderView<'a> {
     /// The leader.
@@ -30,46 +30,46 @@ pub struct LeaderView<'a> {
     pub raft_id: u64,
     /// Its term.
     pub term: u64,
-    /// What it has applied.
+    /// Its applied state.
     pub state: &'a State,
-    /// Who has a vote, by Raft id.
+    /// Raft ids of the voters.
     pub voters: &'a BTreeSet<u64>,
-    /// Who is sent the log without having a vote.
+    /// Raft ids of the learners.
     pub learners: &'a BTreeSet<u64>,
-    /// Raft ids of those that have confirmed this leader lately, itself included.
+    /// Raft ids of the nodes that responded to this leader recently, including itself.
     pub answering: &'a BTreeSet<u64>,
-    /// Raft ids of nodes whose join this leader is just carrying out: a vote before the listing is no error.
+    /// Raft ids of nodes whose join is in progress. They may be voters before they are members.
     pub joining: &'a BTreeSet<u64>,
-    /// Another machine has taken the leader's name: its own vote is to go too.
+    /// Another machine has taken the leader's node id, so the leader must remove itself as a voter too.
     pub replaced: bool,
-    /// The member to remove, as several observers agree.
+    /// The member that failure detection has decided to remove.
     pub verdict: Option<&'a NodeId>,
     /// Now, by the leader's clock.
     pub now: Timestamp,
-    /// How long it must have been quiet for one rebalance to follow all joins and leaves; after
-    /// [`MOST_DELAYS`] times as long it follows anyway.
+    /// How long the leader waits after the last join or leave, so that one rebalance covers them all. After
+    /// [`MOST_DELAYS`] such delays it rebalances regardless.
     pub rebalance_delay: Duration,
 }
 
-/// One thing to do.
+/// An action for the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Duty {
-    /// Propose this.
+    /// Propose this operation.
     Propose(Operation),
-    /// Give a listed member its vote: as a learner first, then promoted.
+    /// Make a member a voter: add it as a learner, then promote it.
     AddVoter {
-        /// Who.
+        /// The member.
         node: NodeId,
         /// Its Raft id.
         raft_id: u64,
         /// Where Raft reaches it.
         raft_addr: String,
     },
-    /// Take the vote, or the place as a learner, of a node that is not listed.
+    /// Remove a voter or learner that is not a member.
     RemoveVoter(u64),
 }
 
-/// The first thing to do, if there is any.
+/// Returns the most urgent duty, if there is one.
 #[must_use]
 pub fn next_duty(view: &LeaderView<'_>) -> Option<Duty> {
     let state = view.state;
@@ -105,8 +105,8 @@ pub fn next_duty(view: &LeaderView<'_>) -> Option<Duty> {
     lease_due.then_some(Duty::Propose(Operation::ExpireLeases {}))
 }
 
-/// Whether a majority of the votes that are left without this one answers. A removal, asked for by whomever,
-/// is refused otherwise: it would leave a cluster that can decide nothing, not even to take it back.
+/// Whether a majority of the remaining voters would be responsive after removing `vote`. Otherwise every removal is
+/// refused: the cluster would lose its quorum, and could not even undo the removal.
 #[must_use]
 pub fn can_spare(vote: u64, voters: &BTreeSet<u64>, answering: &BTreeSet<u64>) -> bool {
     let left = voters.iter().filter(|voter| **voter != vote);
@@ -114,9 +114,9 @@ pub fn can_spare(vote: u64, voters: &BTreeSet<u64>, answering: &BTreeSet<u64>) -
     answer > left.count() / 2
 }
 
-/// Makes the Raft membership follow the member list, one change at a time: votes that nobody is listed for
-/// go first, since each of them counts against the majority. A change is not begun that its own majority
-/// would not answer: it would stay half done and block every other.
+/// Reconciles the Raft membership with the member list, one change at a time. Voters that are not members go first,
+/// because each counts against the quorum. A change starts only if its new quorum is responsive; otherwise it would
+/// hang and block all other changes.
 fn reconcile(view: &LeaderView<'_>) -> Option<Duty> {
     let members = view.state.members();
     if members.is_empty() {
@@ -124,23 +124,23 @@ fn reconcile(view: &LeaderView<'_>) -> Option<Duty> {
     }
     let listed: BTreeMap<u64, &NodeId> =
         members.iter().filter(|(_, m)| m.member.raft_id != 0).map(|(id, m)| (m.member.raft_id, id)).collect();
-    // A leader that has not listed itself yet is about to: others may have been quicker with their first
-    // join.
-    let unborn =
+    // A leader that is not a member yet is about to add itself. Other nodes may have joined faster.
+    let about_to_join =
         |vote: u64| vote == view.raft_id && !view.replaced && !view.state.departed().contains_key(view.me);
-    let gone = |vote: &&u64| !listed.contains_key(vote) && !view.joining.contains(vote) && !unborn(**vote);
-    // A leader that is not listed itself (removed while it leads) goes last, when the others are settled.
+    let gone =
+        |vote: &&u64| !listed.contains_key(vote) && !view.joining.contains(vote) && !about_to_join(**vote);
+    // A leader that was removed while leading removes itself last.
     let order = |vote: &&u64| (**vote == view.raft_id, **vote);
     let spare = |vote: &&u64| can_spare(**vote, view.voters, view.answering);
     if let Some(vote) = view.voters.iter().filter(gone).filter(spare).min_by_key(order) {
         return Some(Duty::RemoveVoter(*vote));
     }
-    // A join that failed on its way leaves a learner behind.
+    // A failed join leaves a learner behind.
     let answering = view.voters.intersection(view.answering).count();
     if let Some(learner) = view.learners.iter().find(gone).filter(|_| answering > view.voters.len() / 2) {
         return Some(Duty::RemoveVoter(*learner));
     }
-    // The vote of a node that does not answer would only count against the majority.
+    // An unresponsive voter would only count against the quorum.
     let (raft_id, node) = listed.into_iter().find(|(raft_id, _)| {
         !view.voters.contains(raft_id) && view.answering.contains(raft_id) && !view.joining.contains(raft_id)
     })?;
@@ -371,7 +371,7 @@ mod tests {
         assert_eq!(leader.next(1, 0), None);
         let rebalance = Operation::RebalancePartitions(SetPartitions::default());
         assert_eq!(leader.next(1, 1), Some(Duty::Propose(rebalance.clone())));
-        // Each command takes a second here, as long as the delay: the eighth join is not waited for.
+        // Each command takes a second here, which equals the delay. The eighth join hits the limit on postponing.
         for number in 5..=12 {
             assert_eq!(leader.next(1, 0), None);
             leader.voters.insert(number);

@@ -9,7 +9,7 @@ use super::{
 };
 use queuebench_raft::node::WriteError;
 
-/// A node does not start.
+/// A node failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The options are wrong.
@@ -18,14 +18,14 @@ pub enum StartError {
     /// The data directory cannot be used.
     #[error("failed to create data directory: {0}")]
     DataDirectory(std::io::Error),
-    /// A port cannot be had.
+    /// A port cannot be bound.
     #[error("failed to start {what} on {address}: {source}")]
     Bind {
         /// Which server.
         what: &'static str,
-        /// Where.
+        /// The listen address.
         address: String,
-        /// What happened.
+        /// The I/O error.
         #[source]
         source: std::io::Error,
     },
@@ -35,18 +35,18 @@ pub enum StartError {
     /// A certificate or key cannot be used.
     #[error("TLS: {0}")]
     Tls(#[from] queuebench_raft::tls::TlsError),
-    /// The log takes too long to be read back.
+    /// Replaying the log timed out.
     #[error("log not read back within {0:?}")]
     Recovery(std::time::Duration),
 }
 
-/// A question that cannot be answered now.
+/// A query failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QueryError {
     /// No partition has been assigned yet.
     #[error("no partitions available")]
     NoPartitions,
-    /// The cluster has no name yet.
+    /// The cluster is not initialized yet.
     #[error("cluster not initialized")]
     NotInitialized,
     /// There is no such partition.
@@ -58,10 +58,10 @@ pub enum QueryError {
     /// There is no such custom data.
     #[error("key not found: {0}")]
     UnknownKey(String),
-    /// Nobody leads.
+    /// There is no leader.
     #[error("no leader elected")]
     NoLeader,
-    /// Nobody led in time.
+    /// No leader was elected before the timeout.
     #[error("timeout waiting for leader election")]
     LeaderTimeout,
     /// No leader confirmed in time that this node is up to date.
@@ -69,32 +69,32 @@ pub enum QueryError {
     Behind(String),
 }
 
-/// A change that was not made, or may not have been.
+/// A change failed, or its outcome is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum ChangeError {
-    /// Certainly not made: the cluster refused it.
+    /// Not applied: the state machine refused the command.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// Certainly not made: nobody led before the deadline.
+    /// Not applied: there was no leader before the deadline.
     #[error("no leader available")]
     NoLeader,
-    /// Certainly not made: its time was over before it was begun.
+    /// Not applied: the deadline passed before the first attempt.
     #[error("the deadline had passed before the change was begun")]
     Late,
-    /// Certainly not made: it is asked of the leader itself, and this node does not lead.
+    /// Not applied: the call must be made on the leader, and this node is not the leader.
     #[error("only leader can {0}")]
-    // Never said of another node.
+    // This error is never sent between nodes.
     OnlyLeader(#[serde(skip)] &'static str),
-    /// Certainly not made: it would leave no majority that answers.
+    /// Not applied: the removal would leave no responsive majority.
     #[error("removing {0} would leave no majority that answers")]
     Majority(NodeId),
-    /// Certainly not made: too much is under way.
+    /// Not applied: too many changes are in flight.
     #[error("too many changes under way")]
     Busy,
-    /// Certainly not made: the leader did not take it.
+    /// Not applied: the leader rejected the request.
     #[error("the leader refused: {0}")]
     Rejected(String),
-    /// May have been made, now or later.
+    /// The change may have been applied, or may still be.
     #[error("the outcome is unknown: {0}")]
     Unknown(String),
     /// This node has stopped.

@@ -1,8 +1,8 @@
-//! What happened, as hooks and event streams are told: one value per kind of hook.
+//! The events that hooks and event streams receive, one variant per hook.
 //!
-//! All but [`Event::HealthChange`] and [`Event::StateReplaced`] come out of applied commands, so every node
-//! sees the same events in the same order. Within one command the order is: who came or went, then the
-//! rebalance's start, its partition changes, its completion.
+//! All events except [`Event::HealthChange`] and [`Event::StateReplaced`] come from applied commands, so every node
+//! sees the same events in the same order. Within one command the order is: joins and leaves, the rebalance's start,
+//! its partition changes, its completion.
 
 use std::time::Duration;
 
@@ -15,45 +15,44 @@ use super::{
     node::Node,
 };
 
-/// Something a hook may want to know.
+/// A cluster event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub enum Event {
     /// A node has become a member for the first time.
     NodeJoin(NodeJoin),
-    /// A member was started again, or came back.
+    /// A member restarted, or a removed member returned.
     NodeRejoin(NodeRejoin),
-    /// A member has gone.
+    /// A member left or was removed.
     NodeLeave(NodeLeave),
     /// An assignment is about to change.
     RebalanceStart(Rebalance),
-    /// A node has to have a partition's data.
+    /// A node needs a partition's data.
     PartitionChange(Box<PartitionChange>),
     /// An assignment has changed.
     RebalanceComplete(RebalanceComplete),
     /// A lease has ended, and with it its locks.
     LeaseEnd(LeaseEnd),
-    /// This node sees the cluster's health otherwise than before.
+    /// This node's view of the cluster's health has changed.
     HealthChange(HealthChange),
-    /// This node was so far behind that it was sent the state instead of the commands. A
-    /// [`Event::PartitionChange`] for each copy that has to be made follows; whatever else the commands would
-    /// have told is lost, look at the state itself.
+    /// This node fell so far behind that it received a snapshot instead of the commands. A [`Event::PartitionChange`]
+    /// follows for each copy that is needed. All other events of the skipped commands are lost; read the state instead.
     StateReplaced(StateReplaced),
 }
 
 /// See [`Event::StateReplaced`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct StateReplaced {
-    /// The position of the last command whose events were told.
+    /// The log index of the last command whose events were delivered.
     pub from_index: u64,
-    /// The position the new state stands for.
+    /// The log index of the snapshot.
     pub to_index: u64,
 }
 
 /// See [`Event::NodeJoin`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct NodeJoin {
-    /// Who.
+    /// The new member.
     pub node: Node,
     /// How many members there are now.
     pub cluster_size: usize,
@@ -67,30 +66,29 @@ pub struct NodeJoin {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RejoinKind {
-    /// A member was started again with its data. Its partitions are still its own, so that no
-    /// [`PartitionChange`] follows, but it lacks what was written while it was away, and what it had not copied
-    /// yet when it ended: orders are not told again. It should ask every member for its partitions, not only
-    /// the others in charge: with a replication factor of 1 there are none, and a member that had a partition before
-    /// may still have its data.
+    /// A member restarted with its data. It keeps its partitions, so no [`PartitionChange`] follows. It lacks the
+    /// writes made while it was down and any copies it had not finished, because partition changes are not redelivered.
+    /// It should pull its partitions from every member, not only from the other holders: with a replication factor of 1
+    /// there are none, and a previous holder may still have the data.
     Restarted,
-    /// It had been removed. What it holds may be stale: clear it, [`PartitionChange`] brings it back.
+    /// A removed member returned. Its data may be stale: clear it, and [`PartitionChange`] events restore it.
     Returned,
-    /// A new node plays its part, with an empty data directory.
+    /// A new machine with an empty data directory took over the member's id.
     Replaced,
 }
 
 /// See [`Event::NodeRejoin`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct NodeRejoin {
-    /// Who.
+    /// The member that rejoined.
     pub node: Node,
-    /// How.
+    /// How it rejoined.
     pub kind: RejoinKind,
-    /// For how long it was away, as far as is known.
+    /// How long it was offline, as far as is known.
     pub offline: Duration,
-    /// When it was last known to be there.
+    /// When it was last seen.
     pub last_seen_at: Timestamp,
-    /// What it was in charge of.
+    /// The partitions it held.
     pub partitions_before_leave: Vec<PartitionId>,
     /// When it was proposed.
     pub timestamp: Timestamp,
@@ -99,27 +97,27 @@ pub struct NodeRejoin {
 /// See [`Event::NodeLeave`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct NodeLeave {
-    /// Who.
+    /// The member that left.
     pub node: Node,
-    /// Why.
+    /// Why it left.
     pub reason: LeaveReason,
-    /// What it was the primary of.
+    /// The partitions it was the primary of.
     pub partitions_owned: Vec<PartitionId>,
-    /// What it was a replica of.
+    /// The partitions it was a replica of.
     pub partitions_replica: Vec<PartitionId>,
     /// When it was proposed.
     pub timestamp: Timestamp,
 }
 
-/// What set off a rebalance.
+/// What triggered a rebalance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Trigger {
-    /// A node came.
+    /// A node joined.
     NodeJoin,
-    /// A node went.
+    /// A node left.
     NodeLeave,
-    /// Somebody asked for it.
+    /// A user requested it.
     Manual,
 }
 
@@ -127,26 +125,26 @@ pub enum Trigger {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeReason {
-    /// A node came.
+    /// A node joined.
     NodeJoin,
-    /// A node went.
+    /// A node left.
     NodeLeave,
-    /// Several nodes came and went before one rebalance.
+    /// One rebalance covered several joins or leaves.
     Rebalance,
-    /// Somebody asked for it.
+    /// A user requested it.
     Manual,
 }
 
 /// See [`Event::RebalanceStart`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Rebalance {
-    /// What set it off.
+    /// What triggered the rebalance.
     pub trigger: Trigger,
-    /// The last node that came or went, if one did.
+    /// The last node that joined or left, if any.
     pub trigger_node: Option<NodeId>,
-    /// In how many partitions something changes.
+    /// How many partitions change.
     pub partitions_to_move: usize,
-    /// Whose partitions change.
+    /// The nodes that hold a changed partition, before or after.
     pub nodes_affected: Vec<NodeId>,
     /// When it was proposed.
     pub timestamp: Timestamp,
@@ -155,10 +153,10 @@ pub struct Rebalance {
 /// See [`Event::RebalanceComplete`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct RebalanceComplete {
-    /// What was begun.
+    /// The rebalance that completed.
     #[serde(flatten)]
     pub rebalance: Rebalance,
-    /// From what set it off until the new assignment was proposed.
+    /// The time from the trigger until the new assignment was proposed.
     pub duration: Duration,
 }
 
@@ -167,18 +165,18 @@ pub struct RebalanceComplete {
 pub struct PartitionChange {
     /// Which partition.
     pub partition: PartitionId,
-    /// Who has the data, best first. Nobody if all who were in charge are gone: any other member may still have
-    /// it from earlier, if that one had not finished its copy.
+    /// The nodes that have the data, best first. Empty if all previous holders are gone. If they had not finished their
+    /// own copies, any other member may still have the data from an earlier assignment.
     pub copy_from: Vec<Node>,
-    /// Who must have it.
+    /// The node that needs the data.
     pub copy_to: Node,
     /// The target holds the data already (as a former replica or primary): nothing needs copying.
     pub already_holder: bool,
-    /// Why.
+    /// Why the partition moved.
     pub reason: ChangeReason,
-    /// Who decided until now.
+    /// The previous primary.
     pub old_primary: NodeId,
-    /// Who decides now.
+    /// The new primary.
     pub new_primary: NodeId,
     /// When it was proposed.
     pub timestamp: Timestamp,
@@ -187,44 +185,44 @@ pub struct PartitionChange {
 /// See [`Event::LeaseEnd`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct LeaseEnd {
-    /// Which lease.
+    /// The lease id.
     pub lease: String,
-    /// Whose.
+    /// The lease's owner.
     pub owner: String,
     /// The locks that are free now.
     pub locks: Vec<String>,
-    /// Whether it ran out, rather than being given back.
+    /// True if the lease expired, false if it was revoked.
     pub expired: bool,
     /// When it was proposed.
     pub timestamp: Timestamp,
 }
 
-/// How well a cluster is.
+/// The health of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ClusterStatus {
-    /// Everybody answers.
+    /// All members respond.
     #[default]
     Healthy,
-    /// Somebody does not.
+    /// Some members do not respond.
     Degraded,
-    /// So many do not that nothing can be decided.
+    /// There is no leader, or no responsive majority.
     Critical,
 }
 
-/// See [`Event::HealthChange`]. Local: each node tells what it sees itself, since a cluster in need of this
-/// event may not be able to agree on it.
+/// See [`Event::HealthChange`]. Each node reports its own view, because an unhealthy cluster may be unable to agree on
+/// one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct HealthChange {
-    /// How many answer.
+    /// The number of responsive members.
     pub healthy_nodes: usize,
-    /// How many do not.
+    /// The number of unresponsive members.
     pub unhealthy_nodes: usize,
     /// How many members there are.
     pub total_nodes: usize,
-    /// What that makes.
+    /// The resulting status.
     pub status: ClusterStatus,
-    /// Who does not answer.
+    /// The unresponsive members.
     pub unhealthy_node_ids: Vec<NodeId>,
     /// When this node noticed.
     pub timestamp: Timestamp,

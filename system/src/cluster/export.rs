@@ -1,7 +1,7 @@
-//! `cluster-state.json`: the cluster as people read it, kept beside the log and never read back.
+//! `cluster-state.json`: a human-readable export of the state. The node writes it beside the log and never reads it.
 //!
-//! Readers always find a complete file. Another program of this kind keeps its only state in a file of the same
-//! name: its directory is not begun on ([`check_owner`]).
+//! The file is replaced atomically. Another implementation keeps its only state in a file of the same name, so a node
+//! refuses to start in that implementation's data directory ([`check_owner`]).
 
 use std::{
     io,
@@ -17,22 +17,22 @@ use queuebench_raft::disk::replace;
 /// The file's name in the data directory.
 pub const FILE_NAME: &str = "cluster-state.json";
 
-/// The export did not reach the disk.
+/// Writing the export failed.
 #[derive(Debug, thiserror::Error)]
 #[error("{} cannot be written: {source}", path.display())]
 pub struct ExportError {
     /// Which file.
     pub path: PathBuf,
-    /// What happened.
+    /// The I/O error.
     #[source]
     pub source: io::Error,
 }
 
-/// Makes sure that an exported file in a directory is this program's own.
+/// Checks that an export file in the directory, if any, was written by this program.
 ///
 /// # Errors
 ///
-/// When there is one without the log that it would have been made from.
+/// When the directory has the file but no Raft log.
 pub fn check_owner(directory: &Path) -> io::Result<()> {
     if !directory.join(FILE_NAME).exists() || directory.join("raft/meta").exists() {
         return Ok(());
@@ -45,11 +45,11 @@ pub fn check_owner(directory: &Path) -> io::Result<()> {
     Err(io::Error::new(io::ErrorKind::AlreadyExists, text))
 }
 
-/// Writes the state into a directory; nothing before the cluster has a name.
+/// Writes the export into a directory. Does nothing before the cluster is initialized.
 ///
 /// # Errors
 ///
-/// Names the file. The one before it is then still whole.
+/// When the write fails. The error names the file, and the previous export stays intact.
 pub fn write(directory: &Path, state: &State) -> Result<(), ExportError> {
     let Some(cluster) = Cluster::of(state, Show::Everything) else { return Ok(()) };
     let path = directory.join(FILE_NAME);

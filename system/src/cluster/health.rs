@@ -1,18 +1,18 @@
-//! Who does not answer, decided from what several members saw.
+//! Failure detection, based on the probes of several members.
 //!
-//! A member is asked by a few others ([`targets`]: [`OBSERVERS`] each, chosen by hash, so that the number of
-//! questions grows with the cluster and not with its square) and by the leader; everybody asks the leader itself,
-//! and whomever it cannot reach ([`Judge::suspects`]). The leader proposes a removal only when it has failed
-//! to reach a member as often as the threshold, at least one other has too, and nobody has heard from it:
-//! one broken link removes nobody. It never decides without a quorum, about a member that has only just
-//! joined, or so that too few are left to decide anything.
+//! The leader and a few other members probe each member ([`targets`]: [`OBSERVERS`] each, chosen by hash, so the number
+//! of probes grows linearly with the cluster). All members also probe the leader and every member that the leader
+//! cannot reach ([`Judge::suspects`]). The leader proposes a removal only when it and at least one other observer have
+//! reached the failure threshold, and no observer has reached the member. One broken link therefore removes no member.
+//! The leader never decides without a quorum, never removes a member that has just joined, and never leaves too few
+//! members for a quorum.
 //!
-//! Members go on counting while the leader changes. What a new leader has counted itself may be out of date,
-//! and those who would contradict may not have told it yet: it waits for as long as a death takes to be
-//! noticed, unless everybody who answers it has asked the silent member and told it.
+//! Members keep their failure counts across leader changes. A new leader's own counts may be stale, and contradicting
+//! reports may not have arrived yet. It therefore waits one detection period, unless every responsive member has
+//! already probed the suspect and reported.
 //!
-//! Nothing here looks at a clock: times are durations since the process started, passed in. Memory is
-//! bounded by members × members.
+//! This module reads no clock: callers pass in times as durations since the process started. Memory is bounded by
+//! members × members.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,14 +26,14 @@ use super::{event::ClusterStatus, name::NodeId, placement::key_hash};
 /// How many members besides the leader watch each member.
 pub const OBSERVERS: usize = 3;
 
-/// How members are watched.
+/// Settings of the health probes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HealthSettings {
-    /// Between two questions to the same member.
+    /// The time between two probes of the same member.
     pub interval: Duration,
-    /// For one answer.
+    /// The timeout of one probe.
     pub timeout: Duration,
-    /// How many questions in a row must go unanswered.
+    /// How many consecutive probes must fail.
     pub failure_threshold: u32,
 }
 
@@ -44,7 +44,7 @@ impl Default for HealthSettings {
 }
 
 impl HealthSettings {
-    /// The same with the default for whatever is zero.
+    /// Replaces each zero with its default.
     #[must_use]
     pub fn or_default(self) -> Self {
         let default = Self::default();
@@ -60,21 +60,21 @@ impl HealthSettings {
         }
     }
 
-    /// How long a silent member stays undecided, at most, once everybody asks it.
+    /// The longest time to detect a failed member, once all observers probe it.
     #[must_use]
     pub fn detection(&self) -> Duration {
         self.interval * self.failure_threshold + self.timeout
     }
 
-    /// How long what an observer said counts.
+    /// How long an observer's report stays valid.
     #[must_use]
     pub fn freshness(&self) -> Duration {
         self.interval * 2 + self.timeout
     }
 }
 
-/// Whom a member watches: the [`OBSERVERS`] that follow it when all stand in a circle ordered by the hash of
-/// their ids, whatever the order of `members`. So everybody is watched by as many.
+/// The members that `me` probes: the next [`OBSERVERS`] on a ring ordered by the hash of the ids, regardless of the
+/// order of `members`. Every member thus has the same number of observers.
 #[must_use]
 pub fn targets<'a>(me: &NodeId, members: impl Iterator<Item = &'a NodeId>) -> BTreeSet<NodeId> {
     let mut circle: Vec<_> = members.map(|node| (key_hash(node.as_str().as_bytes()), node)).collect();
@@ -84,39 +84,39 @@ pub fn targets<'a>(me: &NodeId, members: impl Iterator<Item = &'a NodeId>) -> BT
     (1..=others).map(|step| circle[(mine + step) % circle.len()].1.clone()).collect()
 }
 
-/// What an observer knows of one member.
+/// An observer's probe results for one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Seen {
-    /// Questions in a row that went unanswered.
+    /// Consecutive failed probes.
     pub failures: u32,
-    /// When it last answered.
+    /// When a probe last succeeded.
     pub answered_at: Option<Duration>,
-    /// When it was last asked.
+    /// When the member was last probed.
     pub asked_at: Option<Duration>,
 }
 
-/// What an observer tells the leader.
+/// An observer's report to the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
-    /// Who saw it.
+    /// The reporting member.
     pub observer: NodeId,
-    /// Which machine that is, by its Raft id: another one may have taken its name. 0 if it does not say.
+    /// The observer's Raft id, or 0 if not given. Another machine may have taken over its node id.
     #[serde(default)]
     pub raft_id: u64,
-    /// Questions in a row that went unanswered, for each member asked lately.
+    /// Consecutive failed probes for each recently probed member.
     pub failures: BTreeMap<NodeId, u32>,
 }
 
-/// What one member has seen of others.
+/// One member's probe results.
 #[derive(Clone, Debug, Default)]
 pub struct Observations {
     seen: BTreeMap<NodeId, Seen>,
-    /// Which start of each member is known, and since when.
+    /// Each member's incarnation, and when this node first saw it.
     starts: BTreeMap<NodeId, (Option<u64>, Duration)>,
 }
 
 impl Observations {
-    /// Notes whether a member answered.
+    /// Records the result of a probe.
     pub fn record(&mut self, node: &NodeId, answered: bool, now: Duration) {
         let seen = self.seen.entry(node.clone()).or_default();
         seen.asked_at = Some(now);
@@ -128,20 +128,20 @@ impl Observations {
         }
     }
 
-    /// The members to probe now: the watched ones, and those probed last time. A leader that has died is not
-    /// watched any more as soon as another one leads; its silence is noticed all the same.
+    /// The members to probe now: the watched ones, and those retained from the last round. A dead leader stops being
+    /// watched once a new one is elected, but its failures must still be counted.
     #[must_use]
     pub fn due(&self, watched: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         self.seen.keys().chain(watched).cloned().collect()
     }
 
-    /// Forgets nodes that are no members, or not watched any more; of the latter only those that answer.
+    /// Forgets nodes that are not members, and responsive members that are not watched.
     pub fn retain(&mut self, watched: &BTreeSet<NodeId>, is_member: impl Fn(&NodeId) -> bool) {
         self.seen.retain(|node, seen| is_member(node) && (watched.contains(node) || seen.failures > 0));
     }
 
-    /// Since when the present start of each listed member is known. What was seen of an earlier one is forgotten,
-    /// and so is what the judge heard.
+    /// Returns when this node first saw each member's current incarnation. For a restarted member, it drops the probe
+    /// results and the judge's reports about the previous incarnation.
     pub fn members<'a>(
         &mut self,
         listed: impl Iterator<Item = (&'a NodeId, Option<u64>)>,
@@ -164,24 +164,24 @@ impl Observations {
         self.starts.iter().map(|(node, (_, since))| (node.clone(), *since)).collect()
     }
 
-    /// How many members were listed last.
+    /// The number of members at the last update.
     #[must_use]
     pub fn listed(&self) -> usize {
         self.starts.len()
     }
 
-    /// What is known of one member.
+    /// The probe results for one member.
     #[must_use]
     pub fn get(&self, node: &NodeId) -> Seen {
         self.seen.get(node).copied().unwrap_or_default()
     }
 
-    /// Everybody watched, and what is known of them.
+    /// The probe results for all probed members.
     pub fn iter(&self) -> impl Iterator<Item = (&NodeId, Seen)> {
         self.seen.iter().map(|(node, seen)| (node, *seen))
     }
 
-    /// What to tell the leader.
+    /// Builds the report for the leader.
     #[must_use]
     pub fn report(&self, observer: &NodeId, raft_id: u64) -> Report {
         let failures = self.seen.iter().map(|(node, seen)| (node.clone(), seen.failures)).collect();
@@ -189,22 +189,22 @@ impl Observations {
     }
 }
 
-/// What the leader has to look at when it decides.
+/// The inputs to the leader's verdict.
 #[derive(Clone, Debug)]
 pub struct Scene<'a> {
     /// The leader itself.
     pub me: &'a NodeId,
-    /// All members, and when this leader first knew of their present start.
+    /// All members, and when this leader first saw their current incarnation.
     pub members: &'a BTreeMap<NodeId, Duration>,
-    /// What the leader has seen itself.
+    /// The leader's own probe results.
     pub observations: &'a Observations,
     /// Whether a majority has confirmed its leadership lately.
     pub has_quorum: bool,
-    /// Now.
+    /// The current time.
     pub now: Duration,
 }
 
-/// The leader's memory of what others told it; a new leader begins with none.
+/// Collects the observers' reports on the leader and decides on removals. A new leader starts with no reports.
 #[derive(Clone, Debug)]
 pub struct Judge {
     settings: HealthSettings,
@@ -213,18 +213,18 @@ pub struct Judge {
 }
 
 impl Judge {
-    /// A judge that begins to lead now.
+    /// Creates the judge of a leader whose term starts at `now`.
     #[must_use]
     pub fn new(settings: HealthSettings, now: Duration) -> Self {
         Self { settings, since: now, reports: BTreeMap::new() }
     }
 
-    /// Takes what a member saw; only its last word counts.
+    /// Stores a report, replacing the observer's previous one.
     pub fn hear(&mut self, report: Report, now: Duration) {
         self.reports.insert(report.observer.clone(), (now, report));
     }
 
-    /// Forgets what was said by and about a member, as after its restart or removal.
+    /// Forgets the reports by and about a member, for example after its restart or removal.
     pub fn forget(&mut self, node: &NodeId) {
         self.reports.remove(node);
         for (_, report) in self.reports.values_mut() {
@@ -232,14 +232,14 @@ impl Judge {
         }
     }
 
-    /// Whom the leader cannot reach: everybody should ask them now.
+    /// The members that the leader cannot reach. All members should probe them.
     #[must_use]
     pub fn suspects(&self, scene: &Scene<'_>) -> BTreeSet<NodeId> {
         let failing = |node: &&NodeId| *node != scene.me && scene.observations.get(node).failures > 0;
         scene.members.keys().filter(failing).cloned().collect()
     }
 
-    /// Who is to be removed: at most one at a time, so that each decision sees what became of the last.
+    /// The member to remove. Returns at most one, so that each decision sees the result of the previous one.
     #[must_use]
     pub fn verdict(&self, scene: &Scene<'_>) -> Option<NodeId> {
         let threshold = self.settings.failure_threshold;
@@ -257,26 +257,26 @@ impl Judge {
         let settled = |node: &NodeId| {
             scene.members.get(node).is_some_and(|since| scene.now.saturating_sub(*since) >= grace)
         };
-        let condemned = |node: &&NodeId| {
+        let removable = |node: &&NodeId| {
             failing(node)
                 && settled(node)
                 && self.confirmed(node, scene)
                 && (!is_new || self.unanimous(node, scene, failing))
         };
-        scene.members.keys().find(condemned).cloned()
+        scene.members.keys().find(removable).cloned()
     }
 
-    /// This leader has asked the member since it began to lead, and so has everybody who answers and told it.
+    /// Whether this leader has probed `node` in its term, and every responsive member has reported on `node`.
     fn unanimous(&self, node: &NodeId, scene: &Scene<'_>, failing: impl Fn(&NodeId) -> bool) -> bool {
-        let told = |other: &NodeId| {
+        let has_reported = |other: &NodeId| {
             self.reports.get(other).is_some_and(|(_, report)| report.failures.contains_key(node))
         };
         let others = scene.members.keys().filter(|other| *other != node && *other != scene.me);
         scene.observations.get(node).asked_at.is_some_and(|at| at > self.since)
-            && others.filter(|other| !failing(other)).all(told)
+            && others.filter(|other| !failing(other)).all(has_reported)
     }
 
-    /// Somebody else has failed as often, and nobody has heard from it.
+    /// Whether another observer has reached the failure threshold for `node`, and no observer has reached `node`.
     fn confirmed(&self, node: &NodeId, scene: &Scene<'_>) -> bool {
         let fresh = self.reports.values().filter(|(at, report)| {
             report.observer != *node
@@ -290,7 +290,7 @@ impl Judge {
     }
 }
 
-/// What so many silent members make of a cluster; without a leader in reach it is critical.
+/// The cluster status for a number of unresponsive members. Without a reachable leader it is critical.
 #[must_use]
 pub fn status(total: usize, unhealthy: usize, has_leader: bool) -> ClusterStatus {
     let healthy = total.saturating_sub(unhealthy);

@@ -1,16 +1,14 @@
-//! Telling applications what happened: hooks ([`Hooks`]) and event streams ([`EventStream`]).
+//! Delivers events to applications through hooks ([`Hooks`]) and event streams ([`EventStream`]).
 //!
-//! Applying never waits for anybody. Every listener sees the events that come after its registration, in log
-//! order, from a queue of [`QUEUE_EVENTS`]; a listener that falls further behind loses the oldest and is told
-//! how many ([`Told::Missed`]), so that it can look at the state itself. One hook's calls never overlap; a
-//! hook that is slow delays nobody else, one that panics is logged, counted and called again with the next
-//! event.
+//! The state machine never waits for a listener. Each listener receives the events published after its registration, in
+//! log order, from a queue of [`QUEUE_EVENTS`]. A listener that falls further behind loses the oldest events and learns
+//! how many ([`Told::Missed`]), so it can read the state instead. Calls to one hook never overlap, and a slow hook does
+//! not delay other listeners. If a hook panics, the node logs and counts the panic and continues with the next event.
 //!
-//! A node that is stopped tells its hooks what waits in their queues, for [`HOOKS_TIMEOUT`] at most; what is left then,
-//! it tells after its next start, beginning with the command at which a hook was at work. Otherwise events are not
-//! told again after a restart, with one exception: a process that is killed may not have noted how far it had come,
-//! and is then told of its last moments (some 50 ms of the log) a second time. Hooks must bear both. What waited in a
-//! queue when the process was killed is lost.
+//! A stopping node drains its hooks' queues for at most [`HOOKS_TIMEOUT`]. It delivers the rest after its next start,
+//! beginning with the command that a hook was processing. Events are redelivered in only one other case: a killed
+//! process may not have saved its progress, and then repeats about the last 50 ms of the log. Hooks must tolerate both.
+//! Events that were queued when the process was killed are lost.
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,7 +19,7 @@ use super::event::{
     RebalanceComplete, StateReplaced,
 };
 
-/// How long a node that is stopped waits for its hooks.
+/// How long a stopping node waits for its hooks.
 pub const HOOKS_TIMEOUT: Duration = Duration::from_secs(5);
 
 mod bus;
@@ -30,8 +28,8 @@ mod owed;
 pub use bus::{EventBus, EventStream, HookStatistics, Notice, QUEUE_EVENTS, Told};
 pub(super) use owed::Owed;
 
-/// An application's hooks; each does nothing unless it is written. They run on a thread that may block. Who
-/// would rather wait for events takes them as a stream:
+/// An application's hooks. Each does nothing by default, and runs on a thread that may block. Async code can read the
+/// events as a stream instead:
 ///
 /// ```
 /// use std::{sync::Arc, time::Duration};
@@ -66,31 +64,31 @@ pub(super) use owed::Owed;
 pub trait Hooks: Send + Sync + 'static {
     /// A node has become a member for the first time.
     fn node_join(&self, join: &NodeJoin) {}
-    /// A member was started again, or came back; told on that node too.
+    /// A member restarted, or a removed member returned. Also called on that member.
     fn node_rejoin(&self, rejoin: &NodeRejoin) {}
-    /// A member has gone.
+    /// A member left or was removed.
     fn node_leave(&self, leave: &NodeLeave) {}
     /// An assignment is about to change.
     fn rebalance_start(&self, start: &Rebalance) {}
-    /// A node has to have a partition's data.
+    /// A node needs a partition's data.
     fn partition_change(&self, change: &PartitionChange) {}
     /// An assignment has changed.
     fn rebalance_complete(&self, complete: &RebalanceComplete) {}
     /// A lease has ended, and its locks with it.
     fn lease_end(&self, end: &LeaseEnd) {}
-    /// This node sees the cluster's health otherwise than before.
+    /// This node's view of the cluster's health has changed.
     fn health_change(&self, change: &HealthChange) {}
-    /// This node was sent the state instead of the commands it missed.
+    /// This node received a snapshot instead of the commands it missed.
     fn state_replaced(&self, replaced: &StateReplaced) {}
-    /// This hook was too slow: so many events were not told, look at the state itself.
+    /// This hook was too slow and lost `events` events. Read the state to catch up.
     fn missed(&self, events: u64) {}
 
-    /// Whether it is to be called for an event at all.
+    /// Whether to call this hook for `event`.
     fn wants(&self, event: &Event) -> bool {
         true
     }
 
-    /// Calls the method that belongs to an event; what is told to all of them can be taken here instead.
+    /// Dispatches an event to its method. Override this to handle all events in one place.
     fn event(&self, event: &Event) {
         match event {
             Event::NodeJoin(join) => self.node_join(join),
@@ -106,13 +104,13 @@ pub trait Hooks: Send + Sync + 'static {
     }
 }
 
-/// Hooks that are told of everything but the first so many events of the bus.
+/// Hooks that receive the bus's events from number `from` on.
 struct Registered {
     from: u64,
     hooks: Arc<dyn Hooks>,
 }
 
-/// Hooks that share one queue: each event is told to one after the other.
+/// Hooks that share one queue. Each event goes to each hook in turn.
 #[derive(Clone, Default)]
 pub(super) struct HookGroup(Arc<Mutex<Vec<Registered>>>);
 

@@ -1,14 +1,14 @@
 //! The HTTP API, both generations of routes.
 //!
-//! Everything that is asked is answered from what this node has applied; `/join` and `/remove-node` go to
-//! the leader. Bodies are bounded ([`BODY_BYTES_MAX`], custom data [`MAX_VALUE_BYTES`]), and so are connections:
-//! when there are too many, members and probes still get their answers.
+//! A node answers queries from its applied state, and redirects `/join` and `/remove-node` to the leader. Bodies are
+//! limited ([`BODY_BYTES_MAX`], custom data [`MAX_VALUE_BYTES`]), and so are connections. Beyond the connection limit,
+//! the node still serves members and probes.
 //!
-//! With a shared secret (`Authorization: Bearer …`) or client certificates, joining, replication,
-//! administration, what is meant for members only, and custom data, read or written, ask for either. With TLS and neither
-//! of them, joining, replication and what is meant for members only still ask for a member's certificate.
-//! Members, partitions and figures stay open, since existing clients that look up where their keys live send
-//! no credentials, unless `protect_reads` closes them too; `/health` and `/ready` are always open, for probes.
+//! If a shared secret (`Authorization: Bearer …`) or client certificates are configured, one of them is required for
+//! joining, replication, administration, member-only routes, and reading or writing custom data. With TLS and neither
+//! of them, joining, replication and member-only routes still require a member's certificate. Members, partitions and
+//! metrics stay readable unless `protect_reads` is set, because existing clients look up keys without credentials.
+//! `/health` and `/ready` are always open, for probes.
 
 mod change;
 mod query;
@@ -43,10 +43,10 @@ use queuebench_raft::{
     serve::{self, Guest, Patience, Places},
 };
 
-/// The largest body of a request that is not custom data.
+/// Maximum size of a request body other than custom data.
 pub(super) const BODY_BYTES_MAX: usize = 2 << 20;
 
-/// A request is answered within this time, or not at all.
+/// A request that takes longer gets a 504.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) fn router(kit: ClusterKit) -> Router {
@@ -94,12 +94,13 @@ pub(super) fn router(kit: ClusterKit) -> Router {
         .merge(probes)
         .fallback(|| async { text(StatusCode::NOT_FOUND, "404 page not found\n") })
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX.max(MAX_VALUE_BYTES)))
-        .layer(middleware::from_fn_with_state(kit.clone(), around))
+        .layer(middleware::from_fn_with_state(kit.clone(), track_request))
         .with_state(kit)
 }
 
-/// Bounds, counts and names the node in every answer. A node whose disk went back has an old state: it shows none of it.
-async fn around(State(kit): State<ClusterKit>, request: Request, next: Next) -> Response {
+/// Middleware that times out and counts requests, and adds the Raft id to each response. A node whose disk was rolled
+/// back has stale state, so it serves only members and probes.
+async fn track_request(State(kit): State<ClusterKit>, request: Request, next: Next) -> Response {
     let refusal = kit.0.raft.refusal().filter(|_| !is_for_members_or_probes(request.uri().path()));
     let answer = match refusal {
         Some(reason) => {
@@ -114,7 +115,8 @@ async fn around(State(kit): State<ClusterKit>, request: Request, next: Next) -> 
 }
 
 async fn authorize(State(kit): State<ClusterKit>, request: Request, next: Next) -> Response {
-    enter(authorized(&kit.0.settings.options, remote(&request), request.headers()), request, next).await
+    run_if_allowed(authorized(&kit.0.settings.options, remote(&request), request.headers()), request, next)
+        .await
 }
 
 async fn authorize_admin(State(kit): State<ClusterKit>, request: Request, next: Next) -> Response {
@@ -123,16 +125,16 @@ async fn authorize_admin(State(kit): State<ClusterKit>, request: Request, next: 
         false if options.admin_token.is_some() => {
             text(StatusCode::UNAUTHORIZED, "this route asks for the admin token\n")
         }
-        may => enter(may, request, next).await,
+        allowed => run_if_allowed(allowed, request, next).await,
     }
 }
 
 async fn authorize_peer(State(kit): State<ClusterKit>, request: Request, next: Next) -> Response {
-    enter(is_peer(&kit.0.settings.options, remote(&request), request.headers()), request, next).await
+    run_if_allowed(is_peer(&kit.0.settings.options, remote(&request), request.headers()), request, next).await
 }
 
-async fn enter(may: bool, request: Request, next: Next) -> Response {
-    if may {
+async fn run_if_allowed(allowed: bool, request: Request, next: Next) -> Response {
+    if allowed {
         return next.run(request).await;
     }
     text(
@@ -160,11 +162,11 @@ fn json_with(status: StatusCode, body: impl Serialize) -> Response {
     (status, Json(body)).into_response()
 }
 
-pub(super) async fn serve(front: Front, listener: SecureListener, stop: CancellationToken) {
-    run(listener, front, Places::for_this_process(), stop, "HTTP").await;
+pub(super) async fn serve(lazy_router: LazyRouter, listener: SecureListener, stop: CancellationToken) {
+    run(listener, lazy_router, Places::for_this_process(), stop, "HTTP").await;
 }
 
-/// Serves the peers: one route, upgraded to a stream.
+/// Serves the Raft port: one route, which upgrades the connection to a stream.
 pub(super) async fn serve_raft(kit: ClusterKit, listener: SecureListener, stop: CancellationToken) {
     let peers = TaskTracker::new();
     let state = (kit, peers.clone(), stop.clone());
@@ -172,25 +174,25 @@ pub(super) async fn serve_raft(kit: ClusterKit, listener: SecureListener, stop: 
     run(listener, router.into(), Places::for_peers(), stop, "Raft").await;
 }
 
-/// The routes of a port; none while the node starts.
+/// The router of a port. Unset while the node starts.
 #[derive(Clone, Default)]
-pub(super) struct Front(Arc<OnceLock<Router>>);
+pub(super) struct LazyRouter(Arc<OnceLock<Router>>);
 
-impl From<Router> for Front {
+impl From<Router> for LazyRouter {
     fn from(router: Router) -> Self {
         Self(Arc::new(router.into()))
     }
 }
 
-impl Front {
-    /// Answers everything from now on.
+impl LazyRouter {
+    /// Starts serving all routes.
     pub(super) fn open(&self, kit: ClusterKit) {
         self.0.get_or_init(|| router(kit));
     }
 }
 
-/// What a node says before it knows what it has. It does not tell a number of members: a node that looks for a cluster
-/// must not take it for a node without one.
+/// The response while the node is still loading its state. It omits the member count, so that a bootstrapping node does
+/// not conclude that this node has no cluster.
 async fn starting(path: &str) -> Response {
     let unavailable = StatusCode::SERVICE_UNAVAILABLE;
     let mut answer = match path {
@@ -198,12 +200,12 @@ async fn starting(path: &str) -> Response {
         "/ready" => json_with(unavailable, json!({ "ready": false, "message": "cluster not ready" })),
         _ => ([(header::RETRY_AFTER, "1")], text(unavailable, "this node is starting\n")).into_response(),
     };
-    // That of nobody: members go on missing it until it takes part.
+    // Raft id 0 matches no member, so health probes keep failing until the node has started.
     answer.headers_mut().insert(RAFT_ID_HEADER, HeaderValue::from(0));
     answer
 }
 
-impl serve::Service for Front {
+impl serve::Service for LazyRouter {
     async fn respond(&self, guest: Guest, mut request: Request) -> Response {
         let Some(router) = self.0.get() else { return starting(request.uri().path()).await };
         if guest.crowded && !is_for_members_or_probes(request.uri().path()) {
@@ -221,12 +223,12 @@ fn is_for_members_or_probes(path: &str) -> bool {
 
 async fn run(
     listener: SecureListener,
-    front: Front,
+    lazy_router: LazyRouter,
     places: Places,
     stop: CancellationToken,
     what: &'static str,
 ) {
-    let served = serve::serve(listener, front, places, Patience::default(), stop).await;
+    let served = serve::serve(listener, lazy_router, places, Patience::default(), stop).await;
     if let Err(error) = served {
         tracing::error!(%error, "the {what} server ended");
     }
@@ -267,7 +269,7 @@ mod tests {
     use axum::body::Body;
     use http::{Request, StatusCode};
 
-    use super::{Front, router};
+    use super::{LazyRouter, router};
     use crate::ClusterKit;
     use queuebench_raft::{
         serve::{Guest, Service as _},
@@ -280,7 +282,7 @@ mod tests {
         let kit = ClusterKit::builder("node-1", "127.0.0.1:0").raft_addr("127.0.0.1:0");
         let kit = kit.data_dir(directory.path()).replication_factor(1).start().await.unwrap();
         kit.wait_for_partitions(std::time::Duration::from_secs(60)).await.unwrap();
-        let front = Front::from(router(kit.clone()));
+        let lazy_router = LazyRouter::from(router(kit.clone()));
         let remote = Remote { address: "127.0.0.1:1".parse().unwrap(), certified: false };
         for (path, crowded, status) in [
             ("/cluster", false, StatusCode::OK),
@@ -290,7 +292,7 @@ mod tests {
             ("/internal/listed?id=node-1", true, StatusCode::OK),
         ] {
             let request = Request::get(path).body(Body::empty()).unwrap();
-            let answer = front.respond(Guest { remote, crowded }, request).await;
+            let answer = lazy_router.respond(Guest { remote, crowded }, request).await;
             assert_eq!(answer.status(), status, "{path}, crowded: {crowded}");
         }
         kit.stop().await;

@@ -1,12 +1,11 @@
 //! A running node: [`ClusterKit`].
 //!
-//! Questions ([`query`]) are answered from what this node has applied, without waiting; changes ([`change`])
-//! go to the leader, wherever they are asked for, and are answered once they are applied there. Clones share
-//! the node. The heads of these modules say what the documented names (GetPartition, AddVoter, …) are here.
-//! Every change has a deadline of [`CHANGE_TIMEOUT`]; one whose outcome is not known says so and is
-//! not repeated. Hooks that are given to the [`builder`](ClusterKit::builder) are told of everything from the
-//! start on; what was applied before the start is not told again, nor what happened before a new machine was
-//! listed for the first time.
+//! Queries ([`query`]) read this node's applied state and do not wait. Changes ([`change`]) go to the leader from any
+//! node, and return once the leader has applied them. Clones share the node. The docs of these modules map the
+//! documented names (GetPartition, AddVoter, …) to methods. Every change has a deadline of [`CHANGE_TIMEOUT`]. A change
+//! with an unknown outcome reports that and is not retried. Hooks given to the [`builder`](ClusterKit::builder) receive
+//! all events from startup on. They receive no events for entries applied before the start, nor for entries from before
+//! a new machine first became a member.
 
 pub mod builder;
 mod callbacks;
@@ -51,7 +50,7 @@ use super::{
     machine::ClusterMachine,
     name::NodeId,
     options::{Options, Settings},
-    tls::{SecureListener, Tls, warn_of_strangers},
+    tls::{SecureListener, Tls, warn_if_unauthenticated},
 };
 use queuebench_raft::{
     backup::restore,
@@ -107,15 +106,15 @@ pub(super) struct Inner {
     pub(super) client: PeerClient,
     pub(super) incarnation: u64,
     pub(super) joining: Mutex<BTreeSet<u64>>,
-    /// HTTP addresses of members, by Raft id, that said where they are while nobody led.
-    met: Mutex<BTreeMap<u64, String>>,
+    /// HTTP addresses, by Raft id, that members announced while there was no leader.
+    learned_addrs: Mutex<BTreeMap<u64, String>>,
     /// Whether a leader has confirmed since the start that this node is up to date.
     current: AtomicBool,
     pub(super) joined: AtomicBool,
-    /// The leader would not hear this node: it may have been removed without being told.
-    pub(super) doubted: AtomicBool,
-    /// Others do not list this node, though what it has applied itself may still do.
-    pub(super) outcast: AtomicBool,
+    /// The leader rejected this node's health report, so the node may have been removed without knowing.
+    pub(super) report_rejected: AtomicBool,
+    /// Other members do not list this node, although its own state may.
+    pub(super) unlisted: AtomicBool,
     /// Another machine has joined under this node's id.
     pub(super) replaced: AtomicBool,
     clock: Mutex<TermClock>,
@@ -123,23 +122,23 @@ pub(super) struct Inner {
     pub(super) started: Instant,
     pub(super) requests: AtomicU64,
     pub(super) errors: AtomicU64,
-    /// What the exported file shows: versions of topology and custom data. Locked while one is written.
+    /// The topology and custom-data versions in the export file. Locked while the file is written.
     exported: Arc<Mutex<Option<(u64, u64)>>>,
-    /// Told one after the other, so that each sees what the one before it was told.
+    /// Callbacks share one queue, so they run in log order across event kinds.
     callbacks: HookGroup,
     stop: CancellationToken,
-    /// Cancelled after `stop`, once nothing more will be told.
-    silent: CancellationToken,
+    /// Cancelled after `stop`, once no more events will be published.
+    events_closed: CancellationToken,
     tasks: TaskTracker,
 }
 
 impl ClusterKit {
-    /// Starts a node: it listens, reads back what it has, and goes on to found, join or rejoin its cluster
-    /// in the background. [`ClusterKit::builder`] does the same with hooks from the first event on.
+    /// Starts a node. It binds its ports and replays its log, then bootstraps, joins or rejoins its cluster in the
+    /// background. Use [`ClusterKit::builder`] to register hooks before the first event.
     ///
     /// # Errors
     ///
-    /// When an option is wrong, a port or the data directory cannot be had, or Raft does not start.
+    /// When an option is invalid, a port or the data directory is unavailable, or Raft fails to start.
     pub async fn start(options: Options) -> Result<Self, StartError> {
         Self::launch(options, Vec::new(), HookGroup::default()).await
     }
@@ -159,21 +158,21 @@ impl ClusterKit {
         };
         create.recursive(true).mode(0o700).create(&directory).map_err(named)?;
         export::check_owner(&directory).map_err(StartError::DataDirectory)?;
-        warn_of_strangers(&settings.options);
+        warn_if_unauthenticated(&settings.options);
         let http_listener = bind("HTTP server", &settings.http_listen).await?;
         let raft_listener = bind("Raft", &settings.raft_listen).await?;
         settings.learn_ports(&http_listener, &raft_listener);
         let acceptor = tls.as_ref().map(|tls| tls.acceptor.clone());
-        let (front, stop, tasks) = (http::Front::default(), CancellationToken::new(), TaskTracker::new());
+        let (lazy_router, stop, tasks) =
+            (http::LazyRouter::default(), CancellationToken::new(), TaskTracker::new());
         let unless_started = stop.clone().drop_guard();
-        // From now on it says that it lives. It ends by itself when it is told to stop, after the requests that are
-        // under way.
+        // Serve `/health` from now on. On stop, the server finishes the requests in flight and exits.
         let http_listener = SecureListener::new(http_listener, acceptor.clone());
-        tasks.spawn(http::serve(front.clone(), http_listener, stop.clone()));
+        tasks.spawn(http::serve(lazy_router.clone(), http_listener, stop.clone()));
         let url = settings.raft_url(&settings.raft_addr);
         let secret = settings.options.shared_secret.clone();
         let client = PeerClient::new(secret.clone(), tls.as_ref().map(|tls| tls.client.clone()));
-        let membership = if join::begins_a_cluster(&settings, &client).await {
+        let membership = if join::should_bootstrap(&settings, &client).await {
             Membership::Founder(vec![url.clone()])
         } else {
             Membership::Joiner
@@ -187,10 +186,10 @@ impl ClusterKit {
             restore(backup, &data, settings.node.id.as_str(), &url).await?;
         }
         let machine = Arc::new(ClusterMachine::owing(owed));
-        let silent = CancellationToken::new();
+        let events_closed = CancellationToken::new();
         let drives: Vec<_> =
-            hooks.into_iter().map(|hooks| machine.bus().drive(hooks, silent.clone())).collect();
-        let group = machine.bus().drive_group(callbacks.clone(), silent.clone());
+            hooks.into_iter().map(|hooks| machine.bus().drive(hooks, events_closed.clone())).collect();
+        let group = machine.bus().drive_group(callbacks.clone(), events_closed.clone());
         let config = NodeConfig {
             snapshot_entries: settings.options.snapshot_entries,
             segment_bytes: 4 << 20,
@@ -205,11 +204,11 @@ impl ClusterKit {
             certificate: tls.map(|tls| tls.certificate),
             incarnation: uuid::Uuid::new_v4().as_u64_pair().0 >> 1,
             joining: Mutex::default(),
-            met: Mutex::default(),
+            learned_addrs: Mutex::default(),
             current: AtomicBool::new(false),
             joined: AtomicBool::new(false),
-            doubted: AtomicBool::new(false),
-            outcast: AtomicBool::new(false),
+            report_rejected: AtomicBool::new(false),
+            unlisted: AtomicBool::new(false),
             replaced: AtomicBool::new(false),
             clock: Mutex::default(),
             watch: Mutex::new(Watch::default()),
@@ -219,13 +218,13 @@ impl ClusterKit {
             exported: Arc::default(),
             callbacks,
             stop,
-            silent,
+            events_closed,
             tasks,
             settings,
             machine,
             raft,
         });
-        inner.read_back().await?;
+        inner.wait_for_replay().await?;
         let kit = Self(inner, CHANGE_TIMEOUT);
         drives.into_iter().for_each(|drive| drop(kit.0.tasks.spawn(drive)));
         kit.0.tasks.spawn(group);
@@ -236,7 +235,7 @@ impl ClusterKit {
         }
         let raft_listener = SecureListener::new(raft_listener, acceptor);
         kit.spawn(http::serve_raft(kit.clone(), raft_listener, kit.0.stop.clone()));
-        front.open(kit.clone());
+        lazy_router.open(kit.clone());
         kit.spawn(clock::run(kit.clone()));
         kit.spawn(reconciler::run(kit.clone()));
         kit.spawn(reconciler::export(kit.clone()));
@@ -258,27 +257,26 @@ impl ClusterKit {
         });
     }
 
-    /// Stops this node within ten seconds, and writes the exported file a last time, without leaving the
-    /// cluster. Hooks are told what they were not told yet, for [`HOOKS_TIMEOUT`] at most, and the rest after the next
-    /// start. Stopping twice is fine.
+    /// Stops this node within ten seconds without leaving the cluster, and writes the export file a last time. Hooks
+    /// receive their queued events for at most [`HOOKS_TIMEOUT`], and the rest after the next start. Idempotent.
     pub async fn stop(&self) {
         self.0.stop.cancel();
         self.0.tasks.close();
         self.0.raft.shutdown(STOP_TIMEOUT).await;
-        self.0.silent.cancel();
+        self.0.events_closed.cancel();
         if tokio::time::timeout(HOOKS_TIMEOUT, self.0.tasks.wait()).await.is_err() {
             self.abandon_hooks().await;
         }
         reconciler::write_export(self).await;
     }
 
-    /// Waits for hooks no longer, and notes what they are to be told after the next start.
+    /// Stops waiting for hooks, and records their undelivered events for the next start.
     async fn abandon_hooks(&self) {
         let bus = self.0.machine.bus();
         bus.abandon();
-        // Only hooks that have not returned hold it up, and those are waited for no more.
+        // Only unfinished hooks can delay this, and they are abandoned now.
         let _ = tokio::time::timeout(ABANDON_TIMEOUT, self.0.tasks.wait()).await;
-        let Some(first) = bus.untold() else { return };
+        let Some(first) = bus.first_undelivered() else { return };
         warn!(first, "a hook is too slow for this stop, it is told the rest after the next start");
         let owed = Owed::new(first..=*self.0.machine.applied().borrow());
         if let Err(error) = owed.write(&self.0.settings.options.data_dir) {
@@ -286,20 +284,20 @@ impl ClusterKit {
         }
     }
 
-    /// Returns once this node has failed for good, with the reason: its disk gave up, most likely. Nothing
-    /// acknowledged is lost; the process should end and be started again.
+    /// Waits for a fatal error, most likely a disk failure, and returns its reason. No acknowledged write is lost. The
+    /// process should exit and be restarted.
     pub async fn failed(&self) -> String {
         let mut fatal = self.0.raft.fatal();
         let reason = fatal.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
         reason.unwrap_or_else(|| "this node has stopped".to_owned())
     }
 
-    /// Leaves the cluster and stops. The node goes on voting until its vote has been taken over, so that a
-    /// small cluster can still decide.
+    /// Leaves the cluster and stops. The node keeps voting until the leader has removed it as a voter, so that a small
+    /// cluster keeps its quorum.
     ///
     /// # Errors
     ///
-    /// When the cluster does not let it go; it then goes on running.
+    /// When the removal fails. The node then keeps running.
     pub async fn leave(&self) -> Result<(), ChangeError> {
         let id = self.node_id().clone();
         self.remove(RemoveNode::new(id, LeaveReason::GracefulShutdown)).await?;
@@ -320,12 +318,12 @@ impl ClusterKit {
     /// Events from now on, until the node stops.
     #[must_use]
     pub fn events(&self) -> EventStream {
-        self.0.machine.bus().listen_until(self.0.silent.clone())
+        self.0.machine.bus().listen_until(self.0.events_closed.clone())
     }
 
     /// Calls these hooks for everything from now on, until the node stops.
     pub fn add_hooks(&self, hooks: Arc<dyn Hooks>) {
-        let drive = self.0.machine.bus().drive(hooks, self.0.silent.clone());
+        let drive = self.0.machine.bus().drive(hooks, self.0.events_closed.clone());
         self.0.tasks.spawn(drive);
     }
 
@@ -333,7 +331,7 @@ impl ClusterKit {
         self.0.callbacks.add(callback, self.0.machine.bus().published());
     }
 
-    /// How deliveries to hooks went so far.
+    /// The delivery counters of this node's hooks.
     #[must_use]
     pub fn hook_statistics(&self) -> HookStatistics {
         self.0.machine.bus().statistics()
@@ -346,7 +344,7 @@ async fn bind(what: &'static str, address: &str) -> Result<TcpListener, StartErr
 }
 
 impl Settings {
-    /// Puts the ports that were given for `:0` in place of it.
+    /// Replaces port 0 in the node's addresses with the ports that were bound.
     fn learn_ports(&mut self, http: &TcpListener, raft: &TcpListener) {
         let learn = |address: &mut String, listener: &TcpListener| {
             if let (Some(host), Ok(bound)) = (address.strip_suffix(":0"), listener.local_addr()) {
@@ -358,7 +356,7 @@ impl Settings {
     }
 }
 
-/// Who has a vote, and who is sent the log without one.
+/// The Raft ids of the voters and of the learners.
 fn votes(status: &Status) -> (BTreeSet<u64>, BTreeSet<u64>) {
     let of = |voter| {
         let members = status.members.iter().filter(move |member| member.voter == voter);
@@ -368,8 +366,8 @@ fn votes(status: &Status) -> (BTreeSet<u64>, BTreeSet<u64>) {
 }
 
 impl Inner {
-    /// Waits until everything that was committed before is applied again, which hooks are not told of.
-    async fn read_back(&self) -> Result<(), StartError> {
+    /// Waits until all committed entries are replayed. Hooks get no events for entries that they have already seen.
+    async fn wait_for_replay(&self) -> Result<(), StartError> {
         let deadline = Instant::now() + RECOVERY_TIMEOUT;
         let Some(committed) = self.raft.status().commit_index else { return Ok(()) };
         while self.raft.applied_next() <= committed {
@@ -385,12 +383,12 @@ impl Inner {
         votes(&self.raft.status()).0
     }
 
-    /// Whether others do not take this node for a member.
-    pub(super) fn is_out(&self) -> bool {
-        self.outcast.load(Ordering::Relaxed) || self.replaced.load(Ordering::Relaxed)
+    /// Whether the other members consider this node removed or replaced.
+    pub(super) fn is_excluded(&self) -> bool {
+        self.unlisted.load(Ordering::Relaxed) || self.replaced.load(Ordering::Relaxed)
     }
 
-    /// Raft ids of this node and of the members that answered it last time.
+    /// Raft ids of this node and of the members whose last probe succeeded.
     pub(super) fn answering(&self) -> BTreeSet<u64> {
         let watch = self.watch.lock();
         self.machine.read(|state| {

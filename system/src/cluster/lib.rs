@@ -1,24 +1,22 @@
-//! A cluster-coordination library: who is in the cluster, which member owns which part of the key space,
-//! and small data everybody agrees on.
+//! A cluster-coordination library: membership, ownership of key partitions, and small replicated data.
 //!
-//! Everything that changes, changes by one command in one replicated log; what a node shows is what it has
-//! applied, never what it hopes for. The parts that decide are plain values and functions without a
-//! runtime, a socket or a clock, and are read in this order:
+//! Every change is one command in one replicated log, and a node exposes only the state that it has applied. The
+//! decision logic is plain values and functions, without a runtime, socket or clock. Read the modules in this order:
 //!
-//! - [`name`]: the names that may be used, checked once at the border.
-//! - [`node`]: a member, as shown and as kept.
+//! - [`name`]: names, validated once on input.
+//! - [`node`]: a member, as published and as stored.
 //! - [`placement`]: key → partition → nodes.
-//! - [`topology`]: the immutable picture readers look keys up in, without a lock.
-//! - [`command`], [`state`], [`event`]: what may change, how it changes, and what is told about it.
-//! - [`duties`], [`health`], [`clock`]: what a leader does next, whom it removes, and what time it is.
-//! - [`hooks`]: how applications are told.
-//! - [`view`], [`export`]: the JSON that is shown and written out.
-//! - [`changes`]: who has to copy what when partitions change hands, and the plan to look at before.
-//! - [`status`], [`tls`]: how a node is, and who may talk to it.
-//! - [`options`], [`machine`], [`kit`]: the running node, on the Raft plumbing it shares with the store;
-//!   [`program`]: the node as a program.
+//! - [`topology`]: the immutable routing table for lock-free key lookups.
+//! - [`command`], [`state`], [`event`]: the log's commands, the state they change, and the resulting events.
+//! - [`duties`], [`health`], [`clock`]: the leader's next action, failure detection, and the leader's clock.
+//! - [`hooks`]: event delivery to applications.
+//! - [`view`], [`export`]: the JSON of the HTTP API and of the export file.
+//! - [`changes`]: data moves between assignments, and rebalance plans.
+//! - [`status`], [`tls`]: node status and access control.
+//! - [`options`], [`machine`], [`kit`]: the running node, on the Raft layer that it shares with the store; [`program`]:
+//!   the node as a program.
 //!
-//! Two members that agree on who has which key:
+//! Two members agree on the partition of a key:
 //!
 //! ```
 //! use std::time::Duration;

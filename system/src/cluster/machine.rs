@@ -1,8 +1,7 @@
-//! The state as the Raft plumbing drives it: commands in, answers out, pictures and events published.
+//! The Raft state machine: it applies commands, returns their results, and publishes topologies and events.
 //!
-//! Readers of the topology never meet the lock that applying takes. Events of entries that were applied
-//! before (the log read back at a start) are not told again, and a machine that begins with an empty disk is
-//! told nothing of what happened before it was listed.
+//! Topology readers never take the state lock. Entries replayed at startup do not produce their events again. A node
+//! that starts with an empty disk gets no events from before it became a member.
 
 use std::{
     io::{self, Read, Write},
@@ -23,7 +22,7 @@ use super::{
 };
 use queuebench_raft::machine::Machine;
 
-/// A snapshot is no larger: custom data, members, partitions and leases at their bounds, in JSON.
+/// Maximum snapshot size: enough for custom data, members, partitions and leases at their limits, in JSON.
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 30;
 
 /// The replicated state of one node.
@@ -33,13 +32,13 @@ pub struct ClusterMachine {
     topology: TopologyCell,
     bus: EventBus,
     live: AtomicBool,
-    /// What hooks were not told before the last stop.
+    /// Entries whose events hooks had not received before the last stop.
     owed: Option<Owed>,
-    /// Raft id of the machine whose listing is waited for before anything is told; 0 for none.
+    /// Events are suppressed until the node with this Raft id is a member. 0 for none.
     awaited: AtomicU64,
-    /// Position of the last command applied, for those who wait for one.
+    /// Publishes the last applied index.
     applied: watch::Sender<u64>,
-    /// Version of the topology, for those who wait for another.
+    /// Publishes the topology version.
     version: watch::Sender<u64>,
 }
 
@@ -59,44 +58,44 @@ impl Default for ClusterMachine {
 }
 
 impl ClusterMachine {
-    /// Looks at the state; applying waits meanwhile, so be quick.
+    /// Reads the state. Keep the closure short, because it blocks the state machine.
     pub fn read<T>(&self, look: impl FnOnce(&State) -> T) -> T {
         look(&self.state.read())
     }
 
-    /// Where keys are looked up.
+    /// The topology for key lookups.
     #[must_use]
     pub fn topology(&self) -> &TopologyCell {
         &self.topology
     }
 
-    /// Where events are told.
+    /// The event bus.
     #[must_use]
     pub fn bus(&self) -> &EventBus {
         &self.bus
     }
 
-    /// A machine that tells these events when it reads them back, whoever listens by then.
+    /// Creates a machine that publishes the events of these entries during replay, even before it goes live.
     pub(super) fn owing(owed: Option<Owed>) -> Self {
         Self { owed, ..Self::default() }
     }
 
-    /// Tells events from now on.
+    /// Starts publishing events.
     pub fn go_live(&self) {
-        // Under the lock: an entry is either before it or told of.
+        // Take the lock, so that each entry is either applied before this point or publishes its events.
         let _state = self.state.write();
         self.live.store(true, Ordering::Release);
     }
 
-    /// Tells events from the entry on that lists the machine with this Raft id, or from now on if one did. The
-    /// log it is sent before is history: orders in it were meant for others.
+    /// Starts publishing events at the entry that adds the node with this Raft id, or now if it is already a member.
+    /// Partition changes in earlier entries were meant for other machines.
     pub fn go_live_when_listed(&self, raft_id: u64) {
         let state = self.state.write();
         self.awaited.store(raft_id, Ordering::Relaxed);
         self.begin(&state);
     }
 
-    /// Goes live if this state lists the machine that is waited for, and then answers its id.
+    /// Goes live if the awaited node is a member in `state`, and then returns its id.
     fn begin(&self, state: &State) -> Option<NodeId> {
         let awaited = self.awaited.load(Ordering::Relaxed);
         if awaited == 0 {
@@ -109,13 +108,13 @@ impl ClusterMachine {
         Some(id)
     }
 
-    /// Follows the position of the last command applied.
+    /// Subscribes to the last applied index.
     #[must_use]
     pub fn applied(&self) -> watch::Receiver<u64> {
         self.applied.subscribe()
     }
 
-    /// Follows the version of the topology.
+    /// Subscribes to the topology version.
     #[must_use]
     pub fn version(&self) -> watch::Receiver<u64> {
         self.version.subscribe()
@@ -137,12 +136,12 @@ impl ClusterMachine {
     }
 }
 
-/// Encodes an answer for its proposer.
+/// Encodes a command's result for its proposer.
 fn encode(outcome: &Result<Outcome, Refusal>) -> Bytes {
     serde_json::to_vec(outcome).unwrap_or_default().into()
 }
 
-/// Decodes the answer to a command.
+/// Decodes a command's result.
 ///
 /// # Errors
 ///
@@ -180,9 +179,9 @@ impl Machine for ClusterMachine {
         let restored = State::from_snapshot(&bytes).map_err(io::Error::other)?;
         let mut state = self.state.write();
         let to_index = restored.applied_index();
-        // One that is read back at a start may stand for commands that hooks have still to be told of.
+        // A snapshot loaded at startup may cover commands with undelivered events.
         let owed = self.owed.filter(|owed| owed.contains(to_index));
-        let from_index = owed.map_or_else(|| state.applied_index(), Owed::told);
+        let from_index = owed.map_or_else(|| state.applied_index(), Owed::last_delivered);
         let mut told = vec![Event::StateReplaced(StateReplaced { from_index, to_index })];
         let begins = self.begin(&restored);
         if self.live.load(Ordering::Acquire) {
@@ -273,7 +272,7 @@ mod tests {
     async fn a_new_machine_is_told_nothing_of_what_was_before_it() {
         let machine = ClusterMachine::default();
         let mut events = machine.bus().listen();
-        // Its own name, on the disk of its predecessor.
+        // The same node id first appears with its predecessor's Raft id.
         machine.go_live_when_listed(9);
         machine.apply(1, init());
         propose(&[&machine], 2, add(2));

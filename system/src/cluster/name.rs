@@ -1,8 +1,8 @@
-//! Names, checked once where they enter: node ids, cluster names, partition ids, custom-data keys, locks.
+//! Names, validated once on input: node ids, cluster names, partition ids, custom-data keys and locks.
 //!
-//! A name may end up in a path, a URL, a log line or a file, so none of them can climb out of a directory
-//! (`..`), hide (`.x`), or carry a separator or control character where that would mean something. Bounds:
-//! [`MAX_NAME_BYTES`] for ids and names, [`MAX_KEY_BYTES`] for custom-data keys and lock names.
+//! A name may end up in a path, a URL, a log line or a file. Validation therefore rejects path traversal (`..`), hidden
+//! files (`.x`), and separators or control characters where they have a meaning. The limits are [`MAX_NAME_BYTES`] for
+//! ids and names, and [`MAX_KEY_BYTES`] for custom-data keys and lock names.
 
 use std::{fmt, str::FromStr, sync::Arc};
 
@@ -14,33 +14,33 @@ pub const MAX_NAME_BYTES: usize = 128;
 /// The longest custom-data key, lock name or lease id.
 pub const MAX_KEY_BYTES: usize = 512;
 
-/// A name that cannot be used.
+/// An invalid name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
-    /// Nothing there.
+    /// The name is empty.
     #[error("{what} cannot be empty")]
     Empty {
-        /// Which name.
+        /// The kind of name.
         what: &'static str,
     },
-    /// Over its bound.
+    /// The name is too long.
     #[error("{what} is {bytes} bytes long, at most {limit} are allowed")]
     TooLong {
-        /// Which name.
+        /// The kind of name.
         what: &'static str,
         /// Its length.
         bytes: usize,
-        /// The bound.
+        /// The limit.
         limit: usize,
     },
     /// A character or sequence that is not allowed.
     #[error("{what} {name:?} is not allowed: {rule}")]
     Forbidden {
-        /// Which name.
+        /// The kind of name.
         what: &'static str,
-        /// What was given.
+        /// The rejected value.
         name: String,
-        /// What would be right.
+        /// The rule that the name breaks.
         rule: &'static str,
     },
 }
@@ -91,8 +91,7 @@ pub fn check_key(what: &'static str, key: &str) -> Result<(), NameError> {
     Ok(())
 }
 
-/// A member's id: the same for as long as the member plays the same part, across restarts and
-/// replacements. Cloning is cheap.
+/// A member's id. It stays the same across restarts and machine replacements. Cloning is cheap.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(Arc<str>);
 
@@ -142,7 +141,7 @@ impl<'de> Deserialize<'de> for NodeId {
 pub struct PartitionId(pub u32);
 
 impl PartitionId {
-    /// Where the partition stands in a list of all of them.
+    /// The partition's index in a list of all partitions.
     #[must_use]
     pub const fn index(self) -> usize {
         self.0 as usize
@@ -160,7 +159,7 @@ impl FromStr for PartitionId {
 
     fn from_str(text: &str) -> Result<Self, NameError> {
         let number = text.strip_prefix("partition-").and_then(|digits| digits.parse().ok().map(Self));
-        // Only the spelling that is written is read: no sign, no leading zero.
+        // Accept only the canonical form: no sign, no leading zero.
         number.filter(|id| id.to_string() == text).ok_or_else(|| NameError::Forbidden {
             what: "partition id",
             name: text.to_owned(),

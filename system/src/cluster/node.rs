@@ -1,5 +1,4 @@
-//! A member as everybody sees it ([`Node`], a contract with existing clients) and as the cluster keeps it
-//! ([`Member`]).
+//! A member as published ([`Node`], a contract with existing clients) and as stored ([`Member`]).
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -7,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::name::{NameError, NodeId, check_name};
 
-/// The only status a listed member has: one that fails is removed rather than marked.
+/// The only status of a member. A failed member is removed, not marked.
 pub const STATUS_ACTIVE: &str = "active";
 
 /// The most services a node publishes.
@@ -29,34 +28,33 @@ pub struct Node {
     /// Always 0; kept because clients read it.
     #[serde(default)]
     pub port: u16,
-    /// A name for people.
+    /// The display name.
     #[serde(default)]
     pub name: String,
     /// Always [`STATUS_ACTIVE`].
     #[serde(default = "active")]
     pub status: String,
-    /// Further addresses of the application, by service name.
+    /// Application addresses, by service name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub services: BTreeMap<String, String>,
-    /// The HTTP address other machines reach it under, when it is not `ip`.
+    /// The advertised HTTP address, if it differs from `ip`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub advertise_addr: Option<String>,
 }
 
 impl Node {
-    /// Where to send a request for this node: its advertised address, or `ip` with this host in front of a
-    /// bare port.
+    /// The address for requests to this node: the advertised one, or else `ip`. A bare port gets `127.0.0.1`.
     #[must_use]
     pub fn http_addr(&self) -> String {
         let address = self.advertise_addr.as_ref().unwrap_or(&self.ip);
         if address.starts_with(':') { format!("127.0.0.1{address}") } else { address.clone() }
     }
 
-    /// Checks what a peer claims about itself before it is proposed.
+    /// Validates a peer's description of itself before it is proposed.
     ///
     /// # Errors
     ///
-    /// The field that cannot be taken.
+    /// Names the invalid field.
     pub fn check(&self) -> Result<(), NodeError> {
         check_address("ip", &self.ip)?;
         if let Some(address) = &self.advertise_addr {
@@ -68,7 +66,7 @@ impl Node {
     }
 }
 
-/// A description of a node that cannot be taken.
+/// An invalid node description.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NodeError {
     /// A name breaks the rules.
@@ -79,15 +77,15 @@ pub enum NodeError {
     Address {
         /// Which field.
         field: &'static str,
-        /// What was given.
+        /// The rejected value.
         address: String,
     },
-    /// An address that means another machine to everybody who uses it, or none.
+    /// An address with a missing or unspecified host, which other machines cannot use.
     #[error("{field} {address:?} is no address others can reach (expected `host:port`)")]
     Nowhere {
         /// Which field.
         field: &'static str,
-        /// What was given.
+        /// The rejected value.
         address: String,
     },
     /// A service without a name.
@@ -96,14 +94,14 @@ pub enum NodeError {
     /// A service without an address.
     #[error("service address for '{0}' cannot be empty")]
     ServiceEmpty(String),
-    /// A service address that is none.
+    /// A malformed service address.
     #[error(
         "invalid service address format for '{name}': {address} (expected format: ':port' or 'host:port')"
     )]
     ServiceAddress {
         /// The service.
         name: String,
-        /// What was given.
+        /// The rejected value.
         address: String,
     },
     /// More services than [`MAX_SERVICES`].
@@ -112,7 +110,7 @@ pub enum NodeError {
 }
 
 fn check_name_field(name: &str) -> Result<(), NodeError> {
-    // A display name may be empty or in any script, but not hide line breaks in a log.
+    // A display name may be empty or in any script, but must not inject line breaks into a log.
     let what = "node name";
     if name.len() > super::name::MAX_NAME_BYTES {
         let limit = super::name::MAX_NAME_BYTES;
@@ -130,20 +128,20 @@ fn has_port(address: &str) -> bool {
     address.len() <= MAX_ADDRESS_BYTES && port.is_some_and(|port| port.parse::<u16>().is_ok())
 }
 
-/// The host of an address as a number, if it is one.
+/// The host of an address, if it is an IP address.
 fn ip_of(address: &str) -> Option<IpAddr> {
     let (host, _) = address.rsplit_once(':')?;
     host.trim_start_matches('[').trim_end_matches(']').parse().ok()
 }
 
-/// Whether an address leads back to the machine that uses it. One without a host does.
+/// Whether an address is a loopback address. One without a host counts as loopback.
 pub(super) fn is_loopback(address: &str) -> bool {
     address.starts_with(':')
         || address.starts_with("localhost:")
         || ip_of(address).is_some_and(|ip| ip.is_loopback())
 }
 
-/// Checks `host:port` that is the same node for everybody.
+/// Checks a `host:port` that peers connect to. The host must not be missing or unspecified.
 ///
 /// # Errors
 ///
@@ -173,7 +171,7 @@ pub fn check_address(field: &'static str, address: &str) -> Result<(), NodeError
 ///
 /// # Errors
 ///
-/// Names the first service that cannot be taken.
+/// Names the first invalid service.
 pub fn check_services(services: &BTreeMap<String, String>) -> Result<(), NodeError> {
     if services.len() > MAX_SERVICES {
         return Err(NodeError::TooManyServices(services.len()));
@@ -193,14 +191,14 @@ pub fn check_services(services: &BTreeMap<String, String>) -> Result<(), NodeErr
     Ok(())
 }
 
-/// A member as the cluster keeps it.
+/// A member as stored in the replicated state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// What is shown.
+    /// The published details.
     #[serde(flatten)]
     pub node: Node,
-    /// Its id in Raft: drawn afresh for every empty data directory and never used again, so that a
-    /// replacement under an old name cannot vote on its predecessor's word. 0 in entries without one.
+    /// Its Raft id. Each empty data directory gets a new one, so a replacement under the same node id cannot vote as
+    /// its predecessor. 0 in entries without one.
     #[serde(default)]
     pub raft_id: u64,
     /// Where Raft reaches it.

@@ -1,8 +1,8 @@
-//! How a node is set up: what a user writes ([`Options`]), and what is made of it ([`Settings`]).
+//! A node's configuration: the user's [`Options`], and the validated [`Settings`].
 //!
-//! Every problem is found before anything is started, and all of them are reported together. Two documented
-//! options have no field: `SyncInterval`, since the replicated log is the only synchronisation, and `Logger`,
-//! since everything is told to `tracing`.
+//! Validation runs before anything starts and reports all problems together. Two documented options have no field:
+//! `SyncInterval`, because the replicated log is the only synchronisation, and `Logger`, because all logging uses
+//! `tracing`.
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
@@ -16,17 +16,17 @@ use super::{
 
 const DEFAULT_CLUSTER_NAME: &str = "clusterkit-cluster";
 const DEFAULT_SNAPSHOT_ENTRIES: u64 = 8_192;
-/// So many entries stay in the log anyway.
+/// The log retains this many entries in any case.
 const MIN_SNAPSHOT_ENTRIES: u64 = 100;
 
-/// What a user writes. Everything but the first two fields has a default.
+/// A node's options. All fields but the first two have a default.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// Id of this node; required.
     pub node_id: String,
     /// Where HTTP listens, `:8080` or `host:8080`; required, and published as it is.
     pub http_addr: String,
-    /// A name for people; made from the id if empty.
+    /// The display name; derived from the id if empty.
     pub node_name: String,
     /// Where Raft listens; made from `http_addr` if empty.
     pub raft_addr: String,
@@ -34,45 +34,44 @@ pub struct Options {
     pub advertise_addr: String,
     /// Where others reach this node's Raft; `raft_addr` if empty.
     pub advertise_raft_addr: String,
-    /// Where everything is kept.
+    /// The data directory.
     pub data_dir: PathBuf,
-    /// Name of the cluster; `clusterkit-cluster` if empty. A cluster of another name does not take this node in;
-    /// one that keeps the default name joins whichever it is sent to. A node that has data of a cluster stays
-    /// with that one.
+    /// The cluster's name; `clusterkit-cluster` if empty. A cluster with another name rejects this node, but a node
+    /// with the default name joins any cluster. A node that has a cluster's data stays with that cluster.
     pub cluster_name: String,
-    /// Partitions of a new cluster; 0 for 16. One that is joined keeps its own.
+    /// The partition count of a new cluster; 0 for 16. An existing cluster keeps its own.
     pub partition_count: u32,
-    /// Nodes in charge of each partition of a new cluster, primary included; 0 for 3.
+    /// The replication factor of a new cluster, including the primary; 0 for 3.
     pub replication_factor: usize,
-    /// HTTP addresses of known members, without a scheme; with none this node begins a cluster.
+    /// HTTP addresses of known members, without a scheme. If empty, this node bootstraps a cluster.
     pub join_addrs: Vec<String>,
-    /// Begins a cluster although members are known, unless one of them says that there is one already: a node
-    /// that has lost its disk joins again. Those that do not answer are waited for, 15 s at most.
+    /// Bootstraps a cluster despite `join_addrs`, unless one of those nodes reports an existing cluster. A node that
+    /// has lost its disk therefore rejoins. The node waits at most 15 s for unresponsive nodes.
     pub bootstrap: bool,
     /// Whether members that do not answer are removed.
     pub remove_silent: bool,
-    /// How members are watched; a zero stands for its default.
+    /// Health probe settings; a zero selects the default.
     pub health: HealthSettings,
-    /// Further addresses of the application, by service name.
+    /// Application addresses, by service name.
     pub services: BTreeMap<String, String>,
-    /// How long it must be quiet before one rebalance follows all joins and leaves.
+    /// How long to wait after the last join or leave, so that one rebalance covers them all.
     pub rebalance_delay: Duration,
-    /// Entries of the log after which a snapshot is taken; 0 for 8,192. Half as many stay in the log: a member
-    /// that has missed more is sent the state instead, and its hooks are told so.
+    /// Log entries between snapshots; 0 for 8,192. The log retains half as many. A member that has missed more receives
+    /// a snapshot instead, and its hooks are notified.
     pub snapshot_entries: u64,
-    /// Asked for on joining, changing anything, custom data and between members; none asks for nothing.
+    /// The secret required for joins, changes, custom data and requests between members. `None` requires no secret.
     pub shared_secret: Option<String>,
-    /// Asked for on removing members and rebalancing over HTTP, in place of the secret or a certificate.
+    /// The token required for removing members and rebalancing over HTTP, instead of the secret or a certificate.
     pub admin_token: Option<String>,
-    /// Encrypts HTTP and Raft, and may know members by their certificates.
+    /// Encrypts HTTP and Raft, and optionally authenticates members by certificate.
     pub tls: Option<TlsOptions>,
-    /// Whether looking at members, partitions and figures asks for the same as changing them. Only the probes
-    /// `/health` and `/ready` are open then.
+    /// Whether reading members, partitions and metrics requires the same credentials as changing them. Only the probes
+    /// `/health` and `/ready` then stay open.
     pub protect_reads: bool,
-    /// Makes a cluster of this node alone from the data that it has: for after a majority was lost for good. The others
-    /// are removed, and join again with empty data directories. Done once; take it back for the next start.
+    /// Forms a single-node cluster from this node's data, after a majority is permanently lost. The other members are
+    /// removed, and rejoin with empty data directories. It takes effect once; unset it for the next start.
     pub force_new_cluster: bool,
-    /// A backup (`GET /backup`) from which this node begins a cluster of its own, unless it has data already.
+    /// A backup (`GET /backup`) from which this node bootstraps a new cluster, unless it already has data.
     pub restore: Option<PathBuf>,
 }
 
@@ -114,25 +113,24 @@ pub struct OptionsError(pub Vec<String>);
 /// Options that have been checked and completed.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// What others see of this node.
+    /// This node's published details.
     pub node: Node,
     /// Where HTTP listens; `:8080` is every address of this machine.
     pub http_listen: String,
-    /// Where Raft listens, written alike.
+    /// Where Raft listens, in the same format.
     pub raft_listen: String,
     /// Where others reach Raft.
     pub raft_addr: String,
-    /// The cluster this node would begin.
+    /// The settings to use if this node bootstraps a cluster.
     pub cluster: ClusterConfig,
     /// The options as they were written.
     pub options: Options,
 }
 
-/// Members are asked no more often than this, and given at least as long for an answer.
+/// The minimum probe interval and probe timeout.
 const MIN_HEALTH: Duration = Duration::from_millis(10);
 
-/// The port that belongs to an HTTP port: 8080 to 10001, 8081 to 10002, and so on; any free one to any free
-/// one.
+/// The default Raft port for an HTTP port: 8080 gives 10001, 8081 gives 10002, and so on. 0 gives 0.
 fn raft_port(http_port: u16) -> Option<u16> {
     if http_port == 0 {
         return Some(0);
@@ -158,13 +156,13 @@ impl Settings {
         format!("{}://{address}", self.scheme())
     }
 
-    /// The cluster this node is meant for, if it was told.
+    /// The configured cluster name, unless it is the default.
     #[must_use]
     pub fn named_cluster(&self) -> Option<&str> {
         Some(self.cluster.cluster_name.as_str()).filter(|name| *name != DEFAULT_CLUSTER_NAME)
     }
 
-    /// `https` with TLS, otherwise `http`: all members of a cluster do alike.
+    /// `https` with TLS, otherwise `http`. All members of a cluster use the same scheme.
     #[must_use]
     pub fn scheme(&self) -> &'static str {
         if self.options.tls.is_some() { "https" } else { "http" }
@@ -286,7 +284,7 @@ impl Options {
     }
 }
 
-/// An address that means the same on every machine, or this one if it says so.
+/// The Raft address to advertise for a listen address. Rejects wildcard hosts; a bare port means loopback.
 fn routable(listen: &str) -> Result<String, String> {
     if listen.starts_with("0.0.0.0:") || listen.starts_with("[::]:") {
         return Err(format!("RaftAddr {listen} is no address others can reach: set AdvertiseRaftAddr"));

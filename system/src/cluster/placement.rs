@@ -1,9 +1,9 @@
 //! Key → partition → nodes, as a pure function of the member ids.
 //!
-//! The hash, the partition ids and the order of nodes are a contract with clients in other languages: a key
-//! belongs to the partition that its MD5 names, and a partition to the nodes with the lowest scores
-//! (rendezvous hashing). So no table has to be shared for two processes to agree, and a member that comes
-//! or goes changes only the partitions in which it ranks among the first R.
+//! The hash, the partition ids and the order of nodes are a contract with clients in other languages. A key's MD5
+//! selects its partition, and a partition belongs to the nodes with the lowest scores (rendezvous hashing). Two
+//! processes therefore agree without sharing a table. A member that joins or leaves changes only the partitions in
+//! which it ranks among the first R.
 //!
 //! Work is bounded by partitions × members hashes; nothing is kept between calls.
 //!
@@ -27,8 +27,8 @@ mod digest;
 /// The most partitions a cluster can have.
 pub const MAX_PARTITIONS: u32 = 16_384;
 
-/// The most placements a cluster can have, which are its partitions times the replication factor. One rebalance
-/// may change them all, and every hook is told of each.
+/// The limit on partitions times replication factor. One rebalance may change every placement, and each hook receives
+/// an event for each.
 pub const MAX_PLACEMENTS: usize = 3 * MAX_PARTITIONS as usize;
 
 /// The most members a cluster can have.
@@ -44,14 +44,14 @@ pub fn key_hash(key: &[u8]) -> u32 {
 ///
 /// # Panics
 ///
-/// When `partition_count` is 0: a cluster without partitions has none for a key.
+/// When `partition_count` is 0.
 #[must_use]
 pub fn partition_of(key: &[u8], partition_count: u32) -> PartitionId {
     assert!(partition_count > 0, "a key needs at least one partition");
     PartitionId(key_hash(key) % partition_count)
 }
 
-/// How near a node is to a partition: the lowest scores own it.
+/// A node's rendezvous score for a partition. The nodes with the lowest scores hold the partition.
 #[must_use]
 pub fn score(partition: PartitionId, node: &NodeId) -> u32 {
     key_hash(format!("{partition}{node}").as_bytes())
@@ -65,7 +65,7 @@ pub struct Placement {
 }
 
 impl Placement {
-    /// A placement of the given nodes, the first of them primary; none if there is none, or one is twice.
+    /// A placement of these nodes, the first as primary. `None` if the list is empty or has a duplicate.
     #[must_use]
     pub fn new(nodes: Vec<NodeId>) -> Option<Self> {
         let distinct = nodes.iter().enumerate().all(|(at, node)| !nodes[..at].contains(node));
@@ -138,8 +138,8 @@ pub struct Assignment {
 }
 
 impl Assignment {
-    /// The assignment these members lead to, whatever their order: each partition gets
-    /// `min(replication_factor, members)` distinct nodes. None without members or partitions, or with a
+    /// Computes the assignment for these members, regardless of their order. Each partition gets
+    /// `min(replication_factor, members)` distinct nodes. Returns `None` without members or partitions, or with a
     /// replication factor of 0.
     #[must_use]
     pub fn compute(partition_count: u32, replication_factor: usize, members: &[NodeId]) -> Option<Self> {
@@ -168,7 +168,7 @@ impl Assignment {
         self.placements.get(partition.index())
     }
 
-    /// Puts other nodes in charge of a partition; false if there is no such partition.
+    /// Replaces a partition's placement. Returns false if there is no such partition.
     pub(crate) fn replace(&mut self, partition: PartitionId, placement: Placement) -> bool {
         match self.placements.get_mut(partition.index()) {
             Some(slot) => {

@@ -1,7 +1,7 @@
-//! A node as a program: its flags, its life, its exit codes. `clusternode` is a thin shell around it.
+//! The node as a program: flags, lifecycle and exit codes. `clusternode` is a thin wrapper around it.
 //!
-//! Ends with 0 when asked to (interrupt, termination), 1 when it cannot start or its disk fails. A second
-//! interrupt ends it at once.
+//! It exits with 0 on SIGINT or SIGTERM, and with 1 if it cannot start or its disk fails. A second signal ends it at
+//! once.
 
 use std::{error::Error, num::NonZeroUsize, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
 
@@ -18,88 +18,88 @@ pub struct Args {
     /// Id of this node, unique in the cluster; required
     #[arg(long, env = "NODE_ID", default_value = "")]
     node_id: String,
-    /// A name for people; made from the id if not given
+    /// Display name; derived from the id by default
     #[arg(long, env = "NODE_NAME", default_value = "")]
     node_name: String,
     /// Where HTTP listens, `:8080` or `host:8080`
     #[arg(long, env = "HTTP_ADDR")]
     http_addr: Option<String>,
-    /// The port of HTTP on every address of this machine, unless an address is given
+    /// HTTP port on all interfaces; ignored if an HTTP address is given
     #[arg(long, env = "HTTP_PORT", default_value_t = 8_080)]
     http_port: u16,
-    /// Where Raft listens; follows from the HTTP address if not given
+    /// Where Raft listens; derived from the HTTP address by default
     #[arg(long, env = "RAFT_ADDR", default_value = "")]
     raft_addr: String,
-    /// Where others reach HTTP, if not under the address it listens on
+    /// HTTP address to advertise, if it differs from the listen address
     #[arg(long, env = "ADVERTISE_ADDR", default_value = "")]
     advertise_addr: String,
-    /// Where others reach Raft, if not under the address it listens on
+    /// Raft address to advertise, if it differs from the listen address
     #[arg(long, env = "ADVERTISE_RAFT_ADDR", default_value = "")]
     advertise_raft_addr: String,
-    /// Whether to begin a cluster, unless known members have one; without known members a node does so anyway
+    /// Bootstrap a cluster unless a known member has one; a node without known members always bootstraps
     #[arg(long, env = "BOOTSTRAP", action = clap::ArgAction::Set, default_value = "false", value_parser = clap::builder::FalseyValueParser::new())]
     bootstrap: bool,
     /// HTTP addresses of known members, comma separated, without a scheme
     #[arg(long, env = "JOIN_ADDR", value_delimiter = ',')]
     join_addr: Vec<String>,
-    /// Where everything is kept
+    /// Data directory
     #[arg(long, env = "DATA_DIR", default_value = "./clusterkit-data")]
     data_dir: PathBuf,
     /// Name of the cluster
     #[arg(long, env = "CLUSTER_NAME", default_value = "clusterkit-cluster")]
     cluster_name: String,
-    /// Partitions of a new cluster; what is no number counts as 16
+    /// Partition count of a new cluster; a non-numeric value means 16
     #[arg(long, env = "PARTITION_COUNT", default_value = "16")]
     partition_count: String,
-    /// Nodes in charge of each partition of a new cluster; what is no number counts as 3
+    /// Replication factor of a new cluster; a non-numeric value means 3
     #[arg(long, env = "REPLICATION_FACTOR", default_value = "3")]
     replication_factor: String,
     /// Remove members that do not answer
     #[arg(long, env = "HEALTH_CHECK", action = clap::ArgAction::Set, default_value = "true", value_parser = clap::builder::FalseyValueParser::new())]
     health_check: bool,
-    /// Milliseconds between two questions to the same member
+    /// Milliseconds between two health probes of the same member
     #[arg(long, env = "HEALTH_INTERVAL_MS", default_value_t = 5_000)]
     health_interval_ms: u64,
-    /// Milliseconds for one answer
+    /// Timeout of one health probe, in milliseconds
     #[arg(long, env = "HEALTH_TIMEOUT_MS", default_value_t = 2_000)]
     health_timeout_ms: u64,
-    /// Questions in a row that must go unanswered
+    /// Consecutive failed probes before a member counts as failed
     #[arg(long, env = "HEALTH_FAILURES", default_value_t = 3)]
     health_failures: u32,
-    /// Further addresses of the application, `name=host:port`, comma separated
+    /// Application addresses to publish, `name=host:port`, comma separated
     #[arg(long, env = "SERVICES", value_delimiter = ',', value_parser = service)]
     services: Vec<(String, String)>,
-    /// The port of the application's store beside this node: published as the service `kv`
+    /// Port of the application's store on this host; published as the service `kv`
     #[arg(long, env = "KV_PORT")]
     kv_port: Option<u16>,
-    /// Asked for on joining and changing anything
+    /// Shared secret required for joins and changes
     #[arg(long, env = "CLUSTER_SECRET", hide_env_values = true)]
     secret: Option<String>,
-    /// Asked for on removing members and rebalancing, in place of the secret
+    /// Token required for removing members and rebalancing, instead of the secret
     #[arg(long, env = "CLUSTER_ADMIN_TOKEN", hide_env_values = true)]
     admin_token: Option<String>,
-    /// Ask for the secret, or a certificate, on looking too; only /health and /ready stay open
+    /// Require the secret or a certificate for reads too; only /health and /ready stay open
     #[arg(long, env = "CLUSTER_PROTECT_READS", action = clap::ArgAction::Set, default_value = "false", value_parser = clap::builder::FalseyValueParser::new())]
     protect_reads: bool,
     /// This node's certificate (PEM): HTTP and Raft then speak TLS only
     #[arg(long, env = "TLS_CERT", requires_all = ["tls_key", "tls_authority"])]
     tls_cert: Option<PathBuf>,
-    /// Its private key (PEM)
+    /// This node's private key (PEM)
     #[arg(long, env = "TLS_KEY", requires = "tls_cert")]
     tls_key: Option<PathBuf>,
-    /// The authority of all members' certificates (PEM)
+    /// Certificate authority of all members' certificates (PEM)
     #[arg(long, env = "TLS_AUTHORITY", requires = "tls_cert")]
     tls_authority: Option<PathBuf>,
-    /// Ask for a member's certificate on joining, replication, administration and custom data
+    /// Require a member's certificate for joining, replication, administration and custom data
     #[arg(long, env = "TLS_CLIENT_CERTIFICATES", action = clap::ArgAction::Set, default_value = "false", value_parser = clap::builder::FalseyValueParser::new())]
     tls_client_certificates: bool,
-    /// Make a cluster of this node alone from the data that it has, after a majority was lost for good; for one start
+    /// Form a single-node cluster from this node's data after a majority is permanently lost; set for one start
     #[arg(long, env = "FORCE_NEW_CLUSTER", action = clap::ArgAction::Set, default_value = "false", default_missing_value = "true", num_args = 0..=1, value_parser = clap::builder::FalseyValueParser::new())]
     force_new_cluster: bool,
-    /// Begin a cluster from this backup, which `GET /backup` gave; a node that has data already goes on with that
+    /// Bootstrap a cluster from this backup (`GET /backup`); ignored if the node already has data
     #[arg(long, env = "RESTORE")]
     restore: Option<PathBuf>,
-    /// Leave the cluster when asked to end
+    /// Leave the cluster on shutdown
     #[arg(long, env = "LEAVE_ON_STOP", value_parser = clap::builder::FalseyValueParser::new())]
     leave: bool,
     /// What to log, as in RUST_LOG
@@ -113,7 +113,7 @@ fn service(text: &str) -> Result<(String, String), String> {
 }
 
 impl Args {
-    /// What was asked for, but only if it can be given: nobody who wants protection gets a node without.
+    /// Converts the flags to options. Fails rather than start a node without the requested protection.
     fn options(self) -> Result<Options, String> {
         if self.tls_client_certificates && self.tls_cert.is_none() {
             let missing = "TLS_CLIENT_CERTIFICATES (--tls-client-certificates) asks for members' certificates, which takes \
@@ -147,7 +147,7 @@ impl Args {
                 timeout: Duration::from_millis(self.health_timeout_ms),
                 failure_threshold: self.health_failures,
             },
-            // What is given by name goes before what is given by port.
+            // A `kv` entry in `--services` overrides `--kv-port`.
             services: store.into_iter().chain(self.services).collect(),
             shared_secret: self.secret.filter(|secret| !secret.is_empty()),
             admin_token: self.admin_token,
@@ -167,8 +167,8 @@ pub fn run(args: Args) -> ExitCode {
     program::run(&filter, cores, serve(args))
 }
 
-/// Tells the log what the cluster tells. What comes of a command has `at`, the time that the command carries: such
-/// a line is the same on every node, and so is their order, so that logs can be laid side by side.
+/// Logs cluster events. Events from commands carry the command's timestamp as `at`. These lines and their order are the
+/// same on every node, so logs can be compared side by side.
 struct Log;
 
 impl Hooks for Log {
@@ -197,7 +197,7 @@ impl Hooks for Log {
                 tracing::info!(%at, moved, ?trigger, took = ?done.duration, "rebalanced");
             }
             Event::LeaseEnd(end) => tracing::debug!(at = %end.timestamp, ?end, "a lease has ended"),
-            // What only this node sees.
+            // These events are local to this node.
             Event::HealthChange(change) => {
                 tracing::warn!(status = ?change.status, silent = ?change.unhealthy_node_ids, "health changed");
             }
@@ -213,11 +213,11 @@ impl Hooks for Log {
 async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     let leave = args.leave;
     let kit = Builder::from(args.options()?).hooks(Arc::new(Log)).start().await?;
-    // A program that starts nodes on free ports reads here where they listen.
+    // A program that starts nodes on free ports parses their addresses from this line.
     let (scheme, http) = (kit.0.settings.scheme(), kit.node().http_addr());
     tracing::info!(raft = kit.0.settings.raft_addr, "{} listening on {scheme}://{http}", kit.node_id());
     tokio::select! {
-        () = asked_to_end() => {}
+        () = shutdown_signal() => {}
         reason = kit.failed() => return Err(format!("this node has failed: {reason}").into()),
     }
     let end = async {
@@ -228,12 +228,12 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     };
     tokio::select! {
         () = end => {}
-        () = asked_to_end() => tracing::warn!("asked to end twice"),
+        () = shutdown_signal() => tracing::warn!("asked to end twice"),
     }
     Ok(())
 }
 
-async fn asked_to_end() {
+async fn shutdown_signal() {
     let mut terminate = signal(SignalKind::terminate()).ok();
     let terminated = async {
         match &mut terminate {

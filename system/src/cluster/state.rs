@@ -1,9 +1,8 @@
-//! The state every node comes to by applying the same commands: members, partitions, custom data, leases.
+//! The replicated state: members, partitions, custom data and leases.
 //!
-//! [`State::apply`] is a function of the state and the command and of nothing else: no clock, no random
-//! number, no input or output. A refused command changes nothing but the clock. What a member list looks
-//! like does not depend on who looks: members are kept by id. Bounds: [`MAX_MEMBERS`] members,
-//! [`MAX_DEPARTED`] remembered former members, and those of [`CustomData`] and [`Leases`].
+//! [`State::apply`] depends only on the state and the command: it uses no clock, randomness or I/O. A refused command
+//! changes only the clock. Members are ordered by id, so all nodes list them alike. The limits are [`MAX_MEMBERS`]
+//! members, [`MAX_DEPARTED`] former members, and those of [`CustomData`] and [`Leases`].
 
 mod data;
 mod leases;
@@ -30,59 +29,59 @@ use super::{
     topology::Topology,
 };
 
-/// The most former members that are remembered; the one gone longest is forgotten first.
+/// Maximum number of former members to remember. The earliest to leave is evicted first.
 pub const MAX_DEPARTED: usize = 1_024;
 
-/// A member and what is known of its present start.
+/// A member and its current incarnation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberRecord {
-    /// What it says of itself.
+    /// The details that the member announced.
     #[serde(flatten)]
     pub member: Member,
-    /// Which start of its process this is.
+    /// Identifies the current start of its process.
     pub incarnation: Option<u64>,
     /// When it joined or came back.
     pub since: Timestamp,
 }
 
-/// What is remembered of a former member.
+/// The record of a former member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Departed {
-    /// When it went.
+    /// When it left.
     pub at: Timestamp,
-    /// When it last answered, if it went for its silence.
+    /// When it last responded, if it was removed for failed health checks.
     #[serde(default)]
     pub last_seen: Option<Timestamp>,
-    /// Why: only a node that was removed for its silence comes back by itself.
+    /// Why it left. Only a node removed for failed health checks rejoins automatically.
     pub reason: LeaveReason,
-    /// What it was in charge of.
+    /// The partitions it held.
     #[serde(with = "partition_bitmap")]
     pub partitions: Vec<PartitionId>,
 }
 
-/// A rebalance that has to follow.
+/// A pending rebalance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RebalanceDue {
-    /// What last asked for it.
+    /// The latest trigger.
     pub trigger: Trigger,
-    /// The node that came or went.
+    /// The last node that joined or left.
     pub node: NodeId,
     /// Since when it is due.
     pub since: Timestamp,
-    /// When the last node came or went.
+    /// When the last node joined or left.
     pub latest: Timestamp,
-    /// Whether more than one node came or went since the last.
+    /// Whether the rebalance covers more than one join or leave.
     pub several: bool,
 }
 
-/// Who leads, as the log says.
+/// The leader, as recorded in the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaderTerm {
-    /// Which node.
+    /// The leader's id.
     pub leader: NodeId,
-    /// In which term.
+    /// Its term.
     pub term: u64,
-    /// Since when.
+    /// When it announced itself.
     pub elected_at: Timestamp,
 }
 
@@ -92,7 +91,7 @@ pub struct State {
     cluster: Option<ClusterConfig>,
     members: BTreeMap<NodeId, MemberRecord>,
     departed: BTreeMap<NodeId, Departed>,
-    /// Listed nodes whose data is gone since the last rebalance.
+    /// Members that have lost their data since the last rebalance.
     lost: BTreeSet<NodeId>,
     assignment: Option<Arc<Assignment>>,
     custom_data: CustomData,
@@ -106,18 +105,18 @@ pub struct State {
     custom_data_version: u64,
 }
 
-/// What came of a command.
+/// The result of applying a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// The answer to the proposer.
+    /// The result for the proposer.
     pub outcome: Result<Outcome, Refusal>,
-    /// What hooks are told, in this order.
+    /// The events for hooks, in order.
     pub events: Vec<Event>,
     /// Whether members, addresses or partitions changed.
     pub topology_changed: bool,
 }
 
-/// A snapshot that cannot be the state of a cluster.
+/// An invalid snapshot.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
     /// Not JSON of this shape.
@@ -129,15 +128,15 @@ pub enum SnapshotError {
     /// It assigns another number of partitions than the cluster has.
     #[error("snapshot assigns {found} partitions, its cluster has {expected}")]
     Partitions {
-        /// What it assigns.
+        /// The partition count of the assignment.
         found: usize,
-        /// What its cluster has.
+        /// The partition count of the cluster.
         expected: u32,
     },
 }
 
 impl State {
-    /// Applies the command at a position of the log. Positions must grow.
+    /// Applies the command at a log index. Indexes must increase.
     pub fn apply(&mut self, index: u64, command: &Command) -> Applied {
         let version_before = self.topology_version;
         self.applied_index = index;
@@ -217,7 +216,7 @@ impl State {
         self.topology_version = self.applied_index;
     }
 
-    /// The cluster's name and numbers, once it has them.
+    /// The cluster's configuration, once it is initialized.
     #[must_use]
     pub fn cluster(&self) -> Option<&ClusterConfig> {
         self.cluster.as_ref()
@@ -253,13 +252,13 @@ impl State {
         &self.leases
     }
 
-    /// A rebalance that has to follow, if one does.
+    /// The pending rebalance, if any.
     #[must_use]
     pub fn rebalance_due(&self) -> Option<&RebalanceDue> {
         self.rebalance_due.as_ref()
     }
 
-    /// Who leads, as the log says.
+    /// The leader, as recorded in the log.
     #[must_use]
     pub fn leader(&self) -> Option<&LeaderTerm> {
         self.leader.as_ref()
@@ -271,25 +270,25 @@ impl State {
         self.clock
     }
 
-    /// The position of the last command applied.
+    /// The log index of the last applied command.
     #[must_use]
     pub fn applied_index(&self) -> u64 {
         self.applied_index
     }
 
-    /// The position of the last command that changed members, addresses or partitions.
+    /// The log index of the last command that changed members, addresses or partitions.
     #[must_use]
     pub fn topology_version(&self) -> u64 {
         self.topology_version
     }
 
-    /// The position of the last command that set or deleted custom data.
+    /// The log index of the last command that set or deleted custom data.
     #[must_use]
     pub fn custom_data_version(&self) -> u64 {
         self.custom_data_version
     }
 
-    /// The picture readers look keys up in.
+    /// Builds the topology for key lookups.
     #[must_use]
     pub fn topology(&self) -> Topology {
         let nodes = self.members.values().map(|record| Arc::new(record.member.node.clone())).collect();
@@ -300,7 +299,7 @@ impl State {
     ///
     /// # Errors
     ///
-    /// When JSON cannot be written, which no state leads to.
+    /// When JSON serialization fails, which no state causes.
     pub fn to_snapshot(&self) -> Result<Vec<u8>, SnapshotError> {
         Ok(serde_json::to_vec(self)?)
     }
@@ -309,7 +308,7 @@ impl State {
     ///
     /// # Errors
     ///
-    /// When it is not one of an initialized cluster.
+    /// When the bytes are not a valid snapshot of an initialized cluster.
     pub fn from_snapshot(bytes: &[u8]) -> Result<Self, SnapshotError> {
         let state: Self = serde_json::from_slice(bytes)?;
         let cluster = state.cluster.as_ref().ok_or(SnapshotError::NoCluster)?;
@@ -325,14 +324,14 @@ impl State {
 }
 
 impl ClusterConfig {
-    /// The most nodes that can be in charge of one partition.
+    /// The maximum replication factor.
     pub const MAX_REPLICATION_FACTOR: usize = 64;
 
-    /// Checks the numbers and the name.
+    /// Validates the name, the partition count and the replication factor.
     ///
     /// # Errors
     ///
-    /// What is wrong and what would be right.
+    /// Names the invalid setting and its allowed values.
     pub fn check(&self) -> Result<(), String> {
         check_name("cluster name", &self.cluster_name).map_err(|error| error.to_string())?;
         if !(1..=MAX_PARTITIONS).contains(&self.partition_count) {

@@ -1,8 +1,8 @@
-//! How a node is: the figures of the API and of the routes `/metrics`, `/health/detailed`,
-//! `/consensus/leader`, `/consensus/stats` and `/health/nodes`.
+//! A node's status, as returned by the API and by the routes `/metrics`, `/health/detailed`, `/consensus/leader`,
+//! `/consensus/stats` and `/health/nodes`.
 //!
-//! Field names and their order are a contract with existing clients. All of them are taken from this node at
-//! the moment of asking; none waits for another node.
+//! Field names and their order are a contract with existing clients. All values are local to this node, so a request
+//! never waits for another node.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use serde::{Serialize, Serializer};
 use super::name::NodeId;
 use queuebench_raft::node::Role;
 
-/// How a time that never was is written.
+/// How an unset time is serialized.
 const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
 
 fn or_zero<S: Serializer>(time: &Option<Timestamp>, to: S) -> Result<S::Ok, S::Error> {
@@ -42,12 +42,12 @@ fn go_duration(duration: Duration) -> String {
     }
 }
 
-/// What a node does in Raft, in the known words.
+/// A node's Raft role, under the names that existing clients expect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum RaftState {
     /// Follows a leader, with or without a vote.
     Follower,
-    /// Wants to lead.
+    /// Stands for election.
     Candidate,
     /// Leads.
     Leader,
@@ -82,16 +82,16 @@ pub struct Metrics {
     pub last_sync: Option<Timestamp>,
     /// Whether this node leads.
     pub is_leader: bool,
-    /// What it does in Raft.
+    /// Its Raft role.
     pub raft_state: RaftState,
     /// Seconds since the start.
     pub uptime_seconds: u64,
 }
 
-/// Whether a node is well.
+/// A node's health.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct HealthStatus {
-    /// It is a member, and knows who leads.
+    /// Whether the node is a member and knows the leader.
     pub healthy: bool,
     /// Its id.
     pub node_id: NodeId,
@@ -103,17 +103,17 @@ pub struct HealthStatus {
     pub node_count: usize,
     /// Assigned partitions.
     pub partition_count: usize,
-    /// What it does in Raft.
+    /// Its Raft role.
     pub raft_state: RaftState,
     /// The newest time any applied command carries.
     #[serde(serialize_with = "or_zero")]
     pub last_sync: Option<Timestamp>,
-    /// Since the start.
+    /// The time since the node started.
     #[serde(serialize_with = "as_in_go")]
     pub uptime: Duration,
 }
 
-/// Who leads.
+/// The current leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct LeaderInfo {
     /// Its id.
@@ -122,17 +122,17 @@ pub struct LeaderInfo {
     pub leader_name: String,
     /// Its HTTP address as configured.
     pub leader_ip: String,
-    /// In which term.
+    /// Its term.
     pub term: u64,
-    /// Since when; none until the leader's own word on it has been applied here.
+    /// When it was elected. `None` until this node has applied the leader's announcement.
     #[serde(serialize_with = "or_zero")]
     pub elected_at: Option<Timestamp>,
 }
 
-/// How far a node's log is.
+/// A node's Raft role, term and log indexes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ConsensusStats {
-    /// What it does in Raft.
+    /// Its Raft role.
     pub state: RaftState,
     /// Its term.
     pub term: u64,
@@ -146,21 +146,21 @@ pub struct ConsensusStats {
     pub applied_index: u64,
     /// Other members of the Raft group.
     pub num_peers: usize,
-    /// Who leads; empty if unknown.
+    /// The leader's id; empty if unknown.
     pub leader: String,
 }
 
-/// What a node has seen of another.
+/// A node's probe results for another member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct NodeHealth {
-    /// Which.
+    /// The probed member.
     pub node_id: NodeId,
-    /// Questions in a row that went unanswered.
+    /// Consecutive failed probes.
     pub failures: u32,
     /// When it last answered.
     #[serde(serialize_with = "or_zero")]
     pub last_seen: Option<Timestamp>,
-    /// Whether it answered the last question.
+    /// Whether the last probe succeeded.
     pub healthy: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Who may talk to a node: members' certificates and the shared secret.
+//! Access control: member certificates and the shared secret.
 //!
 //! ```
 //! use queuebench_cluster::{ClusterKit, tls::TlsOptions};
@@ -37,8 +37,8 @@ use super::options::Options;
 pub use queuebench_raft::tls::TlsOptions;
 pub(super) use queuebench_raft::tls::{Remote, SecureListener, Tls};
 
-/// Whether a request may join, replicate, administer or see custom data: with the secret or a certificate,
-/// whichever of them the node asks for; with neither configured, always.
+/// Whether a request may join, replicate, administer or access custom data. Any one configured credential is enough,
+/// the secret or a certificate. With neither configured, every request may.
 pub(super) fn authorized(options: &Options, remote: Option<Remote>, headers: &HeaderMap) -> bool {
     let by_certificate = options.tls.as_ref().is_some_and(|tls| tls.require_client_certificates);
     if by_certificate && remote.is_some_and(|remote| remote.certified) {
@@ -48,7 +48,7 @@ pub(super) fn authorized(options: &Options, remote: Option<Remote>, headers: &He
     bearer::carries(headers, secret)
 }
 
-/// Whether a request may remove members and rebalance. Where there is an admin token, nothing else opens that.
+/// Whether a request may remove members and rebalance. If an admin token is set, only that token is accepted.
 pub(super) fn is_admin(options: &Options, remote: Option<Remote>, headers: &HeaderMap) -> bool {
     match &options.admin_token {
         Some(token) => bearer::carries(headers, token.trim_end()),
@@ -56,15 +56,15 @@ pub(super) fn is_admin(options: &Options, remote: Option<Remote>, headers: &Head
     }
 }
 
-/// Whether a request may join, replicate, or say what only members say. Members show their certificates wherever there is
-/// TLS, so there nobody is one without, also where nothing else asks for any.
+/// Whether a request may join, replicate or use member-only routes. Members always present a certificate over TLS, so
+/// TLS without a secret requires one here, even if no other route does.
 pub(super) fn is_peer(options: &Options, remote: Option<Remote>, headers: &HeaderMap) -> bool {
     let encrypted_only = options.tls.is_some() && options.shared_secret.is_none();
     authorized(options, remote, headers) && (!encrypted_only || remote.is_some_and(|remote| remote.certified))
 }
 
-/// Says in one line what strangers may do here, and what keeps them out.
-pub(super) fn warn_of_strangers(options: &Options) {
+/// Logs one warning about what unauthenticated clients may do, and which settings prevent it.
+pub(super) fn warn_if_unauthenticated(options: &Options) {
     let certified = options.tls.as_ref().is_some_and(|tls| tls.require_client_certificates);
     if options.shared_secret.is_some() || certified {
         return;

@@ -1,8 +1,8 @@
-//! The picture readers look keys up in: immutable, replaced as a whole when a command has been applied.
+//! The routing table for key lookups. It is immutable, and replaced as a whole when a command changes it.
 //!
-//! A reader takes the current picture with one atomic load and never waits for a writer; the cost of a
-//! lookup is the key's MD5 (measured by the bench `cluster_lookup`). A picture someone holds stays as it
-//! was; memory is bounded by the pictures still held.
+//! A reader gets the current topology with one atomic load and never waits for a writer. A lookup costs about one MD5
+//! of the key (see the bench `cluster_lookup`). An old topology stays unchanged and in memory for as long as a reader
+//! holds it.
 
 use std::{fmt, ops::Deref, sync::Arc};
 
@@ -20,15 +20,15 @@ pub struct Topology {
     version: u64,
     nodes: Vec<Arc<Node>>,
     assignment: Option<Arc<Assignment>>,
-    /// For each partition where its nodes end in `routes`; one longer than there are partitions.
+    /// A leading 0, then the end offset of each partition's nodes in `routes`.
     ends: Box<[u32]>,
     /// Indexes into `nodes`, partition after partition, primary first.
     routes: Box<[u16]>,
 }
 
 impl Topology {
-    /// A picture of these members and this assignment. Nodes are kept in the order of their ids, so that
-    /// every process lists them alike; ids in the assignment that are not members are skipped in lookups.
+    /// Builds a topology from members and an assignment. Nodes are sorted by id, so every process lists them alike.
+    /// Lookups skip assigned ids that are not members.
     #[must_use]
     pub fn new(version: u64, mut nodes: Vec<Arc<Node>>, assignment: Option<Arc<Assignment>>) -> Self {
         nodes.sort_by(|a, b| a.id.cmp(&b.id));
@@ -97,7 +97,7 @@ fn index_of(nodes: &[Arc<Node>], id: &NodeId) -> Option<usize> {
     nodes.binary_search_by(|node| node.id.cmp(id)).ok()
 }
 
-/// A partition and the members in charge of it.
+/// A partition and the members that hold it.
 #[derive(Clone, Copy)]
 pub struct Located<'a> {
     partition: PartitionId,
@@ -118,7 +118,7 @@ impl<'a> Located<'a> {
         self.routes.iter().map(move |at| &nodes[usize::from(*at)])
     }
 
-    /// The first in charge.
+    /// The primary, or the first replica if the primary is not a member.
     #[must_use]
     pub fn primary(&self) -> Option<&'a Arc<Node>> {
         self.nodes().next()
@@ -132,36 +132,36 @@ impl fmt::Debug for Located<'_> {
     }
 }
 
-/// Where the current [`Topology`] is found. Reading never waits; writing replaces the whole.
+/// Holds the current [`Topology`]. Reads never wait, and a write replaces the whole topology.
 #[derive(Debug, Default)]
 pub struct TopologyCell(ArcSwap<Topology>);
 
 impl TopologyCell {
-    /// A cell that shows this picture.
+    /// Creates a cell that holds this topology.
     #[must_use]
     pub fn new(topology: Topology) -> Self {
         Self(ArcSwap::from_pointee(topology))
     }
 
-    /// The current picture for a short look: cheaper than [`TopologyCell::snapshot`], not to be kept.
+    /// Borrows the current topology. Cheaper than [`TopologyCell::snapshot`], but hold it only briefly.
     #[must_use]
     pub fn read(&self) -> TopologyRef {
         TopologyRef(self.0.load())
     }
 
-    /// The current picture to keep.
+    /// The current topology, as a snapshot that the caller may keep.
     #[must_use]
     pub fn snapshot(&self) -> Arc<Topology> {
         self.0.load_full()
     }
 
-    /// Shows another picture from now on.
+    /// Replaces the topology.
     pub fn publish(&self, topology: Topology) {
         self.0.store(Arc::new(topology));
     }
 }
 
-/// A short look at the current [`Topology`].
+/// A short-lived borrow of the current [`Topology`].
 #[derive(Debug)]
 pub struct TopologyRef(Guard<Arc<Topology>>);
 

@@ -1,4 +1,4 @@
-//! The JSON that is shown over HTTP and exported: a contract with existing clients, key for key.
+//! The JSON of the HTTP API and of the export file. Every key is a contract with existing clients.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -28,7 +28,7 @@ pub struct HashConfig {
 }
 
 impl HashConfig {
-    /// The hash of a cluster with so many partitions.
+    /// The hash settings for this partition count.
     #[must_use]
     pub fn new(partition_count: u32) -> Self {
         Self {
@@ -72,14 +72,14 @@ pub struct Cluster {
     pub nodes: Vec<Node>,
     /// Its partitions.
     pub partition_map: PartitionMap,
-    /// Its fixed numbers.
+    /// Its fixed configuration.
     pub config: ClusterConfig,
-    /// Its custom data; over HTTP left out.
+    /// Its custom data; omitted over HTTP.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub custom_data: BTreeMap<String, Base64Bytes>,
 }
 
-/// Whether custom data is part of what is shown.
+/// Whether to include custom data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Show {
     /// Members and partitions.
@@ -89,7 +89,7 @@ pub enum Show {
 }
 
 impl Cluster {
-    /// The cluster a state is of; none before it has a name.
+    /// The cluster in a state, or `None` before it is initialized.
     #[must_use]
     pub fn of(state: &State, show: Show) -> Option<Self> {
         let config = state.cluster()?.clone();
@@ -118,7 +118,7 @@ pub struct ClusterBody {
 }
 
 impl ClusterBody {
-    /// The body for a state; none before the cluster has a name.
+    /// The body for a state, or `None` before the cluster is initialized.
     #[must_use]
     pub fn of(state: &State) -> Option<Self> {
         let cluster = Cluster::of(state, Show::Topology)?;
@@ -165,13 +165,13 @@ pub struct Readiness {
     pub partitions: usize,
     /// Partitions whose nodes are all members.
     pub valid_partitions: usize,
-    /// Why not.
+    /// Why the node is not ready.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub message: Option<&'static str>,
 }
 
 impl Readiness {
-    /// What a state is ready for. A node that is no member itself is not ready, whatever it still shows.
+    /// The readiness of node `me` in a state. A node that is not a member is never ready.
     #[must_use]
     pub fn of(state: &State, me: &NodeId) -> Self {
         let members = state.members();
@@ -195,13 +195,13 @@ impl Readiness {
 pub struct NodesPage {
     /// The members on this page, in the order of their ids.
     pub nodes: Vec<Node>,
-    /// How many there are.
+    /// The total number of members.
     pub total: usize,
     /// Where the page begins.
     pub offset: usize,
-    /// How many it may hold.
+    /// The maximum page size.
     pub limit: usize,
-    /// Whether there are more behind it.
+    /// Whether another page follows.
     pub has_more: bool,
     /// Where the next page begins.
     pub next_offset: usize,
@@ -210,8 +210,8 @@ pub struct NodesPage {
 impl NodesPage {
     const DEFAULT_LIMIT: i64 = 50;
 
-    /// A page of a state's members. What cannot be read is as if it were not there; a limit is brought into
-    /// 1 to 1000, a negative offset is 0.
+    /// A page of the members. Unparsable parameters are ignored. The limit is clamped to 1 to 1000, and a negative
+    /// offset counts as 0.
     #[must_use]
     pub fn of(state: &State, limit: Option<&str>, offset: Option<&str>) -> Self {
         let number = |text: Option<&str>| text.and_then(|text| text.parse::<i64>().ok());
@@ -256,14 +256,14 @@ impl KeyLocation {
     }
 }
 
-/// The body of answers that only say how it went.
+/// The body of responses that report a status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Answer {
-    /// Whether it went well.
+    /// Whether the request succeeded.
     pub success: bool,
-    /// What to tell a person.
+    /// A human-readable message.
     pub message: String,
-    /// More, for programs.
+    /// Machine-readable details.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data: Option<serde_json::Value>,
 }

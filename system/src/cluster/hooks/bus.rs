@@ -15,21 +15,22 @@ use tokio_util::sync::CancellationToken;
 use super::{HookGroup, Hooks};
 use crate::{event::Event, placement::MAX_PLACEMENTS};
 
-/// Events a listener may be behind: more than one command brings, even if it assigns the largest cluster anew.
+/// How many events a listener may lag. This exceeds what one command produces, even a full rebalance of the largest
+/// cluster.
 ///
-/// The queue takes 2 MB. An event is kept while somebody has still to be told, and takes up to some 3 KB (the
-/// nodes it names, with their services): 1 MB when all of 64 partitions on three nodes change while a hook is
-/// at work, 150 MB in the largest cluster.
+/// The queue takes 2 MB. An event stays in memory until all listeners have received it, and takes up to about 3 KB (the
+/// nodes it names, with their services). That is 1 MB if all 64 partitions on three nodes change while a hook is busy,
+/// and 150 MB in the largest cluster.
 pub const QUEUE_EVENTS: usize = 65_536;
 
 const _: () = assert!(QUEUE_EVENTS > MAX_PLACEMENTS + 2, "a rebalance has a beginning and an end too");
 
-/// An event and where in the log it happened.
+/// An event and its log index.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Notice {
-    /// Position of the command it came of; for local events, of the last one applied.
+    /// The index of the command that caused the event. For local events, the last applied index.
     pub index: u64,
-    /// What happened.
+    /// The event.
     #[serde(flatten)]
     pub event: Event,
     /// How many were published before it.
@@ -37,16 +38,16 @@ pub struct Notice {
     pub(super) number: u64,
 }
 
-/// What a listener is told.
+/// An item that a listener receives.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Told {
     /// The next event.
     Notice(Arc<Notice>),
-    /// It was too slow: so many events are lost to it.
+    /// The listener was too slow and lost this many events.
     Missed(u64),
 }
 
-/// How deliveries went, all hooks of a node together.
+/// Delivery counters, summed over all hooks of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize)]
 pub struct HookStatistics {
     /// Calls that returned.
@@ -64,16 +65,16 @@ struct Counters {
     panicked: AtomicU64,
 }
 
-/// Where events are published and listened for.
+/// Broadcasts events to listeners.
 #[derive(Debug)]
 pub struct EventBus {
     sender: broadcast::Sender<Arc<Notice>>,
     published: AtomicU64,
     counters: Arc<Counters>,
-    /// Cancelled when hooks are waited for no longer.
+    /// Cancelled when the node stops waiting for its hooks.
     abandoned: CancellationToken,
-    /// The position of the first event that an abandoned hook was not told, or not to its end.
-    untold: Arc<AtomicU64>,
+    /// The log index of the first event that an abandoned hook did not finish.
+    first_undelivered: Arc<AtomicU64>,
 }
 
 impl Default for EventBus {
@@ -83,7 +84,7 @@ impl Default for EventBus {
 }
 
 impl EventBus {
-    /// A bus whose listeners may be so many events behind.
+    /// Creates a bus whose listeners may lag by `events` events.
     #[must_use]
     pub fn with_capacity(events: usize) -> Self {
         Self {
@@ -91,11 +92,11 @@ impl EventBus {
             published: AtomicU64::new(0),
             counters: Arc::default(),
             abandoned: CancellationToken::new(),
-            untold: Arc::new(AtomicU64::new(u64::MAX)),
+            first_undelivered: Arc::new(AtomicU64::new(u64::MAX)),
         }
     }
 
-    /// Tells everybody who listens; never waits.
+    /// Sends events to all listeners. Never blocks.
     pub fn publish(&self, index: u64, events: Vec<Event>) {
         for event in events {
             let number = self.published.fetch_add(1, Ordering::Relaxed);
@@ -104,7 +105,7 @@ impl EventBus {
         }
     }
 
-    /// How many events there were so far.
+    /// How many events have been published.
     pub(crate) fn published(&self) -> u64 {
         self.published.load(Ordering::Relaxed)
     }
@@ -115,28 +116,28 @@ impl EventBus {
         self.listen_until(CancellationToken::new())
     }
 
-    /// Listens from now on until this is cancelled.
+    /// Listens from now on until `stop` is cancelled.
     #[must_use]
     pub fn listen_until(&self, stop: CancellationToken) -> EventStream {
         EventStream { events: self.sender.subscribe(), stop }
     }
 
-    /// Calls the hooks for everything from now on, until stopped; what was published before they are still told. The
-    /// registration counts from the moment of this call, not from the first poll of what it returns.
+    /// Calls the hooks for each new event until `stop` is cancelled and the queue is drained. The hooks are registered
+    /// by this call, not by the first poll of the returned future.
     pub fn drive(&self, hooks: Arc<dyn Hooks>, stop: CancellationToken) -> impl Future<Output = ()> + use<> {
         let group = HookGroup::default();
         group.add(hooks, 0);
         self.drive_group(group, stop)
     }
 
-    /// The same for hooks that share a queue; some may be added later.
+    /// Like `drive`, for hooks that share a queue. More may join the group later.
     pub(crate) fn drive_group(
         &self,
         group: HookGroup,
         stop: CancellationToken,
     ) -> impl Future<Output = ()> + use<> {
         let (mut stream, counters) = (self.listen_until(stop), self.counters.clone());
-        let (abandoned, untold) = (self.abandoned.clone(), self.untold.clone());
+        let (abandoned, first_undelivered) = (self.abandoned.clone(), self.first_undelivered.clone());
         let at = Arc::new(AtomicU64::new(u64::MAX));
         let telling = at.clone();
         let tell = async move {
@@ -171,22 +172,24 @@ impl EventBus {
         async move {
             tokio::select! {
                 () = tell => {}
-                () = abandoned.cancelled() => drop(untold.fetch_min(at.load(Ordering::Relaxed), Ordering::Relaxed)),
+                () = abandoned.cancelled() => {
+                    first_undelivered.fetch_min(at.load(Ordering::Relaxed), Ordering::Relaxed);
+                }
             }
         }
     }
 
-    /// Waits for no hook any longer, whatever it has not been told.
+    /// Stops waiting for hooks, even if they have undelivered events.
     pub(crate) fn abandon(&self) {
         self.abandoned.cancel();
     }
 
-    /// The position of the first event that was not told, or not to its end, because a hook was abandoned.
-    pub(crate) fn untold(&self) -> Option<u64> {
-        Some(self.untold.load(Ordering::Relaxed)).filter(|index| *index < u64::MAX)
+    /// The log index of the first event that an abandoned hook did not finish.
+    pub(crate) fn first_undelivered(&self) -> Option<u64> {
+        Some(self.first_undelivered.load(Ordering::Relaxed)).filter(|index| *index < u64::MAX)
     }
 
-    /// How deliveries to hooks went so far.
+    /// The delivery counters.
     #[must_use]
     pub fn statistics(&self) -> HookStatistics {
         HookStatistics {
@@ -206,10 +209,10 @@ pub struct EventStream {
 }
 
 impl EventStream {
-    /// The next event; none once the node has stopped. May be dropped at any point without losing one.
+    /// The next event, or `None` once the node has stopped. Cancel-safe.
     pub async fn next(&mut self) -> Option<Told> {
         let next = tokio::select! {
-            // What was told before the end is still heard.
+            // Drain the queued events before honouring the stop.
             biased;
             next = self.events.recv() => next,
             () = self.stop.cancelled() => return None,
@@ -236,7 +239,7 @@ mod tests {
         Event::StateReplaced(StateReplaced { from_index: 0, to_index: number })
     }
 
-    /// Notes what it is told; panics at 3, and waits for leave at 100.
+    /// Records its events. Panics at 3, and blocks at 100 until released.
     struct Recorder {
         told: mpsc::Sender<u64>,
         leave: Mutex<mpsc::Receiver<()>>,
@@ -256,7 +259,7 @@ mod tests {
         }
     }
 
-    /// Says who was told what; panics at 3.
+    /// Records its name with each event. Panics at 3.
     struct Named {
         name: &'static str,
         told: Mutex<mpsc::Sender<(&'static str, u64)>>,
@@ -302,7 +305,7 @@ mod tests {
         stop.cancel();
         driving.await;
         let (told, heard) = take(heard, 3).await;
-        assert_eq!((told, bus.untold()), (vec![1, 2, 4], None));
+        assert_eq!((told, bus.first_undelivered()), (vec![1, 2, 4], None));
         let driving = tokio::spawn(bus.drive(recorder, CancellationToken::new()));
         bus.publish(7, vec![event(5)]);
         bus.publish(8, vec![event(100)]);
@@ -310,7 +313,7 @@ mod tests {
         assert_eq!(take(heard, 2).await.0, [5, 100]);
         bus.abandon();
         driving.await.unwrap();
-        assert_eq!(bus.untold(), Some(8), "the one it was at work on");
+        assert_eq!(bus.first_undelivered(), Some(8), "the one it was at work on");
         go.send(()).unwrap();
     }
 
@@ -361,7 +364,7 @@ mod tests {
         group.add(named("first"), 0);
         let driving = tokio::spawn(bus.drive_group(group.clone(), CancellationToken::new()));
         bus.publish(1, vec![event(1), event(3)]);
-        // What was published before is not told, though it may still be in the queue.
+        // The new hook does not get earlier events, even if they are still queued.
         group.add(named("second"), bus.published());
         bus.publish(2, vec![event(4), event(5)]);
         drop(bus);

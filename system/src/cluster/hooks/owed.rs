@@ -1,4 +1,4 @@
-//! What hooks had not been told yet when their node stopped: they are told it after its next start.
+//! Records the events that hooks had not received when the node stopped, for delivery after the next start.
 
 use std::{io, ops::RangeInclusive, path::Path};
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 const FILE: &str = "hooks-owed.json";
 
-/// Positions of the log whose events are still to be told.
+/// The range of log indexes with undelivered events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Owed {
     from: u64,
@@ -15,7 +15,7 @@ pub(crate) struct Owed {
 }
 
 impl Owed {
-    /// From the first command of which not everything was told, to the last that was applied.
+    /// `positions` runs from the first command with an undelivered event to the last applied command.
     pub(crate) fn new(positions: RangeInclusive<u64>) -> Self {
         Self { from: *positions.start(), to: *positions.end() }
     }
@@ -24,8 +24,8 @@ impl Owed {
         (self.from..=self.to).contains(&index)
     }
 
-    /// The position before the first.
-    pub(crate) fn told(self) -> u64 {
+    /// The log index just before the range.
+    pub(crate) fn last_delivered(self) -> u64 {
         self.from.saturating_sub(1)
     }
 
@@ -33,7 +33,7 @@ impl Owed {
         replace(&directory.join(FILE), &serde_json::to_vec(&self)?)
     }
 
-    /// What the last stop left, once.
+    /// Reads and deletes the record of the last stop, if there is one.
     pub(crate) fn take(directory: &Path) -> io::Result<Option<Self>> {
         let path = directory.join(FILE);
         let bytes = match std::fs::read(&path) {

@@ -24,7 +24,7 @@ use crate::{
     view::Answer,
 };
 
-/// Who asked for a change of members, for the log.
+/// The client that requested a membership change, for logging.
 struct Requester(Option<Remote>);
 
 impl Requester {
@@ -47,8 +47,8 @@ fn answer(message: &str, data: Option<serde_json::Value>) -> Response {
     json(&Answer { success: true, message: message.to_owned(), data })
 }
 
-/// Sends a client to the leader, with what it needs in the body too.
-fn elsewhere(kit: &ClusterKit, leader: Option<&Node>, path: &str, what: &str) -> Response {
+/// Redirects a client to the leader. The body also names the leader and its address.
+fn redirect_to_leader(kit: &ClusterKit, leader: Option<&Node>, path: &str, what: &str) -> Response {
     let Some(leader) = leader.filter(|leader| leader.id != *kit.node_id()) else {
         return text(StatusCode::SERVICE_UNAVAILABLE, "no leader available");
     };
@@ -77,13 +77,13 @@ pub(super) async fn join(State(kit): State<ClusterKit>, request: Request) -> Res
         Err(error) => return text(StatusCode::BAD_REQUEST, error.to_string()),
     };
     let (node_id, raft_id) = (request.node.id.clone(), request.raft_id);
-    match kit.take_join(request).await {
+    match kit.handle_join(request).await {
         JoinAnswer::Joined { cluster_id, node_count } => {
             info!(node = %node_id, raft_id, %asked_by, "taken in as a member");
             let data = object!({ "node_id": node_id, "cluster_id": cluster_id, "node_count": node_count });
             answer("Node joined successfully", Some(data))
         }
-        JoinAnswer::Elsewhere(leader) => elsewhere(&kit, leader.as_ref(), "/join", "join"),
+        JoinAnswer::Elsewhere(leader) => redirect_to_leader(&kit, leader.as_ref(), "/join", "join"),
         JoinAnswer::Raft(reason) => {
             text(StatusCode::INTERNAL_SERVER_ERROR, format!("failed to add to raft: {reason}"))
         }
@@ -131,7 +131,7 @@ pub(super) async fn remove_node(State(kit): State<ClusterKit>, request: Request)
         Err(response) => return *response,
     };
     if !kit.is_leader() {
-        return elsewhere(&kit, kit.leader().as_ref(), "/remove-node", "remove");
+        return redirect_to_leader(&kit, kit.leader().as_ref(), "/remove-node", "remove");
     }
     let removed = kit.remove_node(&request.node_id).await;
     match &removed {
@@ -164,7 +164,7 @@ pub(super) async fn rebalance(State(kit): State<ClusterKit>, body: Bytes) -> Res
     }
 }
 
-/// Nothing is exchanged but the log: the route of the older document does nothing and says so.
+/// A no-op kept for the older API: the replicated log is the only synchronisation.
 pub(super) async fn sync() -> Response {
     answer("nothing to do: the replicated log is the only synchronisation", None)
 }
@@ -180,13 +180,13 @@ pub(super) async fn report(State(kit): State<ClusterKit>, body: Bytes) -> Respon
     }
 }
 
-/// Members tell one another where they are while nobody leads.
+/// Exchanges addresses between members while there is no leader.
 pub(super) async fn whereabouts(State(kit): State<ClusterKit>, body: Bytes) -> Response {
-    let told: KnownAddresses = match read(&body) {
-        Ok(told) => told,
+    let announced: KnownAddresses = match read(&body) {
+        Ok(announced) => announced,
         Err(response) => return *response,
     };
-    kit.heed(&told);
+    kit.learn_address(&announced);
     json(&kit.whereabouts())
 }
 

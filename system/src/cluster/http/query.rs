@@ -1,4 +1,4 @@
-//! Routes that only look.
+//! Read-only routes.
 
 use std::collections::HashMap;
 
@@ -24,7 +24,7 @@ pub(super) async fn health() -> Response {
     json(&Answer { success: true, message: "healthy".to_owned(), data: None })
 }
 
-/// Why a node is not ready that its cluster does not take any more.
+/// The `/ready` body of a node that its cluster refuses, with the reason.
 #[derive(Serialize)]
 struct Refused {
     #[serde(flatten)]
@@ -45,7 +45,7 @@ fn cache_fields(version: u64) -> [(header::HeaderName, String); 2] {
     [(header::CACHE_CONTROL, "max-age=30".to_owned()), (header::ETAG, format!("\"{version}\""))]
 }
 
-/// The answer to a client that has this version already.
+/// A 304 response, if the client already has this version.
 fn unchanged(version: u64, headers: &HeaderMap) -> Option<Response> {
     let [_, (_, tag)] = &cache_fields(version);
     let has_it = headers.get_all(header::IF_NONE_MATCH).iter().any(|known| {
@@ -55,13 +55,13 @@ fn unchanged(version: u64, headers: &HeaderMap) -> Option<Response> {
     has_it.then(|| (StatusCode::NOT_MODIFIED, cache_fields(version)).into_response())
 }
 
-/// A body that is the same as long as the topology is: clients and proxies may keep it for a while.
+/// Responds with a body that changes only with the topology, so clients and proxies may cache it.
 fn cached(version: u64, headers: &HeaderMap, body: impl FnOnce() -> Response) -> Response {
     unchanged(version, headers).unwrap_or_else(|| (cache_fields(version), body()).into_response())
 }
 
 pub(super) async fn cluster(State(kit): State<ClusterKit>, headers: HeaderMap) -> Response {
-    // Most clients ask again and again for what they have: for them no body is made.
+    // Most clients poll with the current ETag. Skip building the body for them.
     let version = kit.topology().version();
     if let Some(unchanged) = unchanged(version, &headers).filter(|_| version > 0) {
         return unchanged;
@@ -89,7 +89,7 @@ pub(super) async fn partition_stats(State(kit): State<ClusterKit>) -> Response {
     json(&PartitionStats::of(kit.snapshot().assignment()))
 }
 
-/// A key may be any bytes, and each of them counts in its hash, so it is not read as text.
+/// Decodes the `key` parameter as bytes, not text: a key may be any bytes, and all of them affect its hash.
 fn asked_key(query: Option<String>) -> Option<Vec<u8>> {
     let query = query?.replace('+', " ");
     let key = query.split('&').find_map(|parameter| parameter.strip_prefix("key="))?;
@@ -100,7 +100,7 @@ pub(super) async fn partition_of_key(State(kit): State<ClusterKit>, RawQuery(que
     let Some(key) = asked_key(query) else {
         return text(StatusCode::BAD_REQUEST, "key required\n");
     };
-    // From the picture that lookups use: requests for keys never wait for what is being applied.
+    // Use the lock-free topology, so that key lookups never wait for the state machine.
     match KeyLocation::of(&kit.topology(), &key) {
         Some(location) => json(&location),
         None => text(StatusCode::SERVICE_UNAVAILABLE, "no partitions available\n"),
@@ -118,7 +118,7 @@ pub(super) async fn consensus_stats(State(kit): State<ClusterKit>) -> Response {
     json(&kit.consensus_stats())
 }
 
-/// Whether the first form a client names, of those there are, is the text that Prometheus reads.
+/// Whether the first supported media type in `Accept` is a Prometheus text format.
 fn asks_for_text(headers: &HeaderMap) -> bool {
     let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or_default();
     let mut forms = accept.split(',').map(|form| form.split(';').next().unwrap_or_default().trim());
@@ -171,7 +171,7 @@ pub(super) async fn plan(State(kit): State<ClusterKit>) -> Response {
     }
 }
 
-/// All that was agreed on before the question, as a file from which a new cluster can go on.
+/// Streams a backup of everything committed before the request. A new cluster can be restored from it.
 pub(super) async fn backup(State(kit): State<ClusterKit>) -> Response {
     let backup = match kit.0.raft.backup().await {
         Ok(backup) => backup,
@@ -188,7 +188,7 @@ pub(super) async fn backup(State(kit): State<ClusterKit>) -> Response {
 }
 
 pub(super) async fn custom_data(State(kit): State<ClusterKit>, Path(key): Path<String>) -> Response {
-    if !kit.was_current().await {
+    if !kit.has_caught_up().await {
         let later = [(header::RETRY_AFTER, "1")];
         let told = "no leader has confirmed yet that this node is up to date since it started\n";
         return (later, text(StatusCode::SERVICE_UNAVAILABLE, told)).into_response();

@@ -12,8 +12,8 @@ use crate::{
     tls::TlsOptions,
 };
 
-/// A node that is being set up: [`ClusterKit::builder`]. What is not set has the defaults of [`Options`];
-/// everything is checked together by [`Builder::start`].
+/// Configures a node; see [`ClusterKit::builder`]. Unset options have the defaults of [`Options`]. [`Builder::start`]
+/// validates all options together.
 ///
 /// ```
 /// use std::{sync::mpsc, time::Duration};
@@ -71,64 +71,63 @@ impl Builder {
         self
     }
 
-    /// A name for people; made from the id otherwise.
+    /// The display name. Derived from the id by default.
     pub fn node_name(self, name: impl Into<String>) -> Self {
         self.with(|options| options.node_name = name.into())
     }
 
-    /// Where Raft listens; made from the HTTP address otherwise.
+    /// The Raft listen address. Derived from the HTTP address by default.
     pub fn raft_addr(self, address: impl Into<String>) -> Self {
         self.with(|options| options.raft_addr = address.into())
     }
 
-    /// Where others reach this node's HTTP, if not where it listens.
+    /// The HTTP address to advertise, if it differs from the listen address.
     pub fn advertise_addr(self, address: impl Into<String>) -> Self {
         self.with(|options| options.advertise_addr = address.into())
     }
 
-    /// Where others reach this node's Raft, if not where it listens.
+    /// The Raft address to advertise, if it differs from the listen address.
     pub fn advertise_raft_addr(self, address: impl Into<String>) -> Self {
         self.with(|options| options.advertise_raft_addr = address.into())
     }
 
-    /// Where everything is kept.
+    /// The data directory.
     pub fn data_dir(self, directory: impl Into<PathBuf>) -> Self {
         self.with(|options| options.data_dir = directory.into())
     }
 
-    /// Name of the cluster: one of another name does not take this node in.
+    /// The cluster's name. A cluster with another name rejects this node.
     pub fn cluster_name(self, name: impl Into<String>) -> Self {
         self.with(|options| options.cluster_name = name.into())
     }
 
-    /// Partitions of a new cluster.
+    /// The partition count of a new cluster.
     pub fn partitions(self, count: u32) -> Self {
         self.with(|options| options.partition_count = count)
     }
 
-    /// Nodes in charge of each partition of a new cluster, the primary included.
+    /// The replication factor of a new cluster, including the primary.
     pub fn replication_factor(self, nodes: usize) -> Self {
         self.with(|options| options.replication_factor = nodes)
     }
 
-    /// Name and numbers of a new cluster at once.
+    /// Sets the name, partition count and replication factor of a new cluster.
     pub fn cluster(self, config: ClusterConfig) -> Self {
         let ClusterConfig { cluster_name, partition_count, replication_factor } = config;
         self.cluster_name(cluster_name).partitions(partition_count).replication_factor(replication_factor)
     }
 
-    /// The HTTP address of a known member, without a scheme; may be given several times. A node that knows
-    /// nobody begins a cluster.
+    /// Adds the HTTP address of a known member, without a scheme. A node with no such address bootstraps a cluster.
     pub fn join(self, address: impl Into<String>) -> Self {
         self.with(|options| options.join_addrs.push(address.into()))
     }
 
-    /// Begins a cluster unless a known member has one already.
+    /// Bootstraps a cluster unless a known member already has one.
     pub fn bootstrap(self) -> Self {
         self.with(|options| options.bootstrap = true)
     }
 
-    /// Removes members that do not answer, as watched by these rules.
+    /// Enables the removal of unresponsive members, with these probe settings.
     pub fn health_check(self, settings: HealthSettings) -> Self {
         self.with(|options| {
             options.health = settings;
@@ -136,42 +135,42 @@ impl Builder {
         })
     }
 
-    /// Publishes a further address of the application.
+    /// Publishes an application address under a service name.
     pub fn service(self, name: impl Into<String>, address: impl Into<String>) -> Self {
         self.with(|options| drop(options.services.insert(name.into(), address.into())))
     }
 
-    /// How long it must be quiet before one rebalance follows all joins and leaves.
+    /// How long to wait after the last join or leave, so that one rebalance covers them all.
     pub fn rebalance_delay(self, delay: Duration) -> Self {
         self.with(|options| options.rebalance_delay = delay)
     }
 
-    /// After how many entries of the log a snapshot is taken.
+    /// The number of log entries between snapshots.
     pub fn snapshot_entries(self, entries: u64) -> Self {
         self.with(|options| options.snapshot_entries = entries)
     }
 
-    /// Asks for this on joining, changing anything, custom data and between members.
+    /// Requires this secret for joins, changes, custom data and requests between members.
     pub fn shared_secret(self, secret: impl Into<String>) -> Self {
         self.with(|options| options.shared_secret = Some(secret.into()))
     }
 
-    /// Asks for this, and nothing else, on removing members and rebalancing over HTTP.
+    /// Requires this token, and accepts nothing else, for removing members and rebalancing over HTTP.
     pub fn admin_token(self, token: impl Into<String>) -> Self {
         self.with(|options| options.admin_token = Some(token.into()))
     }
 
-    /// Encrypts HTTP and Raft, and may know members by their certificates.
+    /// Encrypts HTTP and Raft, and optionally authenticates members by certificate.
     pub fn tls(self, tls: TlsOptions) -> Self {
         self.with(|options| options.tls = Some(tls))
     }
 
-    /// Asks for secret or certificate on looking, too; only the probes stay open.
+    /// Requires the secret or a certificate for reads too. Only the probes stay open.
     pub fn protect_reads(self) -> Self {
         self.with(|options| options.protect_reads = true)
     }
 
-    /// Calls these hooks from the start on, so that not even the first event is missed.
+    /// Registers hooks before the node starts, so that they miss no event.
     pub fn hooks(mut self, hooks: Arc<dyn Hooks>) -> Self {
         self.hooks.push(hooks);
         self

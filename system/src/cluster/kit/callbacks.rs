@@ -1,4 +1,4 @@
-//! A callback per kind of event, for those who need no whole [`Hooks`].
+//! One callback per event kind, as an alternative to implementing [`Hooks`].
 
 use std::sync::Arc;
 
@@ -46,9 +46,9 @@ macro_rules! callbacks {
             }
         )*
 
-        /// A callback each, from now on. Several per event are fine. All callbacks of a node share one queue
-        /// and are called one after the other, in log order whatever their kinds: what `on_node_rejoin` does
-        /// is done before `on_partition_change` is told what to copy. One that is slow delays the others.
+        /// Registers callbacks for future events. An event may have several. All callbacks of a node share one queue
+        /// and run one at a time, in log order: `on_node_rejoin` returns before the next `on_partition_change` is
+        /// called. A slow callback delays the others.
         impl ClusterKit {
             $(
                 $(#[$doc])*
@@ -58,7 +58,7 @@ macro_rules! callbacks {
             )*
         }
 
-        /// A callback each, from the start on.
+        /// Registers callbacks before the node starts.
         impl Builder {
             $(
                 $(#[$doc])*
@@ -73,20 +73,20 @@ macro_rules! callbacks {
 callbacks! {
     /// A node has become a member for the first time.
     on_node_join(NodeJoin: NodeJoin);
-    /// A member was started again, or came back; told on that node too.
+    /// A member restarted, or a removed member returned. Also called on that member.
     on_node_rejoin(NodeRejoin: NodeRejoin);
-    /// A member has gone.
+    /// A member left or was removed.
     on_node_leave(NodeLeave: NodeLeave);
     /// An assignment is about to change.
     on_rebalance_start(RebalanceStart: Rebalance);
-    /// A node has to have a partition's data.
+    /// A node needs a partition's data.
     on_partition_change(PartitionChange: PartitionChange);
     /// An assignment has changed.
     on_rebalance_complete(RebalanceComplete: RebalanceComplete);
     /// A lease has ended, and its locks with it.
     on_lease_end(LeaseEnd: LeaseEnd);
-    /// This node sees the cluster's health otherwise than before.
+    /// This node's view of the cluster's health has changed.
     on_cluster_health_change(HealthChange: HealthChange);
-    /// This node was sent the state instead of the commands it missed.
+    /// This node received a snapshot instead of the commands it missed.
     on_state_replaced(StateReplaced: StateReplaced);
 }

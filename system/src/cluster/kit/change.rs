@@ -1,8 +1,8 @@
-//! Changes: made by the leader, whichever member is asked, and answered once they are applied there.
+//! Changes. Any member forwards them to the leader, and they return once the leader has applied them.
 //!
-//! A change is tried again only while it has certainly not been made; one whose outcome is not known says so
-//! ([`ChangeError::Unknown`]). Its deadline is [`CHANGE_TIMEOUT`] or the handle's own
-//! ([`ClusterKit::with_timeout`]); a handle that is dropped while it waits may leave its change made.
+//! A change is retried only if it was certainly not applied. An unknown outcome is reported as
+//! [`ChangeError::Unknown`]. The deadline is [`CHANGE_TIMEOUT`], or the handle's own ([`ClusterKit::with_timeout`]). A
+//! change whose future is dropped may still be applied.
 //!
 //! | documented name | here |
 //! |---|---|
@@ -51,10 +51,10 @@ impl ClusterKit {
     ///
     /// # Errors
     ///
-    /// When the key or the value cannot be taken, or the leader does not answer.
+    /// When the key or the value is invalid, or the leader does not respond.
     pub async fn set_custom_data(&self, key: &str, value: impl Into<Bytes>) -> Result<(), ChangeError> {
         let value = Base64Bytes(value.into());
-        // What would be refused anyway is not sent across the cluster first.
+        // Validate locally, to avoid forwarding a request that the leader would refuse.
         check_key("key", key).map_err(|error| Refusal::Invalid(error.to_string()))?;
         if value.0.len() > MAX_VALUE_BYTES {
             return Err(Refusal::ValueTooLarge(value.0.len()).into());
@@ -62,7 +62,7 @@ impl ClusterKit {
         self.change(Operation::SetCustomData { key: key.to_owned(), value }).await.map(drop)
     }
 
-    /// Removes one value; one that is not there is fine.
+    /// Deletes one value. A missing key is not an error.
     ///
     /// # Errors
     ///
@@ -71,7 +71,7 @@ impl ClusterKit {
         self.change(Operation::DeleteCustomData(key.to_owned())).await.map(drop)
     }
 
-    /// Assigns all partitions anew, for the members there are; with a plan, only if nothing changed since.
+    /// Reassigns all partitions to the current members. With a plan, fails if the topology has changed since.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -97,17 +97,17 @@ impl ClusterKit {
             .await
     }
 
-    /// Assigns all partitions for the first time. The leader does so by itself once there are as many members
-    /// as the replication factor.
+    /// Assigns all partitions for the first time. The leader does this automatically once the member count reaches the
+    /// replication factor.
     ///
     /// # Errors
     ///
-    /// As any change; that there are too few members, or partitions already, too.
+    /// As any change, and when there are too few members or the partitions already exist.
     pub async fn create_partitions(&self) -> Result<Outcome, ChangeError> {
         self.change(Operation::CreatePartitions(SetPartitions::default())).await
     }
 
-    /// Opens a lease of this id, or renews it. Locks are held under leases.
+    /// Grants the lease with this id, or renews it. Locks are held under leases.
     ///
     /// # Errors
     ///
@@ -118,11 +118,11 @@ impl ClusterKit {
         self.change(Operation::GrantLease { lease, owner, ttl_ms }).await
     }
 
-    /// Lets a lease live for its full time from now.
+    /// Renews a lease for its full TTL.
     ///
     /// # Errors
     ///
-    /// As any change; that it has ended, too.
+    /// As any change, and when the lease has ended.
     pub async fn keep_lease(&self, lease: &str) -> Result<Outcome, ChangeError> {
         self.change(Operation::KeepLease(lease.to_owned())).await
     }
@@ -136,10 +136,10 @@ impl ClusterKit {
         self.change(Operation::RevokeLease(lease.to_owned())).await.map(drop)
     }
 
-    /// Takes a lock under a lease, and answers its fencing token.
+    /// Acquires a lock under a lease, and returns its fencing token.
     ///
-    /// A lock does not promise that its holder is alone at work: a holder that is paused does not notice that
-    /// its lease has ended. Hand the token to whatever the lock protects, and let it refuse smaller ones.
+    /// A lock alone does not guarantee mutual exclusion: a paused holder does not notice that its lease has expired.
+    /// Pass the token to the protected resource, which must reject tokens smaller than the last it saw.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -161,7 +161,7 @@ impl ClusterKit {
     ///
     /// # Errors
     ///
-    /// As any change; that somebody else holds it, too.
+    /// As any change, and when another lease holds the lock.
     pub async fn acquire_lock(&self, lock: &str, lease: &str) -> Result<u64, ChangeError> {
         let (lock, lease) = (lock.to_owned(), lease.to_owned());
         match self.change(Operation::AcquireLock { lock, lease }).await? {
@@ -170,11 +170,11 @@ impl ClusterKit {
         }
     }
 
-    /// Gives a lock back.
+    /// Releases a lock.
     ///
     /// # Errors
     ///
-    /// As any change; that it is not held, too.
+    /// As any change, and when this lease does not hold the lock.
     pub async fn release_lock(&self, lock: &str, lease: &str) -> Result<(), ChangeError> {
         let (lock, lease) = (lock.to_owned(), lease.to_owned());
         self.change(Operation::ReleaseLock { lock, lease }).await.map(drop)
@@ -184,7 +184,7 @@ impl ClusterKit {
     ///
     /// # Errors
     ///
-    /// As any change; that no majority would be left, too.
+    /// As any change, and when no responsive majority would remain.
     pub async fn remove_node(&self, id: &NodeId) -> Result<(), ChangeError> {
         self.remove(RemoveNode::new(id.clone(), LeaveReason::RemovedByAdmin)).await
     }
@@ -194,17 +194,17 @@ impl ClusterKit {
         self.change(Operation::RemoveNode(remove)).await.map(drop)
     }
 
-    /// Makes a change, wherever the leader is.
+    /// Applies an operation, forwarding it to the leader if necessary.
     ///
     /// # Errors
     ///
-    /// See [`ChangeError`]; only [`ChangeError::Unknown`] leaves it open whether it was made.
+    /// See [`ChangeError`]. Only after [`ChangeError::Unknown`] may the change have been applied.
     pub async fn change(&self, operation: Operation) -> Result<Outcome, ChangeError> {
         let (deadline, mut late) = (Instant::now() + self.1, ChangeError::Late);
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
-                // It would still be proposed, and nobody would wait for what comes of it.
+                // With no time left, the change would be proposed but its result never awaited.
                 return Err(late);
             }
             let tried = if self.0.stop.is_cancelled() {
@@ -243,11 +243,11 @@ impl ClusterKit {
         if let Operation::RemoveNode(remove) = &operation
             && self.check_spare(&remove.id).is_err()
         {
-            // A member that has not been asked yet counts as silent: ask everybody now, then decide.
+            // A member that was never probed counts as unresponsive. Probe all members, then check again.
             watcher::round(self, self.0.settings.options.health.timeout).await;
             self.check_spare(&remove.id)?;
         }
-        // A term begins with its leader's announcement, which this node is about to make.
+        // There is no leader time until this node has announced its term, which it is about to do.
         let term = self.0.raft.status().term;
         let now = self.0.leader_time(term).ok_or(ChangeError::NoLeader)?;
         match &mut operation {
@@ -260,7 +260,7 @@ impl ClusterKit {
         self.write(term, &Command::new(now, operation)).await
     }
 
-    /// Has a command of this term applied, unless the term is over.
+    /// Writes a command and waits for its result. Fails if `term` has ended.
     pub(super) async fn write(&self, term: u64, command: &Command) -> Result<Outcome, ChangeError> {
         let bytes = serde_json::to_vec(command).map_err(|error| ChangeError::Rejected(error.to_string()))?;
         let answer = self.0.raft.write_in(term, bytes.into()).await?;

@@ -1,4 +1,4 @@
-//! How a leader begins its term, and keeps its clock.
+//! Announces a new leader and advances its clock.
 
 use std::time::Duration;
 
@@ -17,15 +17,15 @@ const TICK: Duration = Duration::from_millis(100);
 const _: () = assert!(TICK.as_millis() * 4 < LONGEST_STEP.as_millis(), "a busy leader's clock would be slow");
 
 impl Inner {
-    /// Now, for a leader's commands; none until it has announced itself in this term.
+    /// The timestamp for the leader's commands. `None` until it has announced itself in this term.
     pub(super) fn leader_time(&self, term: u64) -> Option<Timestamp> {
         self.clock.lock().now(term, self.started.elapsed())
     }
 }
 
-/// Announces this node as a term's leader; nothing else is proposed in the term before.
+/// Announces this node as the leader. This is the first command of a term.
 pub(super) async fn announce(kit: &ClusterKit, term: u64) -> Result<Outcome, ChangeError> {
-    // Leases count from the latest time in the state: that has to be known.
+    // Leases count from the latest time in the state, so the state must be up to date.
     kit.0.raft.read_barrier(ReadPolicy::ReadIndex).await.map_err(|_| ChangeError::NoLeader)?;
     let applied = kit.read(State::clock);
     let at = kit.0.clock.lock().announce(term, Timestamp::now(), applied);
@@ -35,7 +35,7 @@ pub(super) async fn announce(kit: &ClusterKit, term: u64) -> Result<Outcome, Cha
     Ok(announced)
 }
 
-/// Lets the clock run on while nothing is proposed.
+/// Advances the clock while nothing is proposed.
 pub(super) async fn run(kit: ClusterKit) {
     loop {
         kit.0.clock.lock().tick(kit.0.started.elapsed());

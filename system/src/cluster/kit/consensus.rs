@@ -1,4 +1,4 @@
-//! Looking at and steering consensus itself.
+//! Inspects and controls Raft.
 //!
 //! | documented name | here |
 //! |---|---|
@@ -27,7 +27,7 @@ impl ClusterKit {
         self.0.raft.status().role == Role::Leader
     }
 
-    /// Who leads, if it is a member already.
+    /// The leader, if it is known and already a member.
     #[must_use]
     pub fn leader(&self) -> Option<Node> {
         let leader = self.0.raft.leader()?.node;
@@ -38,7 +38,7 @@ impl ClusterKit {
         })
     }
 
-    /// Who leads, in which term and since when.
+    /// The leader, its term and its election time.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -58,13 +58,14 @@ impl ClusterKit {
     ///
     /// # Errors
     ///
-    /// When nobody does.
+    /// When there is no leader.
     pub fn leader_info(&self) -> Result<LeaderInfo, QueryError> {
         let leader = self.leader().ok_or(QueryError::NoLeader)?;
         let term = self.term();
         let elected_at = self.read(|state| {
-            let told = state.leader().filter(|told| told.term == term && told.leader == leader.id);
-            told.map(|told| told.elected_at)
+            let announced =
+                state.leader().filter(|announced| announced.term == term && announced.leader == leader.id);
+            announced.map(|announced| announced.elected_at)
         });
         Ok(LeaderInfo {
             leader_id: leader.id,
@@ -81,11 +82,11 @@ impl ClusterKit {
         self.0.raft.status().term
     }
 
-    /// Waits until somebody leads.
+    /// Waits until there is a leader.
     ///
     /// # Errors
     ///
-    /// When that takes too long.
+    /// When the timeout expires.
     pub async fn wait_for_leader(&self, timeout: Duration) -> Result<Node, QueryError> {
         let wait = async {
             loop {
@@ -102,7 +103,7 @@ impl ClusterKit {
     ///
     /// # Errors
     ///
-    /// When that takes too long.
+    /// When the timeout expires.
     pub async fn wait_for_partitions(&self, timeout: Duration) -> Result<(), QueryError> {
         let mut version = self.0.machine.version();
         let assigned = version.wait_for(|_| self.topology().partition_count() > 0);
@@ -112,7 +113,7 @@ impl ClusterKit {
         }
     }
 
-    /// How far this node's log is.
+    /// This node's Raft role, term and log indexes.
     #[must_use]
     pub fn consensus_stats(&self) -> ConsensusStats {
         let status = self.0.raft.status();
@@ -128,13 +129,13 @@ impl ClusterKit {
         }
     }
 
-    /// Gives a listed member its vote at a Raft address. Members get their votes by themselves; this is for
-    /// one whose address changed while it cannot say so. A vote without a listing is not given: the member
-    /// list is what decides who votes.
+    /// Makes a member a voter at a Raft address. Members become voters automatically; use this for a member whose
+    /// address has changed and that cannot announce it. Only members can become voters, because the member list is
+    /// authoritative.
     ///
     /// # Errors
     ///
-    /// Off the leader, for a node that is no member, and when Raft does not make the change.
+    /// When this node is not the leader, `id` is not a member, or Raft fails to make the change.
     pub async fn add_voter(&self, id: &NodeId, raft_addr: &str) -> Result<(), ChangeError> {
         if !self.is_leader() {
             return Err(ChangeError::OnlyLeader("add voters"));
@@ -154,11 +155,11 @@ impl ClusterKit {
         })
     }
 
-    /// Removes a member, on the leader only; [`ClusterKit::remove_node`] does it from anywhere.
+    /// Removes a member. Works only on the leader; [`ClusterKit::remove_node`] works on any node.
     ///
     /// # Errors
     ///
-    /// Off the leader, and as [`ClusterKit::remove_node`].
+    /// When this node is not the leader, and as [`ClusterKit::remove_node`].
     pub async fn remove_server(&self, id: &NodeId) -> Result<(), ChangeError> {
         if !self.is_leader() {
             return Err(ChangeError::OnlyLeader("remove servers"));
@@ -166,7 +167,7 @@ impl ClusterKit {
         self.remove_node(id).await
     }
 
-    /// Proposes an operation of the log by its name and data, as the entries of the log are written.
+    /// Proposes an operation given by its name and data in the log's JSON encoding.
     ///
     /// # Errors
     ///
@@ -177,8 +178,8 @@ impl ClusterKit {
         self.change(operation).await
     }
 
-    /// The same node, whose changes are given up after this time; at most [`CHANGE_TIMEOUT`]. A change that
-    /// is dropped while it waits may still be made.
+    /// Returns a handle to the same node whose changes time out after `timeout`, at most [`CHANGE_TIMEOUT`]. A change
+    /// whose future is dropped may still be applied.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         Self(self.0.clone(), timeout.min(CHANGE_TIMEOUT))

@@ -1,8 +1,8 @@
-//! Joining, and joining again: this node's side, and the leader's.
+//! Joining and rejoining, on the joining node and on the leader.
 //!
-//! A node asks for membership at every start, and again when it finds out that it was removed for its
-//! silence; it goes on asking, with pauses that grow to [`LONGEST_PAUSE`], through any node it knows. One
-//! that was removed on purpose, or whose name another machine has taken, stays out until it is started again.
+//! A node requests membership at every start, and again when it learns that it was removed for failed health checks. It
+//! retries through every node it knows, with a backoff of up to [`LONGEST_PAUSE`]. A node that was removed on purpose,
+//! or whose id another machine has taken, stays out until it is restarted.
 
 use std::{
     path::Path,
@@ -30,52 +30,51 @@ use queuebench_raft::node::MembershipError;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
-/// One that was a member already only waits for a leader.
+/// The maximum backoff of an existing member, which only waits for a leader.
 const MEMBERS_PAUSE: Duration = Duration::from_secs(1);
 /// How long the leader waits for its turn to change the membership.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a joining node waits for one answer; it then asks again, and the leader has got further
-/// meanwhile.
+/// The timeout of one join request. The node then retries, while the leader continues the join.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Joins that one leader carries out at a time.
+/// Maximum number of concurrent joins on a leader.
 const ADMISSIONS_MAX: usize = 64;
 const REDIRECTS_MAX: usize = 5;
-const LOOK_PAUSE: Duration = Duration::from_millis(500);
-const SILENCE: Duration = Duration::from_secs(2);
-/// A known member that does not answer for so long has no cluster to join.
-const FOUNDING_PATIENCE: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
+/// A bootstrapping node assumes that a known member has no cluster if it does not respond for this long.
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The body of `/join`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct JoinRequest {
     pub(crate) node: Node,
     pub(crate) raft_addr: String,
-    /// Absent in requests of others than the node itself, which is then asked for it.
+    /// Absent if a third party sent the request. The leader then asks the node for it.
     #[serde(default)]
     pub(crate) raft_id: u64,
     #[serde(default)]
     pub(crate) incarnation: Option<u64>,
-    /// The cluster this node is meant for; absent if it was not told and joins whichever it is sent to.
+    /// The cluster that the node is configured for. If absent, the node joins any cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) cluster_name: Option<String>,
 }
 
-/// What the leader answers to a request it took.
+/// The result of a join request.
 #[derive(Debug)]
 pub(crate) enum JoinAnswer {
     Joined {
         cluster_id: String,
         node_count: usize,
     },
-    /// Somebody else leads, or nobody.
+    /// This node is not the leader. Holds the leader, if known.
     Elsewhere(Option<Node>),
     /// `failed to add to raft`.
     Raft(String),
     /// `failed to propose`.
     Proposal(ChangeError),
-    /// The request itself is wrong.
+    /// The request is invalid.
     Invalid(String),
-    /// The node is meant for another cluster.
+    /// The node is configured for another cluster.
     OtherCluster(String),
 }
 
@@ -86,7 +85,7 @@ struct Redirect {
 
 impl ClusterKit {
     fn join_request(&self) -> JoinRequest {
-        // A node that has the data of a cluster belongs to that one, whatever it was told since.
+        // The cluster name in the node's data takes precedence over the configured one.
         let own = self.read(|state| Some(state.cluster()?.cluster_name.clone()));
         JoinRequest {
             node: self.node().clone(),
@@ -97,8 +96,8 @@ impl ClusterKit {
         }
     }
 
-    /// Takes a request as the leader: a vote first, then the listing, which is what everybody sees.
-    pub(crate) async fn take_join(&self, mut request: JoinRequest) -> JoinAnswer {
+    /// Handles a join on the leader: makes the node a voter, then adds it to the member list that all nodes see.
+    pub(crate) async fn handle_join(&self, mut request: JoinRequest) -> JoinAnswer {
         if let Err(error) = request.node.check() {
             return JoinAnswer::Invalid(error.to_string());
         }
@@ -138,23 +137,23 @@ impl ClusterKit {
             }
             tokio::time::sleep(FIRST_PAUSE).await;
         };
-        // In a task of its own: the joining node may be gone before it has caught up, and asks again.
+        // Spawn a task, so that the join continues if the node disconnects before it has caught up. It will retry.
         let (answer, answered) = oneshot::channel();
         let kit = self.clone();
         self.spawn(async move {
             let admitted = kit.admit(request).await;
             drop(admission);
-            // Only fails when nobody waits any more.
+            // Fails only if the request was dropped.
             let _ = answer.send(admitted);
         });
         answered.await.unwrap_or(JoinAnswer::Elsewhere(None))
     }
 
-    /// The Raft id of a node that somebody else asks to admit: as it says itself, or as it is listed.
+    /// Finds the Raft id for a third party's join request: asks the node, then falls back to the member list.
     async fn raft_id_of(&self, node: &Node) -> Option<u64> {
-        let asked = self.0.client.get(&node.http_addr(), "/health/detailed", SILENCE).await;
+        let asked = self.0.client.get(&node.http_addr(), "/health/detailed", PEER_TIMEOUT).await;
         let told = asked.ok().and_then(|answer| {
-            // An address such as `:8080` may lead to another node than the one that is meant.
+            // An address such as `:8080` may reach a different node than intended.
             let who: serde_json::Value = serde_json::from_slice(&answer.body).ok()?;
             answer.raft_id.filter(|_| who["node_id"] == node.id.as_str())
         });
@@ -173,7 +172,7 @@ impl ClusterKit {
             match self.0.raft.add_member(request.raft_id, &url, true).await {
                 Ok(()) => break,
                 Err(MembershipError::NotLeader(_)) => return JoinAnswer::Elsewhere(self.leader()),
-                // Memberships change one at a time: wait for one's turn.
+                // Raft allows one membership change at a time.
                 Err(MembershipError::InProgress) if Instant::now() < deadline => {
                     tokio::time::sleep(FIRST_PAUSE).await;
                 }
@@ -183,7 +182,7 @@ impl ClusterKit {
         let member = Member { node: request.node, raft_id: request.raft_id, raft_addr: request.raft_addr };
         let add = AddNode { member, incarnation: request.incarnation, last_seen: None };
         let mut added = self.change_here(Operation::AddNode(add.clone())).await;
-        // A leader that has not announced itself yet is about to.
+        // A new leader refuses changes until it has announced itself, so retry.
         while added == Err(ChangeError::NoLeader) && self.is_leader() && Instant::now() < deadline {
             tokio::time::sleep(RETRY_PAUSE).await;
             added = self.change_here(Operation::AddNode(add.clone())).await;
@@ -195,7 +194,7 @@ impl ClusterKit {
         }
     }
 
-    /// Whom to ask, the likeliest first.
+    /// The addresses to contact, the leader's first.
     pub(super) fn contacts(&self) -> Vec<String> {
         let me = self.node_id();
         let mut contacts: Vec<_> = self
@@ -215,7 +214,7 @@ impl ClusterKit {
     async fn ask_to_join(&self) -> Result<(), String> {
         let request = self.join_request();
         if self.is_leader() {
-            return match self.take_join(request).await {
+            return match self.handle_join(request).await {
                 JoinAnswer::Joined { .. } => Ok(()),
                 other => Err(format!("{other:?}")),
             };
@@ -253,15 +252,15 @@ impl ClusterKit {
         Err(format!("more than {REDIRECTS_MAX} redirects"))
     }
 
-    /// What somebody else knows of this node's membership, if that is newer than its last join. Each look begins with
-    /// another one: a member that was removed together with this node knows no more than it does.
+    /// Asks other nodes about this node's membership, and ignores responses from before log index `since`. Each call
+    /// starts at a different contact, because a member that was removed together with this node is just as stale.
     async fn listed_elsewhere(&self, since: u64, look: usize) -> Option<Listing> {
         let mut contacts = self.contacts();
         let first = look % contacts.len().max(1);
         contacts.rotate_left(first);
         for contact in contacts {
             let path = format!("/internal/listed?id={}", self.node_id());
-            let Ok(answer) = self.0.client.get(&contact, &path, SILENCE).await else { continue };
+            let Ok(answer) = self.0.client.get(&contact, &path, PEER_TIMEOUT).await else { continue };
             if let Ok(listing) = serde_json::from_slice::<Listing>(&answer.body)
                 && listing.index >= since
             {
@@ -271,18 +270,18 @@ impl ClusterKit {
         None
     }
 
-    fn standing(&self, listing: &Listing, since: u64) -> Standing {
+    fn member_status(&self, listing: &Listing, since: u64) -> MemberStatus {
         match listing.raft_id {
-            Some(raft_id) if raft_id == self.0.raft.identity().node() => Standing::Member,
-            Some(_) if since > 0 && listing.index >= since => Standing::Replaced,
+            Some(raft_id) if raft_id == self.0.raft.identity().node() => MemberStatus::Member,
+            Some(_) if since > 0 && listing.index >= since => MemberStatus::Replaced,
             _ if listing.left.is_some_and(|reason| reason != LeaveReason::HealthCheckFailure) => {
-                Standing::Dismissed
+                MemberStatus::Removed
             }
-            _ => Standing::Missing,
+            _ => MemberStatus::Missing,
         }
     }
 
-    /// A position of the log at which this node has applied its join; 0 if it cannot tell.
+    /// A log index at which this node has applied its join, or 0 if unknown.
     async fn joined_at(&self) -> u64 {
         self.catch_up().await.map_or(0, |()| self.read(State::applied_index))
     }
@@ -297,36 +296,35 @@ impl ClusterKit {
     }
 }
 
-/// What a node knows of another's membership.
+/// One node's view of a node's membership.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Listing {
     raft_id: Option<u64>,
     left: Option<LeaveReason>,
-    /// How far it has applied the log.
+    /// The applied index of the node that holds this view.
     #[serde(default)]
     index: u64,
 }
 
-/// What a node is to its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
+enum MemberStatus {
     Member,
     /// Removed on purpose: it stays out.
-    Dismissed,
-    /// Removed for its silence, or not listed yet: it joins again.
+    Removed,
+    /// Removed for failed health checks, or not added yet: it joins again.
     Missing,
-    /// Another machine plays its part: two that took the name from one another would never end.
+    /// Another machine has taken its id. It stays out, or the two would replace each other forever.
     Replaced,
 }
 
-/// A node that the leader is giving a vote, or has given one and is about to list.
+/// A guard for a join in progress, held until the node is both a voter and a member.
 pub(super) struct Admission {
     kit: ClusterKit,
     raft_id: u64,
 }
 
 impl Admission {
-    /// None while the same node, or as many as there may be, are being admitted.
+    /// Returns `None` if this node is already joining, or the limit on concurrent joins is reached.
     pub(super) fn begin(kit: &ClusterKit, raft_id: u64) -> Option<Self> {
         let mut joining = kit.0.joining.lock();
         let begun = joining.len() < ADMISSIONS_MAX && joining.insert(raft_id);
@@ -341,9 +339,9 @@ impl Drop for Admission {
     }
 }
 
-/// Whether this node is to begin a cluster: it knows nobody, or is to bootstrap and nobody it knows has one.
-/// What is on its disk goes before either.
-pub(super) async fn begins_a_cluster(settings: &Settings, client: &PeerClient) -> bool {
+/// Whether to bootstrap a cluster: the node has no join address, or `bootstrap` is set and no known node has a cluster.
+/// An existing cluster on disk takes precedence over both.
+pub(super) async fn should_bootstrap(settings: &Settings, client: &PeerClient) -> bool {
     let options = &settings.options;
     if options.join_addrs.is_empty() || !options.bootstrap {
         return options.join_addrs.is_empty();
@@ -355,7 +353,7 @@ pub(super) async fn begins_a_cluster(settings: &Settings, client: &PeerClient) -
     let mut silent = options.join_addrs.clone();
     silent.retain(|known| *known != own);
     // A node that does not answer may just be starting.
-    let deadline = Instant::now() + FOUNDING_PATIENCE;
+    let deadline = Instant::now() + BOOTSTRAP_TIMEOUT;
     while !silent.is_empty() {
         let asked = silent.drain(..).map(|known| {
             let client = client.clone();
@@ -376,60 +374,60 @@ pub(super) async fn begins_a_cluster(settings: &Settings, client: &PeerClient) -
             return true;
         }
         if !silent.is_empty() {
-            tokio::time::sleep(LOOK_PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
     true
 }
 
-/// How many members a node knows, itself included; none if it does not say. It is asked as by a probe: every node
-/// answers those, whatever else it keeps from whom.
+/// The member count that a node reports, or `None` if it reports none. Uses `/ready`, which needs no credentials.
 async fn members_at(client: &PeerClient, known: &str) -> Option<u64> {
-    let answer = client.get(known, "/ready", SILENCE).await.ok()?;
+    let answer = client.get(known, "/ready", PEER_TIMEOUT).await.ok()?;
     serde_json::from_slice::<serde_json::Value>(&answer.body).ok()?["nodes"].as_u64()
 }
 
-/// Whether a cluster is on this disk. A node that was never admitted has an identity there, but no cluster.
+/// Whether the data directory holds a cluster. A node that was never admitted has an identity but no cluster.
 fn has_cluster(data_dir: &Path) -> bool {
     let Ok(meta) = std::fs::read(data_dir.join("raft/meta")) else { return false };
-    // What cannot be read is reported when Raft starts on it.
+    // Raft reports a corrupt file when it starts.
     serde_json::from_slice(&meta).map_or(true, |meta: serde_json::Value| !meta["cluster"].is_null())
 }
 
 pub(super) async fn run(kit: ClusterKit) {
     let mut pause = FIRST_PAUSE;
     let mut silent_since = None;
-    // Only what is said of a later position of the log is said of the present membership.
+    // The log index of the last join. Older listings describe an earlier membership.
     let mut since = 0;
-    // By the member that knew most so far.
+    // The newest listing received from another member.
     let mut told: Option<Listing> = None;
     let mut look = 0;
     while !kit.0.stopped() {
         if kit.0.joined.load(Ordering::Relaxed) {
-            tokio::time::sleep(LOOK_PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             if kit.leader().is_some() {
                 silent_since = None;
             }
             let silence = *silent_since.get_or_insert_with(Instant::now);
-            // A member that is removed while it cannot hear goes on believing in the leader it knew.
-            let doubted = kit.0.doubted.swap(false, Ordering::Relaxed);
-            let alone = silence.elapsed() > SILENCE && kit.leader().is_none();
+            // A member that is removed while partitioned still believes in its last leader.
+            let report_rejected = kit.0.report_rejected.swap(false, Ordering::Relaxed);
+            let alone = silence.elapsed() > PEER_TIMEOUT && kit.leader().is_none();
             look += 1;
-            let elsewhere = if doubted || alone { kit.listed_elsewhere(since, look).await } else { None };
+            let elsewhere =
+                if report_rejected || alone { kit.listed_elsewhere(since, look).await } else { None };
             told = told.into_iter().chain(elsewhere).max_by_key(|listing| listing.index);
             let mine = kit.listing(kit.node_id().as_str());
             let newest = told.filter(|listing| listing.index > mine.index).unwrap_or(mine);
-            let standing = kit.standing(&newest, since);
+            let member_status = kit.member_status(&newest, since);
             if elsewhere.is_some() {
-                kit.0.outcast.store(standing != Standing::Member, Ordering::Relaxed);
+                kit.0.unlisted.store(member_status != MemberStatus::Member, Ordering::Relaxed);
             }
-            match standing {
-                Standing::Member | Standing::Dismissed => {}
-                Standing::Missing => {
+            match member_status {
+                MemberStatus::Member | MemberStatus::Removed => {}
+                MemberStatus::Missing => {
                     warn!("this node was removed, it joins again");
                     kit.0.joined.store(false, Ordering::Relaxed);
                 }
-                Standing::Replaced => {
+                MemberStatus::Replaced => {
                     error!(
                         "another machine has joined under this id: this one stays out until its next start"
                     );
@@ -445,7 +443,7 @@ pub(super) async fn run(kit: ClusterKit) {
                 since = kit.joined_at().await;
                 told = None;
                 kit.0.joined.store(true, Ordering::Relaxed);
-                kit.0.outcast.store(false, Ordering::Relaxed);
+                kit.0.unlisted.store(false, Ordering::Relaxed);
                 pause = FIRST_PAUSE;
             }
             Err(error) => {

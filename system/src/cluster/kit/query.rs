@@ -1,4 +1,4 @@
-//! Questions: answered from what this node has applied, without waiting and without a lock on the lookups.
+//! Queries. They read this node's applied state without waiting, and key lookups take no lock.
 //!
 //! | documented name | here |
 //! |---|---|
@@ -13,8 +13,8 @@
 //! | GetCustomData, ListCustomDataKeys | [`ClusterKit::custom_data`], [`ClusterKit::custom_data_keys`] |
 //! | GetMetrics, HealthCheck | [`ClusterKit::metrics`], [`ClusterKit::health_check`], [`ClusterKit::readiness`] |
 //!
-//! A question sees what this node has applied, which may be older than what was acknowledged elsewhere;
-//! [`ClusterKit::catch_up`] waits until it is not.
+//! The applied state may lag behind writes acknowledged elsewhere. [`ClusterKit::catch_up`] waits until it includes
+//! them.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -38,44 +38,44 @@ use crate::{
 };
 use queuebench_raft::node::{ReadPolicy, Role};
 
-/// How long the first reader after a start waits until the node is up to date.
-const FIRST_LOOK: Duration = Duration::from_secs(2);
+/// How long a read after startup waits for the node to catch up.
+const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a node is to a partition.
+/// A node's role in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PartitionRole {
-    /// It decides.
+    /// The node is the partition's primary.
     Primary,
-    /// It holds a copy.
+    /// The node holds a replica.
     Replica,
 }
 
-/// Who is in charge of a key, seen from one node.
+/// The nodes that hold a key, and this node's role among them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Responsibility {
-    /// What this node is to the key's partition; none if it does not hold it.
+    /// This node's role, or `None` if it does not hold the key's partition.
     pub role: Option<PartitionRole>,
-    /// All nodes in charge, the primary first.
+    /// All nodes that hold the partition, primary first.
     pub nodes: Vec<Arc<Node>>,
 }
 
-/// Has it confirmed that the node is up to date, even if no request needs it: a node that is cut off later goes on
-/// answering from what it has.
+/// Catches up once after startup, even if no request needs it, so that the node can keep serving reads if it is
+/// partitioned later.
 pub(super) async fn confirm(kit: ClusterKit) {
-    while !kit.was_current().await {
-        // A node that stops refuses at once. Without a pause this task would never yield to its stop signal.
+    while !kit.has_caught_up().await {
+        // On a stopping node the call fails at once. Without a pause, this task would never yield to its stop signal.
         tokio::time::sleep(super::RETRY_PAUSE).await;
     }
 }
 
 impl ClusterKit {
-    /// Looks at everything the cluster agrees on; be quick, applying waits meanwhile.
+    /// Reads the replicated state. Keep the closure short, because it blocks the state machine.
     pub fn read<T>(&self, look: impl FnOnce(&State) -> T) -> T {
         self.0.machine.read(look)
     }
 
-    /// Returns once this node shows everything that was acknowledged anywhere before the call, as the leader
-    /// and a majority confirm: what is asked afterwards is linearizable.
+    /// Waits until this node has applied every write acknowledged before the call, as confirmed by the leader and a
+    /// quorum. Queries made afterwards are linearizable.
     ///
     /// # Errors
     ///
@@ -86,7 +86,7 @@ impl ClusterKit {
             let barrier = self.0.raft.read_barrier(ReadPolicy::ReadIndex).await;
             match barrier {
                 Ok(()) => return Ok(()),
-                // Between two leaders, for instance: asking again does no harm.
+                // Retrying is safe, and helps during an election.
                 Err(_) if Instant::now() < deadline && !self.0.stopped() => {
                     tokio::time::sleep(super::RETRY_PAUSE).await;
                 }
@@ -95,17 +95,18 @@ impl ClusterKit {
         }
     }
 
-    /// Whether this node has been up to date since it started: its disk may be an older copy of itself. Waits a moment
-    /// for it.
-    pub(crate) async fn was_current(&self) -> bool {
+    /// Whether this node has caught up at least once since it started; its disk may have been rolled back. Waits
+    /// briefly if it has not.
+    pub(crate) async fn has_caught_up(&self) -> bool {
         let current = &self.0.current;
-        if !current.load(Ordering::Relaxed) && self.with_timeout(FIRST_LOOK).catch_up().await.is_ok() {
+        if !current.load(Ordering::Relaxed) && self.with_timeout(FIRST_READ_TIMEOUT).catch_up().await.is_ok()
+        {
             current.store(true, Ordering::Relaxed);
         }
         current.load(Ordering::Relaxed)
     }
 
-    /// The current picture for a short look: the way to look keys up in a hot path.
+    /// Borrows the current topology. Use this for key lookups on a hot path.
     ///
     /// ```
     /// # use queuebench_cluster::{ClusterKit, QueryError};
@@ -119,13 +120,13 @@ impl ClusterKit {
         self.0.machine.topology().read()
     }
 
-    /// The current picture to keep.
+    /// The current topology, as a snapshot that the caller may keep.
     #[must_use]
     pub fn snapshot(&self) -> Arc<Topology> {
         self.0.machine.topology().snapshot()
     }
 
-    /// The cluster as it is shown, custom data included; none before it has a name.
+    /// The cluster's members, partitions and custom data.
     ///
     /// # Errors
     ///
@@ -140,13 +141,13 @@ impl ClusterKit {
         &self.0.settings.node.id
     }
 
-    /// Where others reach this node's Raft.
+    /// This node's advertised Raft address.
     #[must_use]
     pub fn raft_addr(&self) -> &str {
         &self.0.settings.raft_addr
     }
 
-    /// What others see of this node.
+    /// This node's published details.
     #[must_use]
     pub fn node(&self) -> &Node {
         &self.0.settings.node
@@ -185,7 +186,7 @@ impl ClusterKit {
         partition.replica_nodes.iter().filter_map(|id| topology.node(id).cloned()).collect()
     }
 
-    /// The nodes in charge of a key, the primary first.
+    /// The nodes that hold a key, primary first.
     ///
     /// # Errors
     ///
@@ -200,7 +201,7 @@ impl ClusterKit {
     ///
     /// # Errors
     ///
-    /// While no partition is assigned, and when the primary is no member any more.
+    /// While no partition is assigned, and when the primary is not a member.
     pub fn primary_node(&self, key: impl AsRef<[u8]>) -> Result<Arc<Node>, QueryError> {
         let partition = self.partition(key)?;
         self.primary(&partition).ok_or(QueryError::UnknownNode(partition.primary_node))
@@ -230,7 +231,7 @@ impl ClusterKit {
         Ok((primary.ok_or(QueryError::UnknownNode(partition.primary_node))?, replicas))
     }
 
-    /// What this node is to a key, and who is in charge of it.
+    /// This node's role for a key, and all nodes that hold the key.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -285,7 +286,7 @@ impl ClusterKit {
         primary.is_some_and(|node| node.id == *self.node_id())
     }
 
-    /// What a node is primary or replica of, by number.
+    /// The partitions that a node is primary or replica of, ordered by number.
     #[must_use]
     pub fn partitions_for_node(&self, node: &NodeId) -> Vec<Partition> {
         let mut partitions = self.list_partitions();
@@ -314,11 +315,11 @@ impl ClusterKit {
         self.read(State::plan_rebalance)
     }
 
-    /// One value of the custom data, as this node has it.
+    /// One custom-data value from this node's applied state.
     ///
     /// # Errors
     ///
-    /// When there is none.
+    /// When the key does not exist.
     pub fn custom_data(&self, key: &str) -> Result<Bytes, QueryError> {
         let value = self.read(|state| state.custom_data().get(key).map(|value| value.0.clone()));
         value.ok_or_else(|| QueryError::UnknownKey(key.to_owned()))
@@ -350,22 +351,22 @@ impl ClusterKit {
         }
     }
 
-    /// Whether requests may be sent to this node: it is a member, knows a leader, and every partition is on members.
+    /// Whether this node can serve requests: it is a member, knows a leader, and only members hold partitions.
     #[must_use]
     pub fn readiness(&self) -> Readiness {
         let readiness = self.read(|state| Readiness::of(state, self.node_id()));
         let takes_part =
-            !self.0.is_out() && self.0.raft.leader().is_some() && self.0.raft.refusal().is_none();
+            !self.0.is_excluded() && self.0.raft.leader().is_some() && self.0.raft.refusal().is_none();
         if takes_part { readiness } else { readiness.denied() }
     }
 
-    /// Whether this node is well.
+    /// This node's health.
     #[must_use]
     pub fn health_check(&self) -> HealthStatus {
         let metrics = self.metrics();
         let member = self.read(|state| state.members().contains_key(self.node_id()));
         HealthStatus {
-            healthy: member && !self.0.is_out() && self.leader().is_some(),
+            healthy: member && !self.0.is_excluded() && self.leader().is_some(),
             node_id: self.node_id().clone(),
             node_name: self.node().name.clone(),
             is_leader: metrics.is_leader,
@@ -377,19 +378,19 @@ impl ClusterKit {
         }
     }
 
-    /// A time since this node's start, by the clock on the wall.
+    /// Converts a duration since this node's start to wall-clock time.
     fn wall_time(&self, at: Duration) -> Option<Timestamp> {
         let ago = self.0.started.elapsed().saturating_sub(at);
         Timestamp::now().checked_sub(SignedDuration::try_from(ago).ok()?).ok()
     }
 
-    /// When a member that this node watches last answered it, by the clock that shows `now`.
+    /// When a probe of `node` last succeeded, on the clock whose current time is `now`.
     pub(super) fn last_seen(&self, node: &NodeId, now: Timestamp) -> Option<Timestamp> {
         let at = self.0.watch.lock().last_seen(node)?;
         now.checked_sub(SignedDuration::try_from(self.0.started.elapsed().saturating_sub(at)).ok()?).ok()
     }
 
-    /// What this node has seen of the members it watches.
+    /// This node's probe results for the members it watches.
     #[must_use]
     pub fn watched(&self) -> Vec<NodeHealth> {
         let watch = self.0.watch.lock();

@@ -1,4 +1,4 @@
-//! The leader's work, and the exported file: asks what is to be done, and does it, one thing at a time.
+//! Background tasks that perform the leader's duties one at a time, and keep the export file current.
 
 use std::{
     collections::BTreeSet,
@@ -80,8 +80,8 @@ fn next(kit: &ClusterKit) -> Option<Duty> {
     })
 }
 
-/// A member that the log does not reach any more, since this node went on alone. A node that joins is sent the log before it is
-/// listed.
+/// Finds a member that is outside the Raft membership after a forced new cluster or a restore. A joining node never
+/// matches, because it enters the Raft membership before the member list.
 fn lost(state: &State, me: &NodeId, voters: &BTreeSet<u64>, learners: &BTreeSet<u64>) -> Option<NodeId> {
     let reached = |id: u64| voters.contains(&id) || learners.contains(&id);
     let mut members = state.members().iter().filter(|(id, _)| *id != me);
@@ -103,7 +103,7 @@ async fn carry_out(kit: &ClusterKit, duty: Duty) -> Result<(), String> {
         Duty::AddVoter { node, raft_id, raft_addr } => {
             let admission = Admission::begin(kit, raft_id).ok_or("too many joins are under way")?;
             info!(%node, raft_id, "a member gets its vote");
-            // It may have a lot to catch up with; everything else goes on meanwhile.
+            // Catching up may take long, so do not block other duties.
             let giving = kit.clone();
             kit.spawn(async move {
                 let url = giving.0.settings.raft_url(&raft_addr);
@@ -125,11 +125,10 @@ async fn carry_out(kit: &ClusterKit, duty: Duty) -> Result<(), String> {
     }
 }
 
-/// Between two writes of the exported file, and at most so often as a tenth of the time it takes.
+/// The minimum pause between two exports. Longer pauses keep exporting below a tenth of the time.
 const EXPORT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Keeps the exported file up to date with everything that is applied, custom data included; changes that
-/// come quickly become one file.
+/// Keeps the export file in step with the applied state, including custom data. Coalesces rapid changes.
 pub(super) async fn export(kit: ClusterKit) {
     let mut applied = kit.0.machine.applied();
     loop {
@@ -143,7 +142,7 @@ pub(super) async fn export(kit: ClusterKit) {
     }
 }
 
-/// Writes the exported file, unless the one that is there shows the same.
+/// Writes the export file unless it is already current.
 pub(super) async fn write_export(kit: &ClusterKit) {
     let (machine, one) = (kit.0.machine.clone(), kit.0.exported.clone());
     let directory = kit.0.settings.options.data_dir.clone();

@@ -1,4 +1,4 @@
-//! Nodes in this process, on real sockets and disks: what only the leader does, and who is told what.
+//! In-process nodes on real sockets and disks, to test leader-only operations and event delivery.
 
 use std::{
     path::Path,
@@ -17,7 +17,7 @@ use crate::{
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A node that keeps each partition once, beside those it knows.
+/// Options for a node with replication factor 1 that joins through `known`.
 pub(super) fn options(number: u32, directory: &Path, known: &[&ClusterKit]) -> Options {
     Options {
         raft_addr: "127.0.0.1:0".to_owned(),
@@ -40,7 +40,7 @@ pub(super) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// So many members, and every partition on one of them.
+/// Whether the cluster has this many members, assigned partitions and no pending rebalance.
 fn agreed(kit: &ClusterKit, members: usize) -> bool {
     kit.read(|state| {
         state.members().len() == members && state.rebalance_due().is_none() && state.assignment().is_some()
@@ -59,7 +59,7 @@ async fn three(directory: &Path, set: impl Fn(Options) -> Options) -> Vec<Cluste
     nodes
 }
 
-/// Has the leader do it, whoever that is by then.
+/// Retries `act` on the current leader until it succeeds.
 async fn by_leader(nodes: &[ClusterKit], act: impl AsyncFn(&ClusterKit) -> Result<(), ChangeError>) {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -73,21 +73,21 @@ async fn by_leader(nodes: &[ClusterKit], act: impl AsyncFn(&ClusterKit) -> Resul
     }
 }
 
-/// Passes on what hooks are told.
-struct Telling(UnboundedSender<Event>);
+/// Forwards events to a channel.
+struct EventForwarder(UnboundedSender<Event>);
 
-impl Hooks for Telling {
+impl Hooks for EventForwarder {
     fn event(&self, event: &Event) {
         self.0.send(event.clone()).unwrap_or_default();
     }
 }
 
-/// A node, and what its hooks are told from its start on. Its directory may still be let go of.
-async fn start_heard(options: &Options) -> (ClusterKit, UnboundedReceiver<Event>) {
+/// Starts a node and returns its events. Retries while the previous node still locks the data directory.
+async fn start_with_events(options: &Options) -> (ClusterKit, UnboundedReceiver<Event>) {
     let deadline = Instant::now() + PATIENCE;
     loop {
         let (told, heard) = unbounded_channel();
-        match Builder::from(options.clone()).hooks(Arc::new(Telling(told))).start().await {
+        match Builder::from(options.clone()).hooks(Arc::new(EventForwarder(told))).start().await {
             Ok(kit) => return (kit, heard),
             Err(error) => {
                 assert!(error.to_string().contains("in use") && Instant::now() < deadline, "{error}")
@@ -97,7 +97,7 @@ async fn start_heard(options: &Options) -> (ClusterKit, UnboundedReceiver<Event>
     }
 }
 
-/// The next event of the log: how well a node sees the others is told whenever that changes.
+/// The next event from the log. Skips health changes, which can arrive at any time.
 async fn next(heard: &mut UnboundedReceiver<Event>) -> Event {
     loop {
         let told = tokio::time::timeout(PATIENCE, heard.recv()).await.expect("something is told").unwrap();
@@ -139,7 +139,7 @@ async fn the_leader_moves_votes_and_every_handle_keeps_leases_and_locks() {
     assert_eq!(hurried, Err(ChangeError::Late), "nothing is begun in no time");
     follower.with_timeout(Duration::from_secs(9)).set_custom_data("k", "w").await.unwrap();
 
-    // The same machine by another name: it is talked to there from now on.
+    // The same machine under another host name, which the leader must use from now on.
     let elsewhere = follower.raft_addr().replace("127.0.0.1", "localhost");
     by_leader(&nodes, async |kit| kit.add_voter(follower.node_id(), &elsewhere).await).await;
     let raft_id = follower.0.raft.identity().node();
@@ -185,7 +185,7 @@ async fn a_member_that_missed_more_than_the_log_keeps_is_sent_the_state_and_told
         written += 50;
     }
     nodes[0].set_custom_data("last", "x").await.unwrap();
-    let (again, mut heard) = start_heard(&often(options(number, directory.path(), &[&nodes[0]]))).await;
+    let (again, mut heard) = start_with_events(&often(options(number, directory.path(), &[&nodes[0]]))).await;
     let told = next(&mut heard).await;
     let Event::StateReplaced(replaced) = told else { panic!("{told:?} came first") };
     assert!(replaced.from_index <= last && replaced.to_index > last, "{replaced:?}");
@@ -211,7 +211,7 @@ async fn a_member_is_one_still_when_it_is_told_another_name_of_its_cluster() {
     first.stop().await;
     drop(first);
     let renamed = Options { cluster_name: "renamed".to_owned(), ..options(1, directory.path(), &[]) };
-    let (again, mut heard) = start_heard(&renamed).await;
+    let (again, mut heard) = start_with_events(&renamed).await;
     let returned = loop {
         if let Event::NodeRejoin(rejoin) = next(&mut heard).await {
             break rejoin;
@@ -231,7 +231,7 @@ async fn a_new_machine_under_an_old_name_is_not_given_its_predecessors_orders() 
     old.leave().await.unwrap();
     until("one member", || agreed(&first, 1)).await;
     let elsewhere = directory.path().join("new");
-    let (new, mut heard) = start_heard(&options(2, &elsewhere, &[&first])).await;
+    let (new, mut heard) = start_with_events(&options(2, &elsewhere, &[&first])).await;
     until("two members again", || agreed(&new, 2)).await;
     let told = next(&mut heard).await;
     let Event::NodeRejoin(NodeRejoin { node, kind, .. }) = told else { panic!("{told:?}") };

@@ -1,4 +1,4 @@
-//! Asking other members whether they live, telling the leader, and telling hooks how well the cluster is.
+//! Probes other members, reports the results to the leader, and publishes health changes to hooks.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,7 +18,7 @@ use crate::{
     name::NodeId,
 };
 
-/// What a node has seen of others and, if it leads, heard.
+/// A node's probe results and, on the leader, the other members' reports.
 #[derive(Debug, Default)]
 pub(crate) struct Watch {
     observations: Observations,
@@ -51,7 +51,7 @@ impl super::Inner {
         })
     }
 
-    /// Whom several members found silent, if this node leads and is to remove them.
+    /// The member to remove, if this node is the leader and removal is enabled.
     pub(super) fn verdict(&self, leads: bool, term: u64) -> Option<NodeId> {
         let now = self.started.elapsed();
         let mut watch = self.watch.lock();
@@ -64,13 +64,14 @@ impl super::Inner {
         }
         let members = self.members_known(&mut watch);
         let (_, judge) = watch.judge.as_ref()?;
-        // Whether a majority still follows shows when the removal is proposed: it is not committed otherwise.
+        // No quorum check is needed here: without a quorum the removal does not commit.
         let me = &self.settings.node.id;
         let scene = Scene { me, members: &members, observations: &watch.observations, has_quorum: true, now };
         if self.settings.options.remove_silent { judge.verdict(&scene) } else { None }
     }
 
-    /// Takes what another member saw, and answers whom it should ask too; none if this node does not lead.
+    /// Stores a member's report and returns the suspects that it should probe too. Returns `None` if this node is not
+    /// the leader or the observer is not a member.
     pub(crate) fn hear(&self, report: Report) -> Option<BTreeSet<NodeId>> {
         let now = self.started.elapsed();
         let mut watch = self.watch.lock();
@@ -79,7 +80,7 @@ impl super::Inner {
             let record = state.members().get(&report.observer)?;
             Some(record.member.raft_id)
         });
-        // A machine whose name another one has taken is no member.
+        // A machine that another one has replaced is not a member.
         if listed.is_none_or(|listed| report.raft_id != 0 && report.raft_id != listed) {
             return None;
         }
@@ -91,21 +92,21 @@ impl super::Inner {
     }
 }
 
-/// Between two looks for new members.
-const LOOK: Duration = Duration::from_secs(1);
+/// How often to check for new members.
+const MEMBER_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(kit: ClusterKit) {
     let health = kit.0.settings.options.health;
     let mut due = Instant::now();
     while !kit.0.stopped() {
         let now = Instant::now();
-        // New members are asked at once: until they have answered they count for no majority.
+        // Probe new members at once: they do not count towards a responsive majority until they respond.
         let new = { kit.read(|state| state.members().len()) } > kit.0.watch.lock().observations.listed();
         if now >= due || new {
             due = now + health.interval;
             round(&kit, health.timeout).await;
         }
-        tokio::time::sleep_until(due.min(now + LOOK)).await;
+        tokio::time::sleep_until(due.min(now + MEMBER_POLL_INTERVAL)).await;
     }
 }
 
@@ -127,7 +128,7 @@ pub(super) async fn round(kit: &ClusterKit, timeout: Duration) {
         asked.iter().filter_map(|id| members.get(id).map(|(address, raft_id)| (id, address, *raft_id)));
     let answers = join_all(probes.map(|(id, address, raft_id)| async move {
         let answer = kit.0.client.get(address, "/health", timeout).await;
-        // A node with a member's name and another disk is not that member.
+        // A node with the member's id but another Raft id is not that member.
         let alive = answer.is_ok_and(|answer| {
             answer.status.is_success() && answer.raft_id.is_none_or(|told| told == raft_id)
         });
@@ -156,18 +157,18 @@ pub(super) async fn round(kit: &ClusterKit, timeout: Duration) {
                 kit.0.client.ask::<BTreeSet<NodeId>>(&leader.http_addr(), path, &report, timeout).await;
             match told {
                 Ok(suspects) => {
-                    kit.0.outcast.store(false, Ordering::Relaxed);
+                    kit.0.unlisted.store(false, Ordering::Relaxed);
                     unhealthy.extend(suspects.iter().cloned());
                     kit.0.watch.lock().suspects = suspects;
                 }
-                Err(ClientError::Status { .. }) => kit.0.doubted.store(true, Ordering::Relaxed),
+                Err(ClientError::Status { .. }) => kit.0.report_rejected.store(true, Ordering::Relaxed),
                 Err(_) => {}
             }
         }
         _ => {}
     }
     if members.is_empty() {
-        // There is no cluster yet that could be well or not.
+        // There is no cluster yet, so it has no health to report.
         return;
     }
     let change = health_of(&members, unhealthy, kit.leader().is_some());
@@ -178,8 +179,7 @@ pub(super) async fn round(kit: &ClusterKit, timeout: Duration) {
     }
 }
 
-/// How well these members are. The leader may be ahead, and suspect somebody who is not listed here yet: such
-/// a one does not count.
+/// The health of `members`. Ignores suspects that this node does not list yet, since the leader may be ahead.
 fn health_of<T>(
     members: &BTreeMap<NodeId, T>,
     mut silent: BTreeSet<NodeId>,
@@ -207,7 +207,7 @@ mod tests {
     use super::{health_of, round};
     use crate::{ClusterKit, Options, event::ClusterStatus, kit::tests::options, name::NodeId};
 
-    /// Whoever is critical from the start tells nobody when it becomes so.
+    /// A node that started as critical would publish no event when it really becomes critical.
     #[tokio::test(flavor = "multi_thread")]
     async fn a_node_without_a_cluster_is_not_critical_yet() {
         let directory = tempfile::tempdir().unwrap();

@@ -1,9 +1,9 @@
-//! Members that have all moved find each other again.
+//! Address discovery for members that have all changed their addresses.
 //!
-//! Where members are is part of the replicated state, and changes by a leader. When all come back at other addresses at
-//! once, nobody reaches a majority, so that there is none. They then tell one another where they are: those they were
-//! given to join by, those they knew, and those they hear of. Nobody is heeded while there is a leader, and a node that
-//! answers at a told address still has to prove to be the member ([`queuebench_raft::identity`]).
+//! Member addresses are replicated state, so changing one needs a leader. If all members restart at new addresses at
+//! once, none reaches a quorum and no leader is elected. Members then exchange addresses with their join addresses, the
+//! members they knew, and any they learn of. A node ignores these announcements while it has a leader. A node at an
+//! announced address must still prove that it is the member ([`queuebench_raft::identity`]).
 
 use std::{
     collections::BTreeSet,
@@ -17,14 +17,14 @@ use tracing::info;
 use super::ClusterKit;
 use crate::node::{check_address, check_reachable};
 
-/// An election takes less.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// How long a node goes without a leader before it starts discovery. Longer than an election.
+const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_secs(1);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-/// So many are asked at a time.
-const ASKED_MAX: usize = 256;
+/// Maximum number of concurrent requests.
+const CONTACTS_MAX: usize = 256;
 
-/// Where a node is, and where it has met others.
+/// A node's own addresses, and the HTTP addresses that it has learned from others.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct KnownAddresses {
     raft_id: u64,
@@ -40,40 +40,40 @@ impl ClusterKit {
             raft_id: self.0.raft.identity().node(),
             raft_addr: self.0.settings.raft_addr.clone(),
             http_addr: self.node().http_addr(),
-            others: self.0.met.lock().values().cloned().collect(),
+            others: self.0.learned_addrs.lock().values().cloned().collect(),
         }
     }
 
-    /// Reaches a member where it says that it is, while there is no leader to know better.
-    pub(crate) fn heed(&self, told: &KnownAddresses) {
-        let sound = check_reachable("raft_addr", &told.raft_addr).is_ok()
+    /// Uses the address that a member announces, but only while there is no leader.
+    pub(crate) fn learn_address(&self, told: &KnownAddresses) {
+        let valid = check_reachable("raft_addr", &told.raft_addr).is_ok()
             && check_address("http_addr", &told.http_addr).is_ok();
-        if !sound || self.0.raft.leader().is_some() {
+        if !valid || self.0.raft.leader().is_some() {
             return;
         }
         let url = self.0.settings.raft_url(&told.raft_addr);
         if self.0.raft.reach_at(told.raft_id, &url) {
-            let before = self.0.met.lock().insert(told.raft_id, told.http_addr.clone());
+            let before = self.0.learned_addrs.lock().insert(told.raft_id, told.http_addr.clone());
             if before.as_ref() != Some(&told.http_addr) {
                 info!(member = told.raft_id, at = told.http_addr, "a member says where it is");
             }
         }
     }
 
-    /// Asks everybody who may know a member, and whom they name.
+    /// Exchanges addresses with all contacts, and then with the nodes that they name.
     async fn seek_members(&self) {
         let mut asked = BTreeSet::from([self.node().http_addr()]);
         let mut next: BTreeSet<String> =
             self.contacts().into_iter().chain(self.whereabouts().others).collect();
-        while !next.is_empty() && asked.len() <= ASKED_MAX {
+        while !next.is_empty() && asked.len() <= CONTACTS_MAX {
             let told = self.whereabouts();
-            let questions = next.iter().take(ASKED_MAX).map(|address| {
+            let questions = next.iter().take(CONTACTS_MAX).map(|address| {
                 let path = "/internal/whereabouts";
                 self.0.client.ask::<KnownAddresses>(address, path, &told, ANSWER_TIMEOUT)
             });
             // A peer that does not answer, or is an older node, is asked again next time.
             let answers: Vec<_> = join_all(questions).await.into_iter().flatten().collect();
-            answers.iter().for_each(|answer| self.heed(answer));
+            answers.iter().for_each(|answer| self.learn_address(answer));
             asked.append(&mut next);
             next = answers.into_iter().flat_map(|answer| answer.others).collect();
             next.retain(|address| !asked.contains(address) && check_address("address", address).is_ok());
@@ -87,7 +87,7 @@ pub(super) async fn run(kit: ClusterKit) {
         tokio::time::sleep(PAUSE).await;
         if kit.0.raft.leader().is_some() || kit.0.raft.status().members.is_empty() {
             led = Instant::now();
-        } else if led.elapsed() >= PATIENCE {
+        } else if led.elapsed() >= LEADERLESS_TIMEOUT {
             kit.seek_members().await;
         }
     }

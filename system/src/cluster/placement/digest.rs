@@ -1,16 +1,16 @@
-//! The first four bytes of a key's MD5, and nothing else of it.
+//! Computes only the first four bytes of a key's MD5.
 //!
-//! MD5 is the contract and nearly all that a lookup costs, so keys that fit one block ([`BLOCK_KEY_BYTES`])
-//! are hashed here: one block on the stack, the sums arranged so that each step waits for as little of the
-//! one before as MD5 allows, and without the last three of its 64 steps, whose words are not asked for.
-//! Longer keys go through the `md5` crate, which the tests also hold the short form against.
+//! The contract requires MD5, and MD5 dominates the cost of a lookup. Keys that fit one block ([`BLOCK_KEY_BYTES`])
+//! therefore take a fast path. It keeps the block on the stack, orders the additions to shorten the dependency chain
+//! between steps, and skips the last three of the 64 steps, which do not affect the first word. Longer keys use the
+//! `md5` crate, which is also the reference in the tests.
 
 use md5::{Digest as _, Md5};
 
-/// The longest key that fits one block, beside the end mark and its length.
+/// The longest key that fits one block together with the padding byte and the length.
 const BLOCK_KEY_BYTES: usize = 55;
 
-/// What each step adds, as RFC 1321 lists it.
+/// The per-step constants of RFC 1321.
 #[rustfmt::skip]
 const SINES: [u32; 64] = [
     0xd76a_a478, 0xe8c7_b756, 0x2420_70db, 0xc1bd_ceee, 0xf57c_0faf, 0x4787_c62a, 0xa830_4613, 0xfd46_9501,
@@ -23,7 +23,7 @@ const SINES: [u32; 64] = [
     0x6fa8_7e4f, 0xfe2c_e6e0, 0xa301_4314, 0x4e08_11a1, 0xf753_7e82, 0xbd3a_f235, 0x2ad7_d2bb, 0xeb86_d391,
 ];
 
-/// What every digest begins with.
+/// The initial state.
 const START: [u32; 4] = [0x6745_2301, 0xefcd_ab89, 0x98ba_dcfe, 0x1032_5476];
 
 /// The first four bytes of the digest as an unsigned big-endian number.
@@ -37,7 +37,7 @@ fn of_any(key: &[u8]) -> u32 {
     u32::from_be_bytes(*lead)
 }
 
-/// The key, its end mark and its length in bits, as sixteen words.
+/// The key, the padding byte and the length in bits, as sixteen words.
 fn block(key: &[u8]) -> [u32; 16] {
     let mut bytes = [0; 64];
     bytes[..key.len()].copy_from_slice(key);
@@ -65,12 +65,12 @@ fn of_block(words: &[u32; 16]) -> u32 {
         four(&mut state, at, words, |at| 7 * at, [6, 10, 15, 21], mixed);
     }
     let [a, b, c, d] = state;
-    // The first word changes for the last time; what follows changes the three others.
+    // This is the last step that changes the first word.
     let a = step([a, words[(7 * 60) % 16], SINES[60]], 6, b, |sum| mixed(sum, b, c, d));
     a.wrapping_add(START[0]).swap_bytes()
 }
 
-/// Four steps, after which the words are in their places again.
+/// Four steps, one for each state word.
 #[inline(always)]
 fn four(
     state: &mut [u32; 4],
@@ -89,7 +89,7 @@ fn four(
     *state = [a, b, c, d];
 }
 
-/// The terms are known long before the newest word, so they are added up first.
+/// One step. Adds the terms first, because they do not depend on the previous step's result.
 #[inline(always)]
 fn step([old, word, sine]: [u32; 3], turn: u32, newest: u32, mix: impl FnOnce(u32) -> u32) -> u32 {
     mix(old.wrapping_add(sine.wrapping_add(word))).rotate_left(turn).wrapping_add(newest)
@@ -100,8 +100,8 @@ fn choose(sum: u32, x: u32, y: u32, z: u32) -> u32 {
     sum.wrapping_add((x & (y ^ z)) ^ z)
 }
 
-/// Both halves have no bit in common, so adding them one by one is the same as or-ing them, and the half
-/// without the newest word need not wait for it.
+/// The two halves share no bits, so adding them equals or-ing them. The half without `x` then does not depend on the
+/// previous step.
 #[inline(always)]
 fn choose_by_last(sum: u32, x: u32, y: u32, z: u32) -> u32 {
     sum.wrapping_add(y & !z).wrapping_add(x & z)

@@ -1,7 +1,7 @@
-//! Custom data: small values everybody has, under keys.
+//! Custom data: small key-value pairs replicated to every node.
 //!
-//! Last writer wins. Bounds: [`MAX_VALUE_BYTES`] for a value, [`MAX_TOTAL_BYTES`] for all keys and values
-//! together, since they are part of every snapshot; what would exceed them is refused.
+//! The last writer wins. A value is limited to [`MAX_VALUE_BYTES`]. All keys and values together are limited to
+//! [`MAX_TOTAL_BYTES`], because every snapshot contains them. A write beyond either limit is refused.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use crate::{
 /// The largest value.
 pub const MAX_VALUE_BYTES: usize = 1 << 20;
 
-/// The most that all keys and values may come to.
+/// The maximum total size of all keys and values.
 pub const MAX_TOTAL_BYTES: usize = 64 << 20;
 
 /// All custom data.

@@ -1,12 +1,11 @@
 //! Leases, and locks held under them.
 //!
-//! A lease lives until its time is over by the leader's clock, which travels in every command; a lock lives
-//! as long as its lease. Every taking of a lock draws a fencing token greater than any before, also after
-//! restarts and snapshots. Bounds: [`MAX_LEASES`] leases, [`MAX_LOCKS`] locks.
+//! A lease expires by the leader's clock, which every command carries. A lock lasts as long as its lease. Each
+//! acquisition gets a fencing token greater than all earlier ones, even across restarts and snapshots. The limits are
+//! [`MAX_LEASES`] leases and [`MAX_LOCKS`] locks.
 //!
-//! What a lock does not promise: that its holder is alone at work. A holder that is paused or cut off does
-//! not notice that its lease has ended; only a resource that refuses a token smaller than the last it saw
-//! is safe.
+//! A lock alone does not guarantee mutual exclusion. A paused or partitioned holder does not notice that its lease has
+//! expired. A resource is safe only if it rejects tokens smaller than the last it saw.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,9 +30,9 @@ pub const MAX_LOCKS: usize = 65_536;
 /// A lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lease {
-    /// Who holds it, for people.
+    /// A human-readable name of the owner.
     pub owner: String,
-    /// How long it lives without being kept.
+    /// Its time to live, unless renewed.
     pub ttl_ms: u64,
     /// When it ends.
     pub expires_at: Timestamp,
@@ -44,7 +43,7 @@ pub struct Lease {
 /// A lock that is held.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lock {
-    /// Under which lease.
+    /// The lease that holds the lock.
     pub lease: String,
     /// Its fencing token.
     pub token: u64,
@@ -56,7 +55,7 @@ pub struct Leases {
     leases: BTreeMap<String, Lease>,
     locks: BTreeMap<String, Lock>,
     last_token: u64,
-    /// No lease ends before this; spares a look at each of them for every command.
+    /// No lease expires before this time. It avoids scanning all leases for every command.
     earliest: Option<Timestamp>,
 }
 
@@ -88,7 +87,7 @@ impl Leases {
         self.earliest
     }
 
-    /// Ends the leases whose time is over.
+    /// Ends the expired leases.
     pub(super) fn expire(&mut self, now: Timestamp) -> Vec<LeaseEnd> {
         if self.earliest.is_none_or(|earliest| earliest > now) {
             return Vec::new();
@@ -104,7 +103,7 @@ impl Leases {
         ended
     }
 
-    /// Lets every lease live for its full time from now: another leader's clock decides from here on.
+    /// Gives every lease at least its full TTL from `now`, when a new leader's clock takes over.
     pub(super) fn restart_clock(&mut self, now: Timestamp) {
         for lease in self.leases.values_mut() {
             lease.expires_at = lease.expires_at.max(after(now, lease.ttl_ms));
@@ -150,7 +149,7 @@ impl Leases {
         Ok(Outcome::Lease { expires_at: lease.expires_at })
     }
 
-    /// Ends a lease; one that has ended is fine.
+    /// Ends a lease. Does nothing if it has already ended.
     pub(super) fn revoke(&mut self, id: &str, now: Timestamp) -> Option<LeaseEnd> {
         self.end(id.to_owned(), now, false)
     }

@@ -55,7 +55,7 @@ impl State {
         Ok(Outcome::Joined { cluster_id, node_count: self.members.len() })
     }
 
-    /// The event of a node that was here before; none for a new one.
+    /// The rejoin event for a current or former member, or `None` for a new node.
     fn rejoin(&self, add: &AddNode) -> Option<NodeRejoin> {
         let id = &add.member.node.id;
         let (kind, last_seen_at, partitions) = match (self.members.get(id), self.departed.get(id)) {
@@ -118,7 +118,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// What a node is primary of, and what it is a replica of.
+    /// The partitions that a node is primary of, and those that it is a replica of.
     #[must_use]
     pub fn partitions_of(&self, node: &NodeId) -> (Vec<PartitionId>, Vec<PartitionId>) {
         let mut owned = Vec::new();

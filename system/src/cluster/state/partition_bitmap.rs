@@ -1,18 +1,18 @@
-//! Long lists of partitions as a snapshot holds them: a bit each, in base64.
+//! Encodes long partition lists in a snapshot as base64 bitmaps.
 //!
-//! A thousand former members that were each in charge of 16,384 partitions would otherwise make a snapshot
-//! of a quarter of a GB. Short lists are written out, for people and for older nodes.
+//! Otherwise a thousand former members with 16,384 partitions each would take a quarter of a GB. Short lists stay JSON
+//! arrays, for readability and for older nodes.
 
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{bytes64::Base64Bytes, name::PartitionId, placement::MAX_PARTITIONS};
 
-/// Up to so many partitions are written out.
-const WRITTEN_OUT: usize = 512;
+/// The longest list that is written as an array.
+const ARRAY_LEN_MAX: usize = 512;
 
 pub(super) fn serialize<S: Serializer>(partitions: &[PartitionId], to: S) -> Result<S::Ok, S::Error> {
-    if partitions.len() <= WRITTEN_OUT {
+    if partitions.len() <= ARRAY_LEN_MAX {
         return partitions.serialize(to);
     }
     let mut bits = vec![0_u8; MAX_PARTITIONS as usize / 8];
@@ -48,16 +48,16 @@ mod tests {
     use crate::{name::PartitionId, placement::MAX_PARTITIONS};
 
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
-    struct Held(#[serde(with = "super")] Vec<PartitionId>);
+    struct Partitions(#[serde(with = "super")] Vec<PartitionId>);
 
     #[test]
     fn long_lists_are_short_and_all_are_read_again() {
-        let every = |step| Held((0..MAX_PARTITIONS).step_by(step).map(PartitionId).collect());
-        for held in [Held(Vec::new()), every(200), every(3), every(1)] {
-            let text = serde_json::to_string(&held).unwrap();
-            assert!(text.len() < 12_000, "{} partitions take {} bytes", held.0.len(), text.len());
-            assert_eq!(serde_json::from_str::<Held>(&text).unwrap(), held);
+        let every = |step| Partitions((0..MAX_PARTITIONS).step_by(step).map(PartitionId).collect());
+        for list in [Partitions(Vec::new()), every(200), every(3), every(1)] {
+            let text = serde_json::to_string(&list).unwrap();
+            assert!(text.len() < 12_000, "{} partitions take {} bytes", list.0.len(), text.len());
+            assert_eq!(serde_json::from_str::<Partitions>(&text).unwrap(), list);
         }
-        assert_eq!(serde_json::to_string(&Held(vec![PartitionId(7)])).unwrap(), r#"["partition-7"]"#);
+        assert_eq!(serde_json::to_string(&Partitions(vec![PartitionId(7)])).unwrap(), r#"["partition-7"]"#);
     }
 }

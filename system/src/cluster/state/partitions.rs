@@ -79,7 +79,7 @@ impl State {
             }
             Some(given) => self.overlay(&before, given)?,
         };
-        // An explicit assignment settles no join or leave: their rebalance still follows.
+        // An explicit assignment leaves the pending rebalance of a join or leave in place.
         let due = if set.partitions.is_none() { self.rebalance_due.take() } else { None };
         let (trigger, reason) = match &due {
             None => (Trigger::Manual, ChangeReason::Manual),
@@ -141,16 +141,16 @@ impl State {
         Outcome::Assigned { changed: plan.changes.len() }
     }
 
-    /// What has to be copied when this state takes the place of an older one, whoever was told of it
-    /// meanwhile. A machine that begins with this state holds nothing of what it is in charge of.
+    /// The partition changes needed when this state replaces `older`, even if other nodes have already received them.
+    /// `begins` names a node that starts from this state, and so has none of its partitions' data.
     pub(crate) fn moved_since(&self, older: &Self, begins: Option<&NodeId>) -> Vec<Event> {
         let Some(after) = &self.assignment else { return Vec::new() };
         let before = if begins.is_some() { Some(after) } else { older.assignment.as_ref() };
         let Some(before) = before else { return Vec::new() };
         let members: BTreeMap<&NodeId, &Member> =
             self.members.iter().map(|(id, record)| (id, &record.member)).collect();
-        // Its disk is another one, or it was removed and came back; since the last rebalance, the next one
-        // tells.
+        // A member has lost its data if it has a new disk, or was removed and returned. If that happened since the last
+        // rebalance, the next rebalance emits the events instead.
         let began_anew = |(id, now): &(&NodeId, &MemberRecord)| {
             let same_start =
                 |known: &MemberRecord| now.incarnation.is_some() && known.incarnation == now.incarnation;

@@ -380,7 +380,7 @@ proptest! {
         }
     }
 
-    /// A refused command changes no member, partition, value or lock, and tells only of leases that ended.
+    /// A refused command changes no member, partition, value or lock, and emits only lease-end events.
     #[test]
     fn a_refused_command_changes_nothing(commands in proptest::collection::vec(operations(), 1..60)) {
         let mut cluster = Cluster::of(3, 16);

@@ -1,6 +1,6 @@
 use http::StatusCode;
 
-use super::{JoinRequest, SILENCE, begins_a_cluster, has_cluster};
+use super::{JoinRequest, PEER_TIMEOUT, has_cluster, should_bootstrap};
 use crate::{
     ClusterKit, Options,
     client::PeerClient,
@@ -28,7 +28,7 @@ async fn beside_a_cluster_that_is_closed_to_it_a_node_begins_no_other() {
     let first = ClusterKit::start(closed).await.unwrap();
     until("a cluster of one", || first.topology().partition_count() > 0).await;
     let second = Options { bootstrap: true, ..options(2, directory.path(), &[&first]) };
-    assert!(!begins_a_cluster(&second.check().unwrap(), &PeerClient::new(None, None)).await);
+    assert!(!should_bootstrap(&second.check().unwrap(), &PeerClient::new(None, None)).await);
     first.stop().await;
 }
 
@@ -45,21 +45,21 @@ async fn a_node_that_is_set_up_for_another_cluster_is_not_taken_in() {
     until("another cluster of one", || other.topology().partition_count() > 0).await;
     let stray = ClusterKit::start(named("staging", 2, &[&other, &first])).await.unwrap();
     let address = first.node().http_addr();
-    let refused = first.0.client.post(&address, "/join", &stray.join_request(), SILENCE).await.unwrap();
+    let refused = first.0.client.post(&address, "/join", &stray.join_request(), PEER_TIMEOUT).await.unwrap();
     assert_eq!(refused.status, StatusCode::CONFLICT);
     let text = String::from_utf8_lossy(&refused.body);
     assert!(
         text.contains("cluster `production`") && text.contains("node-2") && text.contains("`staging`"),
         "{text}"
     );
-    // Whom it asks first what became of it is not the only one that it hears.
+    // Successive membership checks start at different contacts.
     for value in 0..9 {
         first.set_custom_data("k", value.to_string()).await.unwrap();
     }
     let [before, ahead, after] = [0, 1, 2].map(|look| stray.listed_elsewhere(0, look));
     let [before, ahead, after] = [before.await, ahead.await, after.await].map(|told| told.unwrap().index);
     assert!(before < ahead && after < ahead, "{before}, {ahead}, {after}");
-    // It asks again and again; one that names no cluster is taken in meanwhile.
+    // The stray node keeps retrying. Meanwhile, a node without a cluster name is admitted.
     let open = start(3, directory.path(), &[&first]).await;
     until("two members", || first.read(|state| state.members().len()) == 2).await;
     assert!(first.read(|state| state.members().contains_key(open.node_id())));
@@ -68,7 +68,7 @@ async fn a_node_that_is_set_up_for_another_cluster_is_not_taken_in() {
     for kit in [stray.clone(), other, open, first] {
         kit.stop().await;
     }
-    // Nobody ever confirmed the stray node. Its waiting must yield, so it runs on a thread that may be left behind.
+    // No leader ever confirmed the stray node. `confirm` must yield; run it on a thread that can be abandoned.
     let runtime = tokio::runtime::Handle::current();
     let waiting = tokio::time::timeout(std::time::Duration::ZERO, crate::kit::query::confirm(stray));
     let thread = std::thread::spawn(move || runtime.block_on(waiting));
