@@ -1,7 +1,6 @@
-//! The clients: a plain one that asks any node, and smart ones that look up where a key lives.
+//! The clients: a plain one that sends to any node, and smart ones that route by key.
 //!
-//! What a client reports as acknowledged is what it wrote into the file of acknowledged keys, and nothing
-//! else; a write without a clear answer is left out and counted as such.
+//! A client writes only acknowledged keys to its file. A write without a clear response is not acknowledged.
 
 use std::{
     collections::BTreeMap,
@@ -23,11 +22,11 @@ use crate::{
     store::now,
 };
 
-/// Copies that an asynchronous client still sends after its last write.
+/// Maximum number of replica writes that an asynchronous client keeps in flight.
 const BACKGROUND_MAX: usize = 256;
-/// A copy that was refused is sent again, to the node that is in charge then, for at most so long.
-const BACKGROUND_PATIENCE: Duration = Duration::from_secs(20);
-const READ_PATIENCE: Duration = Duration::from_secs(10);
+/// How long a failed replica write is retried, against whichever node holds the partition by then.
+const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(20);
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Load {
@@ -62,7 +61,7 @@ struct Partition {
     replica_nodes: Vec<String>,
 }
 
-/// What `/cluster` tells a smart client.
+/// The routing table that a smart client reads from `/cluster`.
 #[derive(Debug, Default)]
 struct Map {
     stores: BTreeMap<String, String>,
@@ -96,7 +95,7 @@ impl Map {
         })
     }
 
-    /// The stores in charge of a key, the primary's first.
+    /// The stores that hold a key, primary first.
     fn stores_of(&self, key: &str) -> Vec<String> {
         if self.modulo == 0 {
             return Vec::new();
@@ -107,11 +106,10 @@ impl Map {
     }
 }
 
-/// How a write went.
-enum Written {
+enum WriteResult {
     Acknowledged,
-    /// Not stored by enough nodes, or nobody knows.
-    Not(String),
+    /// Too few nodes stored the write, or its outcome is unknown.
+    Unacknowledged(String),
 }
 
 #[derive(Clone)]
@@ -126,7 +124,7 @@ impl Client {
         Self { mode, http: Http::new(), servers: common.servers.clone() }
     }
 
-    /// Asks one node after the other for the map.
+    /// Fetches the routing table from the first node that returns one.
     async fn map(&self) -> Map {
         for server in &self.servers {
             let (_, body) = self.http.get(&format!("http://{server}/cluster")).await;
@@ -137,7 +135,7 @@ impl Client {
         Map::default()
     }
 
-    /// The stores to ask: any node's in server-side mode.
+    /// The stores to try for a key. In server-side mode, any store will do.
     async fn stores(&self, map: &Map, key: &str, turn: usize) -> Vec<String> {
         if self.mode != Mode::ServerSide {
             return map.stores_of(key);
@@ -154,15 +152,15 @@ impl Client {
         (key, value): (&str, &str),
         turn: usize,
         background: &mut JoinSet<bool>,
-    ) -> Written {
+    ) -> WriteResult {
         if self.mode == Mode::CustomData {
             let server = &self.servers[turn % self.servers.len()];
             let url = format!("http://{server}/custom-data/{}", escape(key));
             let (status, _) = self.http.ask(http::Method::PUT, &url, value.to_owned()).await;
             return if status == 200 {
-                Written::Acknowledged
+                WriteResult::Acknowledged
             } else {
-                Written::Not(format!("status {status}"))
+                WriteResult::Unacknowledged(format!("status {status}"))
             };
         }
         let version = now();
@@ -170,13 +168,17 @@ impl Client {
         let stores = self.stores(map, key, turn).await;
         match self.mode {
             Mode::ServerSide => {
-                let Some(store) = stores.first() else { return Written::Not("no map".to_owned()) };
+                let Some(store) = stores.first() else {
+                    return WriteResult::Unacknowledged("no map".to_owned());
+                };
                 let url = format!("{store}/kv/set");
                 let (status, answer) = self.http.ask(http::Method::POST, &url, body.to_string()).await;
                 let answer: Value = serde_json::from_slice(&answer).unwrap_or_default();
                 match (status, answer["warning"].as_str()) {
-                    (200, None | Some("written_to_replica")) => Written::Acknowledged,
-                    (status, warning) => Written::Not(format!("status {status} {}", warning.unwrap_or(""))),
+                    (200, None | Some("written_to_replica")) => WriteResult::Acknowledged,
+                    (status, warning) => {
+                        WriteResult::Unacknowledged(format!("status {status} {}", warning.unwrap_or("")))
+                    }
                 }
             }
             Mode::SyncReplication => {
@@ -188,9 +190,9 @@ impl Client {
                 });
                 let stored = join_all(sent).await.into_iter().filter(|stored| *stored).count();
                 if stored >= wanted {
-                    Written::Acknowledged
+                    WriteResult::Acknowledged
                 } else {
-                    Written::Not(format!("quorum not reached: {stored}/{wanted}"))
+                    WriteResult::Unacknowledged(format!("quorum not reached: {stored}/{wanted}"))
                 }
             }
             Mode::AsyncReplication => {
@@ -202,15 +204,15 @@ impl Client {
                         let (client, key, url) = (self.clone(), key.to_owned(), other.1.clone());
                         background.spawn(copy(client, key, url, body.clone()));
                     }
-                    return Written::Acknowledged;
+                    return WriteResult::Acknowledged;
                 }
-                Written::Not("no node stored it".to_owned())
+                WriteResult::Unacknowledged("no node stored it".to_owned())
             }
-            Mode::CustomData => Written::Not("not a store".to_owned()),
+            Mode::CustomData => WriteResult::Unacknowledged("not a store".to_owned()),
         }
     }
 
-    /// The first answer that has the value; none if nobody has it.
+    /// Reads a key from the first store that has it.
     async fn read(&self, map: &Map, key: &str, turn: usize) -> Option<String> {
         if self.mode == Mode::CustomData {
             let server = &self.servers[turn % self.servers.len()];
@@ -228,10 +230,10 @@ impl Client {
     }
 }
 
-/// Sends a copy to a replica until it has it; when the replica is gone, to the node that is in charge then.
+/// Retries a write to a replica until it succeeds or times out. Switches nodes if the partition has moved.
 async fn copy(client: Client, key: String, mut url: String, body: Value) -> bool {
     let began = Instant::now();
-    while began.elapsed() < BACKGROUND_PATIENCE {
+    while began.elapsed() < BACKGROUND_TIMEOUT {
         if client.http.post(&format!("{url}/kv/set"), &body).await {
             return true;
         }
@@ -253,11 +255,11 @@ pub(crate) async fn load(mode: Mode, load: &Load) -> Result<(), Box<dyn Error>> 
     for number in 1..=load.keys {
         let (key, value) = (format!("user:{number}"), format!("User-{number}"));
         match client.write(&map, (&key, &value), number as usize, &mut background).await {
-            Written::Acknowledged => {
+            WriteResult::Acknowledged => {
                 writeln!(noted, "{key} {value}")?;
                 acknowledged += 1;
             }
-            Written::Not(reason) => {
+            WriteResult::Unacknowledged(reason) => {
                 tracing::info!(key, reason, "not acknowledged");
                 map = client.map().await;
             }
@@ -287,7 +289,7 @@ pub(crate) async fn verify(mode: Mode, verify: &Verify) -> Result<(), Box<dyn Er
         let began = Instant::now();
         // Partitions may still be on their way to their new nodes.
         while client.read(&map, key, turn).await.as_deref() != Some(value) {
-            if began.elapsed() > READ_PATIENCE || lost.len() > 10 {
+            if began.elapsed() > READ_TIMEOUT || lost.len() > 10 {
                 lost.push(*key);
                 break;
             }

@@ -1,8 +1,8 @@
-# What the examples' scripts share. Sourced, not run: `MODE` says which example.
+# Shared code of the example scripts. Source it with `MODE` set to the example's name.
 #
-# Three nodes are started, loaded, one is killed in the middle of the load and started again, and everything
-# that was acknowledged is read back: while the node is gone, and after it has returned.
-# PORT_BASE and KV_PORT_BASE choose other ports, CLUSTER_BIN a program that is built already.
+# `run` starts three nodes, runs a load, and kills one node during it. It reads back every acknowledged write
+# while the node is down, and again after restarting it.
+# PORT_BASE and KV_PORT_BASE select other ports, CLUSTER_BIN a prebuilt binary.
 set -euo pipefail
 
 PORT_BASE=${PORT_BASE:-8080}
@@ -33,7 +33,7 @@ port() { echo $((PORT_BASE + $1 - 1)); }
 start() { # number
     local join=""
     [ "$1" = 1 ] || join="localhost:$(port 1)"
-    # A node that comes back asks whoever is there.
+    # A restarted node joins through the next node.
     [ "${2:-}" = again ] && join="localhost:$(port $(($1 % 3 + 1)))"
     NODE_ID="node-$1" HTTP_PORT=$(port "$1") KV_PORT=$((KV_PORT_BASE + $1 - 1)) JOIN_ADDR="$join" \
         DATA_DIR="$work/node-$1" "$CLUSTER_BIN" "$MODE" serve >>"$work/node-$1.log" 2>&1 &
@@ -46,7 +46,7 @@ fail() {
     exit 1
 }
 
-members() { # wanted, of each node in the rest
+members() { # expected member count, then the nodes that must report it
     local wanted=$1
     shift
     for _ in $(seq 300); do

@@ -1,11 +1,9 @@
-//! Following the partitions: what a node's hooks do when partitions change hands.
+//! Hooks that move a node's data when partitions are reassigned.
 //!
-//! A node that gets a partition asks everybody who had it for their records and merges them. One that was
-//! only started again keeps its partitions, but asks every member for what was written while it was away, and
-//! for what it had not finished copying. One that comes back after it was removed offers what it still holds to
-//! the node that is in charge now: a write that only it had taken before it died is not lost. All is done by the hook
-//! itself, one after the other: the library calls it on a thread that may block, and keeps what follows in a
-//! queue.
+//! A node that gains a partition pulls and merges the records of all previous holders. A restarted node keeps its
+//! partitions, but pulls from every member to get missed writes and unfinished copies. A node that returns after a
+//! removal pushes all its records to the other members, so a write that only it had stored is not lost. The hook does
+//! this work itself, in sequence: the library calls it on a thread that may block, and queues later events.
 
 use std::{
     collections::BTreeMap,
@@ -26,10 +24,10 @@ use crate::{
     store::{Record, Store},
 };
 
-/// A source is asked so often before it is given up; another one, or its own return, makes up for it.
+/// Attempts per source. If all fail, another source supplies the data, or this source does when it returns.
 const ATTEMPTS: u32 = 5;
 
-/// What `/kv/migrate` answers.
+/// The response of `/kv/migrate`.
 #[derive(Debug, Deserialize)]
 struct Migration {
     keys: BTreeMap<String, String>,
@@ -45,20 +43,21 @@ pub(crate) struct Copier {
 }
 
 impl Copier {
-    /// Merges what somebody else has of a partition; false if that could not be had.
+    /// Pulls a partition from `source` and merges it. Returns false if the pull failed.
     async fn pull(&self, partition: PartitionId, source: &Node) -> bool {
         let Some(address) = source.services.get("kv") else { return false };
         let url = format!("{}/kv/migrate?partition={partition}", kv_url(address));
         for attempt in 1..=ATTEMPTS {
             let (status, body) = self.http.get(&url).await;
             if status == 200
-                && let Ok(told) = serde_json::from_slice::<Migration>(&body)
+                && let Ok(migration) = serde_json::from_slice::<Migration>(&body)
             {
-                let plain = told.keys.into_iter().filter(|(key, _)| !told.records.contains_key(key));
-                // A store without versions is merged as the oldest there could be.
+                let plain =
+                    migration.keys.into_iter().filter(|(key, _)| !migration.records.contains_key(key));
+                // Records without a version get the lowest one.
                 let plain = plain.map(|(key, value)| (key, Record { version: 0, value: Some(value) }));
                 let mut copied = 0;
-                for (key, record) in plain.chain(told.records.clone()) {
+                for (key, record) in plain.chain(migration.records.clone()) {
                     match self.store.put(&key, &record) {
                         Ok(()) => copied += 1,
                         Err(error) => tracing::error!(%error, key, "not stored"),
@@ -83,7 +82,7 @@ impl Copier {
         tracing::info!(partitions = held.len(), "asking for what was written meanwhile");
         for source in self.others(kit) {
             for partition in &held {
-                // A node that does not answer for one does not for the rest.
+                // Skip the remaining partitions of a node that does not respond.
                 if !self.pull(partition.id, &source).await {
                     break;
                 }
@@ -91,8 +90,8 @@ impl Copier {
         }
     }
 
-    /// Offers all records to everybody else.
-    async fn offer_everything(&self, kit: &ClusterKit) {
+    /// Pushes all records to all other members.
+    async fn push_all(&self, kit: &ClusterKit) {
         let records = self.store.select(|_| true);
         tracing::info!(records = records.len(), "offering what this node still holds");
         for node in self.others(kit) {
@@ -110,13 +109,13 @@ impl Copier {
 }
 
 /// The hooks of a node that has a [`Copier`].
-pub(crate) struct Follow {
+pub(crate) struct CopyHooks {
     pub(crate) copier: Arc<Copier>,
-    /// Set once the node runs: the hooks are there before it.
+    /// Set once the node has started, because the hooks are created first.
     pub(crate) kit: Arc<OnceLock<ClusterKit>>,
 }
 
-impl Hooks for Follow {
+impl Hooks for CopyHooks {
     fn partition_change(&self, change: &PartitionChange) {
         if change.copy_to.id.as_str() != self.copier.me || change.already_holder {
             return;
@@ -125,7 +124,7 @@ impl Hooks for Follow {
             for source in &change.copy_from {
                 self.copier.pull(change.partition, source).await;
             }
-            // The node that was in charge is gone, maybe before it had copied everything from the one before.
+            // The previous holder is gone, and may not have finished its own copy. Pull from all members.
             if change.copy_from.is_empty() {
                 for source in self.copier.others(self.kit.wait()) {
                     self.copier.pull(change.partition, &source).await;
@@ -142,8 +141,8 @@ impl Hooks for Follow {
         let kit = self.kit.wait();
         match rejoin.kind {
             RejoinKind::Restarted => self.copier.runtime.block_on(self.copier.catch_up(kit)),
-            RejoinKind::Returned => self.copier.runtime.block_on(self.copier.offer_everything(kit)),
-            // There is nothing on this disk yet: it is told what to copy.
+            RejoinKind::Returned => self.copier.runtime.block_on(self.copier.push_all(kit)),
+            // The disk is empty. Partition-change events will say what to copy.
             RejoinKind::Replaced => {}
         }
     }

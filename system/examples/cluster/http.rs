@@ -1,4 +1,4 @@
-//! Small requests to other nodes, two seconds each.
+//! A small HTTP client with a two-second timeout per request.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use hyper_util::{
 };
 
 const TIMEOUT: Duration = Duration::from_secs(2);
-const ANSWER_BYTES_MAX: usize = 64 << 20;
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Http(Client<HttpConnector, Full<Bytes>>);
@@ -21,7 +21,7 @@ impl Http {
         Self(Client::builder(TokioExecutor::new()).build_http())
     }
 
-    /// Status and body; status 0 when there was no answer.
+    /// Returns the status and body. The status is 0 if there was no response.
     pub(crate) async fn ask(&self, method: Method, url: &str, body: impl Into<Bytes>) -> (u16, Bytes) {
         let request = Request::builder().method(method).uri(url);
         let request = request.header(header::CONTENT_TYPE, "application/json").body(Full::new(body.into()));
@@ -29,7 +29,7 @@ impl Http {
         let exchange = async {
             let answer = self.0.request(request).await.ok()?;
             let status = answer.status().as_u16();
-            let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await.ok()?;
+            let body = Limited::new(answer.into_body(), RESPONSE_BYTES_MAX).collect().await.ok()?;
             Some((status, body.to_bytes()))
         };
         tokio::time::timeout(TIMEOUT, exchange).await.ok().flatten().unwrap_or_default()
@@ -39,13 +39,13 @@ impl Http {
         self.ask(Method::GET, url, Bytes::new()).await
     }
 
-    /// Whether it was answered with 200.
+    /// Returns whether the response status was 200.
     pub(crate) async fn post(&self, url: &str, body: &serde_json::Value) -> bool {
         self.ask(Method::POST, url, body.to_string()).await.0 == 200
     }
 }
 
-/// A key as part of a query.
+/// Percent-encodes a key for use in a URL.
 pub(crate) fn escape(text: &str) -> String {
     let plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_.~".contains(byte);
     text.bytes()
@@ -53,7 +53,7 @@ pub(crate) fn escape(text: &str) -> String {
         .collect()
 }
 
-/// Where a node's store is asked: its service `kv`, on this host if only a port is given.
+/// The URL of a node's `kv` service. A bare port means localhost.
 pub(crate) fn kv_url(address: &str) -> String {
     if address.starts_with(':') { format!("http://localhost{address}") } else { format!("http://{address}") }
 }

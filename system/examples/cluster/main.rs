@@ -4,11 +4,11 @@
 //! - `server-side`: clients ask any node; nodes forward to the key's primary, which replicates.
 //! - `sync-replication`: smart clients write to all of a key's nodes and wait for two.
 //! - `async-replication`: smart clients wait for the primary and send to the replicas in the background.
-//! - `custom-data`: no store at all, a few values that everybody has.
+//! - `custom-data`: no store, only a few values that the library replicates to every node.
 //!
-//! Each mode has `serve` (a node, set up by environment variables), `load` (writes keys, and notes what was
-//! acknowledged) and `verify` (reads back what was noted; exit code 1 if something is missing). The scripts
-//! beside this file put them together: three nodes, a load, one node killed, nothing acknowledged lost.
+//! Each mode has `serve` (runs a node, configured by environment variables), `load` (writes keys and records the
+//! acknowledged ones) and `verify` (reads them back; exit code 1 if one is missing). The scripts beside this file start
+//! three nodes, run a load, kill one node and check that no acknowledged write is lost.
 
 mod client;
 mod copy;
@@ -47,19 +47,19 @@ struct Args {
 enum Action {
     /// Run a node: NODE_ID, HTTP_PORT, KV_PORT, JOIN_ADDR, DATA_DIR, PARTITION_COUNT, REPLICATION_FACTOR
     Serve,
-    /// Write keys and note those that were acknowledged
+    /// Write keys and record those that were acknowledged
     Load(client::Load),
-    /// Read back what was noted
+    /// Read back the recorded keys
     Verify(client::Verify),
 }
 
-/// Where a client begins to look, and what it notes.
+/// Options shared by `load` and `verify`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Common {
     /// HTTP addresses of nodes
     #[arg(long, value_delimiter = ',', default_value = "localhost:8080,localhost:8081,localhost:8082")]
     servers: Vec<String>,
-    /// The file of what was acknowledged, one `key value` a line
+    /// File of acknowledged writes, one `key value` per line
     #[arg(long)]
     acknowledged: PathBuf,
 }

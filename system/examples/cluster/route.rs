@@ -1,8 +1,8 @@
-//! The store over HTTP.
+//! The store's HTTP API.
 //!
-//! Routes and shapes are those of the examples' clients; `version` on `/kv/set`, `records` in `/kv/migrate`
-//! and `/kv/merge` are additions that they may ignore. In server-side mode the primary confirms a write only
-//! when one replica has it too; when none can be reached it says so (`"warning":"not_replicated"`).
+//! Routes and bodies are those that the examples' clients expect. Clients may ignore the additions: `version` on
+//! `/kv/set`, `records` in `/kv/migrate`, and `/kv/merge`. In server-side mode the primary acknowledges a write only
+//! after one replica has stored it. If no replica is reachable, the response has `"warning":"not_replicated"`.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -36,13 +36,13 @@ pub(crate) struct Shared {
     pub(crate) http: Http,
 }
 
-type Asked = Query<HashMap<String, String>>;
+type Parameters = Query<HashMap<String, String>>;
 
 #[derive(Debug, Deserialize)]
 struct Set {
     key: String,
     value: String,
-    /// Sent by another node: store it, whichever node is in charge.
+    /// Set by another node: store the value even if this node does not hold the key's partition.
     #[serde(default)]
     replicate: bool,
     #[serde(default)]
@@ -74,8 +74,8 @@ fn role_text(role: Option<PartitionRole>) -> &'static str {
 }
 
 impl Shared {
-    /// This node's part, and the stores of the others in charge, the primary's first.
-    fn in_charge(&self, key: &str) -> Option<(Option<PartitionRole>, Vec<String>)> {
+    /// This node's role for a key, and the stores of the other holders, primary first.
+    fn holders(&self, key: &str) -> Option<(Option<PartitionRole>, Vec<String>)> {
         let responsibility = self.kit.responsibility(key).ok()?;
         let others = responsibility.nodes.iter().filter(|node| node.id != *self.kit.node_id());
         let address = |node: &Arc<Node>| node.services.get("kv").map(|address| kv_url(address));
@@ -88,20 +88,20 @@ impl Shared {
         self.store.put(key, record).map_err(failed)
     }
 
-    /// Sends a record to the others; true as soon as one has it. The rest goes on in the background.
+    /// Sends a record to `others` and returns true on the first success. The rest continue in the background.
     async fn replicate(&self, key: &str, record: &Record, others: &[String]) -> bool {
         let body = Bytes::from(json!(BTreeMap::from([(key, record)])).to_string());
-        let (told, mut first) = tokio::sync::mpsc::channel(others.len().max(1));
+        let (results, mut first) = tokio::sync::mpsc::channel(others.len().max(1));
         for other in others {
-            let (http, url, body, told) =
-                (self.http.clone(), format!("{other}/kv/merge"), body.clone(), told.clone());
+            let (http, url, body, results) =
+                (self.http.clone(), format!("{other}/kv/merge"), body.clone(), results.clone());
             tokio::spawn(async move {
                 let stored = http.ask(http::Method::POST, &url, body).await.0 == 200;
-                // Whoever waited may have heard enough.
-                let _ = told.send(stored).await;
+                // The receiver is dropped after the first success.
+                let _ = results.send(stored).await;
             });
         }
-        drop(told);
+        drop(results);
         while let Some(stored) = first.recv().await {
             if stored {
                 return true;
@@ -110,7 +110,7 @@ impl Shared {
         false
     }
 
-    /// Writes or deletes as the mode says; `Err` is the answer to the client.
+    /// Writes or deletes according to the mode. `Err` holds the error response.
     async fn write(
         &self,
         key: &str,
@@ -125,10 +125,10 @@ impl Shared {
         }
         if internal {
             self.put(key, &record)?;
-            let role = self.in_charge(key).and_then(|(role, _)| role);
+            let role = self.holders(key).and_then(|(role, _)| role);
             return Ok(json!({ "status": done, "role": role_text(role), "node": id }));
         }
-        let Some((role, others)) = self.in_charge(key) else {
+        let Some((role, others)) = self.holders(key) else {
             return Err(Box::new(refuse(StatusCode::SERVICE_UNAVAILABLE, "no partitions available")));
         };
         if role.is_none() {
@@ -138,7 +138,7 @@ impl Shared {
                 let url = format!("{other}/kv/{path}?key={}", escape(key));
                 let (status, answer) = self.http.ask(http::Method::POST, &url, body.to_string()).await;
                 if status == 200 {
-                    // A doubt of the node that took it is passed on.
+                    // Pass on the warning of the node that stored the write.
                     let answer: Value = serde_json::from_slice(&answer).unwrap_or_default();
                     return Ok(match answer.get("warning") {
                         Some(warning) => json!({ "status": "forwarded", "warning": warning }),
@@ -172,7 +172,7 @@ async fn set(State(shared): State<Shared>, body: Bytes) -> Response {
         .map_or_else(|answer| *answer, |done| Json(done).into_response())
 }
 
-async fn delete(State(shared): State<Shared>, Query(asked): Asked) -> Response {
+async fn delete(State(shared): State<Shared>, Query(asked): Parameters) -> Response {
     let Some(key) = asked.get("key") else { return refuse(StatusCode::BAD_REQUEST, "key required") };
     let record = Record { version: now(), value: None };
     shared
@@ -181,7 +181,7 @@ async fn delete(State(shared): State<Shared>, Query(asked): Asked) -> Response {
         .map_or_else(|answer| *answer, |done| Json(done).into_response())
 }
 
-async fn read(State(shared): State<Shared>, Query(asked): Asked) -> Response {
+async fn read(State(shared): State<Shared>, Query(asked): Parameters) -> Response {
     let Some(key) = asked.get("key") else { return refuse(StatusCode::BAD_REQUEST, "key required") };
     let found = shared.store.get(key);
     let server_side = shared.mode == Mode::ServerSide;
@@ -189,14 +189,14 @@ async fn read(State(shared): State<Shared>, Query(asked): Asked) -> Response {
         let Some(value) = &record.value else { return refuse(StatusCode::NOT_FOUND, "key not found") };
         let mut answer = json!({ "key": key, "value": value });
         if server_side {
-            answer["role"] = json!(role_text(shared.in_charge(key).and_then(|(role, _)| role)));
+            answer["role"] = json!(role_text(shared.holders(key).and_then(|(role, _)| role)));
             answer["node"] = json!(shared.kit.node_id());
         }
         return Json(answer).into_response();
     }
-    // Not here: not ours, or not copied yet. A node that was asked by another does not ask on.
+    // Another node holds the key, or it is not copied yet. A forwarded read is not forwarded again.
     if server_side && !asked.contains_key("local") {
-        let others = shared.in_charge(key).map(|(_, others)| others).unwrap_or_default();
+        let others = shared.holders(key).map(|(_, others)| others).unwrap_or_default();
         let ask = |other: &String| {
             let url = format!("{other}/kv/get?local=1&key={}", escape(key));
             let http = shared.http.clone();
@@ -232,7 +232,7 @@ async fn stats(State(shared): State<Shared>) -> Json<Value> {
     Json(json!({ "node_id": id, "keys": keys, "mode": mode }))
 }
 
-async fn migrate(State(shared): State<Shared>, Query(asked): Asked) -> Response {
+async fn migrate(State(shared): State<Shared>, Query(asked): Parameters) -> Response {
     let Some(partition) = asked.get("partition") else {
         return refuse(StatusCode::BAD_REQUEST, "partition required");
     };
@@ -248,7 +248,7 @@ async fn migrate(State(shared): State<Shared>, Query(asked): Asked) -> Response 
         .into_response()
 }
 
-/// Records of another node, with their versions.
+/// Merges versioned records from another node.
 async fn merge(State(shared): State<Shared>, body: Bytes) -> Response {
     let records: BTreeMap<String, Record> = match serde_json::from_slice(&body) {
         Ok(records) => records,

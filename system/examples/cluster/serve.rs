@@ -17,13 +17,13 @@ use tokio::{
 
 use crate::{
     Mode,
-    copy::{Copier, Follow},
+    copy::{Copier, CopyHooks},
     http::Http,
     route::{self, Shared},
     store::Store,
 };
 
-/// Members that do not answer are removed after about this long.
+/// Removes an unresponsive member after three failed probes, one second apart.
 const HEALTH: HealthSettings = HealthSettings {
     interval: Duration::from_secs(1),
     timeout: Duration::from_secs(1),
@@ -75,7 +75,7 @@ pub(crate) async fn run(mode: Mode) -> Result<(), Box<dyn Error>> {
         http: http.clone(),
         runtime: Handle::current(),
     });
-    // Bound before the cluster is told of it.
+    // Bind the port before publishing it to the cluster.
     let listener = TcpListener::bind(("127.0.0.1", settings.kv_port)).await?;
     let mut builder = ClusterKit::builder(&settings.node_id, format!(":{}", settings.http_port))
         .cluster_name("example")
@@ -84,7 +84,7 @@ pub(crate) async fn run(mode: Mode) -> Result<(), Box<dyn Error>> {
         .replication_factor(settings.replication_factor)
         .health_check(HEALTH);
     if mode != Mode::CustomData {
-        let hooks = Follow { copier, kit: kit.clone() };
+        let hooks = CopyHooks { copier, kit: kit.clone() };
         builder = builder.service("kv", format!(":{}", settings.kv_port)).hooks(Arc::new(hooks));
     }
     if let Some(join) = &settings.join {
@@ -107,7 +107,7 @@ pub(crate) async fn run(mode: Mode) -> Result<(), Box<dyn Error>> {
     ended
 }
 
-/// The values of the custom-data example: set by the node that begins the cluster, read by everybody.
+/// Runs the custom-data example: the bootstrap node sets the values, and every node reads them.
 async fn custom_data(kit: ClusterKit, mode: Mode, begins: bool) {
     if mode != Mode::CustomData {
         return;
@@ -120,7 +120,7 @@ async fn custom_data(kit: ClusterKit, mode: Mode, begins: bool) {
     let patience = Duration::from_secs(60);
     if begins && kit.wait_for_partitions(patience).await.is_ok() {
         for (key, value) in values {
-            // A node that comes back must not undo what was set meanwhile.
+            // A restarted node must not overwrite newer values.
             if kit.custom_data(key).is_ok() {
                 continue;
             }

@@ -1,8 +1,7 @@
 //! The application's data on one node: values with versions, and a log of them on disk.
 //!
-//! A higher version wins, wherever it comes from and however often, so copies can be merged in any order. A
-//! record is in the operating system's hands before it is acknowledged: it survives the end of the process,
-//! not that of the machine.
+//! The highest version wins, so copies can be merged repeatedly and in any order. A record is written but not synced
+//! before it is acknowledged: it survives a process crash, but not a machine crash.
 
 use std::{
     collections::BTreeMap,
@@ -14,7 +13,7 @@ use std::{
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-/// A value, or that there is none any more.
+/// A versioned value, or a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Record {
     pub(crate) version: u64,
@@ -37,13 +36,13 @@ struct Inner {
 #[derive(Debug)]
 pub(crate) struct Store(Mutex<Inner>);
 
-/// A version for a write that came without one: the time, so that a later write wins.
+/// The default version of a write: the current time, so that a later write wins.
 pub(crate) fn now() -> u64 {
     u64::try_from(jiff::Timestamp::now().as_microsecond()).unwrap_or(0)
 }
 
 impl Store {
-    /// Opens the store in a directory. A line that was cut off by the end of the process is left out.
+    /// Opens the store in a directory. Skips lines truncated by a crash.
     pub(crate) fn open(directory: &Path) -> io::Result<Self> {
         fs::create_dir_all(directory)?;
         let path = directory.join("kv.jsonl");
@@ -56,12 +55,12 @@ impl Store {
             }
         }
         let mut log = OpenOptions::new().create(true).append(true).open(&path)?;
-        // Whatever a cut-off line left behind must not swallow the next one.
+        // Terminate a truncated last line, so that it does not corrupt the next record.
         log.write_all(b"\n")?;
         Ok(Self(Mutex::new(Inner { records, log })))
     }
 
-    /// Takes a record, unless a newer one is there.
+    /// Stores a record if it is newer than the stored one.
     pub(crate) fn put(&self, key: &str, record: &Record) -> io::Result<()> {
         let mut inner = self.0.lock();
         if merge(&mut inner.records, key, record) {
@@ -77,7 +76,7 @@ impl Store {
         self.0.lock().records.get(key).cloned()
     }
 
-    /// All records whose key fits.
+    /// All records whose key matches the predicate.
     pub(crate) fn select(&self, fits: impl Fn(&str) -> bool) -> Vec<(String, Record)> {
         let inner = self.0.lock();
         let records = inner.records.iter().filter(|(key, _)| fits(key));
