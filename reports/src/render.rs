@@ -1,8 +1,8 @@
-//! The report: one HTML file that needs neither network nor script, drawn from the record and the histograms alone.
+//! The report: one HTML file that needs neither network nor scripts, rendered from the record and histograms alone.
 //!
-//! [`html`] draws a run, [`html_runs`] several side by side, [`write_all`] everything that belongs into a run's
-//! folder. Charts are drawn by plotters on a canvas of our own (`canvas`), words by a template that escapes
-//! whatever a record may contain.
+//! [`html`] renders one run, [`html_runs`] several side by side, and [`write_all`] every report file of a run's folder.
+//! plotters draws the charts through our own backend (`canvas`). Text goes through a template that escapes everything
+//! from the record.
 
 use std::path::PathBuf;
 
@@ -44,14 +44,14 @@ const EXPLORE: &str = include_str!("render/explore.js");
 const STYLE: &str = include_str!("render/page.css");
 const CHART_STYLE: &str = include_str!("render/chart.css");
 
-/// Why a report could not be drawn.
+/// Why a report could not be rendered.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RenderError {
-    /// plotters refused.
+    /// plotters returned an error.
     #[error("a chart could not be drawn: {0}")]
     Chart(String),
-    /// The template refused.
+    /// The template failed.
     #[error("the page could not be put together: {0}")]
     Template(#[from] minijinja::Error),
     /// The record cannot be embedded.
@@ -71,17 +71,17 @@ impl<E: std::error::Error + Send + Sync> From<plotters::drawing::DrawingAreaErro
     }
 }
 
-/// Draws the report of a run whose statistics are filled ([`crate::statistics::summarize`]).
+/// Renders the report of a run whose statistics are filled in ([`crate::statistics::summarize`]).
 ///
 /// # Errors
-/// When a chart or the page cannot be put together; no record that could be read does that.
+/// When a chart or the page fails to render, which does not happen for a record that was read successfully.
 pub fn html(run: &Run, histograms: &Histograms) -> Result<String, RenderError> {
     let page = page::Page::of(run, histograms)?;
     Ok(templates()?.get_template("page.html")?.render(page)?)
 }
 
-/// Draws runs side by side, two to [`RUNS_MAX`]: same subjects and phases matched, each figure of a later run with its
-/// ratio to the first's.
+/// Renders two to [`RUNS_MAX`] runs side by side. Subjects and phases are matched by name, and each figure of a later
+/// run is shown with its ratio to the first run's.
 ///
 /// # Errors
 /// As [`html`].
@@ -90,7 +90,7 @@ pub fn html_runs(runs: &[(&Run, &Histograms)]) -> Result<String, RenderError> {
     Ok(templates()?.get_template("runs.html")?.render(page)?)
 }
 
-/// A list of runs that links their reports, for the folder that holds them.
+/// Renders the index page of a folder of runs, with links to their reports.
 ///
 /// # Errors
 /// As [`html`].
@@ -98,7 +98,7 @@ pub fn html_index(runs: &[StoredRun]) -> Result<String, RenderError> {
     Ok(templates()?.get_template("index.html")?.render(stored::Index::of(runs))?)
 }
 
-/// A metric over all runs, a picture for each row.
+/// Renders a metric over all runs, one chart per row.
 ///
 /// # Errors
 /// As [`html`].
@@ -106,7 +106,7 @@ pub fn html_history(rows: &[Row]) -> Result<String, RenderError> {
     Ok(templates()?.get_template("history.html")?.render(stored::History::of(rows)?)?)
 }
 
-/// The charts of a run as files of their own: name and content.
+/// Renders the charts of a run as standalone SVG files: name and content.
 ///
 /// # Errors
 /// As [`html`].
@@ -116,7 +116,7 @@ pub fn charts(run: &Run, histograms: &Histograms) -> Result<Vec<(String, String)
     Ok(charts
         .flat_map(|chart| &chart.variants)
         .map(|variant| {
-            // A file has no page to take its colours from.
+            // A standalone file cannot use the page's style sheet.
             let style = format!("<style>{CHART_STYLE}</style></svg>");
             (format!("{}.svg", variant.id), variant.svg.replacen("</svg>", &style, 1))
         })
@@ -132,7 +132,7 @@ pub fn charts(run: &Run, histograms: &Histograms) -> Result<Vec<(String, String)
 pub fn write_all(folder: &RunFolder) -> Result<PathBuf, RenderError> {
     let mut run = folder.record()?;
     let histograms = folder.histograms()?;
-    // A killed run never came to its statistics.
+    // The record of a killed run has no statistics yet.
     crate::statistics::summarize(&mut run);
     for (name, svg) in charts(&run, &histograms)? {
         folder.write(&format!("charts/{name}"), svg.as_bytes())?;

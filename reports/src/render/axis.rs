@@ -1,4 +1,4 @@
-//! Axes: linear, logarithmic, and the axis of percentiles on which each step to the right is ten times rarer.
+//! Axes: linear, logarithmic, and the percentile axis, on which each step to the right is ten times rarer.
 
 use std::ops::Range;
 
@@ -26,7 +26,7 @@ pub(super) struct Axis {
 }
 
 impl Axis {
-    /// Linear from zero where the values stay within a decade, logarithmic otherwise, with a little air at the ends.
+    /// Linear from zero if the values stay within a decade, otherwise logarithmic; with a little padding at the ends.
     pub(super) fn of(values: impl IntoIterator<Item = f64>) -> Self {
         let (low, high) = figures::bounds(values);
         if high / low < DECADE {
@@ -57,7 +57,7 @@ impl Axis {
         Self { low: 0.0, high, spread: Spread::Percentile }
     }
 
-    /// Place of a value, 0 at the low end, 1 at the high end.
+    /// Position of a value: 0 at the low end, 1 at the high end.
     pub(super) fn place(&self, value: f64) -> f64 {
         let spread = |value: f64| match self.spread {
             Spread::Linear => value,
@@ -68,7 +68,7 @@ impl Axis {
         ((spread(value) - low) / (high - low)).clamp(0.0, 1.0)
     }
 
-    /// Where lines and labels stand, at most about `most` of them.
+    /// Tick values, at most about `most` of them.
     pub(super) fn ticks(&self, most: usize) -> Vec<f64> {
         match self.spread {
             Spread::Linear => self.linear_ticks(most),
@@ -173,7 +173,7 @@ pub(super) fn percent_tick(quantile: f64) -> String {
     format!("{} %", trimmed(quantile * 100.0))
 }
 
-/// At most seven significant digits, without zeros that say nothing.
+/// At most seven significant digits, without trailing zeros.
 pub(super) fn trimmed(value: f64) -> String {
     let text = significant(value, 7);
     if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.').to_owned() } else { text }

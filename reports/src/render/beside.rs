@@ -1,5 +1,5 @@
-//! Where the figures of horizontal marks stand: each beside its mark, or all in a column at the right edge where a
-//! mark leaves no room.
+//! Places the value labels of horizontal marks: each beside its mark, or all in a column at the right edge if any mark
+//! leaves no room.
 
 use plotters::style::text_anchor::HPos;
 
@@ -15,14 +15,14 @@ const GAP: f64 = 10.0;
 /// How far a figure may reach over the right end of the axis.
 const OVERHANG: f64 = 12.0;
 
-/// The figures of all rows of a chart.
+/// The placement of a chart's value labels.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Figures {
     in_column: bool,
 }
 
 impl Figures {
-    /// For marks from one value to another, each with its figure; widens the margin where it takes a column.
+    /// Chooses the placement for `(low, high, label)` marks; widens the right margin if a column is needed.
     pub(super) fn place<'t>(
         axis: &Axis,
         width: u32,
@@ -41,7 +41,7 @@ impl Figures {
         Self { in_column }
     }
 
-    /// Writes a figure; the mark reaches from one pixel to another.
+    /// Draws the label of a mark that spans the pixels `low` to `high`.
     pub(super) fn write(
         self,
         sheet: &Sheet<'_>,

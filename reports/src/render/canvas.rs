@@ -18,19 +18,19 @@ pub(super) const FINE: i32 = 10;
 /// What a mark stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ink {
-    /// The subject with this place in the palette.
+    /// The subject with this palette index.
     Subject(u8),
     /// Grid lines.
     Grid,
-    /// Ticks and notes.
+    /// Tick labels and notes.
     Dim,
     /// Labels.
     Text,
-    /// The stretch of a phase that does not count.
+    /// The band of an unmeasured phase.
     Phase,
-    /// The stretch of a fault.
+    /// The band of a fault.
     Fault,
-    /// What is not a subject: the harness itself.
+    /// Anything that is not a subject, such as the harness.
     Neutral,
 }
 
@@ -74,7 +74,7 @@ pub(super) fn escape(text: &str) -> String {
             '&' => out.push_str("&amp;"),
             '"' => out.push_str("&quot;"),
             '\'' => out.push_str("&apos;"),
-            // XML has no way to write these.
+            // XML cannot represent these characters.
             c if c.is_control() && !matches!(c, '\n' | '\t') => out.push('\u{fffd}'),
             c => out.push(c),
         }

@@ -10,12 +10,12 @@ use super::{
     sheet::{Caption, Margin, Sheet, Size, chart, spread_labels, text_width},
 };
 
-/// Distance of two labels.
+/// Minimum distance between two labels.
 const LABEL_GAP: f64 = 15.0;
-/// From this number of points on they are drawn small.
+/// A curve with more points than this draws them small.
 const MANY: usize = 12;
 
-/// For which page a chart is drawn.
+/// The page width that a chart is drawn for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Width {
     Wide,
@@ -97,7 +97,7 @@ pub(super) fn rates(
         }
         for curve in curves {
             sheet.curve(curve.points.clone(), curve.ink, 1.5, 0.6)?;
-            // Many points are intervals, which are read as one line.
+            // A curve with many points shows time windows and should read as one line.
             let radius = if curve.points.len() > MANY { 2.0 } else { 4.5 };
             for (point, hollow) in curve.points.iter().zip(&curve.hollow) {
                 if *hollow {
@@ -116,7 +116,8 @@ fn margin(curves: &[Curve], width: Width) -> Margin {
     Margin { left: 58.0, right: widest.min(width.label_max()) + 16.0, top: 10.0, bottom: 24.0 }
 }
 
-/// Names at the right edge at the height of each curve's end, apart, tied to it by a thin line where one had to move.
+/// Draws the names at the right edge, level with each curve's end and without overlap. A thin line connects a displaced
+/// name to its curve.
 fn labels(sheet: &Sheet<'_>, curves: &[Curve], width: Width) -> Result<(), RenderError> {
     let ends = ends(sheet, curves);
     let wished: Vec<f64> = ends.iter().map(|(_, _, y)| *y).collect();

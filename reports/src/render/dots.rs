@@ -11,7 +11,7 @@ use super::{
 };
 use crate::record::Interval;
 
-/// Width at which a third of a wide page and a whole phone show 12 px text at 12 px or a little more.
+/// At this width, 12 px text renders at 12 px or slightly more, both on a third of a wide page and on a phone.
 pub(super) const WIDTH: u32 = 344;
 const ROW: f64 = 27.0;
 
@@ -88,7 +88,7 @@ fn draw_row(sheet: &Sheet<'_>, row: &Row, figures: Figures, y: f64) -> Result<()
     figures.write(sheet, (low.min(x), high.max(x)), y + 4.0, &row.text)
 }
 
-/// A name cut to a width, in the middle: names of one family differ at their ends.
+/// Shortens a name to a width by cutting out the middle, since related names differ at their ends.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a few dozen characters")]
 pub(super) fn shortened(name: &str, width: f64) -> String {
     if text_width(name) <= width {

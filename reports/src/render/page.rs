@@ -1,4 +1,4 @@
-//! What the template of a single run is filled with.
+//! The template context for the report of a single run.
 
 use serde::Serialize;
 use serde_json::Value;
@@ -19,7 +19,7 @@ pub(super) struct Page {
     title: String,
     crumbs: Vec<String>,
     pub(super) headline: String,
-    /// What was sent, in a line.
+    /// The load, in one line.
     load: String,
     details: Vec<String>,
     meta: Vec<String>,
@@ -32,7 +32,7 @@ pub(super) struct Page {
     gates: Option<tables::Gates>,
     pairs: tables::Pairs,
     ledger: tables::Ledger,
-    /// Whether operations were done, rather than messages sent.
+    /// Whether the load consists of operations rather than messages.
     operations: bool,
     backlog: Option<Table>,
     faults: Option<Table>,
@@ -44,7 +44,7 @@ pub(super) struct Page {
     profile: String,
     command: String,
     record: String,
-    /// Of each subject in the palette, for the script.
+    /// Each subject's palette index, for the script.
     places: String,
     explore: &'static str,
     style: String,
@@ -59,13 +59,13 @@ pub(super) struct Note {
     texts: Vec<String>,
 }
 
-/// A heading, what is measured from where to where, and its charts.
+/// A heading, an explanation of what is measured, and the charts.
 #[derive(Debug, Serialize)]
 pub(super) struct Section {
     pub(super) id: &'static str,
     pub(super) title: String,
     pub(super) text: String,
-    /// `two`, `three`, `four` or `one` beside each other on a wide page.
+    /// Charts per row on a wide page: `one`, `two`, `three` or `four`.
     pub(super) layout: &'static str,
     pub(super) charts: Vec<Chart>,
 }
@@ -142,7 +142,7 @@ impl Page {
     }
 }
 
-/// The record as JSON inside a script element: nothing in it can end the element.
+/// The record as JSON for a script element, escaped so that it cannot close the element.
 pub(super) fn embedded(run: &Run) -> Result<String, RenderError> {
     let json = serde_json::to_string(run)?;
     Ok(json.replace('<', "\\u003c").replace('>', "\\u003e").replace('&', "\\u0026"))
@@ -153,7 +153,7 @@ fn notes(run: &Run) -> (Vec<Note>, Vec<Note>) {
     let mut others = Vec::new();
     for warning in &run.warnings {
         let code: Option<WarningCode> = warning.code.parse().ok();
-        // A code this version does not know may well be weighty.
+        // Treat an unknown code as serious.
         let notes = if code.is_none_or(WarningCode::limits_comparison) { &mut limits } else { &mut others };
         match notes.iter_mut().find(|note: &&mut Note| note.code == warning.code) {
             Some(note) => note.texts.push(warning.text.clone()),
@@ -170,10 +170,10 @@ fn notes(run: &Run) -> (Vec<Note>, Vec<Note>) {
     (limits, others)
 }
 
-/// Payload, keys, consumers and the rates, as the profile has them; nothing of a record without one.
+/// Describes payload, keys, consumers and rates from the profile; empty for a record without a profile.
 fn load(run: &Run) -> String {
     let workload = &run.profile["workload"];
-    // Plain values as they are, tables by what they are called or how large they are.
+    // Show scalars as they are, and tables by their size, count and kind.
     let word = |value: &Value| match value {
         Value::String(text) => Some(text.clone()),
         Value::Number(number) => Some(number.to_string()),
@@ -244,13 +244,13 @@ fn delivery_in_words(run: &Run) -> String {
     if lost == 0 {
         return "nothing acknowledged was lost".to_owned();
     }
-    // Where no promise was broken they may only be late, or were allowed to go.
+    // If no guarantee was violated, the messages may only be late, or their loss was allowed.
     let violated = run.verdicts.delivery == Some(DeliveryVerdict::Violated);
     let fate = if violated { "lost" } else { "not received" };
     format!("{} acknowledged {} were {fate}", crate::figures::count(lost), Counted::of(run).many())
 }
 
-/// `20 Nov 2026 10:42 UTC`, or as recorded when it is no time.
+/// `20 Nov 2026 10:42 UTC`, or the text as recorded if it is not a timestamp.
 pub(super) fn when(stamp: &str) -> String {
     stamp
         .parse::<jiff::Timestamp>()

@@ -1,4 +1,4 @@
-//! What the template of several runs side by side is filled with: each later one against the first.
+//! The template context for several runs side by side, each later run compared with the first.
 
 use serde::Serialize;
 
@@ -28,7 +28,7 @@ mod differences;
 
 use differences::{differences, unmatched};
 
-/// Runs by their place on the page; more would not be told apart in a chart.
+/// Labels of the runs, in page order; more than four are hard to tell apart in a chart.
 const LETTERS: [&str; 4] = ["A", "B", "C", "D"];
 /// Opacity of the first run's curves; that of the last is 1.
 const PALEST: f64 = 0.45;
@@ -153,7 +153,7 @@ fn headline(letter: &str, compared: &[RunComparison]) -> String {
         return format!("Too few trials to tell {letter} from A.");
     }
     let of = |verdict: ComparisonVerdict| -> Vec<String> {
-        // What tells most comes first; what is of a whole trial stands in every phase.
+        // List the most telling metrics first. Whole-trial metrics repeat in every phase, so name them once.
         let is_telling = |c: &&RunComparison| matches!(c.metric, Metric::Throughput | Metric::ResponseP95);
         let (telling, others): (Vec<_>, Vec<_>) =
             compared.iter().filter(|c| c.verdict == verdict).partition(is_telling);
@@ -210,9 +210,9 @@ fn sections(
     phases: &[&str],
     palette: &Palette,
 ) -> Result<Vec<Section>, RenderError> {
-    /// Id, title, explanation, metric and the words at its ticks.
-    type Wanted = (&'static str, &'static str, &'static str, Metric, fn(f64) -> String);
-    let wanted: [Wanted; 2] = [
+    /// Id, title, explanation, metric and tick formatter.
+    type SectionSpec = (&'static str, &'static str, &'static str, Metric, fn(f64) -> String);
+    let wanted: [SectionSpec; 2] = [
         (
             "response",
             "Response time, p95",

@@ -1,4 +1,4 @@
-//! The charts of the page, in the order in which a reader asks.
+//! The chart sections of the page, in reading order.
 
 use super::{
     RenderError,
@@ -28,7 +28,7 @@ mod scaling;
 
 pub(super) use latency::{percentile_points, rarest};
 
-/// Words at the ticks of an axis.
+/// Formats a tick label.
 type Tick = fn(f64) -> String;
 
 pub(super) fn all(
@@ -68,7 +68,7 @@ impl Sections<'_> {
         Ink::Subject(self.palette.place(&subject.name))
     }
 
-    /// One picture with a dot per subject; `None` when no subject has the figure.
+    /// One chart with a dot per subject; `None` when no subject has the figure.
     fn dots(
         &self,
         id: &str,
@@ -88,7 +88,7 @@ impl Sections<'_> {
                     subject.summary.get(phase).and_then(|summary| summary.get(metric.key())).copied();
                 let text = interval
                     .map_or_else(|| "not measured".to_owned(), |interval| tables::labelled(scale, &interval));
-                // Bytes are drawn in the unit in which they are written, so that ticks are round there.
+                // Plot bytes in the displayed unit, so that the ticks are round numbers.
                 let interval =
                     interval.map(|i| if metric.unit() == Unit::Bytes { in_unit(i, scale) } else { i });
                 dots::Row { name: subject.name.clone(), ink: self.ink(subject), interval, text }
@@ -203,7 +203,7 @@ impl Sections<'_> {
                 charts.extend(self.dots(&id, caption, phase, metric, Some(axis.clone()), rate_tick)?);
             }
         }
-        // What was acknowledged and what was received of one phase stand beside each other.
+        // Put the acknowledged and received charts of a phase side by side.
         let layout = if self.counted == Counted::Messages { "two" } else { "three" };
         Ok(section("throughput", "Throughput", &text, layout, charts))
     }

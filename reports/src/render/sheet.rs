@@ -1,4 +1,4 @@
-//! One chart being drawn: a plotters area with two axes, and helpers for marks and words.
+//! One chart being drawn: a plotters area with two axes, and helpers for marks and text.
 
 use plotters::{
     coord::{Shift, cartesian::Cartesian2d},
@@ -23,7 +23,7 @@ pub(super) struct Size {
     pub(super) height: u32,
 }
 
-/// What a chart is called and where its words are.
+/// A chart's id, title and accessible description.
 #[derive(Clone, Debug)]
 pub(super) struct Caption<'a> {
     /// Unique in the page.
@@ -86,14 +86,14 @@ pub(super) fn chart(
 }
 
 impl Sheet<'_> {
-    /// Vertical grid lines with their words below.
+    /// Vertical grid lines with their labels below.
     pub(super) fn x_axis(&self, ticks: &[f64], word: impl Fn(f64) -> String) -> Result<(), RenderError> {
         let mut free_from = f64::NEG_INFINITY;
         for tick in ticks {
             let x = self.x_of(*tick);
             self.segment((x, self.top), (x, self.bottom), Ink::Grid, 1.0)?;
             let word = word(*tick);
-            // The outermost words stay inside the picture.
+            // Keep the outermost labels inside the chart.
             let half = text_width(&word) / 2.0;
             let width = f64::from(self.root.dim_in_pixel().0) / f64::from(FINE);
             let at = x.clamp(half.min(width / 2.0), (width - half).max(width / 2.0));
@@ -105,7 +105,7 @@ impl Sheet<'_> {
         Ok(())
     }
 
-    /// Horizontal grid lines with their words on the left.
+    /// Horizontal grid lines with their labels on the left.
     pub(super) fn y_axis(&self, ticks: &[f64], word: impl Fn(f64) -> String) -> Result<(), RenderError> {
         for tick in ticks {
             let y = self.y_of(*tick);
@@ -168,7 +168,7 @@ impl Sheet<'_> {
         self.segment_with(from, to, ink, width, 1.0)
     }
 
-    /// A straight line between two pixels that lets others shine through.
+    /// A translucent straight line between two pixels.
     pub(super) fn segment_with(
         &self,
         from: (f64, f64),
@@ -183,7 +183,7 @@ impl Sheet<'_> {
         Ok(self.root.draw(&PathElement::new(points, style))?)
     }
 
-    /// Words with their baseline at a pixel.
+    /// Draws text with its baseline at a pixel.
     pub(super) fn words(
         &self,
         (x, y): (f64, f64),
@@ -237,21 +237,21 @@ impl Sheet<'_> {
     }
 }
 
-/// Width of a text in pixels, on the safe side for the usual sans-serif faces at 12 px: a reader's machine may
-/// have none of the narrow ones.
+/// Estimates the width of a text in pixels for the usual sans-serif fonts at 12 px. It errs on the wide side, because
+/// the reader's machine may have none of the narrow fonts.
 #[expect(clippy::cast_precision_loss, reason = "a few words")]
 pub(super) fn text_width(text: &str) -> f64 {
     text.chars().count() as f64 * 6.6
 }
 
-/// The same of a bold text.
+/// The same estimate for bold text.
 pub(super) fn bold_width(text: &str) -> f64 {
     text_width(text) * 1.2
 }
 
 /// Moves labels apart so that none overlaps another and all stay between two bounds.
 ///
-/// Takes the wished positions in any order and returns the given ones in the same order.
+/// Takes the preferred positions in any order and returns the adjusted ones in the same order.
 pub(super) fn spread_labels(wished: &[f64], gap: f64, low: f64, high: f64) -> Vec<f64> {
     let mut order: Vec<usize> = (0..wished.len()).collect();
     order.sort_by(|a, b| wished[*a].total_cmp(&wished[*b]));

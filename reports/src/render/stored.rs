@@ -21,7 +21,7 @@ use crate::{
     words::{and, plural},
 };
 
-/// The list.
+/// The index page.
 #[derive(Debug, Serialize)]
 pub(super) struct Index {
     title: String,
@@ -78,7 +78,7 @@ pub(crate) fn state(run: &StoredRun) -> &'static str {
     }
 }
 
-/// A folder's name as part of an address.
+/// Percent-encodes a folder's name for a URL.
 fn link(name: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     name.bytes()
@@ -124,7 +124,7 @@ impl History {
     }
 }
 
-/// Days since 1970 of a moment; 0 of what is none.
+/// A timestamp as days since 1970; 0 if it cannot be parsed.
 fn day(started_at: &str) -> f64 {
     let moment = started_at.parse::<jiff::Timestamp>().map_or(0, jiff::Timestamp::as_second);
     #[expect(clippy::cast_precision_loss, reason = "seconds since 1970")]
@@ -147,7 +147,7 @@ fn picture(at: usize, row: &Row, palette: &Palette) -> Result<Chart, RenderError
     let ink = Ink::Subject(palette.place(&row.subject));
     let days: Vec<f64> = row.points.iter().map(|point| day(&point.started_at)).collect();
     let (first, last) = (days.first().copied().unwrap_or(0.0), days.last().copied().unwrap_or(0.0));
-    // A day beside the first and the last run keeps their dots inside the picture.
+    // Padding before the first and after the last run keeps their dots inside the chart.
     let air = ((last - first) * 0.03).max(0.02);
     let x = Axis::linear(first - air, last + air);
     let y = Axis::of(row.points.iter().flat_map(|point| {

@@ -39,7 +39,7 @@ pub(super) struct Answer {
 struct Column {
     title: String,
     unit: String,
-    /// Both in few characters, for phones.
+    /// Title and unit in short form, for phones.
     brief: String,
 }
 
@@ -63,12 +63,12 @@ pub(super) struct Name {
 #[derive(Debug, Serialize)]
 struct Cell {
     figure: Option<Figure>,
-    /// Where the figure comes from in the table of trials.
+    /// Link to the figure's source in the table of trials.
     href: String,
     flag: Option<&'static str>,
 }
 
-/// A state said by a word and a sign.
+/// A status, shown as a symbol and a word.
 #[derive(Debug, Serialize)]
 pub(super) struct State {
     sign: &'static str,
@@ -199,7 +199,7 @@ fn short_load(run: &Run, phase: &str) -> String {
     }
 }
 
-/// Why the figures of a phase need care, if they do.
+/// A warning label for the figures of a phase, if they need one.
 fn load_flag(subject: &Subject, phase: &str) -> Option<&'static str> {
     let phases = subject.trials.iter().flat_map(|trial| &trial.phases);
     let mut verdicts = phases.filter(|p| p.name == phase).map(|p| p.load_verdict);
@@ -225,7 +225,7 @@ fn verdict(run: &Run, subject: &Subject) -> State {
             "promise broken".to_owned()
         });
     }
-    // A history that could not be judged is told by the run in a warning.
+    // The run reports an undecided history as a warning.
     let undecided = run.warnings.iter().any(|warning| {
         warning.code == "consistency-undecided" && warning.subject.as_ref() == Some(&subject.name)
     });

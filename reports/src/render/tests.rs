@@ -43,7 +43,7 @@ fn assert_nested(html: &str) {
     assert_eq!(open, Vec::<&str>::new());
 }
 
-/// What holds for every page, whatever the record.
+/// Checks the invariants of every page, whatever the record.
 fn assert_sound(html: &str) {
     assert_nested(html);
     let ids = attributes(html, "id");
@@ -361,13 +361,13 @@ fn a_search_for_the_highest_rate_is_answered_drawn_and_tabled() {
     let table = crate::terminal::summary(&run, None);
     assert!(table.contains("42,100") && table.contains("at least") && table.contains("none"), "{table}");
 
-    // A search that was broken off has not shown that there is none.
+    // An aborted search does not prove that no rate meets the objective.
     let broken_off = &mut run.capacity.as_mut().unwrap().subjects[2];
     (broken_off.limited_by, broken_off.probes[0].holds) = (CapacityLimit::Time, true);
     let headline = crate::answer::answer(&run).headline;
     assert!(headline.ends_with("The search ended before a rate was found for kafka."), "{headline}");
 
-    // A broken promise anywhere in the search is one of the run.
+    // A violation in any trial of the search counts for the whole run.
     run.capacity.as_mut().unwrap().subjects[1].probes[1].violations.push("1 message was lost".to_owned());
     summarize(&mut run);
     assert_eq!(run.verdicts.delivery, Some(crate::record::DeliveryVerdict::Violated));

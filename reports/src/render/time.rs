@@ -1,4 +1,4 @@
-//! Small multiples over time: one picture per subject, all on one scale, phases and faults as bands.
+//! Small multiples over time: one chart per subject, all on one scale, with phases and faults as bands.
 
 use plotters::style::text_anchor::HPos;
 
@@ -17,7 +17,7 @@ const MARGIN: Margin = Margin { left: 52.0, right: 12.0, top: 32.0, bottom: 22.0
 
 /// One line over time.
 pub(super) struct Line {
-    /// Stretches without a gap.
+    /// The line's segments between gaps.
     pub(super) pieces: Vec<Vec<(f64, f64)>>,
     pub(super) ink: Ink,
     pub(super) width: f64,
@@ -52,7 +52,7 @@ impl Line {
     }
 }
 
-/// One picture.
+/// One chart.
 pub(super) struct Panel<'a> {
     pub(super) name: &'a str,
     pub(super) ink: Ink,
@@ -61,7 +61,7 @@ pub(super) struct Panel<'a> {
     pub(super) faults: &'a [Fault],
 }
 
-/// Draws one picture on axes that it shares with the others.
+/// Draws one chart on axes that it shares with the others.
 pub(super) fn draw(
     caption: &Caption<'_>,
     panel: &Panel<'_>,
@@ -88,7 +88,7 @@ pub(super) fn draw(
     })
 }
 
-/// Bands first, so that lines run over them; the phases' names where they fit.
+/// Draws the bands, and the phase names where they fit. Called first, so that lines run over the bands.
 fn bands(sheet: &Sheet<'_>, panel: &Panel<'_>) -> Result<(), RenderError> {
     let mut free_from = sheet.left();
     for phase in panel.phases {
@@ -98,7 +98,7 @@ fn bands(sheet: &Sheet<'_>, panel: &Panel<'_>) -> Result<(), RenderError> {
         let (from, to) = (sheet.x_of(phase.start_s), sheet.x_of(phase.end_s));
         sheet.segment((from, sheet.top() - 3.0), (from, sheet.bottom()), Ink::Grid, 1.0)?;
         let from = from.max(free_from) + 3.0;
-        // A name cut to fewer letters says nothing.
+        // A name cut any shorter is unreadable.
         if to - from >= text_width(&phase.name).min(44.0) {
             let word = shortened(&phase.name, to - from);
             free_from = from + text_width(&word);
@@ -111,7 +111,7 @@ fn bands(sheet: &Sheet<'_>, panel: &Panel<'_>) -> Result<(), RenderError> {
     Ok(())
 }
 
-/// What happened, beside each fault's band; last, so that no line runs through a word.
+/// Labels each fault's band. Called last, so that no line runs through a label.
 fn fault_words(sheet: &Sheet<'_>, panel: &Panel<'_>) -> Result<(), RenderError> {
     for fault in panel.faults {
         let end_s = fault.end_s.unwrap_or(fault.start_s);

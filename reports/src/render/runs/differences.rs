@@ -1,4 +1,4 @@
-//! What is not the same in runs that stand side by side.
+//! Differences in setup between runs shown side by side.
 
 use indexmap::{IndexMap, IndexSet};
 use serde_json::Value;
@@ -10,10 +10,10 @@ use crate::{
     words::{self, and},
 };
 
-/// What else than the subjects' behaviour may explain a difference: a name, and what each run has there.
+/// Setup differences that may explain different results. Each row has a name and each run's value.
 pub(super) fn differences(runs: &[Lettered<'_>]) -> Vec<Vec<String>> {
     let mut found = Vec::new();
-    // What a run does not have at all is no difference of this kind.
+    // Ignore a run that lacks the subject altogether.
     let mut differ = |key: String, values: Vec<Option<String>>| {
         let mut there = values.iter().flatten();
         let first = there.next();
@@ -23,7 +23,7 @@ pub(super) fn differences(runs: &[Lettered<'_>]) -> Vec<Vec<String>> {
         }
     };
     let none = || "–".to_owned();
-    // A run is never the same as another.
+    // The run id always differs.
     let environment = |one: &Lettered<'_>| -> IndexMap<String, String> {
         tables::environment(one.run).into_iter().filter(|(key, _)| key != "Run").collect()
     };
@@ -54,7 +54,7 @@ pub(super) fn differences(runs: &[Lettered<'_>]) -> Vec<Vec<String>> {
     found
 }
 
-/// Every single value of a profile under its path, like `phase[1].rate`.
+/// Every leaf value of a profile by its path, like `phase[1].rate`.
 fn values(profile: &Value) -> IndexMap<String, String> {
     fn add(path: &str, value: &Value, found: &mut IndexMap<String, String>) {
         match value {

@@ -1,4 +1,4 @@
-//! Rate against latency, as a search for the highest rate saw it.
+//! Latency against rate, from the trials of a capacity search.
 
 use super::{Sections, section};
 use crate::{
@@ -61,7 +61,7 @@ impl Sections<'_> {
     }
 }
 
-/// The latency that the chart shows: the first one that is limited, else p95.
+/// The latency that the chart shows: the first one that an objective limits, else p95.
 fn shown(search: &CapacitySearch) -> (Metric, Option<f64>) {
     search
         .slo
@@ -71,7 +71,7 @@ fn shown(search: &CapacitySearch) -> (Metric, Option<f64>) {
         .map_or((Metric::ResponseP95, None), |slo| (slo.metric(), Some(slo.limit())))
 }
 
-/// Where a probe keeps a latency.
+/// The accessor for this latency of a probe.
 fn latency(metric: Metric) -> Option<fn(&Probe) -> f64> {
     Some(match metric {
         Metric::ResponseP50 => |p| p.response_us.p50,
@@ -85,8 +85,8 @@ fn latency(metric: Metric) -> Option<fn(&Probe) -> f64> {
     })
 }
 
-/// (rate, latency, held) in order of rate; of a rate that was tried more than once the median, and whether most
-/// trials held.
+/// (rate, latency, held), sorted by rate. A rate that was tried more than once gets the median latency and the majority
+/// result.
 fn points(probes: &[Probe], metric: Metric) -> Vec<(f64, f64, bool)> {
     let Some(latency) = latency(metric) else { return Vec::new() };
     let mut probes: Vec<&Probe> = probes.iter().filter(|probe| latency(probe) > 0.0).collect();

@@ -1,4 +1,4 @@
-//! What a cluster made of nodes that died: how soon it knew, agreed, and had them back.
+//! Node failures in a cluster: time to detect them, to agree on the new assignment, and to rejoin.
 
 use super::{Sections, Tick, in_unit, section};
 use crate::{
@@ -34,7 +34,7 @@ impl Sections<'_> {
     }
 
     fn death_chart(&self, figure: DeathFigure) -> Result<Chart, RenderError> {
-        // Times are drawn in the unit of the axes of latencies.
+        // Plot times in microseconds, the unit of the latency axes.
         let (factor, tick): (f64, Tick) =
             if figure == DeathFigure::Moved { (1.0, count_tick) } else { (1e-6, latency_tick) };
         let scale = Scale { factor, word: "" };
@@ -65,7 +65,7 @@ impl Sections<'_> {
         Ok(Chart { caption, variants, table })
     }
 
-    /// Every death with the figure of the chart; the last chart's table has what else was counted.
+    /// One row per death with the chart's figure. The last chart's table also has the hook counts.
     fn death_table(&self, figure: DeathFigure) -> Table {
         let moved = figure == DeathFigure::Moved;
         let mut head = vec!["Subject", "Trial", "Node", "Part", "Killed at", caption(figure)];

@@ -21,7 +21,7 @@ use crate::{
     words::{Counted, and},
 };
 
-/// Rarest share of messages that the percentile curve shows, if so many were recorded.
+/// Highest quantile that the percentile curve shows, given enough samples.
 const RAREST: f64 = 0.999_99;
 /// Steps of the percentile curve between two powers of ten.
 const STEPS_PER_DECADE: i32 = 24;
@@ -34,7 +34,7 @@ impl Sections<'_> {
         let mut large = Vec::new();
         let mut small = Vec::new();
         for (index, phase) in phases.iter().enumerate() {
-            // One small picture alone would look forgotten.
+            // With two phases draw both large; a single small chart would look out of place.
             if index == first || phases.len() == 2 {
                 large.extend(self.percentiles_of(index, phase, &Width::BOTH)?);
             } else {
@@ -103,7 +103,7 @@ impl Sections<'_> {
             .map(|(subject, histogram)| {
                 let mut row = vec![subject.name.clone(), crate::figures::count(histogram.len())];
                 row.extend(levels.iter().map(|level| {
-                    // A percentile that no message stands for is not a measurement.
+                    // Omit percentiles that there are too few samples for.
                     if *level > rarest(histogram.len()) { "–".to_owned() } else { ms_at(histogram, *level) }
                 }));
                 row.push(ms(histogram.max()));
@@ -178,7 +178,7 @@ impl Sections<'_> {
     }
 }
 
-/// The rarest quantile that at least one of so many values stands for.
+/// The highest quantile that `count` samples can resolve.
 #[expect(clippy::cast_precision_loss, reason = "fewer than 2^53 messages")]
 pub(in crate::render) fn rarest(count: u64) -> f64 {
     (1.0 - 1.0 / count.max(2) as f64).min(RAREST)

@@ -24,14 +24,14 @@ type Figure = fn(&Window) -> Option<f64>;
 struct Theme<'a> {
     /// Part of the charts' ids.
     id: &'a str,
-    /// What a chart shows, after the subject's name.
+    /// The chart's title, after the subject's name.
     what: &'a str,
-    /// From all values to the shared axis.
+    /// Builds the shared axis from all values.
     axis: fn(&[f64]) -> Axis,
     tick: fn(f64) -> String,
     /// Columns of the data tables.
     columns: &'a [(&'a str, Figure)],
-    /// By which the tables' figures are divided.
+    /// Divisor for the figures in the tables.
     factor: f64,
 }
 
@@ -72,7 +72,7 @@ fn from_zero(values: &[f64], least: f64) -> Axis {
 }
 
 impl Sections<'_> {
-    /// How the small multiples stand: one or two of them need not be small.
+    /// The layout of the small multiples; with one or two subjects they are drawn larger.
     fn multiples(&self) -> &'static str {
         if self.run.subjects.len() > 2 { "four" } else { "two" }
     }
@@ -186,7 +186,7 @@ impl Sections<'_> {
         Ok(sections)
     }
 
-    /// Of each subject the trial whose p95 in the headline phase is the middle one.
+    /// Each subject's trial with the median p95 in the headline phase.
     pub(super) fn shown_trials(&self) -> Vec<(&Subject, &Trial)> {
         let phase = headline_phase(self.run).or_else(|| throughput_phase(self.run));
         let p95 = |trial: &Trial| {
@@ -251,7 +251,7 @@ fn end_of(trial: &Trial) -> f64 {
     trial.phases.iter().map(|phase| phase.end_s).fold(windows, f64::max)
 }
 
-/// Phases and faults in words, for those who do not see the bands.
+/// Describes phases and faults in text, for screen readers.
 fn band_words(panel: &Panel<'_>) -> String {
     let phases = panel
         .phases

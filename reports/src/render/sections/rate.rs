@@ -49,7 +49,7 @@ impl Sections<'_> {
         Ok(section("rate", "Rate against response time", &text, layout, charts))
     }
 
-    /// Phases that do the same at different loads, under what they do; empty for the only kind.
+    /// Groups phases that differ only in their load. Each group is named after its operation; a sole group has no name.
     fn kinds<'p>(&self, phases: &[&'p String]) -> Vec<(String, Vec<&'p String>)> {
         let mut kinds: Vec<([Option<&serde_json::Value>; 3], Vec<&'p String>)> = Vec::new();
         for phase in phases {
@@ -72,7 +72,7 @@ impl Sections<'_> {
         named.collect()
     }
 
-    /// A point a phase, from the lowest rate to the highest.
+    /// One point per phase, from the lowest rate to the highest.
     fn through(&self, phases: &[&String]) -> Vec<Curve> {
         let curve = |subject: &crate::record::Subject| {
             let mut points: Vec<(f64, f64, bool)> = phases
@@ -98,7 +98,7 @@ impl Sections<'_> {
         self.run.subjects.iter().map(curve).collect()
     }
 
-    /// A point an interval of the time series, in order of time.
+    /// One point per window of the time series, in time order.
     fn within(&self, phase: &str) -> Vec<Curve> {
         let shown = self.shown_trials().into_iter();
         let curves = shown.filter_map(|(subject, trial)| {

@@ -17,9 +17,9 @@ use crate::{
     scaling::{Scaling, scalings},
 };
 
-/// Points of the drawn law.
+/// Number of segments in the fitted curve.
 const STEPS: u32 = 60;
-/// Distance of two labels that stand over each other.
+/// Minimum vertical distance between two labels.
 const LABEL_HEIGHT: f64 = 14.0;
 
 impl Sections<'_> {
@@ -114,7 +114,7 @@ fn table(scaling: &Scaling, caption: String) -> Table {
     let one = scaling.points.first().map(|point| (point.per_s, f64::from(point.processors)));
     let rows = scaling.points.iter().map(|point| {
         let n = f64::from(point.processors);
-        // Against as many times the smallest count.
+        // Relative to linear scaling from the smallest processor count.
         let efficiency = one.map_or(1.0, |(per_s, count)| point.per_s / per_s / (n / count));
         let or_dash = |text: Option<String>| text.unwrap_or_else(|| "–".to_owned());
         vec![

@@ -1,4 +1,4 @@
-//! What each fault did to each subject.
+//! The effect of each fault on each subject.
 
 use crate::{
     answer::done_to,
@@ -8,7 +8,7 @@ use crate::{
     statistics::{aftermath, median, phase_of},
 };
 
-/// A heading, the figure of one fault in one trial, and how it is written.
+/// A heading, the figure for one fault in one trial, and its formatter.
 type Column = (&'static str, fn(&Trial, &Fault) -> Option<f64>, fn(f64) -> String);
 
 const COLUMNS: [Column; 8] = [
@@ -50,7 +50,7 @@ const COUNTS: [(&str, Count); 5] = [
     ("Unknown", |delivery| delivery.unknown),
 ];
 
-/// So many messages may be on their way to consumers that keep up.
+/// A backlog of this many messages is normal in transit to consumers that keep up.
 const IN_TRANSIT: f64 = 100.0;
 
 type Count = fn(&Delivery) -> u64;
@@ -72,7 +72,8 @@ fn recovered_s(trial: &Trial, fault: &Fault) -> Option<f64> {
     Some((fault.start_s + aftermath(trial, fault)?.recovery_s()?).max(fault.end_s?))
 }
 
-/// When the backlog, after its peak, is down to twice its median before the fault, or to a twentieth of the peak.
+/// Time from the fault until the backlog, after its peak, is down to twice its median before the fault or to a
+/// twentieth of the peak.
 fn drained_s(trial: &Trial, fault: &Fault) -> Option<f64> {
     let backlogs = |from_s, to_s| {
         windows(trial, fault, from_s, to_s).filter_map(|window| Some((window.backlog?, window.start_s)))

@@ -1,4 +1,4 @@
-//! The gates that a run was held against.
+//! The table of gate results.
 
 use serde::Serialize;
 
@@ -9,7 +9,7 @@ use crate::{
     record::Run,
 };
 
-/// What each gate found; `None` when none was given.
+/// One row per gate result; `None` if no gates were given.
 pub(in crate::render) fn gates(run: &Run) -> Option<Gates> {
     let row = |result: &GateResult| {
         let [value, limit] = result.figures();
@@ -33,7 +33,7 @@ pub(in crate::render) fn gates(run: &Run) -> Option<Gates> {
     (!run.gates.is_empty()).then(|| Gates { rows: run.gates.iter().map(row).collect() })
 }
 
-/// Gates and what they found.
+/// The gate results.
 #[derive(Debug, Serialize)]
 pub(in crate::render) struct Gates {
     rows: Vec<GateRow>,
@@ -46,7 +46,7 @@ struct GateRow {
     phase: String,
     value: String,
     limit: String,
-    /// Against the baseline's figure, where there is one.
+    /// Ratio to the baseline's figure, if there is a baseline.
     ratio: Option<String>,
     state: State,
 }

@@ -1,4 +1,4 @@
-//! What became of the messages or operations, and of a backlog.
+//! Tables of message or operation outcomes, and of backlogs.
 
 use serde::Serialize;
 
@@ -11,7 +11,7 @@ use crate::{
     words::Counted,
 };
 
-/// What the ledger counted.
+/// The ledger's counts.
 #[derive(Debug, Serialize)]
 pub(in crate::render) struct Ledger {
     head: Vec<&'static str>,
@@ -30,7 +30,7 @@ struct LedgerRow {
 /// A count of the ledger and its name.
 type Field = (&'static str, fn(&Delivery) -> u64);
 
-/// What became of operations.
+/// The outcomes of operations.
 fn answered(run: &Run, palette: &Palette) -> Ledger {
     let mut fields: Vec<Field> = vec![
         ("Done", |d| d.acknowledged),

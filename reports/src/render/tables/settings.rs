@@ -22,7 +22,7 @@ pub(in crate::render) struct Settings {
 struct Setting {
     key: String,
     value: String,
-    /// Quoted from the server rather than asked of it.
+    /// Reported by the server, as opposed to configured by us.
     quoted: bool,
 }
 

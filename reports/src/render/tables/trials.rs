@@ -26,7 +26,7 @@ struct TrialGroup {
     rows: Vec<Vec<String>>,
 }
 
-/// Places of the columns that messages alone have.
+/// Indices of the columns that apply only to messages.
 const RECEIVED: usize = 3;
 const END_TO_END: usize = 9;
 
@@ -90,7 +90,7 @@ pub(in crate::render) fn trials(run: &Run, palette: &Palette) -> Trials {
     .map(str::to_owned)
     .to_vec();
     if Counted::of(run) == Counted::Operations {
-        // Nobody receives an operation.
+        // Operations have no consumer.
         for column in [END_TO_END, RECEIVED] {
             head.remove(column);
             groups.iter_mut().flat_map(|group| &mut group.rows).for_each(|row| drop(row.remove(column)));
