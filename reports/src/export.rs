@@ -1,7 +1,7 @@
-//! A run in the forms that other tools and people read.
+//! Exports a run in formats for other tools and for people.
 //!
-//! Each exporter is a pure function of record and histograms. Names that dashboards key their series by (subject,
-//! phase, metric) are the record's own and stay the same from run to run.
+//! Each exporter is a pure function of the record and the histograms. Dashboards key their series by subject, phase and
+//! metric; these names come from the record and stay the same from run to run.
 
 use std::{fmt, str::FromStr};
 
@@ -18,7 +18,7 @@ mod openmetrics;
 
 pub use hgrm::{files as hgrm_files, percentile_distribution};
 
-/// A form of export.
+/// An export format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Format {
@@ -34,13 +34,13 @@ pub enum Format {
     Hgrm,
     /// OpenMetrics text.
     OpenMetrics,
-    /// github-action-benchmark, figures of which less is better.
+    /// github-action-benchmark, metrics where lower is better.
     DashboardSmaller,
-    /// github-action-benchmark, figures of which more is better.
+    /// github-action-benchmark, metrics where higher is better.
     DashboardBigger,
     /// Bencher Metric Format.
     Bencher,
-    /// Results of the OpenMessaging Benchmark, one a line.
+    /// OpenMessaging Benchmark results, one per line.
     Omb,
 }
 
@@ -75,7 +75,7 @@ impl Format {
         }
     }
 
-    /// The ending of a file of this format.
+    /// The file extension for this format.
     pub fn extension(self) -> &'static str {
         match self {
             Self::OpenMetrics => "txt",
@@ -101,11 +101,11 @@ impl FromStr for Format {
     }
 }
 
-/// A format that does not exist.
+/// An unknown format name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("unknown format \"{name}\"; there are {}", Format::ALL.map(Format::as_str).join(", "))]
 pub struct ParseFormatError {
-    /// As given.
+    /// The name as given.
     pub name: String,
 }
 
@@ -113,7 +113,7 @@ pub struct ParseFormatError {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ExportError {
-    /// The HTML could not be drawn.
+    /// The HTML could not be rendered.
     #[error("{0}")]
     Render(String),
     /// JSON could not be encoded.
@@ -124,10 +124,10 @@ pub enum ExportError {
     Csv(#[from] ::csv::Error),
 }
 
-/// A run in one format; its statistics must be filled ([`crate::statistics::summarize`]).
+/// Exports a run in one format. Its statistics must be filled in ([`crate::statistics::summarize`]).
 ///
 /// # Errors
-/// When it cannot be encoded; no record that could be read does that.
+/// When encoding fails, which does not happen for a record that was read successfully.
 pub fn to_string(run: &Run, histograms: &Histograms, format: Format) -> Result<String, ExportError> {
     match format {
         Format::Html => {

@@ -1,13 +1,14 @@
-//! Numbers as people read them: one unit per column, thousands apart, and no more digits than the interval supports.
+//! Formats numbers for people: one unit per column, thousands separators, and no more digits than the interval
+//! supports.
 
 use crate::{record::Interval, statistics::Unit};
 
 /// The unit in which a column or an axis is written.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Scale {
-    /// What one of the written unit is in the record's unit.
+    /// Size of the displayed unit, in the record's unit.
     pub(crate) factor: f64,
-    /// The written unit, `ms`, `MiB`, `/s` or nothing.
+    /// The displayed unit: `ms`, `MiB`, `/s` or empty.
     pub(crate) word: &'static str,
 }
 
@@ -50,7 +51,7 @@ impl Scale {
     }
 }
 
-/// A value as written, with its interval as written.
+/// A formatted value and its formatted interval.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub(crate) struct Figure {
     pub(crate) value: String,
@@ -66,9 +67,10 @@ pub(crate) fn with_unit(value: &str, word: &str) -> String {
     }
 }
 
-/// Decimals (negative: rounded to tens, hundreds, …) such that the last digit matters against the half width.
+/// Chooses the number of decimals so that the last digit is significant against the interval's half width. A negative
+/// result rounds to tens, hundreds and so on.
 ///
-/// At least two significant digits are kept and at most three shown: histograms know no more.
+/// Keeps two or three significant digits; the histograms have only three.
 fn decimals_for(value: f64, half_width: f64) -> i32 {
     let magnitude = magnitude(value);
     let most = 2 - magnitude;
@@ -78,40 +80,40 @@ fn decimals_for(value: f64, half_width: f64) -> i32 {
     }
     let width = self::magnitude(half_width);
     let leading = half_width / 10_f64.powi(width);
-    // Of a half width 0.11 the second digit still matters, of 0.49 it does not.
+    // For a half width of 0.11 the second digit still matters; for 0.49 it does not.
     let decimals = if leading < 3.0 { 1 - width } else { -width };
     decimals.clamp(least, most)
 }
 
-/// A value with so many significant digits.
+/// Formats a value with `digits` significant digits.
 pub(crate) fn significant(value: f64, digits: i32) -> String {
     if value == 0.0 { "0".to_owned() } else { rounded(value, digits - 1 - magnitude(value)) }
 }
 
-/// A value with so many decimals, or rounded to tens or hundreds by a negative number of them.
+/// Formats a value with `decimals` decimals; a negative number rounds to tens, hundreds and so on.
 fn rounded(value: f64, decimals: i32) -> String {
     let unit = 10_f64.powi(-decimals);
     let value = if decimals < 0 { (value / unit).round() * unit } else { value };
     grouped(&format!("{value:.places$}", places = usize::try_from(decimals.max(0)).unwrap_or(0)))
 }
 
-/// Whole numbers with thousands apart.
+/// Formats an integer with thousands separators.
 pub(crate) fn count(value: u64) -> String {
     grouped(&value.to_string())
 }
 
-/// A number without its fraction, thousands apart.
+/// Rounds to an integer and formats it with thousands separators.
 pub(crate) fn whole(value: f64) -> String {
     grouped(&format!("{value:.0}"))
 }
 
-/// A rate in the words of a sentence, `2,000` or `1,450,000`.
+/// Formats a rate for use in a sentence: `2,000` or `1,450,000`.
 ///
 /// It never has three decimals: 8.560 would be taken for 8,560.
 pub(crate) fn rate(per_s: f64) -> String {
-    // Random arrivals make 999.4/s of a thousand, and nobody needs the fraction.
+    // Random arrivals turn 1,000/s into 999.4/s; the fraction is noise.
     let text = if per_s >= 100.0 { significant(per_s.round(), 4) } else { significant(per_s, 3) };
-    // A whole rate is one that somebody chose: `400`, not `400.0`.
+    // A whole rate was configured by the user: print `400`, not `400.0`.
     match text.split_once('.') {
         Some((whole, fraction)) if fraction.bytes().all(|digit| digit == b'0') => whole.to_owned(),
         _ => text,
@@ -135,13 +137,13 @@ fn grouped(number: &str) -> String {
     out
 }
 
-/// The power of ten at or below the value's size.
+/// The exponent of the largest power of ten that does not exceed the absolute value.
 #[expect(clippy::cast_possible_truncation, reason = "the logarithm of a finite f64 is below 309")]
 pub(crate) fn magnitude(value: f64) -> i32 {
     if value == 0.0 || !value.is_finite() { 0 } else { value.abs().log10().floor() as i32 }
 }
 
-/// Lowest and highest finite positive value; 1 and 1 of nothing.
+/// Lowest and highest finite positive value; `(1, 1)` if there is none.
 pub(crate) fn bounds(values: impl IntoIterator<Item = f64>) -> (f64, f64) {
     let (low, high) = values
         .into_iter()

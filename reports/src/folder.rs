@@ -1,8 +1,8 @@
 //! The folder of a run: `<root>/<utc>-<profile>-<short id>/`.
 //!
-//! While a run goes on its folder is called `.<id>.partial`; [`RunFolder::finish`] renames it and points
-//! `<root>/latest` at it. Every file is written under a temporary name and renamed, so a reader never sees half a
-//! file, and what a killed run left behind opens and renders like any other record, marked partial.
+//! During a run the folder is named `.<id>.partial`; [`RunFolder::finish`] renames it and points `<root>/latest` at it.
+//! Every file is written under a temporary name and then renamed, so a reader never sees half a file. The folder of a
+//! killed run opens and renders like any other, marked partial.
 
 use std::{
     fs::{self, File},
@@ -46,17 +46,17 @@ pub enum FolderError {
     /// A file or folder could not be read or written.
     #[error("{action} {}: {source}", path.display())]
     Io {
-        /// What was tried, for instance `cannot write`.
+        /// The failed action, for instance `cannot write`.
         action: &'static str,
-        /// On what.
+        /// The file or folder.
         path: PathBuf,
         /// Why it failed.
         source: io::Error,
     },
-    /// Nothing is there.
+    /// The path does not exist.
     #[error("{} does not exist; give a run's folder or its result.json", path.display())]
     Missing {
-        /// What was asked for.
+        /// The path as given.
         path: PathBuf,
     },
     /// A folder without a record.
@@ -65,14 +65,14 @@ pub enum FolderError {
         /// The folder.
         path: PathBuf,
     },
-    /// The record is no JSON, or not that of a run.
+    /// The record is not valid JSON, or not a run record.
     #[error("{}:{line}:{column}: {message}", path.display())]
     Malformed {
         /// The file.
         path: PathBuf,
-        /// Line of the first offence, from 1.
+        /// Line of the first error, from 1.
         line: usize,
-        /// Column of the first offence, from 1.
+        /// Column of the first error, from 1.
         column: usize,
         /// What is wrong there.
         message: String,
@@ -99,7 +99,7 @@ pub enum FolderError {
         /// The name.
         path: PathBuf,
     },
-    /// A name that would leave the folder.
+    /// A file name that points outside the folder.
     #[error("\"{name}\" is no file name inside a run's folder")]
     Name {
         /// The name.
@@ -121,7 +121,7 @@ impl RunFolder {
         format!("{}-{}-{}", started_at.strftime("%Y%m%dT%H%M%SZ"), safe(profile), safe(short_id))
     }
 
-    /// Makes the folder of a run that starts now, under its partial name.
+    /// Creates the folder for a new run, under its partial name.
     ///
     /// # Errors
     /// When the folder cannot be made or the id is taken.
@@ -139,10 +139,10 @@ impl RunFolder {
         Ok(Self { path, id: id.to_owned(), partial: true })
     }
 
-    /// Opens the folder of a run that has been, by the folder's path or that of its `result.json`.
+    /// Opens the folder of an existing run, given the path of the folder or of its `result.json`.
     ///
     /// # Errors
-    /// When nothing is there or it holds no record.
+    /// When the path does not exist or the folder has no record.
     pub fn open(path: &Path) -> Result<Self, FolderError> {
         let metadata = fs::metadata(path).map_err(|source| match source.kind() {
             io::ErrorKind::NotFound => FolderError::Missing { path: path.to_owned() },
@@ -168,7 +168,7 @@ impl RunFolder {
         Ok(Self { path: folder, id, partial })
     }
 
-    /// Where it is now; [`Self::finish`] changes it.
+    /// The current path; [`Self::finish`] changes it.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -183,10 +183,10 @@ impl RunFolder {
         self.partial
     }
 
-    /// Writes a file of the folder, whole or not at all. `name` may name one folder level (`charts/a.svg`).
+    /// Writes a file in the folder atomically. `name` may include one subfolder (`charts/a.svg`).
     ///
     /// # Errors
-    /// When the name leaves the folder or the file cannot be written.
+    /// When the name points outside the folder or the file cannot be written.
     pub fn write(&self, name: &str, content: &[u8]) -> Result<PathBuf, FolderError> {
         for part in name.split('/') {
             check_name(part)?;
@@ -227,7 +227,7 @@ impl RunFolder {
         self.write(HISTOGRAMS_FILE, text.as_bytes())
     }
 
-    /// Adds histograms to `histograms.hlog` while the run goes on; what is there already is not written again.
+    /// Appends histograms to `histograms.hlog` during the run, without rewriting the existing ones.
     ///
     /// # Errors
     /// When it cannot be written.
@@ -253,7 +253,7 @@ impl RunFolder {
         File::options().create(true).append(true).open(&path).map_err(io_error("cannot open", &path))
     }
 
-    /// Where a server of this run writes its logs: `logs/<subject>/trial-<n>`, made if it is not there.
+    /// The log folder for a server of this run, `logs/<subject>/trial-<n>`; created if missing.
     ///
     /// # Errors
     /// When the folder cannot be made.
@@ -284,11 +284,10 @@ impl RunFolder {
         Ok(self)
     }
 
-    /// Reads `result.json`; the record of an unfinished folder comes back marked partial, with the statistics that its
-    /// run had not come to.
+    /// Reads `result.json`. For an unfinished folder it marks the record partial and computes the missing statistics.
     ///
     /// # Errors
-    /// Names the line and column of what is wrong, or both versions.
+    /// Gives the line and column of a syntax error, or both versions if the format differs.
     pub fn record(&self) -> Result<Run, FolderError> {
         let mut run = read_record(&self.path.join(RECORD_FILE))?;
         if self.partial {
@@ -301,7 +300,7 @@ impl RunFolder {
     /// Reads `histograms.hlog`; empty when the run was killed before it was written.
     ///
     /// # Errors
-    /// Names the line of what is wrong.
+    /// Gives the number of the malformed line.
     pub fn histograms(&self) -> Result<Histograms, FolderError> {
         let path = self.path.join(HISTOGRAMS_FILE);
         match fs::read_to_string(&path) {
@@ -321,7 +320,7 @@ impl RunFolder {
 /// Reads a record by the path of its JSON.
 ///
 /// # Errors
-/// Names the line and column of what is wrong, or both versions.
+/// Gives the line and column of a syntax error, or both versions if the format differs.
 pub fn read_record(path: &Path) -> Result<Run, FolderError> {
     let size = fs::metadata(path).map_err(io_error("cannot read", path))?.len();
     if size > RECORD_BYTES_MAX {
@@ -335,7 +334,7 @@ pub fn read_record(path: &Path) -> Result<Run, FolderError> {
         column: error.column(),
         message: plain_message(error),
     };
-    // The version is looked at first: a record of another version may well lack keys of this one.
+    // Check the version first: a record of another version may lack keys that this one requires.
     let head: Head = serde_json::from_str(&text).map_err(|error| malformed(&error))?;
     if head.format != FORMAT {
         return Err(FolderError::Format { path: path.to_owned(), found: head.format });
@@ -375,7 +374,7 @@ pub(crate) fn write_whole(target: &Path, content: &[u8]) -> Result<(), FolderErr
     written.map_err(io_error("cannot write", target))
 }
 
-/// `latest` is replaced in one rename, so it points at a whole folder at any moment.
+/// Replaces `latest` with one rename, so it always points at a complete folder.
 fn point_latest(root: &Path, id: &str) -> Result<(), FolderError> {
     let temporary = root.join(format!(".latest.{}.tmp", std::process::id()));
     let _ = fs::remove_file(&temporary);

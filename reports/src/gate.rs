@@ -1,4 +1,4 @@
-//! Gates: expressions over a record that a pipeline fails on.
+//! Gates: conditions on a record that can fail a CI pipeline.
 //!
 //! `subject.phase.metric OP value`, where subject and phase may be `*`:
 //!
@@ -8,8 +8,8 @@
 //! - `*.delivery.lost == 0` (the ledger over all phases of a trial)
 //! - `nats.steady.response_p95_us <= 1.1x baseline` (against another run)
 //!
-//! A gate that matches nothing fails with an error: it would otherwise pass for ever after a rename. Against a
-//! baseline, a gate fails only when the interval of the ratio excludes the bound ([`GateOutcome`]).
+//! A gate that matches nothing is an error; otherwise it would pass forever after a rename. Against a baseline, a gate
+//! fails only when the interval of the ratio excludes the bound ([`GateOutcome`]).
 
 use std::{fmt, str::FromStr};
 
@@ -47,16 +47,16 @@ enum Target {
     Delivery(String, DeliveryCount),
 }
 
-/// `*`, or the name itself.
-fn is_meant(pattern: &str, name: &str) -> bool {
+/// Whether the pattern is `*` or equals the name.
+fn matches_name(pattern: &str, name: &str) -> bool {
     pattern == "*" || pattern == name
 }
 
-/// Whether `SUBJECT.PHASE` means this pair. Names may hold dots, so only the pair tells where one ends.
-fn are_meant(pattern: &str, subject: &str, phase: &str) -> bool {
+/// Whether `SUBJECT.PHASE` matches this pair. Names may contain dots, so the pattern cannot be split in advance.
+fn matches_pair(pattern: &str, subject: &str, phase: &str) -> bool {
     ["*", subject].into_iter().any(|name| {
         let rest = pattern.strip_prefix(name).and_then(|rest| rest.strip_prefix('.'));
-        rest.is_some_and(|rest| is_meant(rest, phase))
+        rest.is_some_and(|rest| matches_name(rest, phase))
     })
 }
 
@@ -151,45 +151,45 @@ impl Operator {
 enum Limit {
     /// In the record's unit.
     Value(f64),
-    /// Times the baseline's figure.
+    /// A multiple of the baseline's figure.
     Baseline(f64),
 }
 
-/// What a gate found for one subject and phase.
+/// The result of a gate for one subject and phase.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct GateResult {
     /// The gate as written.
     pub gate: String,
-    /// Of which subject.
+    /// The subject's name.
     pub subject: String,
-    /// In which phase; `delivery` for the ledger.
+    /// The phase's name; `delivery` for the ledger.
     pub phase: String,
     /// Key of the metric.
     pub metric: String,
-    /// What was measured; `None` when the subject has no such figure, which fails the gate.
+    /// The measured value; `None` when the subject has no such figure, which fails the gate.
     pub value: Option<f64>,
-    /// What it was held against; `None` when the baseline has no such figure, which fails the gate.
+    /// The limit; `None` when the baseline has no such figure, which fails the gate.
     pub limit: Option<f64>,
-    /// Whether it holds, as far as can be told: false only of a gate that is broken, see [`Self::outcome`].
+    /// False only if the gate is broken; true also when there is too little data. See [`Self::outcome`].
     pub holds: bool,
-    /// How the figure stands to the baseline's, where it was held against one.
+    /// The comparison with the baseline, if the gate uses one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub baseline: Option<AgainstBaseline>,
 }
 
-/// What came of a gate.
+/// The outcome of a gate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GateOutcome {
-    /// It holds, or nothing shows that it does not.
+    /// The gate holds, or the data shows no violation.
     Holds,
-    /// It is broken.
+    /// The gate is violated.
     Broken,
     /// Too few trials to tell.
     NotEnoughData,
 }
 
 impl GateResult {
-    /// What came of it.
+    /// The gate's outcome.
     pub fn outcome(&self) -> GateOutcome {
         match &self.baseline {
             _ if !self.holds => GateOutcome::Broken,
@@ -198,7 +198,7 @@ impl GateResult {
         }
     }
 
-    /// The figure and what it is held against, in units of their own.
+    /// Formats the value and the limit, each in its own unit.
     pub(crate) fn figures(&self) -> [String; 2] {
         let metric: Option<Metric> = self.metric.parse().ok();
         [self.value, self.limit].map(|value| match (value, metric) {
@@ -233,29 +233,29 @@ impl fmt::Display for GateResult {
     }
 }
 
-/// Why a gate could not be judged.
+/// Why a gate could not be evaluated.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum GateError {
-    /// No subject and phase of the run is meant by it.
+    /// The gate matches no subject and phase of the run.
     #[error("gate \"{gate}\" matches nothing: there are the subjects {subjects} and the phases {phases}")]
     MatchesNothing {
         /// The gate as written.
         gate: String,
-        /// What there is.
+        /// The run's subjects.
         subjects: String,
-        /// What there is.
+        /// The run's measured phases.
         phases: String,
     },
-    /// The baseline is of another load, machine or promise.
+    /// The baseline has a different load, machine or durability class.
     #[error(
         "the baseline is no match for this run: {differences}. --any-baseline compares them nevertheless"
     )]
     OtherBaseline {
-        /// What is not the same.
+        /// The differences.
         differences: String,
     },
-    /// It compares with a baseline and there is none.
+    /// The gate needs a baseline and none was given.
     #[error("gate \"{gate}\" compares with a baseline; give one with --baseline RUN")]
     NoBaseline {
         /// The gate as written.
@@ -264,17 +264,16 @@ pub enum GateError {
 }
 
 impl Gate {
-    /// Whether a run of these subjects and measured phases has anything that is meant: to be asked before the
-    /// run rather than after it.
+    /// Checks, before the run starts, that the gate matches one of these subjects and measured phases.
     ///
     /// # Errors
     /// When it would match nothing.
     pub fn check_names(&self, subjects: &[&str], phases: &[&str]) -> Result<(), GateError> {
         let mut named = subjects.iter();
         let matches = match &self.target {
-            Target::Delivery(subject, _) => named.any(|name| is_meant(subject, name)),
+            Target::Delivery(subject, _) => named.any(|name| matches_name(subject, name)),
             Target::Phase(pair, _) => {
-                named.any(|name| phases.iter().any(|phase| are_meant(pair, name, phase)))
+                named.any(|name| phases.iter().any(|phase| matches_pair(pair, name, phase)))
             }
         };
         if matches { Ok(()) } else { Err(self.matches_nothing(subjects, phases)) }
@@ -293,7 +292,7 @@ impl Gate {
         matches!(self.limit, Limit::Baseline(_))
     }
 
-    /// Judges a run whose statistics are filled; one result for each subject and phase that is meant.
+    /// Evaluates the gate on a run whose statistics are filled in; one result per matching subject and phase.
     ///
     /// # Errors
     /// When it matches nothing or lacks its baseline.
@@ -304,13 +303,13 @@ impl Gate {
         let phases = measured_phases(run);
         let results: Vec<GateResult> = match &self.target {
             Target::Delivery(pattern, count) => {
-                let meant = run.subjects.iter().filter(|subject| is_meant(pattern, &subject.name));
+                let meant = run.subjects.iter().filter(|subject| matches_name(pattern, &subject.name));
                 meant.map(|subject| self.judge_ledger(subject, *count, baseline)).collect()
             }
             Target::Phase(pattern, metric) => {
                 let all =
                     run.subjects.iter().flat_map(|subject| phases.iter().map(move |phase| (subject, phase)));
-                all.filter(|(subject, phase)| are_meant(pattern, &subject.name, phase))
+                all.filter(|(subject, phase)| matches_pair(pattern, &subject.name, phase))
                     .map(|(subject, phase)| self.judge_phase(subject, phase, *metric, baseline))
                     .collect()
             }
@@ -337,7 +336,7 @@ impl Gate {
         let is_refusal = matches!(metric, Metric::Errors | Metric::ErrorShare);
         let mut result = self.judge(subject, phase, metric.key(), baseline, |subject| {
             if is_refusal {
-                // What one trial refused is not made good by another.
+                // Use the worst trial: a median would hide the errors of a single trial.
                 return by_round(subject, phase, metric).into_values().reduce(f64::max);
             }
             Some(subject.summary.get(phase)?.get(metric.key())?.median)
@@ -404,17 +403,17 @@ impl fmt::Display for Gate {
     }
 }
 
-/// Summed over trials; `None` of a subject that was not measured.
+/// The count summed over trials; `None` if the subject was not measured.
 #[expect(clippy::cast_precision_loss, reason = "messages of one run")]
 fn ledger(subject: &Subject, count: DeliveryCount) -> Option<f64> {
     let counts = subject.trials.iter().map(|trial| count.of(&trial.delivery));
     (!subject.trials.is_empty()).then(|| counts.sum::<u64>() as f64)
 }
 
-/// Judges several gates; all results, and whether all hold.
+/// Evaluates several gates; returns all results and whether all hold.
 ///
 /// # Errors
-/// The first gate that cannot be judged.
+/// The error of the first gate that cannot be evaluated.
 pub fn evaluate_all(
     gates: &[Gate],
     run: &Run,
@@ -428,7 +427,7 @@ pub fn evaluate_all(
     Ok((results, hold))
 }
 
-/// Whether a unit may be written behind a value of this kind.
+/// The factor from the suffix `word` to the record's unit; `None` if the suffix does not fit this kind of value.
 fn unit_factor(unit: Unit, word: &str) -> Option<f64> {
     let factor = match (unit, word) {
         (Unit::Microseconds, "ns") => 1e-3,

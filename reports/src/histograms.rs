@@ -4,8 +4,8 @@
 //! several trials come from a merged histogram and are never averaged. On disk they are an interval log of version
 //! 1.3 ([`hlog`]) that other HdrHistogram tools read.
 //!
-//! A histogram of this range has 270 KB, however little it holds, and a run may have thousands. So they are kept packed,
-//! a few KB each, and unpacked one at a time.
+//! A histogram of this range takes 270 KB even when empty, and a run may have thousands. So they are kept packed, a few
+//! KB each, and unpacked one at a time.
 
 use std::{collections::BTreeMap, fmt, str::FromStr, sync::OnceLock};
 
@@ -21,15 +21,15 @@ pub use hlog::HlogError;
 
 /// Significant digits of every histogram.
 pub const DIGITS: u8 = 3;
-/// Longest latency that is told apart from longer ones: one hour.
+/// Highest latency that a histogram tracks: one hour.
 pub const HIGHEST_NS: u64 = 3_600_000_000_000;
 
-/// An empty histogram of the range and precision that all of a run share.
+/// An empty histogram with the range and precision that all histograms of a run share.
 pub fn new_histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(1, HIGHEST_NS, DIGITS).expect("the bounds are constants and valid")
 }
 
-/// Which latency of a message.
+/// The kind of latency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
     /// Due time to acknowledgement.
@@ -38,7 +38,7 @@ pub enum Kind {
     Service,
     /// Due time to actual send.
     ScheduleLag,
-    /// Due time to the consumer's hands.
+    /// Due time to receipt by the consumer.
     EndToEnd,
 }
 
@@ -63,7 +63,7 @@ impl fmt::Display for Kind {
     }
 }
 
-/// Whose latencies a histogram holds.
+/// Identifies one histogram of a run.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key {
     /// The subject's name.
@@ -72,12 +72,12 @@ pub struct Key {
     pub trial: u32,
     /// The phase's name.
     pub phase: String,
-    /// Which latency.
+    /// The kind of latency.
     pub kind: Kind,
 }
 
 impl Key {
-    /// A key of its parts.
+    /// Builds a key from its parts.
     pub fn new(subject: impl Into<String>, trial: u32, phase: impl Into<String>, kind: Kind) -> Self {
         Self { subject: subject.into(), trial, phase: phase.into(), kind }
     }
@@ -114,11 +114,11 @@ pub struct TagError {
     pub tag: String,
 }
 
-/// When the messages of a histogram were due, in seconds since the start of the run, or of its trial before that
-/// joins the run.
+/// When the messages of a histogram were due, in seconds since the start of the run (since the start of the trial,
+/// until the trial is merged into the run).
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Span {
-    /// Begin.
+    /// Start.
     pub start_s: f64,
     /// Duration.
     pub length_s: f64,
@@ -144,7 +144,7 @@ struct Entry {
     span: Span,
     /// In the V2 encoding.
     packed: Box<[u8]>,
-    /// For those who want a reference; made when the first one does.
+    /// The unpacked histogram, cached when a caller first borrows it.
     whole: OnceLock<Histogram<u64>>,
 }
 
@@ -169,7 +169,7 @@ impl Entry {
 }
 
 impl Histograms {
-    /// Adds a histogram; what is already there under the key is merged with it.
+    /// Adds a histogram, merging it with any existing one under the same key.
     ///
     /// # Errors
     /// When its range or precision does not fit into that of a run's histograms.
@@ -197,7 +197,7 @@ impl Histograms {
         self.merge_at(0.0, other)
     }
 
-    /// Adds every histogram of a trial that began `begun_s` seconds after the run, from which its spans count.
+    /// Adds every histogram of a trial that began `begun_s` seconds into the run, shifting its spans by that much.
     ///
     /// # Errors
     /// As [`Self::add`].
@@ -212,18 +212,17 @@ impl Histograms {
         })
     }
 
-    /// The histogram of one trial. It stays in memory as a whole from then on; [`unpacked`](Self::unpacked) gives one
-    /// that does not.
+    /// The histogram of one trial. It stays unpacked in memory afterwards; [`unpacked`](Self::unpacked) avoids that.
     pub fn get(&self, key: &Key) -> Option<&Histogram<u64>> {
         self.entries.get(key).map(|entry| entry.whole.get_or_init(|| entry.unpack()))
     }
 
-    /// The histogram of one trial, for the caller to keep or to drop.
+    /// An unpacked copy of the histogram of one trial.
     pub fn unpacked(&self, key: &Key) -> Option<Histogram<u64>> {
         self.entries.get(key).map(Entry::unpack)
     }
 
-    /// Whether there is one under the key.
+    /// Whether a histogram exists for the key.
     pub fn contains(&self, key: &Key) -> bool {
         self.entries.contains_key(key)
     }
@@ -249,7 +248,7 @@ impl Histograms {
         merged.filter(|histogram| !histogram.is_empty())
     }
 
-    /// Every key and histogram, in order of keys; they stay in memory as [`get`](Self::get) has it.
+    /// Every key and histogram, in key order. They stay unpacked in memory, as with [`get`](Self::get).
     pub fn iter(&self) -> impl Iterator<Item = (&Key, Span, &Histogram<u64>)> {
         self.entries.iter().map(|(key, entry)| (key, entry.span, entry.whole.get_or_init(|| entry.unpack())))
     }
@@ -267,7 +266,7 @@ impl Histograms {
         self.write_to(hlog::Writer::new(base))
     }
 
-    /// The same without its head, to be added to the log of what came before.
+    /// The interval log without its header, for appending to an existing log.
     ///
     /// # Errors
     /// When a histogram cannot be encoded.
@@ -301,7 +300,7 @@ impl Histograms {
     }
 }
 
-/// A histogram that does not fit the others.
+/// A histogram with an incompatible range or precision.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the histogram of {key} has another range or precision than three digits up to one hour")]
 pub struct RangeError {

@@ -1,4 +1,4 @@
-//! A metric over all stored runs: one row for each load, machine, subject and phase, and where it changed.
+//! A metric over all stored runs: one row per profile, machine, subject and phase, with its change points.
 
 use std::fmt::Write as _;
 
@@ -12,11 +12,11 @@ use crate::{
     stored::StoredRun,
 };
 
-/// What is shown.
+/// Selects the rows of a history.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Wanted {
-    /// The figure.
+    /// The metric.
     pub metric: Metric,
     /// Only this subject.
     pub subject: Option<String>,
@@ -25,7 +25,7 @@ pub struct Wanted {
 }
 
 impl Wanted {
-    /// A metric of every subject and phase.
+    /// Selects a metric for every subject and phase.
     pub fn of(metric: Metric) -> Self {
         Self { metric, subject: None, phase: None }
     }
@@ -42,11 +42,11 @@ pub struct Row {
     pub subject: String,
     /// The phase.
     pub phase: String,
-    /// The figure.
+    /// The metric.
     pub metric: Metric,
     /// In order of time.
     pub points: Vec<Point>,
-    /// Where it changed for good.
+    /// The lasting changes.
     pub changes: Vec<Change>,
 }
 
@@ -63,12 +63,12 @@ pub struct Point {
     pub interval: Interval,
 }
 
-/// A figure that stayed different.
+/// A lasting change of a figure.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Change {
-    /// Place of the first run after it.
+    /// Index of the first run after the change.
     pub at: usize,
-    /// The median after it over the one before, each until the next change.
+    /// The median after the change divided by the median before it, each taken up to the neighbouring change.
     pub ratio: f64,
 }
 
@@ -141,10 +141,10 @@ impl Row {
     }
 }
 
-/// Longest bar of a row.
+/// Width of the longest bar, in characters.
 const BAR: usize = 32;
 
-/// The rows for a terminal: a line for each run, with a bar and what changed.
+/// Formats the rows for a terminal: one line per run, with a bar and any change.
 pub fn to_text(rows: &[Row]) -> String {
     let mut out = String::new();
     for row in rows {

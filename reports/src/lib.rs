@@ -1,4 +1,4 @@
-//! The run-record types, statistics over records, and everything that is drawn from a record.
+//! The run-record types, statistics over records, and all reports and exports made from a record.
 //!
 //! In reading order:
 //!
@@ -12,8 +12,8 @@
 //! - [`stored`] and [`history`]: the runs of a folder, and a metric over all of them.
 //! - [`export`] and [`terminal`]: the same for other tools and for a terminal.
 //!
-//! Nothing here opens a socket, starts a process or knows another member of the workspace: a run made last
-//! month still draws.
+//! This crate opens no socket, starts no process and depends on no other workspace member, so a stored run can be
+//! rendered at any later time.
 
 #[cfg(test)]
 extern crate self as queuebench_reports;

@@ -1,9 +1,9 @@
 //! Merges the shards of one run: records and histograms of several processes into one, without loss.
 //!
-//! Counts and rates add up; percentiles come from the merged histograms; CPU of the harness adds up, while that of
-//! the subject, which every shard sees whole, is the highest any of them saw. Percentiles of windows cannot be
-//! merged without their histograms: the highest of the shards stands, an upper bound, and a warning says so.
-//! Shards of different runs are refused with the field that differs.
+//! Counts, rates and the harness's CPU add up. Percentiles come from the merged histograms. Every shard sees the
+//! subject's whole CPU, so the highest value is taken. Windows have no histograms, so their percentiles are the highest
+//! of the shards; a warning marks them as upper bounds. Shards of different runs are rejected, and the error names the
+//! field that differs.
 
 use crate::{
     histograms::{Histograms, Key, Kind, RangeError},
@@ -14,17 +14,17 @@ use crate::{
     statistics::summarize,
 };
 
-/// Code of the warning about windows.
+/// Code of the warning that window percentiles are upper bounds.
 pub const WINDOW_BOUND: &str = "window-percentiles-are-upper-bounds";
 
 /// Why shards cannot be merged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MergeError {
-    /// Nothing was given.
+    /// No shards were given.
     #[error("there is nothing to merge; give the folders of at least one shard")]
     Nothing,
-    /// They are not of one run.
+    /// The shards belong to different runs.
     #[error("these are not shards of one run: {field} is {first} in the first and {other} in shard {shard}")]
     Differs {
         /// The key in the record.
@@ -33,15 +33,15 @@ pub enum MergeError {
         first: String,
         /// Its value in the other.
         other: String,
-        /// Which, from 1.
+        /// The other shard's number, from 1.
         shard: usize,
     },
-    /// A phase has latencies and no histogram to merge them by.
+    /// A phase has latencies but no histogram to merge.
     #[error(
         "shard {shard} has no {kind} histogram of {subject}, trial {trial}, phase {phase}; its percentiles cannot be merged"
     )]
     NoHistogram {
-        /// Which, from 1.
+        /// The shard's number, from 1.
         shard: usize,
         /// The subject.
         subject: String,
@@ -49,7 +49,7 @@ pub enum MergeError {
         trial: u32,
         /// The phase.
         phase: String,
-        /// Which latency.
+        /// The kind of latency.
         kind: Kind,
     },
     /// Histograms of another precision.
@@ -60,7 +60,7 @@ pub enum MergeError {
 /// Merges shards, in any order, and fills the statistics of the result.
 ///
 /// # Errors
-/// When there are none, when they are not of one run, or when a histogram is missing.
+/// When there are no shards, they belong to different runs, or a histogram is missing.
 pub fn merge(shards: Vec<(Run, Histograms)>) -> Result<(Run, Histograms), MergeError> {
     for (index, (shard, histograms)) in shards.iter().enumerate() {
         same_run(&shards[0].0, shard, index + 1)?;
@@ -116,7 +116,7 @@ fn same_run(first: &Run, other: &Run, shard: usize) -> Result<(), MergeError> {
     Ok(())
 }
 
-/// The histograms that a latency of the record stands on.
+/// Each latency of a phase with the kind of its histogram.
 fn latencies(phase: &Phase) -> [(Kind, &Latency); 4] {
     [
         (Kind::Response, &phase.response_us),
@@ -170,9 +170,9 @@ fn merge_run(run: &mut Run, shard: Run) {
     run.calibration = run.calibration.or(shard.calibration);
 }
 
-/// What every shard may tell is kept once.
-fn add_new<T: PartialEq>(known: &mut Vec<T>, told: Vec<T>) {
-    for one in told {
+/// Appends the entries that are not present yet; several shards may report the same one.
+fn add_new<T: PartialEq>(known: &mut Vec<T>, reported: Vec<T>) {
+    for one in reported {
         if !known.contains(&one) {
             known.push(one);
         }
@@ -205,7 +205,7 @@ fn merge_trial(trial: &mut Trial, shard: Trial) {
 }
 
 fn merge_phase(phase: &mut Phase, shard: Phase) {
-    // Rates are over a shard's own stretch; messages are what adds up.
+    // Each rate covers its own shard's time span, so convert to message counts before adding.
     let messages = |rate: f64, phase: &Phase| rate * (phase.end_s - phase.start_s);
     let sum = |pick: fn(&Phase) -> f64| messages(pick(phase), phase) + messages(pick(&shard), &shard);
     let achieved = sum(|phase| phase.achieved_per_s);
@@ -215,7 +215,7 @@ fn merge_phase(phase: &mut Phase, shard: Phase) {
     let seconds = (phase.end_s - phase.start_s).max(f64::MIN_POSITIVE);
     phase.achieved_per_s = achieved / seconds;
     phase.received_per_s = received / seconds;
-    // What was planned does not shrink because a shard took longer.
+    // Offered rates add up directly: the planned rate does not drop because a shard took longer.
     phase.offered_per_s = match (phase.offered_per_s, shard.offered_per_s) {
         (Some(a), Some(b)) => Some(a + b),
         (a, b) => a.or(b),
@@ -237,7 +237,7 @@ fn merge_phase(phase: &mut Phase, shard: Phase) {
         // The rest is recomputed from the merged histogram.
         mine.count += theirs.count;
     }
-    // Counts like `unsent`.
+    // Add up extra counters such as `unsent`.
     for (key, value) in shard.extra {
         let sum = phase.extra.get(&key).and_then(serde_json::Value::as_u64).zip(value.as_u64());
         phase.extra.insert(key, sum.map_or(value, |(a, b)| (a + b).into()));
@@ -301,7 +301,7 @@ fn merge_resources(resources: &mut Resources, shard: Resources, acknowledged: u6
 
 fn merge_series(series: &mut Series, shard: Series) {
     series.window_s = series.window_s.max(shard.window_s);
-    // Both are in order of time, so one walk joins them however long they are.
+    // Sort by time, then merge matching windows in one pass.
     let mut merged: Vec<Window> = Vec::with_capacity(series.windows.len().max(shard.windows.len()));
     let mut all = std::mem::take(&mut series.windows);
     all.extend(shard.windows);
@@ -345,7 +345,7 @@ fn merge_window(window: &mut Window, shard: &Window) {
     window.subject_tasks = window.subject_tasks.max(shard.subject_tasks);
 }
 
-/// States each latency anew from its merged histogram.
+/// Recomputes each latency from its merged histogram.
 fn recompute(run: &mut Run, histograms: &Histograms) {
     for subject in &mut run.subjects {
         for trial in &mut subject.trials {

@@ -1,30 +1,30 @@
-//! Colour means subject: each keeps its place in the palette everywhere.
+//! Assigns each subject a colour that it keeps in every chart and table.
 //!
-//! The well-known queues have fixed places, others take the next free ones in the order of the record. The places
-//! stay apart for colour-blind readers and have AA contrast in both schemes (`render/page.css`).
+//! The well-known queues have fixed palette indices; other subjects take the next free ones in record order. The
+//! colours are distinguishable for colour-blind readers and have AA contrast in both schemes (`render/page.css`).
 
 use crate::record::Run;
 
-/// Places in the palette.
+/// Number of colours.
 pub(crate) const PLACES: u8 = 10;
-/// Places kept for the well-known queues.
+/// Indices reserved for the well-known queues.
 const KNOWN: [(u8, &str); 4] = [(0, "memory"), (1, "nats"), (2, "kafka"), (3, "composite")];
-/// The first place for others.
+/// The first index for other subjects.
 const FREE: u8 = 4;
 
-/// Which subject has which place.
+/// Maps subjects to palette indices.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Palette {
     places: Vec<(String, u8)>,
 }
 
 impl Palette {
-    /// The places of all subjects of some runs, shared between them.
+    /// One palette for all subjects of the given runs.
     pub(crate) fn of<'a>(runs: impl IntoIterator<Item = &'a Run>) -> Self {
         Self::of_names(runs.into_iter().flat_map(|run| &run.subjects).map(|subject| subject.name.as_str()))
     }
 
-    /// The places of subjects by their names, which may occur more than once.
+    /// A palette for these subject names, which may repeat.
     pub(crate) fn of_names<'a>(names: impl IntoIterator<Item = &'a str>) -> Self {
         let mut palette = Self::default();
         for name in names {
@@ -45,7 +45,7 @@ impl Palette {
         (FREE..PLACES).chain(0..FREE).find(|place| !taken(*place)).unwrap_or(PLACES - 1)
     }
 
-    /// The place of a subject.
+    /// The palette index of a subject.
     pub(crate) fn place(&self, name: &str) -> u8 {
         self.places.iter().find(|(known, _)| known == name).map_or(PLACES - 1, |(_, place)| *place)
     }

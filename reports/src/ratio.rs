@@ -1,16 +1,16 @@
-//! Ratios as a person says them: `7 times`, `at least 12 times`, `20 %`, never `0.145 ×`.
+//! Formats ratios in words: `7 times`, `at least 12 times`, `20 %`, never `0.145 ×`.
 
 use crate::figures::magnitude;
 
-/// Below this, a share says more than a factor: `20 % more`, not `1.2 times as much`.
+/// Smaller ratios are written as percentages: `20 % more`, not `1.2 times as much`.
 const TIMES: f64 = 1.5;
-/// The same beside `higher` and `lower`: `1.5 times higher` would be taken for 2.5 times.
+/// The threshold used with `higher` and `lower`, where `1.5 times higher` could be read as 2.5 times.
 const TIMES_HIGHER: f64 = 2.0;
-/// An interval whose ends differ by more than this factor is said by its safe end.
+/// If the bounds of an interval differ by more than this factor, only the conservative bound is reported.
 const WIDE_INTERVAL: f64 = 1.5;
-/// An interval that reaches so far both ways says nothing.
-const ANYTHING: f64 = 100.0;
-/// Differences below this share are none to speak of.
+/// An interval that extends by this factor in both directions carries no information.
+const UNINFORMATIVE_FACTOR: f64 = 100.0;
+/// Differences below this share count as equal.
 const EQUAL: f64 = 0.005;
 
 /// How many times better one is than another: at least one, with its interval.
@@ -29,7 +29,7 @@ pub(crate) enum Amount {
     Percent(String),
 }
 
-/// From which side a share is said: a fifth less is a quarter more.
+/// The direction of a percentage: 20 % less one way is 25 % more the other way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Share {
     More,
@@ -37,7 +37,7 @@ pub(crate) enum Share {
 }
 
 impl Ratio {
-    /// The middle where the interval is narrow; where it is wide, what is certain.
+    /// Reports the median if the interval is narrow, and its lower bound if it is wide.
     pub(crate) fn amount(self, share: Share) -> Amount {
         let [low, high] = self.ci95;
         let narrow = low > 0.0 && high / low <= WIDE_INTERVAL;
@@ -49,9 +49,9 @@ impl Ratio {
     }
 }
 
-/// A ratio of at least one as a number, and whether it is a factor rather than a share in percent.
+/// Formats a ratio of at least one; the flag is true for a factor and false for a percentage.
 fn number(ratio: f64, share: Share, times: f64, round: fn(f64) -> f64) -> (String, bool) {
-    // 3 times are 2.9999999999999996 times after a division.
+    // A division can turn 3 into 2.9999999999999996.
     let ratio = ratio * (1.0 + 1e-12);
     if ratio < times {
         let share = match share {
@@ -78,7 +78,7 @@ pub(crate) fn against(ratio: f64) -> String {
 
 /// The interval of such a ratio: `5 to 9 times lower`, `10 % lower to 30 % higher`.
 pub(crate) fn between([low, high]: [f64; 2]) -> String {
-    if low <= 1.0 / ANYTHING && high >= ANYTHING {
+    if low <= 1.0 / UNINFORMATIVE_FACTOR && high >= UNINFORMATIVE_FACTOR {
         return "could be anything".to_owned();
     }
     let ((first, first_side), (second, second_side)) = (side(low), side(high));
@@ -88,7 +88,7 @@ pub(crate) fn between([low, high]: [f64; 2]) -> String {
     if first_side != second_side || first_side.is_empty() {
         return format!("{} to {}", against(low), against(high));
     }
-    // The smaller amount first, whichever way it points.
+    // Put the smaller amount first, for either direction.
     let (from, to) = if low < 1.0 { (second, first) } else { (first, second) };
     let unit = |text: &str| text.rsplit_once(' ').map(|(_, unit)| unit.to_owned());
     let shared = unit(&from).filter(|word| Some(word) == unit(&to).as_ref());
@@ -167,7 +167,7 @@ mod tests {
     }
 
     proptest! {
-        /// What is said of a wide interval never goes beyond its safe end.
+        /// The wording of a wide interval never claims more than its lower bound.
         #[test]
         fn nothing_is_claimed_beyond_the_interval(low in 1.06_f64..500.0, spread in 1.6_f64..100.0) {
             let text = said(low, low * spread.sqrt(), low * spread);

@@ -1,8 +1,8 @@
 //! The record of a run, `result.json`, format `queuebench.run/1`.
 //!
-//! Every duration carries its unit in the key. A key that every record has is null where there is nothing to say;
-//! what only some runs, phases or windows have is left out. New keys are optional for readers, so a record of an
-//! earlier minor version always loads; a record of another major version is refused with both versions named.
+//! Every duration has its unit in the key. Keys that every record has are null when there is no value; keys that only
+//! some runs, phases or windows have are omitted. New keys are optional for readers, so a record of an earlier minor
+//! version always loads. A record of another major version is rejected with an error that names both versions.
 //! Latencies are recorded in nanoseconds (`histograms.hlog`) and stated in microseconds here.
 
 use indexmap::IndexMap;
@@ -43,7 +43,7 @@ pub struct Run {
     pub started_at: String,
     /// UTC, RFC 3339; null while the run goes on or when it was killed.
     pub finished_at: Option<String>,
-    /// The run ended early or a part of it failed: what was measured is here, the rest is not.
+    /// The run ended early or partly failed; the record holds only what was measured.
     #[serde(default)]
     pub partial: bool,
     /// What was compared: `queues`, `pipeline`, `kv`, `cluster`.
@@ -65,19 +65,19 @@ pub struct Run {
     /// Subjects that were asked for and could not be started.
     #[serde(default)]
     pub skipped: Vec<Skipped>,
-    /// What deserves doubt.
+    /// Reasons to doubt the figures.
     #[serde(default)]
     pub warnings: Vec<Warning>,
-    /// What a search for the highest rate found, if that is what the run was.
+    /// The result of the capacity search, if the run was one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capacity: Option<CapacitySearch>,
-    /// What each gate found, if gates were given.
+    /// The gate results, if gates were given.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gates: Vec<GateResult>,
     /// The harness's own cost, measured against the null subject in this run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub calibration: Option<Calibration>,
-    /// What the run proved.
+    /// The run's overall verdicts.
     #[serde(default)]
     pub verdicts: Verdicts,
 }
@@ -102,13 +102,13 @@ pub struct Comparison {
     pub b: String,
     /// `a / b`, the median over rounds.
     pub ratio: f64,
-    /// Bootstrap interval of the ratio; null with fewer than three rounds.
+    /// 95 % interval of the ratio (Student, or sequential); null with fewer than three rounds.
     pub ci95: Option<[f64; 2]>,
-    /// What may be said of `a`.
+    /// How `a` compares with `b`.
     pub verdict: ComparisonVerdict,
 }
 
-/// What the interval of a ratio allows one to say of the first subject.
+/// How the first subject compares with the second, judged by the interval of their ratio.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ComparisonVerdict {
@@ -127,18 +127,18 @@ pub enum ComparisonVerdict {
 pub struct Warning {
     /// Stable, kebab-case: `durability-differs`, `generator-limited`, …
     pub code: String,
-    /// The subject concerned, if it is one.
+    /// The subject concerned, if the warning is about a single one.
     pub subject: Option<String>,
     /// One or two sentences for a person.
     pub text: String,
 }
 
-/// What the run proved, over all subjects.
+/// The verdicts of a run, over all subjects.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verdicts {
     /// `kept` or `violated`; null when nothing was measured.
     pub delivery: Option<DeliveryVerdict>,
-    /// Of a recorded history: `linearizable`, `violated`, `undecided`; null without one.
+    /// For a recorded history: `linearizable`, `violated` or `undecided`; null without one.
     pub consistency: Option<String>,
     /// `passed` or `failed`; null when no gates were given.
     pub gate: Option<String>,

@@ -1,14 +1,13 @@
-//! How throughput grows with the number of processors that share the work, and what the universal scalability law
-//! says of it.
+//! How throughput grows with the number of processors, and the fit of the universal scalability law to it.
 //!
-//! Subjects of one backend that differ in their setting `processors` are one scaling. The law (Gunther) has three
-//! figures: what one processor carries, the share of the work that only one can do at a time (contention), and the
-//! cost of each pair agreeing (coherency):
+//! Subjects of one backend that differ in their `processors` setting form one series. The law (Gunther) has three
+//! parameters: the throughput of one processor, the serial share of the work (contention), and the cost of keeping each
+//! pair consistent (coherency):
 //!
 //! `X(n) = one · n / (1 + contention · (n − 1) + coherency · n · (n − 1))`
 //!
-//! `n / X(n)` is linear in them, so they are found by least squares; neither may be negative, so the best fit among
-//! those that keep that is taken. Three counts are the least that say anything.
+//! `n / X(n)` is linear in the coefficients, so least squares finds them. Contention and coherency must not be
+//! negative, so the best fit that meets this constraint wins. A fit needs at least three processor counts.
 
 use crate::{
     answer,
@@ -25,16 +24,16 @@ pub(crate) struct Scaling {
     pub(crate) backend: String,
     /// The phase that shows the highest rate.
     pub(crate) phase: String,
-    /// In order of the count.
+    /// Sorted by processor count.
     pub(crate) points: Vec<Point>,
-    /// Absent below three counts.
+    /// `None` with fewer than three counts.
     pub(crate) law: Option<Law>,
     cores: u32,
-    /// Others used the cores as well, so how busy ours kept them says nothing of a limit.
+    /// Other programs used the cores too, so our CPU usage does not reveal the bottleneck.
     disturbed: bool,
 }
 
-/// What some processors carried.
+/// The measurement at one processor count.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Point {
     pub(crate) subject: String,
@@ -48,17 +47,17 @@ pub(crate) struct Point {
 /// The fitted law.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Law {
-    /// What one processor carries.
+    /// Throughput of one processor.
     pub(crate) one_per_s: f64,
-    /// Share of the work that only one can do at a time.
+    /// Serial share of the work.
     pub(crate) contention: f64,
-    /// Cost of each pair.
+    /// Cost of keeping each pair of processors consistent.
     pub(crate) coherency: f64,
 }
 
-/// From this share of all cores on, the machine itself is what limits.
+/// At this share of all cores or more, the machine is the bottleneck.
 const FULL_MACHINE: f64 = 0.85;
-/// Growth below this factor is none.
+/// Growth below this factor counts as none.
 const GROWTH: f64 = 1.1;
 
 /// Every backend of the run that was measured with at least two counts of processors.
@@ -123,7 +122,7 @@ impl Law {
         if points.len() < 3 || points.iter().any(|(count, per_s)| *count == 0 || *per_s <= 0.0) {
             return None;
         }
-        // Which of contention and coherency may differ from nothing.
+        // Which of contention and coherency may be non-zero.
         let candidates = [[true, true], [true, false], [false, true], [false, false]];
         candidates
             .into_iter()
@@ -164,18 +163,18 @@ impl Law {
         points.iter().map(|(count, per_s)| (self.at(f64::from(*count)) / per_s - 1.0).powi(2)).sum()
     }
 
-    /// What the law says of `n` processors.
+    /// The throughput that the law predicts for `n` processors.
     pub(crate) fn at(&self, n: f64) -> f64 {
         self.one_per_s * n / (1.0 + self.contention * (n - 1.0) + self.coherency * n * (n - 1.0))
     }
 
-    /// Beyond this count more processors carry less; `None` where more never do.
+    /// The processor count at which throughput peaks; `None` if it never declines.
     pub(crate) fn best_count(&self) -> Option<f64> {
         (self.coherency > 1e-9).then(|| ((1.0 - self.contention).max(0.0) / self.coherency).sqrt().max(1.0))
     }
 }
 
-/// Gauss with the largest pivot; the last column is the right side.
+/// Gaussian elimination with partial pivoting; the last column is the right-hand side.
 fn solve(mut matrix: Vec<Vec<f64>>) -> Option<Vec<f64>> {
     let size = matrix.len();
     for column in 0..size {
@@ -199,7 +198,7 @@ fn solve(mut matrix: Vec<Vec<f64>>) -> Option<Vec<f64>> {
 }
 
 impl Scaling {
-    /// What it shows and what limits it, in sentences.
+    /// Describes the scaling and its bottleneck in sentences.
     pub(crate) fn words(&self) -> String {
         let (Some(first), Some(best)) =
             (self.points.first(), self.points.iter().max_by(|a, b| a.per_s.total_cmp(&b.per_s)))
@@ -221,7 +220,7 @@ impl Scaling {
                 significant(grown, 2)
             )
         };
-        // Through three points the law goes whatever they are.
+        // Three parameters can fit any three points, so report the fit only with more.
         if let Some(law) = self.law.as_ref().filter(|_| self.points.len() > 3) {
             let measured = self.points.iter().map(|point| point.processors).max().unwrap_or(0);
             words.push_str(&format!(
@@ -240,7 +239,7 @@ impl Scaling {
         words
     }
 
-    /// What limits it on this machine.
+    /// Describes the bottleneck on this machine.
     fn limit(&self, best: &Point) -> String {
         let cores = f64::from(self.cores.max(1));
         let all = if self.cores == 1 { "core".to_owned() } else { format!("{} cores", self.cores) };
@@ -289,7 +288,7 @@ mod tests {
         let linear: Vec<_> = [1, 2, 4, 8].map(|count| (count, 100.0 * f64::from(count))).to_vec();
         let found = Law::fit(&linear).unwrap();
         assert!(found.contention.abs() < 1e-9 && found.coherency.abs() < 1e-9, "{found:?}");
-        // More than linear is no negative cost.
+        // Superlinear growth must not give negative costs.
         let above: Vec<_> = [1, 2, 4, 8].map(|count| (count, 100.0 * f64::from(count).powf(1.2))).to_vec();
         let found = Law::fit(&above).unwrap();
         assert_eq!((found.contention, found.coherency), (0.0, 0.0));

@@ -1,8 +1,8 @@
 //! Statistics over a record: pure functions of its trials and its seed.
 //!
-//! [`summarize`] fills what the runner leaves open: the summary of each subject and measured phase, the paired
-//! comparisons, the warnings and the delivery verdict. It may be called again on a record of any age and gives the
-//! same answer for the same trials.
+//! [`summarize`] fills in what the runner leaves empty: the summary of each subject and measured phase, the paired
+//! comparisons, the warnings and the delivery verdict. It can be called again on a record of any age and gives the same
+//! result for the same trials.
 
 use std::collections::BTreeMap;
 
@@ -30,12 +30,12 @@ pub use comparison::{AUTO, KEY_METRICS, NOISE_THRESHOLD};
 pub use metric::{Direction, Metric, Unit};
 pub use warning::WarningCode;
 
-/// Fewest trials that an interval or a verdict rests on.
+/// Minimum number of trials for an interval or a verdict.
 pub const TRIALS_MIN: usize = 3;
 
 /// Fills summaries, comparisons, warnings and the delivery verdict of a record.
 ///
-/// Warnings with a code of [`WarningCode`] are made anew; others, which the runner may have added, stay.
+/// Recomputes the warnings that have a [`WarningCode`] and keeps others, which the runner may have added.
 pub fn summarize(run: &mut Run) {
     let seed = run.seed;
     for subject in &mut run.subjects {
@@ -90,8 +90,8 @@ fn summarize_phase(seed: u64, subject: &Subject, phase: &str) -> PhaseSummary {
 
 /// A metric's value in each round in which it was measured.
 ///
-/// Rounds in which the harness was the limit are left out as long as enough others remain for an interval: one disturbed
-/// trial is no reason to doubt a subject. What was refused counts wherever it was.
+/// Skips rounds in which the harness was the bottleneck, as long as enough others remain for an interval: one disturbed
+/// trial is no reason to doubt a subject. Error metrics always include every round.
 pub(crate) fn by_round(subject: &Subject, phase: &str, metric: Metric) -> BTreeMap<u32, f64> {
     let all = matches!(metric, Metric::Errors | Metric::ErrorShare) || !can_spare_limited(subject, phase);
     measured_as(subject, phase)
@@ -108,8 +108,7 @@ pub(crate) fn can_spare_limited(subject: &Subject, phase: &str) -> bool {
     undisturbed.count() >= TRIALS_MIN
 }
 
-/// Whether the harness was the limit in most of the trials that count, so that the subject may be better than its
-/// figures.
+/// Whether the harness was the bottleneck in most of the trials that count, so the figures may understate the subject.
 pub(crate) fn is_limited(subject: &Subject, phase: &str) -> bool {
     let is_of_harness = |phase: &Phase| phase.load_verdict == LoadVerdict::GeneratorLimited;
     let (limited, others): (Vec<_>, Vec<_>) =
@@ -124,7 +123,7 @@ fn measured_as<'s>(subject: &'s Subject, name: &str) -> impl Iterator<Item = (&'
     })
 }
 
-/// Median and interval; `None` of nothing.
+/// Median and interval; `None` if there are no values.
 fn interval(values: &[f64], seed: u64) -> Option<Interval> {
     let median = median(values)?;
     let ci95 = (values.len() >= TRIALS_MIN).then(|| bootstrap::interval95(values, seed));

@@ -1,8 +1,8 @@
-//! The runs of a folder in brief: found, read and filtered without their trials.
+//! Lists, reads and filters the runs in a folder, without their trials.
 //!
-//! Records are large, so what is needed of each is kept in a small file beside them ([`CACHE_FILE`]), under the size and
-//! time of the record; a run that is new or has changed is read again. Nothing depends on that file: it may be deleted
-//! at any time, and is not written where the folder is not ours to write to.
+//! Records are large, so a small file beside them ([`CACHE_FILE`]) caches a digest of each, keyed by the record's size
+//! and modification time. New or changed records are read again. The cache is optional: it may be deleted at any time,
+//! and is not written if the folder is read-only.
 
 use std::{
     collections::BTreeMap,
@@ -23,11 +23,11 @@ use crate::{
     words::plural,
 };
 
-/// Where the briefs of a folder's runs are kept.
+/// Name of the cache file in a folder of runs.
 pub const CACHE_FILE: &str = ".runs.json";
-/// Of the cache; one of another version is made anew.
+/// A cache of another version is rebuilt.
 const CACHE_VERSION: u32 = 1;
-/// First line of a run's summary in Markdown, which is its headline.
+/// Most bytes read of the headline, which is the first line of a run's Markdown summary.
 const HEADLINE_BYTES_MAX: usize = 4_096;
 
 /// A stored run without its trials.
@@ -45,19 +45,19 @@ pub struct StoredRun {
     /// `queues`, `kv`, …
     #[serde(default)]
     pub compared: String,
-    /// Only its name and what `trials` says.
+    /// Only the profile's name.
     profile: ProfileName,
     /// The machine.
     pub environment: Environment,
     /// In the order of the command.
     pub subjects: Vec<StoredSubject>,
-    /// Could not be started.
+    /// Subjects that could not be started.
     #[serde(default)]
     pub skipped: Vec<Skipped>,
-    /// What it proved.
+    /// The run's verdicts.
     #[serde(default)]
     pub verdicts: Verdicts,
-    /// The answer, as far as the folder has a summary.
+    /// The answer's headline, if the folder has a summary.
     #[serde(default)]
     pub headline: String,
     /// Whether there is a report to open.
@@ -84,7 +84,7 @@ pub struct StoredSubject {
 }
 
 impl StoredRun {
-    /// Of the profile.
+    /// The profile's name.
     pub fn profile(&self) -> &str {
         &self.profile.name
     }
@@ -96,7 +96,7 @@ impl StoredRun {
     }
 }
 
-/// What a stored run has to match; nothing matches all.
+/// Conditions on stored runs; an empty filter matches every run.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Filter {
@@ -106,12 +106,12 @@ pub struct Filter {
     pub subject: Option<String>,
     /// Part of the machine's name.
     pub machine: Option<String>,
-    /// Not before this day or moment, as RFC 3339 begins.
+    /// The earliest start, as a prefix of an RFC 3339 timestamp.
     pub since: Option<String>,
 }
 
 impl Filter {
-    /// Whether a run matches all that is asked.
+    /// Whether a run meets all conditions.
     pub fn matches(&self, run: &StoredRun) -> bool {
         let is = |wanted: &Option<String>, of: &dyn Fn(&str) -> bool| wanted.as_deref().is_none_or(of);
         is(&self.profile, &|name| run.profile() == name)
@@ -121,7 +121,7 @@ impl Filter {
     }
 }
 
-/// What a folder holds.
+/// The runs found in a folder.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Stored {
@@ -131,7 +131,7 @@ pub struct Stored {
     pub unreadable: Vec<(PathBuf, String)>,
 }
 
-/// The runs for a terminal: when, under which load and how each ended, then its answer.
+/// Formats the runs for a terminal: start time, state and id, then the headline.
 pub fn to_text(runs: &[StoredRun]) -> String {
     let mut out = String::new();
     for run in runs {
@@ -160,7 +160,7 @@ struct Entry {
 /// Reads all runs below a folder.
 ///
 /// # Errors
-/// When the folder cannot be listed. A run that cannot be read is told, and does not hide the others.
+/// When the folder cannot be listed. Unreadable runs are listed in the result and do not hide the others.
 pub fn stored(root: &Path) -> Result<Stored, FolderError> {
     let listing = |source| FolderError::Io { action: "cannot list", path: root.to_owned(), source };
     let known: Cache = fs::read(root.join(CACHE_FILE))
@@ -172,7 +172,7 @@ pub fn stored(root: &Path) -> Result<Stored, FolderError> {
     for entry in fs::read_dir(root).map_err(listing)? {
         let entry = entry.map_err(listing)?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        // `latest` is another name of one of them, and what begins with a dot is not finished.
+        // Skip `latest`, which links to one of the runs, and unfinished runs, whose names begin with a dot.
         let is_folder = entry.file_type().is_ok_and(|kind| kind.is_dir());
         let Ok(record) = fs::metadata(entry.path().join(RECORD_FILE)) else { continue };
         if !is_folder || name.starts_with('.') {
@@ -187,7 +187,7 @@ pub fn stored(root: &Path) -> Result<Stored, FolderError> {
     };
     let next = AtomicUsize::new(0);
     let read = Mutex::new((BTreeMap::new(), Vec::new()));
-    // Reading is most of the work, and each run is read by itself.
+    // Reading is most of the work and runs are independent, so read them in parallel.
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().map_or(1, usize::from).min(8) {
             scope.spawn(|| {
@@ -215,7 +215,7 @@ pub fn stored(root: &Path) -> Result<Stored, FolderError> {
     let same = known.runs.len() == cache.runs.len()
         && found.iter().all(|(name, _, bytes, changed_ns)| is_known(name, *bytes, *changed_ns).is_some());
     if !same && let Ok(json) = serde_json::to_vec(&cache) {
-        // Without it the next reading takes longer, nothing else.
+        // If this fails, the next listing is only slower.
         let _ = crate::folder::write_whole(&root.join(CACHE_FILE), &json);
     }
     let mut runs: Vec<StoredRun> = cache.runs.into_values().map(|entry| entry.run).collect();
@@ -223,7 +223,7 @@ pub fn stored(root: &Path) -> Result<Stored, FolderError> {
     Ok(Stored { runs, unreadable })
 }
 
-/// Reads a record, passing over its trials.
+/// Reads a record, skipping its trials.
 fn brief(folder: &Path, name: &str) -> Result<StoredRun, String> {
     let text = fs::read_to_string(folder.join(RECORD_FILE)).map_err(|error| error.to_string())?;
     let mut run: StoredRun = serde_json::from_str(&text).map_err(|error| error.to_string())?;
@@ -281,7 +281,7 @@ mod tests {
         assert_eq!(matching(Filter { since: Some("2026-11-05".into()), ..Filter::default() }), 2);
         assert_eq!(matching(Filter { subject: Some("rabbit".into()), ..Filter::default() }), 0);
 
-        // What is remembered is not read again, unless the record has changed.
+        // A cached record is not read again unless it has changed.
         let cache =
             fs::read_to_string(root.path().join(CACHE_FILE)).unwrap().replace("nats wins", "kafka wins");
         fs::write(root.path().join(CACHE_FILE), cache).unwrap();

@@ -24,7 +24,7 @@ impl SummaryTable {
         let mut head = vec!["subject".to_owned()];
         let mut right_aligned = vec![false];
         if run.capacity.is_some() {
-            // The rate that was found stands for what was carried at it.
+            // The rate that the search found replaces the throughput column.
             columns.retain(|(metric, _)| *metric != Metric::Throughput);
             head.push("highest messages/s".to_owned());
             right_aligned.push(true);
@@ -68,7 +68,7 @@ fn row(run: &Run, subject: &Subject, columns: &[(Metric, String)]) -> Vec<(Strin
         let flag = found.and_then(crate::words::capacity_flag);
         cells.push((
             highest.map_or_else(|| "none".to_owned(), crate::figures::rate),
-            // The first word says it in a narrow column; the report has the rest.
+            // The column is narrow, so shorten the flag; the report has its full text.
             flag.filter(|_| highest.is_some())
                 .map(|_| "at least".to_owned())
                 .or_else(|| found.and_then(crate::words::capacity_interval))

@@ -1,4 +1,4 @@
-//! What is printed at the end of a run: the answer, an aligned table, what limits it, and where the report is.
+//! The terminal output at the end of a run: the answer, an aligned table, the warnings and the report's path.
 
 use std::{fmt::Write as _, path::Path};
 
@@ -7,12 +7,12 @@ use crate::{answer::answer, record::Run, statistics::WarningCode, summary_table:
 /// Width at which sentences are wrapped, unless a terminal is narrower.
 const WIDTH: usize = 100;
 
-/// The text, without colour, ending in a line break. `report` is printed as given, if given.
+/// The summary as plain text that ends in a line break. Includes the `report` path, if given.
 pub fn summary(run: &Run, report: Option<&Path>) -> String {
     summary_within(run, report, WIDTH)
 }
 
-/// The same for a terminal of so many columns.
+/// The summary for a terminal of `width` columns.
 pub fn summary_within(run: &Run, report: Option<&Path>, width: usize) -> String {
     let said = answer(run);
     let mut out = String::new();
@@ -59,7 +59,7 @@ fn push_table(out: &mut String, table: &SummaryTable, width: usize) {
     let heads: Vec<Vec<String>> =
         table.head.iter().zip(&widths).map(|(head, width)| broken(head, *width)).collect();
     let height = heads.iter().map(Vec::len).max().unwrap_or(0);
-    // Headings stand on the line above the figures.
+    // Align the headings at the bottom.
     let heads = heads.into_iter().map(|lines| [vec![String::new(); height - lines.len()], lines].concat());
     push_lines(out, &heads.collect::<Vec<_>>(), &widths, &table.right_aligned);
     let rule: usize = widths.iter().sum::<usize>() + 2 * widths.len();
@@ -78,7 +78,7 @@ fn push_table(out: &mut String, table: &SummaryTable, width: usize) {
     }
 }
 
-/// Where the columns do not fit beside each other: subject by subject, a figure a line.
+/// Fallback for a table that does not fit: subject by subject, one figure per line.
 fn push_list(out: &mut String, table: &SummaryTable, width: usize) {
     for row in &table.rows {
         for (at, ((text, below), head)) in row.iter().zip(&table.head).enumerate() {
@@ -91,7 +91,7 @@ fn push_list(out: &mut String, table: &SummaryTable, width: usize) {
     }
 }
 
-/// As wide as the cells are, unless that is too wide for a terminal: then the widest columns break their lines.
+/// Column widths that fit the cells. If the table is too wide for the terminal, the widest columns wrap.
 fn widths(table: &SummaryTable, width: usize) -> Vec<usize> {
     let cells = |column: usize| table.rows.iter().flat_map(move |row| [&row[column].0, &row[column].1]);
     let columns = 0..table.head.len();
@@ -103,7 +103,7 @@ fn widths(table: &SummaryTable, width: usize) -> Vec<usize> {
         })
         .collect();
     let mut widths: Vec<usize> = columns
-        // Headings break in any case, so only their longest word matters.
+        // Headings always wrap, so only their longest word matters.
         .map(|column| longest(cells(column).map(String::as_str)).max(least[column]))
         .collect();
     while widths.iter().sum::<usize>() + 2 * widths.len() > width {
@@ -118,7 +118,7 @@ fn longest<'t>(texts: impl Iterator<Item = &'t str>) -> usize {
     texts.map(|text| text.chars().count()).max().unwrap_or(0)
 }
 
-/// What a line may be broken into: words with the space behind them, and both halves of a range.
+/// Splits text at possible line breaks: after a space, and after the dash of a range.
 fn pieces(text: &str) -> impl Iterator<Item = &str> {
     text.split_inclusive([' ', '–'])
 }
@@ -155,9 +155,9 @@ fn push_row(out: &mut String, cells: &[String], widths: &[usize], right_aligned:
 }
 
 fn push_wrapped(out: &mut String, width: usize, indent: &str, text: &str) {
-    // What a record says must not move the cursor of a terminal.
+    // Control characters from a record must not reach the terminal.
     let clean: String = text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
-    // Further lines hang two columns deeper.
+    // Indent continuation lines by two more columns.
     let hanging = if indent.is_empty() { "" } else { "  " };
     for (index, line) in wrap(&clean, width.saturating_sub(indent.len()), hanging.len()).iter().enumerate() {
         let hanging = if index > 0 { hanging } else { "" };

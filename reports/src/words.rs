@@ -1,4 +1,4 @@
-//! Words and choices that the report, the summaries and the terminal share.
+//! Wording and column choices that the report, the summaries and the terminal share.
 
 use crate::{
     answer::{headline_phase, throughput_phase, yardsticks},
@@ -7,12 +7,12 @@ use crate::{
     statistics::{Metric, Unit},
 };
 
-/// What the load of a run is made of.
+/// What the load of a run consists of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Counted {
-    /// Sent through queues, from one end to the other.
+    /// Messages sent through a queue, from producer to consumer.
     Messages,
-    /// Done on stores and clusters, which answer.
+    /// Requests to a store or cluster.
     Operations,
 }
 
@@ -28,7 +28,7 @@ impl Counted {
         }
     }
 
-    /// At the head of a column.
+    /// The column heading.
     pub(crate) fn title(self) -> &'static str {
         match self {
             Self::Messages => "Messages",
@@ -44,7 +44,7 @@ impl Counted {
         }
     }
 
-    /// With its article.
+    /// The singular with its article.
     pub(crate) fn a(self) -> &'static str {
         match self {
             Self::Messages => "a message",
@@ -52,7 +52,7 @@ impl Counted {
         }
     }
 
-    /// What ends its response time.
+    /// The event that ends the response time.
     pub(crate) fn answer(self) -> &'static str {
         match self {
             Self::Messages => "acknowledgement",
@@ -82,7 +82,7 @@ pub(crate) fn plural(count: usize, word: &str) -> String {
     if count == 1 { format!("1 {word}") } else { format!("{count} {word}s") }
 }
 
-/// With a capital letter at its head.
+/// Capitalizes the first letter.
 pub(crate) fn capitalized(text: &str) -> String {
     let mut chars = text.chars();
     chars.next().map_or_else(String::new, |first| format!("{}{}", first.to_uppercase(), chars.as_str()))
@@ -98,9 +98,9 @@ pub(crate) fn provisioner(provisioner: Provisioner) -> &'static str {
     }
 }
 
-/// What to say of acknowledged messages that are missing though no promise was broken.
+/// Describes acknowledged messages that are missing although no guarantee was violated.
 pub(crate) fn missing_though_kept(subject: &Subject, lost: u64) -> String {
-    // They may have been on their way when the trial was stopped.
+    // They may have been in transit when the trial stopped.
     let late =
         subject.trials.iter().any(|trial| trial.delivery.lost > 0 && trial.delivery.drain_deadline_passed);
     let why = if late { "not yet received" } else { "lost, as allowed" };
@@ -142,19 +142,19 @@ pub(crate) fn answer_columns(run: &Run) -> Vec<(Metric, String)> {
     columns
 }
 
-/// Whether a search ended before it could tell: no rate was found, and not because every one failed.
+/// Whether a search ran out of time without a result: it found no rate, but not because every rate failed.
 pub(crate) fn is_unfinished(capacity: &Capacity) -> bool {
     let failed = !capacity.probes.is_empty() && capacity.probes.iter().all(|probe| !probe.holds);
     capacity.highest_per_s.is_none() && capacity.limited_by == CapacityLimit::Time && !failed
 }
 
-/// Between which rates the limit lies, where the objective is what limits.
+/// The interval of the limit, if the objective limited the rate.
 pub(crate) fn capacity_interval(capacity: &Capacity) -> Option<String> {
     let known = capacity.limit_ci95.filter(|_| capacity.limited_by == CapacityLimit::Slo);
     known.map(|[low, high]| format!("{}–{}", rate(low), rate(high)))
 }
 
-/// Why a found rate is not higher, where that is not the objective.
+/// What limited the rate, if it was not the objective.
 pub(crate) fn capacity_flag(capacity: &Capacity) -> Option<&'static str> {
     match (capacity.highest_per_s, capacity.limited_by) {
         (None, _) if is_unfinished(capacity) => Some("the search did not end"),
@@ -166,8 +166,8 @@ pub(crate) fn capacity_flag(capacity: &Capacity) -> Option<&'static str> {
     }
 }
 
-/// The unit of a metric wherever it stands, so that one figure has one rounding. Percentiles that are compared at a
-/// glance share it.
+/// The unit of a metric in every table, so that a figure is rounded the same everywhere. p95 and p99 share one unit,
+/// because readers compare them.
 pub(crate) fn column_scale(run: &Run, phase: &str, metric: Metric) -> Scale {
     match metric {
         Metric::ResponseP95 | Metric::ResponseP99 => {

@@ -11,7 +11,8 @@ const NAME_MAX: usize = 1024;
 pub(super) fn metrics(run: &Run) -> Result<String, ExportError> {
     let mut benchmarks = Map::new();
     for (subject, phase, metric, interval) in figures(run) {
-        // `latency` is in nanoseconds and `throughput` in operations per second by definition; others are ours.
+        // Bencher defines `latency` in nanoseconds and `throughput` in operations per second; the other measures are
+        // ours.
         let (slug, factor) = match metric {
             Metric::ResponseP50 => ("latency", 1e3),
             Metric::ResponseP95 => ("p95-latency", 1e3),

@@ -41,7 +41,7 @@ pub(super) fn summary(run: &Run) -> Result<String, ExportError> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// Text that no spreadsheet takes for a formula, and no terminal for an escape sequence.
+/// Escapes text so that spreadsheets do not read it as a formula, nor terminals as an escape sequence.
 fn cell(text: &str) -> String {
     let text = text.replace(char::is_control, " ");
     if text.trim_start().starts_with(['=', '+', '-', '@']) { format!("'{text}") } else { text }

@@ -1,4 +1,4 @@
-//! github-action-benchmark: one file per direction, because the tool knows one direction per file.
+//! github-action-benchmark: one file per direction, because the tool allows only one direction per file.
 
 use serde_json::json;
 
@@ -13,7 +13,7 @@ pub(super) fn entries(run: &Run, direction: Direction) -> Result<String, ExportE
     let entries: Vec<_> = figures(run)
         .filter(|(_, _, metric, _)| metric.better() == direction)
         .map(|(subject, phase, metric, interval)| {
-            // The unit is fixed by the metric, so that a series keeps it however the values wander.
+            // The unit depends only on the metric, so a series keeps its unit when the values change.
             let scale = match metric.unit() {
                 Unit::Microseconds => Scale { factor: 1e3, word: "ms" },
                 Unit::Bytes => Scale { factor: 1_048_576.0, word: "MiB" },

@@ -6,7 +6,7 @@ use hdrhistogram::Histogram;
 
 use crate::histograms::{Histograms, Kind};
 
-/// Steps between two halvings of what is left.
+/// Percentile steps per halving of the distance to 100 %.
 const TICKS_PER_HALF_DISTANCE: u32 = 5;
 /// Nanoseconds are printed as milliseconds.
 const SCALING: f64 = 1_000_000.0;
@@ -33,7 +33,7 @@ pub fn files(histograms: &Histograms) -> Vec<(String, String)> {
         .collect()
 }
 
-/// The table of one histogram, values divided by `scaling`.
+/// Formats the percentile table of one histogram, with values divided by `scaling`.
 pub fn percentile_distribution(
     histogram: &Histogram<u64>,
     ticks_per_half_distance: u32,
@@ -69,7 +69,7 @@ pub fn percentile_distribution(
     out
 }
 
-/// Sub-buckets hold twice the digits' worth of values; each further bucket doubles the range.
+/// Counts buckets and sub-buckets. Sub-buckets cover 2 × 10^digits values; each further bucket doubles the range.
 fn buckets(histogram: &Histogram<u64>) -> (u32, u64) {
     let sub_buckets = (2 * 10_u64.pow(u32::from(histogram.sigfig()))).next_power_of_two();
     let mut reach = sub_buckets.saturating_mul(histogram.low().max(1));

@@ -1,4 +1,4 @@
-//! The record's summary, alone on standard output with `--json`: everything but trials and series.
+//! The summary that `--json` prints on standard output: the record without trials and series.
 
 use serde_json::{Map, Value, json};
 
@@ -22,7 +22,7 @@ pub(super) fn summary(run: &Run) -> Result<String, ExportError> {
             let Value::Object(fields) = value else { continue };
             let verdicts: Vec<_> = subject.trials.iter().map(|trial| &trial.delivery).collect();
             let sum = |field: fn(&Delivery) -> u64| verdicts.iter().map(|d| field(d)).sum::<u64>();
-            // Of a subject that was never tried nothing is known, least of all that it kept its promises.
+            // A subject without trials gets no verdict; `kept` would be wrong.
             let verdict = (!verdicts.is_empty()).then(|| {
                 let kept = verdicts.iter().all(|d| d.verdict == DeliveryVerdict::Kept);
                 if kept { DeliveryVerdict::Kept } else { DeliveryVerdict::Violated }

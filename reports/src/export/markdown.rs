@@ -1,4 +1,4 @@
-//! A summary in Markdown: the answer, the table, what limits it, what was not measured.
+//! A summary in Markdown: the answer, the table, the warnings and the skipped subjects.
 
 use std::fmt::Write as _;
 
@@ -56,7 +56,7 @@ pub(super) fn summary(run: &Run) -> String {
             let _ = writeln!(out, "- {}: {}", escape(&skipped.subject), escape(&skipped.reason));
         }
     }
-    // A fence longer than any run of backticks in the command cannot be ended by it.
+    // The fence is longer than any run of backticks in the command, so the command cannot close it.
     let longest = run.command.split(|c| c != '`').map(str::len).max().unwrap_or(0);
     let fence = "`".repeat(longest.max(2) + 1);
     let _ = writeln!(out, "\n## Run it again\n\n{fence}\n{}\n{fence}", run.command);

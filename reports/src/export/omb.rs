@@ -1,7 +1,8 @@
 //! Results as the OpenMessaging Benchmark (OMB) writes them, for its chart script and its conversion to CSV.
 //!
-//! OMB's result has one load and one system, so each subject and measured phase is a result, one a line. The lists
-//! have an element for every ten seconds, trial after trial. No key is ours: the conversion refuses unknown ones.
+//! An OMB result covers one load and one system, so each subject and measured phase becomes one result, one per line.
+//! The lists have one element per ten seconds, trial after trial. We add no keys, because the conversion rejects
+//! unknown ones.
 
 use serde_json::{Map, Value, json};
 
@@ -11,27 +12,27 @@ use crate::{
     record::{Phase, Run, Subject, Trial, Window},
 };
 
-/// A reporting period; the chart script draws every element so far from the next.
+/// OMB's reporting period; its chart script spaces the elements this far apart.
 const PERIOD_S: f64 = 10.0;
-/// Steps between two halvings of what is left, as OMB takes them.
+/// Percentile steps per halving of the distance to 100 %, as in OMB.
 const TICKS_PER_HALF_DISTANCE: u32 = 100;
 
 /// In which of OMB's two units a latency is stated.
 #[derive(Clone, Copy)]
 enum Unit {
     Milliseconds,
-    /// Whole ones, but for averages.
+    /// Whole microseconds, except for averages.
     Microseconds,
 }
 
-/// The key of a list, that of the whole phase, which latency it is, and its unit. OMB's publish latency starts at
-/// the actual send, so it is our service time; response time has no place in its results.
+/// Key of the per-period list, key of the aggregate, kind of latency, and unit. OMB's publish latency starts at the
+/// actual send, so it is our service time. OMB has no field for response time.
 const LATENCIES: [(&str, &str, Kind, Unit); 3] = [
     ("publishLatency", "aggregatedPublishLatency", Kind::Service, Unit::Milliseconds),
     ("publishDelayLatency", "aggregatedPublishDelayLatency", Kind::ScheduleLag, Unit::Microseconds),
     ("endToEndLatency", "aggregatedEndToEndLatency", Kind::EndToEnd, Unit::Milliseconds),
 ];
-/// Endings of the keys of percentiles.
+/// Key suffixes of the percentiles.
 const PERCENTILES: [(&str, f64); 6] = [
     ("50pct", 0.5),
     ("75pct", 0.75),
@@ -62,7 +63,7 @@ pub(super) fn results(run: &Run, histograms: &Histograms) -> Result<String, Expo
     Ok(out)
 }
 
-/// `None` if the subject never came to the phase.
+/// `None` if the subject never reached the phase.
 fn result(
     run: &Run,
     histograms: &Histograms,
@@ -92,7 +93,7 @@ fn result(
             })
             .collect();
         for period in periods(trial, of_trial) {
-            // Histograms are kept by phase, so every period bears the latencies of its phase.
+            // Histograms are kept per phase, so every period reports the latencies of the whole phase.
             for (key, value) in period.into_iter().chain(latencies.iter().cloned()) {
                 let list = lists.entry(key).or_insert_with(|| json!([]));
                 list.as_array_mut()?.push(value);
@@ -111,7 +112,7 @@ fn result(
     Some(result)
 }
 
-/// Rates and backlog of every ten seconds of a phase; of all of it where no window lies within.
+/// Rates and backlog for every ten seconds of a phase, or for the whole phase if it contains no window.
 fn periods(trial: &Trial, phase: &Phase) -> Vec<Vec<(String, Value)>> {
     let named = |publish: f64, errors: f64, consume: f64, backlog: u64| {
         vec![
@@ -145,7 +146,7 @@ fn periods(trial: &Trial, phase: &Phase) -> Vec<Vec<(String, Value)>> {
         .collect()
 }
 
-/// Average, percentiles and maximum under `key` and an ending.
+/// Average, percentiles and maximum, each under `key` plus a suffix.
 fn figures(key: &str, histogram: &Histogram, unit: Unit) -> Vec<(String, Value)> {
     let average = match unit {
         Unit::Milliseconds => histogram.mean() / 1e6,
@@ -167,10 +168,10 @@ fn stated(ns: u64, unit: Unit) -> Value {
     }
 }
 
-/// The share of messages in percent, as text, to the latency that they stayed within.
+/// Maps each percentile, as text, to its latency.
 fn quantiles(histogram: &Histogram, unit: Unit) -> Value {
     let steps = histogram.iter_quantiles(TICKS_PER_HALF_DISTANCE);
-    // `{:?}` writes a whole number with its point, as OMB does.
+    // `{:?}` writes whole numbers with a decimal point, as OMB does.
     steps
         .map(|step| (format!("{:?}", step.quantile() * 100.0), stated(step.value_iterated_to(), unit)))
         .collect::<Map<_, _>>()
@@ -184,8 +185,8 @@ fn payload_of<'a>(profile: &'a Value, phase: &str) -> &'a Value {
     own.find(|payload| !payload.is_null()).unwrap_or(&profile["workload"]["payload"])
 }
 
-/// The size in a profile's payload, which is `"256B"` or has it as its `size`, or that of its file; 0 where only a
-/// trace knows, or the file is gone.
+/// The payload size in a profile: a string like `"256B"`, a `size` key, or the size of the payload file. 0 if the sizes
+/// come from a trace or the file is missing.
 fn message_bytes(payload: &Value) -> u64 {
     if let (Some("file"), None, Some(path)) =
         (payload["kind"].as_str(), payload["size"].as_str(), payload["path"].as_str())

@@ -1,4 +1,4 @@
-//! A run against an earlier one: whether the two may be compared, and what their ratio allows one to say.
+//! Compares a run with a baseline: whether the two are comparable, and what their ratio shows.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -9,13 +9,13 @@ use crate::{
     words::{durability, plural},
 };
 
-/// Trials of one system differ by up to this factor from process to process, so of fewer trials than an interval needs
-/// the ratio may be off by as much.
-const FEW_TRIALS: f64 = 4.0;
-/// Machines whose memory differs by no more than this share are the same: kernels keep some for themselves.
+/// Trials of one system differ by up to this factor between processes. With too few trials for an interval, the ratio
+/// may be off by as much.
+const FEW_TRIALS_FACTOR: f64 = 4.0;
+/// Memory sizes within this share count as equal, because kernels reserve some memory for themselves.
 const SAME_MEMORY: f64 = 0.05;
-/// What a profile may change without being another load.
-const BESIDE_THE_LOAD: [&str; 9] = [
+/// Profile keys that do not affect the load.
+const NON_LOAD_KEYS: [&str; 9] = [
     "name",
     "description",
     "trials",
@@ -29,30 +29,30 @@ const BESIDE_THE_LOAD: [&str; 9] = [
 /// Lists that a profile leaves out when they are empty.
 const LISTS: [&str; 2] = ["fault", "user"];
 
-/// How a figure stands to that of the baseline.
+/// A figure compared with the baseline's.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct AgainstBaseline {
-    /// The figure over the baseline's.
+    /// The figure divided by the baseline's.
     pub ratio: f64,
     /// Interval of the ratio; absent when either run has fewer than three trials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ci95: Option<[f64; 2]>,
-    /// Whether that is enough to tell.
+    /// Whether there is enough data to decide the gate.
     pub decided: bool,
 }
 
 impl AgainstBaseline {
-    /// Whether `ratio OP times` holds, as far as can be told, and how that is known.
+    /// Returns whether `ratio OP times` may hold, and the evidence.
     pub(super) fn judge(operator: Operator, times: f64, ratio: f64, ci95: Option<[f64; 2]>) -> (bool, Self) {
-        let interval = ci95.unwrap_or([ratio / FEW_TRIALS, ratio * FEW_TRIALS]);
+        let interval = ci95.unwrap_or([ratio / FEW_TRIALS_FACTOR, ratio * FEW_TRIALS_FACTOR]);
         let holds = operator.may_hold(interval, times);
         let decided = ci95.is_some() || !holds || operator.must_hold(interval, times);
         (holds, Self { ratio, ci95, decided })
     }
 }
 
-/// What keeps a run from being compared with a baseline, each in a few words: another load, another machine, or another
-/// promise of a subject. What one of them does not say is no difference.
+/// Lists the differences that make a run incomparable with a baseline: load, machine, or a subject's durability class.
+/// A value that one of the records lacks is not a difference.
 pub fn differences(run: &Run, baseline: &Run) -> Vec<String> {
     let mut found = Vec::new();
     if !is_same_load(&run.profile, &baseline.profile) {
@@ -89,10 +89,11 @@ pub fn differences(run: &Run, baseline: &Run) -> Vec<String> {
     found
 }
 
-/// Whether two profiles describe one load. A key that only one of them has is of another version, which had its default.
+/// Whether two profiles describe the same load. A key that only one has is ignored: the other comes from a version that
+/// used the default.
 fn is_same_load(a: &Value, b: &Value) -> bool {
     let list = |profile: &Value, key: &str| profile.get(key).and_then(Value::as_array).map_or(0, Vec::len);
-    let is_load = |key: &str| !BESIDE_THE_LOAD.contains(&key);
+    let is_load = |key: &str| !NON_LOAD_KEYS.contains(&key);
     LISTS.iter().all(|key| list(a, key) == list(b, key)) && agree(a, b, &is_load)
 }
 

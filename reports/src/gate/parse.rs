@@ -1,17 +1,17 @@
-//! The grammar of gates; errors point at a column and say what would be right there.
+//! Parses gates. Errors give the column and what was expected there.
 
 use super::{DeliveryCount, Gate, Limit, Operator, Slo, Target, unit_factor, unit_words};
 use crate::statistics::{Metric, Unit};
 
-/// A gate that is not one.
+/// A syntax error in a gate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("gate \"{gate}\", column {column}: {expected}")]
 pub struct ParseGateError {
-    /// As given.
+    /// The gate as given.
     pub gate: String,
-    /// Where, in characters from 1.
+    /// Position of the error, in characters from 1.
     pub column: usize,
-    /// What is wrong and what would be right.
+    /// What is wrong and what was expected.
     pub expected: String,
 }
 
@@ -29,8 +29,8 @@ pub(super) fn gate(text: &str) -> Result<Gate, ParseGateError> {
     Ok(Gate { text: text.trim().to_owned(), target, operator, limit })
 }
 
-/// A condition on a metric alone: `response_p99_us < 5ms`. Its value has a unit, as a bare 10 is too easily meant to be
-/// milliseconds.
+/// Parses a condition on a bare metric: `response_p99_us < 5ms`. The unit is required, because a bare 10 is easily
+/// meant as milliseconds.
 pub(super) fn slo(text: &str) -> Result<Slo, ParseGateError> {
     let left = |key: &str| {
         let metric = metric(key).map_err(|expected| (0, expected))?;
@@ -47,10 +47,10 @@ pub(super) fn slo(text: &str) -> Result<Slo, ParseGateError> {
     }
 }
 
-/// What stands left of the operator is read by `left`, which also knows its unit.
+/// Parses `LEFT OP limit`. `left` parses the text before the operator and returns its unit.
 fn condition<T>(
     text: &str,
-    left: impl FnOnce(&str) -> Result<(T, Unit), Offence>,
+    left: impl FnOnce(&str) -> Result<(T, Unit), SyntaxError>,
     needs_unit: bool,
 ) -> Result<(T, Operator, Limit), ParseGateError> {
     let at = |byte: usize, expected: String| ParseGateError {
@@ -76,10 +76,10 @@ fn condition<T>(
     Ok((target, operator, limit))
 }
 
-/// An offence: where in the piece, and what would be right.
-type Offence = (usize, String);
+/// A syntax error: byte offset in the fragment, and what was expected.
+type SyntaxError = (usize, String);
 
-fn target(path: &str) -> Result<(Target, Unit), Offence> {
+fn target(path: &str) -> Result<(Target, Unit), SyntaxError> {
     let Some((pair, key)) = path.rsplit_once('.') else {
         return Err((
             0,
@@ -116,7 +116,7 @@ fn metric(key: &str) -> Result<Metric, String> {
     })
 }
 
-fn limit(text: &str, unit: Unit, needs_unit: bool) -> Result<Limit, Offence> {
+fn limit(text: &str, unit: Unit, needs_unit: bool) -> Result<Limit, SyntaxError> {
     let end = text.find(|c: char| !matches!(c, '0'..='9' | '.' | '_')).unwrap_or(text.len());
     let number: f64 = text[..end].replace('_', "").parse().map_err(|_| {
         (0, format!("expected a number, with {} if you like, or 1.1x baseline", unit_words(unit)))

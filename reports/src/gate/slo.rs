@@ -1,4 +1,4 @@
-//! An objective: a condition on one metric, for a search that tries many rates.
+//! A service level objective (SLO): a condition on one metric, used by the capacity search.
 
 use std::{fmt, str::FromStr};
 
@@ -9,7 +9,7 @@ use crate::{
     statistics::Metric,
 };
 
-/// `METRIC OP VALUE`, in the words of a gate: `response_p99_us < 5ms`.
+/// `METRIC OP VALUE` in gate syntax: `response_p99_us < 5ms`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Slo {
     text: String,
@@ -23,17 +23,17 @@ impl Slo {
         Self { text: text.to_owned(), metric, operator, limit }
     }
 
-    /// What is limited.
+    /// The metric that the objective limits.
     pub fn metric(&self) -> Metric {
         self.metric
     }
 
-    /// In the record's unit.
+    /// The limit, in the record's unit.
     pub fn limit(&self) -> f64 {
         self.limit
     }
 
-    /// Holds a phase of a trial against it.
+    /// Checks one phase of a trial against the objective.
     ///
     /// # Errors
     /// Why it does not hold, with the figure.

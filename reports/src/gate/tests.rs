@@ -70,7 +70,7 @@ fn the_ledger_can_be_gated() {
     assert_eq!((found[0].value, found[0].holds), (Some(7.0), false));
 }
 
-/// The sample with the p95 of nats in its first measured phase times as high.
+/// The sample, with the p95 of nats in its first measured phase multiplied by `times`.
 fn slower(times: f64, trials: u32) -> Run {
     let (mut run, _) = sample::raw(trials);
     for trial in &mut run.subjects[1].trials {

@@ -1,8 +1,8 @@
 //! HdrHistogram interval logs, format version 1.3, as text.
 //!
-//! Written with base time equal to start time and stamps relative to it, payloads in the compressed V2 encoding,
-//! maxima in milliseconds. Read leniently as other tools do (comments, legend, spaces for commas, absolute stamps),
-//! but a malformed line is an error with its number, not the silent end of the log.
+//! The writer sets the base time to the start time and writes relative timestamps, payloads in the compressed V2
+//! encoding, and maxima in milliseconds. The reader is as lenient as other tools (comments, legend, spaces for commas,
+//! absolute timestamps), but reports a malformed line with its number instead of silently ending the log.
 
 use std::{fmt::Write as _, io::Read as _};
 
@@ -17,10 +17,10 @@ use super::Span;
 
 /// Nanoseconds recorded, milliseconds printed.
 const MAX_VALUE_DIVISOR: f64 = 1_000_000.0;
-/// Interval stamps that are smaller than the start time by more than this are relative to it.
+/// Timestamps that lie more than this before the start time are relative to it.
 const YEAR_S: f64 = 365.0 * 24.0 * 3600.0;
 
-/// Fifty times what the fullest histogram of ours takes.
+/// Limit on a decompressed histogram: fifty times the size of our fullest one.
 const COUNTS_BYTES_MAX: u32 = 16 << 20;
 
 /// What can be wrong with a log.
@@ -30,7 +30,7 @@ pub enum HlogError {
     /// A line that is neither comment, legend nor interval.
     #[error("line {line}: {reason}")]
     Malformed {
-        /// From 1.
+        /// Line number, from 1.
         line: usize,
         /// What is wrong with it.
         reason: String,
@@ -40,7 +40,7 @@ pub enum HlogError {
     Encode {
         /// Its tag.
         tag: String,
-        /// Why.
+        /// The encoder's error.
         reason: String,
     },
 }
@@ -109,7 +109,7 @@ pub struct Interval {
     pub histogram: Histogram<u64>,
 }
 
-/// Reads a log of any origin.
+/// Reads an interval log written by any tool.
 ///
 /// # Errors
 /// Names the first malformed line.
@@ -117,7 +117,7 @@ pub fn read(text: &str) -> Result<Vec<Interval>, HlogError> {
     intervals(text).collect()
 }
 
-/// The same, one interval at a time: each is 270 KB in memory.
+/// Reads a log one interval at a time, since each takes 270 KB in memory.
 pub(super) fn intervals(text: &str) -> impl Iterator<Item = Result<Interval, HlogError>> {
     let mut start_time = None;
     let mut base_time = None;
@@ -139,7 +139,7 @@ pub(super) fn intervals(text: &str) -> impl Iterator<Item = Result<Interval, Hlo
             Err(reason) => return Some(Err(HlogError::Malformed { line: number, reason })),
         };
         interval.line = number;
-        // Stamps become relative to the start of the log, however it stated them.
+        // Make timestamps relative to the start of the log, whichever form the log uses.
         let stamp = interval.span.start_s;
         let start = *start_time.get_or_insert(stamp);
         let absolute = match base_time {
@@ -181,7 +181,7 @@ fn parse_interval(line: &str, deserializer: &mut Deserializer) -> Result<Interva
     Ok(Interval { line: 0, tag, span, histogram })
 }
 
-/// A histogram in the plain V2 encoding, whether it came compressed or not.
+/// Returns the histogram in the plain V2 encoding, decompressing it if needed.
 fn inflated(encoded: Vec<u8>) -> std::io::Result<Vec<u8>> {
     let [0x1c, 0x84, 0x93, 0x14, _, _, _, _, compressed @ ..] = &encoded[..] else { return Ok(encoded) };
     let mut plain = Vec::new();
@@ -189,7 +189,7 @@ fn inflated(encoded: Vec<u8>) -> std::io::Result<Vec<u8>> {
     Ok(plain)
 }
 
-/// The decoder trusts its input: it allocates the announced length at once, and negates `i64::MIN`.
+/// Rejects input that the decoder would mishandle: it allocates the announced length at once, and negates `i64::MIN`.
 fn check_counts(plain: &[u8]) -> Result<(), String> {
     let Some(([0x1c, 0x84, 0x93, 0x13, a, b, c, d, ..], counts)) = plain.split_first_chunk::<40>() else {
         return Err("the histogram cannot be decoded: it has no header of the V2 encoding".to_owned());

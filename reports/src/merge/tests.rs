@@ -3,7 +3,7 @@ use pretty_assertions::assert_eq;
 use super::*;
 use crate::sample;
 
-/// The sample as it would look if `n` equal shards had made it: each the whole sample.
+/// `n` identical shards, each a copy of the whole sample.
 fn shards(n: usize) -> Vec<(Run, Histograms)> {
     vec![sample::raw(1); n]
 }

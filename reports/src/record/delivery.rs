@@ -1,17 +1,17 @@
-//! What the ledger counted and proved.
+//! The ledger's counts and its verdict.
 
 use serde::{Deserialize, Serialize};
 
-/// Every message of a trial, by fate.
+/// The messages of a trial, counted by outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delivery {
     /// Messages the harness tried to publish.
     pub attempted: u64,
     /// Acknowledged by the subject.
     pub acknowledged: u64,
-    /// Certainly refused, by the subject or its client.
+    /// Definitely rejected, by the subject or its client.
     pub rejected: u64,
-    /// Without a clear answer: neither lost nor failed.
+    /// Outcome unknown; counted as neither lost nor rejected.
     pub unknown: u64,
     /// Distinct messages received, in all groups.
     pub received: u64,
@@ -21,25 +21,25 @@ pub struct Delivery {
     pub duplicated: u64,
     /// Receipts below the highest sequence that the consumer had seen of that producer and key.
     pub reordered: u64,
-    /// Of the reordered, those that the subject said it had delivered, or may have delivered, before: no
-    /// promise of order binds them.
+    /// Reordered receipts that the subject marked as redelivered or possibly redelivered. The ordering guarantee does
+    /// not apply to them.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub reordered_redelivered: u64,
     /// Receipts whose checksum was wrong.
     pub corrupted: u64,
-    /// Receipts that are not of this run.
+    /// Receipts of messages that do not belong to this run.
     pub stray: u64,
-    /// Received although the subject had refused them; a subject that does this breaks its word.
+    /// Received although the subject had rejected them, which violates its guarantee.
     #[serde(default)]
     pub resurrected: u64,
-    /// Still not received when the drain deadline passed, so `lost` may be "late".
+    /// Messages were still outstanding at the drain deadline, so some of `lost` may only be late.
     #[serde(default)]
     pub drain_deadline_passed: bool,
     /// What the subject's settings promise.
     pub promise: Promise,
     /// Whether the promise was kept.
     pub verdict: DeliveryVerdict,
-    /// Each broken promise in a sentence.
+    /// One sentence per violated guarantee.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub violations: Vec<String>,
 }
@@ -62,8 +62,8 @@ pub struct Promise {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DeliveryVerdict {
-    /// Nothing promised was broken.
+    /// No guarantee was violated.
     Kept,
-    /// Something promised was broken.
+    /// At least one guarantee was violated.
     Violated,
 }

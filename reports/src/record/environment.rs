@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// What must be known of the machine to judge a figure.
+/// The facts about the machine that are needed to interpret a figure.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Environment {
     /// As the kernel names it.
@@ -19,9 +19,9 @@ pub struct Environment {
     pub rustc: String,
     /// Commit the harness was built from, `-dirty` with local changes; null outside a checkout.
     pub git_commit: Option<String>,
-    /// The engine that answered, if one did.
+    /// The container engine, if one responded.
     pub container_engine: Option<ContainerEngine>,
-    /// Hypervisor or `none`; null if it could not be told.
+    /// Hypervisor or `none`; null if unknown.
     pub virtualization: Option<String>,
     /// File system of the data directories, for instance `ext4`.
     pub data_filesystem: Option<String>,
@@ -29,7 +29,7 @@ pub struct Environment {
     pub cpu_governor: Option<String>,
     /// One-minute load average at the start.
     pub load_average_1m: Option<f64>,
-    /// Share of the CPU time wanted during the trials that a hypervisor gave to other machines, 0 to 1.
+    /// CPU steal: the share (0 to 1) of CPU time wanted during the trials that the hypervisor gave to other machines.
     pub cpu_stolen_share: Option<f64>,
 }
 

@@ -17,7 +17,7 @@ pub struct Phase {
     pub start_s: f64,
     /// Seconds since the trial's start.
     pub end_s: f64,
-    /// What the plan wanted, averaged over the phase; null in a closed phase.
+    /// The planned rate, averaged over the phase; null in a closed phase.
     pub offered_per_s: Option<f64>,
     /// Acknowledged messages of this phase per second.
     pub achieved_per_s: f64,
@@ -25,10 +25,10 @@ pub struct Phase {
     pub received_per_s: f64,
     /// Messages of this phase rejected by the subject or refused by its client.
     pub errors: u64,
-    /// Messages of this phase without a clear answer.
+    /// Messages of this phase whose outcome is unknown.
     #[serde(default)]
     pub unknown: u64,
-    /// Whether the load was what the plan wanted.
+    /// Whether the planned load was offered.
     pub load_verdict: LoadVerdict,
     /// Bound on messages in flight.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -39,7 +39,7 @@ pub struct Phase {
     pub service_us: Latency,
     /// Due time to actual send.
     pub schedule_lag_us: Latency,
-    /// Due time to the consumer's hands.
+    /// Due time to receipt by the consumer.
     pub end_to_end_us: Latency,
     /// Figures only some phases have (backlog build, drain, parity).
     #[serde(default, skip_serializing_if = "Settings::is_empty")]
@@ -50,17 +50,17 @@ pub struct Phase {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Model {
-    /// Messages are due on a schedule that waits for nobody.
+    /// Messages are due on a schedule, independent of responses.
     Open,
     /// A fixed number in flight.
     Closed,
 }
 
 impl Phase {
-    /// Share of an offered rate below which it counts as not reached.
+    /// An offered rate counts as not reached when less than this share of it is acknowledged.
     const REACHED: f64 = 0.98;
 
-    /// Whether less was acknowledged than was offered, whoever's fault it is. Never in a closed phase.
+    /// Whether the acknowledged rate fell short of the offered rate, for any reason. False for a closed phase.
     pub fn fell_short(&self) -> bool {
         Self::falls_short(self.offered_per_s, self.achieved_per_s)
     }
@@ -71,7 +71,7 @@ impl Phase {
     }
 }
 
-/// Whether a phase offered what it was meant to offer.
+/// Whether a phase offered the planned load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum LoadVerdict {
@@ -79,7 +79,7 @@ pub enum LoadVerdict {
     Ok,
     /// The subject did not keep up, so the schedule fell behind.
     OfferedRateNotReached,
-    /// The harness itself did not keep up: the figures are not the subject's.
+    /// The harness did not keep up, so the figures show its limit and not the subject's.
     GeneratorLimited,
 }
 

@@ -1,4 +1,4 @@
-//! What happened over time.
+//! The time series of a trial.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,8 +12,8 @@ pub struct Series {
 }
 
 impl Series {
-    /// Fills in what was acknowledged and not yet received at the end of each window, where each of `groups`
-    /// groups of consumers gets every message.
+    /// Fills in each window's backlog: messages acknowledged and not yet received at its end. Each of the `groups`
+    /// consumer groups receives every message.
     pub fn count_backlog(&mut self, groups: u64) {
         let (mut owed, mut got) = (0, 0);
         for window in &mut self.windows {
@@ -71,7 +71,7 @@ pub struct Window {
     /// Tasks alive in the subject's services, where growth is judged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject_tasks: Option<u64>,
-    /// Room that the queue took at its server, where the backend tells.
+    /// Bytes that the queue occupied on its server, if the backend reports them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stored_bytes: Option<u64>,
     /// Rows of the queue's table that waited for a vacuum.

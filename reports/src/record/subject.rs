@@ -37,7 +37,7 @@ pub struct Interval {
     pub median: f64,
     /// Bootstrap, 95 %; null with fewer than three trials.
     pub ci95: Option<[f64; 2]>,
-    /// How many trials it rests on.
+    /// Number of trials behind it.
     pub trials: u32,
 }
 
@@ -50,20 +50,20 @@ pub struct Trial {
     pub position: u32,
     /// In order of time.
     pub phases: Vec<Phase>,
-    /// What the ledger proved.
+    /// The ledger's counts and verdict.
     pub delivery: Delivery,
-    /// What it cost.
+    /// Resource usage.
     pub resources: Resources,
-    /// What was broken and when.
+    /// The injected faults.
     #[serde(default)]
     pub faults: Vec<Fault>,
-    /// Over time.
+    /// The time series.
     #[serde(default)]
     pub series: Series,
     /// Backlog phases only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backlog: Option<Backlog>,
-    /// Nodes of a cluster that were killed, and what the others made of it.
+    /// Cluster nodes that were killed, and how the others reacted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deaths: Vec<Death>,
 }
@@ -77,7 +77,7 @@ impl Trial {
     }
 }
 
-/// What a backlog cost to build and to drain.
+/// Time to build and to drain a backlog.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Backlog {
     /// Messages waiting when the consumers started.
@@ -98,12 +98,12 @@ pub struct Resources {
     pub subject: Usage,
     /// The trial's own process; for an embedded subject it contains the subject.
     pub harness: Usage,
-    /// Whether the subject's processes could be watched from here.
+    /// Whether the harness could observe the subject's processes.
     pub subject_observed: bool,
 }
 
-/// The same as it is written: the subject's figures directly (`resources.cpu_s`), and once more under the key where
-/// readers of earlier records look for them.
+/// The serialized form of `Resources`. The subject's figures appear at the top level (`resources.cpu_s`) and again
+/// under `subject`, where readers of earlier records expect them.
 #[derive(Serialize, Deserialize)]
 struct WrittenResources {
     #[serde(flatten)]
@@ -141,26 +141,26 @@ pub struct Usage {
     pub rss_peak_bytes: u64,
     /// Written to block devices.
     pub disk_written_bytes: u64,
-    /// Sent and received over sockets, if it could be told.
+    /// Bytes sent and received over sockets, if known.
     pub network_bytes: Option<u64>,
 }
 
-/// Something broken on purpose.
+/// An injected fault.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Fault {
     /// `kill`, `pause`, `restart`, …
     pub kind: String,
-    /// What it was done to.
+    /// What the fault was applied to.
     pub target: String,
     /// Seconds since the trial's start.
     pub start_s: f64,
-    /// When it was undone, if it was.
+    /// When the fault ended, if it did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub end_s: Option<f64>,
 }
 
 impl Fault {
-    /// A dead client holds up deliveries, while acknowledgements go on.
+    /// Whether the fault hit a client. A dead client delays deliveries, while acknowledgements continue.
     pub(crate) fn hit_client(&self) -> bool {
         self.target == "client"
     }
@@ -176,7 +176,7 @@ pub enum Provisioner {
     Docker,
     /// As a child process.
     Native,
-    /// By somebody else, at a given address.
+    /// Not by the harness; it runs at a given address.
     External,
 }
 
@@ -186,11 +186,11 @@ pub enum Provisioner {
 pub enum Durability {
     /// Nothing.
     Volatile,
-    /// The death of the server process.
+    /// A crash of the server process.
     ProcessCrash,
     /// The loss of power.
     PowerLoss,
-    /// The death of any one node with its disk.
+    /// The loss of any one node with its disk.
     NodeLoss,
 }
 

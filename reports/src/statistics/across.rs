@@ -1,7 +1,7 @@
-//! Two runs against each other: subjects and phases matched by name, each figure of the second run over the first's.
+//! Compares two runs: matches subjects and phases by name and divides each figure of the second run by the first's.
 //!
-//! Rounds of different runs share no disturbance, so nothing is paired: the interval is that of the difference of the
-//! means of logarithms.
+//! Rounds of different runs share no disturbances, so they are not paired. The interval is that of the difference
+//! between the means of the logarithms.
 
 use super::{
     KEY_METRICS, Metric, NOISE_THRESHOLD, TRIALS_MIN, bootstrap, by_round, comparison, difference,
@@ -16,17 +16,17 @@ pub struct RunComparison {
     pub subject: String,
     /// The phase's name in both runs.
     pub phase: String,
-    /// The figure.
+    /// The metric.
     pub metric: Metric,
     /// In the first run.
     pub first: Interval,
     /// In the second run.
     pub second: Interval,
-    /// Second over first.
+    /// The second run's figure divided by the first's.
     pub ratio: f64,
-    /// Bootstrap interval of the ratio; absent when either run has fewer than three trials.
+    /// 95 % interval of the ratio (Welch); absent when either run has fewer than three trials.
     pub ci95: Option<[f64; 2]>,
-    /// What may be said of the second run.
+    /// How the second run compares with the first.
     pub verdict: ComparisonVerdict,
 }
 
@@ -34,7 +34,7 @@ pub struct RunComparison {
 pub fn compare_runs(first: &Run, second: &Run) -> Vec<RunComparison> {
     let mut found = Vec::new();
     let phases = measured_phases(second);
-    // After a search, each was measured at a rate of its own: only the rates compare.
+    // After a capacity search each run was measured at its own rate, so only throughput is comparable.
     let searched = first.capacity.is_some() || second.capacity.is_some();
     let metrics = if searched { &[Metric::Throughput][..] } else { &KEY_METRICS };
     for phase in measured_phases(first).iter().filter(|phase| phases.contains(phase)) {
@@ -61,7 +61,7 @@ fn compare(seed: u64, a: &Subject, b: &Subject, phase: &str, metric: Metric) -> 
         verdict,
     };
     if metric == Metric::Throughput && first.median > 0.0 && second.median <= 0.0 {
-        // What carries nothing any more has no ratio, and must not go unmentioned.
+        // Throughput that fell to zero has no ratio, but must still be reported.
         return Some(comparison(0.0, None, ComparisonVerdict::Worse));
     }
     let (ratio, ci95) = ratio_across(a, b, phase, metric)?;
@@ -71,8 +71,8 @@ fn compare(seed: u64, a: &Subject, b: &Subject, phase: &str, metric: Metric) -> 
     Some(comparison(ratio, ci95, verdict))
 }
 
-/// How many times as much a subject shows as in an earlier run, with its interval where both have enough trials;
-/// `None` where either shows nothing.
+/// The ratio of a subject's figure to that in an earlier run, with its interval if both have enough trials. `None` if
+/// either median is missing or zero.
 pub(crate) fn ratio_across(
     earlier: &Subject,
     later: &Subject,
@@ -85,13 +85,13 @@ pub(crate) fn ratio_across(
         return None;
     }
     let ratio = second / first;
-    // A trial that carried nothing among others that did has no logarithm; it is as far off as can be told.
+    // Zero has no logarithm, so a trial with the value zero counts as a very small value.
     let logarithms =
         |values: &[f64]| -> Vec<f64> { values.iter().map(|value| value.max(1e-3).ln()).collect() };
     let enough = below.len().min(above.len()) >= TRIALS_MIN;
     let ci95 = enough.then(|| {
         let interval = difference::unpaired95(&logarithms(&below), &logarithms(&above));
-        difference::holding(interval, ratio.ln()).map(f64::exp)
+        difference::widened_to(interval, ratio.ln()).map(f64::exp)
     });
     Some((ratio, ci95))
 }

@@ -1,35 +1,36 @@
-//! What the windows of a trial show after a fault: how long nothing was answered, and when all was as before.
+//! Recovery after a fault, from the windows of a trial: how long the outage lasted, and when rate and latency were back
+//! to normal.
 //!
-//! "Before" are the windows of the same phase that ended before the fault. Times are as fine as the windows of the
-//! series, but for the time without answers, which is reckoned from the answers that are missing.
+//! The reference is the windows of the same phase that ended before the fault. Times have the resolution of a window,
+//! except the outage, which is computed from the number of missing acknowledgements.
 
 use super::bootstrap::median;
 use crate::record::{Fault, Phase, Trial, Window};
 
-/// Share of the rate before from which it counts as back.
+/// The rate has recovered at this share of the rate before the fault.
 const RATE_BACK: f64 = 0.95;
-/// How far above the highest p95 before it may lie to count as back.
+/// The p95 has recovered when it is within this factor of the highest p95 before the fault.
 const P95_BACK: f64 = 1.1;
-/// Windows in a row that have to be as before.
-const LASTING: usize = 2;
-/// How soon after a fault has ended its effect has to begin.
-const FELT_WITHIN_S: f64 = 1.0;
-/// Windows before the fault that tell what was normal.
+/// Consecutive windows that must be back to normal.
+const RECOVERED_WINDOWS: usize = 2;
+/// An effect counts only if it begins within this time after the fault ends.
+const EFFECT_WITHIN_S: f64 = 1.0;
+/// Minimum number of windows before the fault, to establish what is normal.
 const BEFORE_MIN: usize = 2;
 
-/// What came after a fault.
+/// The outage and recovery times of one fault.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Aftermath {
-    /// Time in which nothing was answered, in all.
+    /// Total time without acknowledgements.
     pub(crate) unavailable_s: f64,
-    /// From the fault until as much was answered as before; `None` when that was not so before its phase ended.
+    /// From the fault until the rate recovered; `None` if it did not within the phase.
     pub(crate) rate_back_s: Option<f64>,
-    /// From the fault until the p95 response time was as before; `None` as above.
+    /// From the fault until the p95 response time recovered; `None` if it did not within the phase.
     pub(crate) p95_back_s: Option<f64>,
 }
 
 impl Aftermath {
-    /// From the fault until all was as before.
+    /// From the fault until both rate and p95 recovered.
     pub(crate) fn recovery_s(self) -> Option<f64> {
         Some(self.rate_back_s?.max(self.p95_back_s?))
     }
@@ -40,7 +41,7 @@ pub(crate) fn phase_of<'t>(trial: &'t Trial, fault: &Fault) -> Option<&'t Phase>
     trial.phases.iter().find(|phase| (phase.start_s..phase.end_s).contains(&fault.start_s))
 }
 
-/// `None` where too little came before the fault to tell what was normal.
+/// `None` if there is too little data before the fault to establish what is normal.
 pub(crate) fn aftermath(trial: &Trial, fault: &Fault) -> Option<Aftermath> {
     let phase = phase_of(trial, fault)?;
     let length_s = trial.series.window_s;
@@ -54,12 +55,12 @@ pub(crate) fn aftermath(trial: &Trial, fault: &Fault) -> Option<Aftermath> {
     if usual <= 0.0 {
         return None;
     }
-    // What becomes slow long after the fault has another cause.
-    let felt_until_s = fault.end_s.unwrap_or(fault.start_s) + FELT_WITHIN_S;
+    // A slowdown that begins long after the fault has another cause.
+    let felt_until_s = fault.end_s.unwrap_or(fault.start_s) + EFFECT_WITHIN_S;
     let back_s = |is_good: &dyn Fn(&Window) -> bool| {
         let felt = after.iter().take_while(|window| window.start_s <= felt_until_s);
         let Some(bad) = felt.clone().position(|window| !is_good(window)) else { return Some(0.0) };
-        let lasts = |at: &usize| after[*at..].iter().take(LASTING).all(|window| is_good(window));
+        let lasts = |at: &usize| after[*at..].iter().take(RECOVERED_WINDOWS).all(|window| is_good(window));
         let back = (bad..after.len()).find(lasts)?;
         Some((after[back].start_s - fault.start_s).max(0.0))
     };

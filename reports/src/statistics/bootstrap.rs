@@ -1,17 +1,17 @@
 //! Medians and their percentile-bootstrap intervals, reproducible from a seed.
 //!
-//! With up to five values the interval is the range of the values: no resampling can know more.
+//! With up to five values the interval is simply their range; resampling cannot narrow it.
 
 use rand::{RngExt as _, SeedableRng as _};
 use rand_pcg::Pcg64;
 
-/// Resamples per interval; the 2.5 % points of 2,000 wander by less than the spread of a few trials.
+/// Resamples per interval. With 2,000, the 2.5 % points vary less than a few trials do.
 const RESAMPLES: usize = 2_000;
 
-/// Up to so many values, each of both ends is the median of more than 2.5 % of all resamples.
-const ALL_OF_IT: usize = 5;
+/// With up to this many values, the minimum and the maximum are each the median of more than 2.5 % of all resamples.
+const RANGE_ONLY_MAX: usize = 5;
 
-/// The median; of an even number of values the mean of the middle two. `None` of nothing.
+/// The median (the mean of the middle two for an even count); `None` if there are no values.
 pub(crate) fn median(values: &[f64]) -> Option<f64> {
     let mut sorted = values.to_vec();
     (!sorted.is_empty()).then(|| median_in_place(&mut sorted))
@@ -25,7 +25,7 @@ fn median_in_place(values: &mut [f64]) -> f64 {
 
 /// The 95 % percentile-bootstrap interval of the median. `values` must not be empty.
 pub(super) fn interval95(values: &[f64], seed: u64) -> [f64; 2] {
-    if values.len() <= ALL_OF_IT {
+    if values.len() <= RANGE_ONLY_MAX {
         return values.iter().fold([f64::INFINITY, f64::NEG_INFINITY], |[low, high], value| {
             [low.min(*value), high.max(*value)]
         });

@@ -1,17 +1,17 @@
-//! Where a figure changed for good, in a row of runs.
+//! Change-point detection over a series of runs.
 //!
-//! The row is cut where the stretches before and after differ most, if they differ for certain and by more than noise;
-//! then both stretches are looked at in the same way.
+//! Binary segmentation: split the series where the two sides differ most, if the difference is significant and larger
+//! than noise, then repeat on both sides.
 
 use super::{NOISE_THRESHOLD, difference};
 
 /// Fewest runs on either side of a change.
 const STRETCH_MIN: usize = 3;
 
-/// Runs on either side that are looked at by themselves.
+/// Runs on either side of a candidate that the local test uses.
 const NEIGHBOURS: usize = 6;
 
-/// Places of the first run after each change, in order. `values` are positive.
+/// Index of the first run after each change, in order. `values` must be positive.
 pub(crate) fn changes(values: &[f64]) -> Vec<usize> {
     let logarithms: Vec<f64> = values.iter().map(|value| value.ln()).collect();
     let mut found = Vec::new();
@@ -30,12 +30,12 @@ fn cut(values: &[f64], from: usize, found: &mut Vec<usize>) {
         #[expect(clippy::cast_precision_loss, reason = "runs of a history")]
         let mean = |values: &[f64]| values.iter().sum::<f64>() / values.len() as f64;
         let matters = (mean(after) - mean(before)).abs() > NOISE_THRESHOLD.ln_1p();
-        difference::differ_for_certain(before, after, margin)
+        difference::significant_difference(before, after, margin)
             .filter(|_| matters)
             .map(|strength| (strength, at))
     };
     let places = STRETCH_MIN..=values.len() - STRETCH_MIN;
-    // What rose and fell again is hidden in the whole row, and plain beside its neighbours.
+    // Test both locally and over the whole series: a rise followed by a fall shows only locally.
     let looks = places.flat_map(|at| [(NEIGHBOURS, 1.5), (values.len(), 1.0)].map(|look| (at, look)));
     if let Some((_, at)) = looks.filter_map(strength).max_by(|a, b| a.0.total_cmp(&b.0)) {
         cut(&values[..at], from, found);
@@ -51,7 +51,7 @@ mod tests {
 
     use super::*;
 
-    /// Values around each level, off by up to so much.
+    /// Random values around each level, within the relative `spread`.
     fn row(levels: &[(usize, f64)], spread: f64, seed: u64) -> Vec<f64> {
         let mut rng = Pcg64::seed_from_u64(seed);
         let all = levels.iter().flat_map(|(count, level)| std::iter::repeat_n(*level, *count));

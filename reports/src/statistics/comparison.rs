@@ -1,15 +1,14 @@
-//! Paired comparisons: how many times as much one subject shows as another, round by round.
+//! Paired comparisons: the ratio of one subject's figure to another's, round by round.
 //!
-//! Rounds are paired by index, because what disturbs a machine disturbs the neighbours in a round alike. The ratio
-//! is the median over rounds, its interval that of the mean of the logarithms of the ratios
-//! ([`difference`](super::difference)). With a fixed number of trials a verdict is given only when the whole interval
-//! lies beyond equality by more than [`NOISE_THRESHOLD`]; where trials went on until it was decided, the interval
-//! allows for that, and lying beyond equality is enough.
+//! Rounds are paired by index, because a disturbance of the machine affects the trials of one round alike. The ratio is
+//! the median over rounds; its interval is that of the mean of the log ratios ([`difference`](super::difference)). With
+//! a fixed number of trials, a verdict needs the whole interval to be more than [`NOISE_THRESHOLD`] away from 1. With
+//! sequential trials the interval accounts for the stopping rule, and excluding 1 is enough.
 
 use super::{Direction, Metric, TRIALS_MIN, bootstrap, by_round, difference, measured_phases};
 use crate::record::{Comparison, ComparisonVerdict, Provisioner, Run, Subject};
 
-/// Differences up to this share are taken for noise: reruns of one subject on a quiet machine differ by that much.
+/// Differences up to this share count as noise: reruns of one subject on a quiet machine differ by that much.
 pub const NOISE_THRESHOLD: f64 = 0.05;
 
 /// The metrics on which subjects are compared.
@@ -25,12 +24,12 @@ pub const KEY_METRICS: [Metric; 9] = [
     Metric::Recovery,
 ];
 
-/// How it was settled when the trials end.
+/// The stopping rule for trials.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rule {
-    /// After a number that was given.
+    /// Stop after a given number of trials.
     Fixed,
-    /// When the comparisons were decided.
+    /// Stop when the comparisons are decided.
     Sequential,
 }
 
@@ -39,7 +38,7 @@ impl Rule {
         if run.profile["trials"] == AUTO { Self::Sequential } else { Self::Fixed }
     }
 
-    /// How far beyond equality an interval has to lie.
+    /// How far from 1 an interval must be for a verdict.
     fn threshold(self) -> f64 {
         match self {
             Self::Fixed => NOISE_THRESHOLD,
@@ -48,14 +47,14 @@ impl Rule {
     }
 }
 
-/// What a profile has for `trials` where they go on until it is decided.
+/// The value of `trials` in a profile that runs trials until the comparisons are decided.
 pub const AUTO: &str = "auto";
 
 /// Every pair of subjects, on every key metric, in every measured phase that both went through.
 pub(super) fn compare_all(run: &Run) -> Vec<Comparison> {
     let mut comparisons = Vec::new();
     let rule = Rule::of(run);
-    // After a search, each subject was measured at a rate of its own: only the rates compare.
+    // After a capacity search each subject was measured at its own rate, so only throughput is comparable.
     let metrics = if run.capacity.is_some() { &[Metric::Throughput][..] } else { &KEY_METRICS };
     for phase in measured_phases(run) {
         for &metric in metrics {
@@ -69,7 +68,7 @@ pub(super) fn compare_all(run: &Run) -> Vec<Comparison> {
     comparisons
 }
 
-/// One pair; `None` when no round has both, or when the figures do not mean the same for both.
+/// Compares one pair; `None` if no round has both, or if their figures are not comparable.
 fn compare(rule: Rule, a: &Subject, b: &Subject, phase: &str, metric: Metric) -> Option<Comparison> {
     // An embedded subject's CPU and memory contain the harness's, those of a server do not.
     let embedded = |subject: &Subject| subject.provisioner == Provisioner::Embedded;
@@ -89,13 +88,13 @@ fn compare(rule: Rule, a: &Subject, b: &Subject, phase: &str, metric: Metric) ->
     })
 }
 
-/// No logarithm of a ratio goes beyond: JSON has no infinity.
+/// Bound on log ratios, because JSON has no infinity.
 const BOUND: f64 = 20.0;
-/// What stands for the ratio of something to nothing.
-const NOTHING: f64 = 1_000.0;
+/// Stands in for a ratio whose denominator is zero.
+const RATIO_TO_ZERO: f64 = 1_000.0;
 
-/// Rounds in which either value is missing have no ratio and are left out. So are zeros, but for the one of a
-/// subject that carried nothing where the other did: leaving that out would favour it.
+/// Skips rounds in which either value is missing or zero. The exception is zero throughput against non-zero throughput:
+/// skipping that round would favour the subject that failed.
 fn log_ratios(a: &Subject, b: &Subject, phase: &str, metric: Metric) -> Vec<f64> {
     let of_b = by_round(b, phase, metric);
     by_round(a, phase, metric)
@@ -103,8 +102,8 @@ fn log_ratios(a: &Subject, b: &Subject, phase: &str, metric: Metric) -> Vec<f64>
         .filter_map(|(round, a)| Some((a, *of_b.get(&round)?)))
         .filter_map(|(a, b)| match (a > 0.0, b > 0.0) {
             (true, true) => Some((a / b).ln()),
-            (true, false) if metric == Metric::Throughput => Some(NOTHING.ln()),
-            (false, true) if metric == Metric::Throughput => Some(-NOTHING.ln()),
+            (true, false) if metric == Metric::Throughput => Some(RATIO_TO_ZERO.ln()),
+            (false, true) if metric == Metric::Throughput => Some(-RATIO_TO_ZERO.ln()),
             _ => None,
         })
         .collect()
@@ -124,14 +123,14 @@ pub(crate) fn judge(
         Rule::Fixed => difference::fixed95(log_ratios),
         Rule::Sequential => difference::sequential95(log_ratios),
     };
-    let interval = difference::holding(interval, middle).map(|bound| bound.clamp(-BOUND, BOUND).exp());
+    let interval = difference::widened_to(interval, middle).map(|bound| bound.clamp(-BOUND, BOUND).exp());
     Some((middle.exp(), Some(interval), verdict(interval, better, rule.threshold())))
 }
 
 /// Subjects that differ by no more than this factor are alike.
 const ALIKE: f64 = 1.1;
 
-/// Whether more trials are of no use: two differ, or are so close that it does not matter.
+/// Whether more trials are unnecessary: the subjects differ, or are too close for a difference to matter.
 pub(crate) fn is_decided(ci95: Option<[f64; 2]>, verdict: ComparisonVerdict) -> bool {
     match (verdict, ci95) {
         (ComparisonVerdict::Better | ComparisonVerdict::Worse, _) => true,
@@ -140,7 +139,7 @@ pub(crate) fn is_decided(ci95: Option<[f64; 2]>, verdict: ComparisonVerdict) -> 
     }
 }
 
-/// What an interval of ratios allows one to say.
+/// The verdict for an interval of ratios.
 pub(crate) fn verdict([low, high]: [f64; 2], better: Direction, threshold: f64) -> ComparisonVerdict {
     let more = low > 1.0 + threshold;
     let less = high < 1.0 / (1.0 + threshold);
@@ -158,7 +157,7 @@ mod tests {
 
     use super::*;
 
-    /// What came of a comparison that went on until it was decided.
+    /// Outcomes of simulated sequential comparisons.
     #[derive(Default)]
     struct Tally {
         different: usize,

@@ -3,12 +3,12 @@
 use super::{bootstrap, interval};
 use crate::record::{Death, Interval, Run, Subject};
 
-/// A figure of a death.
+/// A figure of one node failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DeathFigure {
-    /// Until the first of the others knew.
+    /// Time until the first other node detected it.
     Detected,
-    /// Until all the others agreed.
+    /// Time until all other nodes agreed.
     Agreed,
     /// From the restart until all agreed.
     Returned,
@@ -17,10 +17,10 @@ pub(crate) enum DeathFigure {
 }
 
 impl DeathFigure {
-    /// In the order of what happens.
+    /// In chronological order.
     pub(crate) const ALL: [Self; 4] = [Self::Detected, Self::Agreed, Self::Returned, Self::Moved];
 
-    /// As part of names.
+    /// The name used in chart ids and seeds.
     pub(crate) fn key(self) -> &'static str {
         match self {
             Self::Detected => "detected",
@@ -30,7 +30,7 @@ impl DeathFigure {
         }
     }
 
-    /// In seconds, or a count; `None` when it did not come about.
+    /// In seconds, or a count; `None` if the event did not happen.
     pub(crate) fn of(self, death: &Death) -> Option<f64> {
         match self {
             Self::Detected => death.detected_s,
@@ -41,7 +41,7 @@ impl DeathFigure {
     }
 }
 
-/// Every death of a subject, with the round in which it was, in order.
+/// Every death of a subject's nodes with its round, in order.
 pub(crate) fn deaths(subject: &Subject) -> impl Iterator<Item = (u32, &Death)> {
     subject.trials.iter().flat_map(|trial| trial.deaths.iter().map(|death| (trial.index, death)))
 }

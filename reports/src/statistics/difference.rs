@@ -1,15 +1,15 @@
-//! Intervals of ratios, from the logarithms of what was measured.
+//! Confidence intervals of ratios, computed from the logarithms of the measurements.
 //!
-//! With a number of trials that was fixed beforehand, Student's interval is right in 95 of 100 cases. A rule that looks
-//! after every trial and stops when the interval suits looks too often for that: [`sequential95`] stays right in 95
-//! of 100 cases over all looks together. See `docs/statistics.md`.
+//! With a number of trials fixed in advance, Student's interval has 95 % coverage. A rule that checks after every trial
+//! and stops at a suitable interval loses that coverage. [`sequential95`] keeps 95 % over all checks together. See
+//! `docs/statistics.md`.
 
 /// Both ends of an interval of a difference of logarithms.
 pub(super) type Interval = [f64; 2];
 
-/// How often an interval may be wrong.
+/// The significance level.
 const ALPHA: f64 = 0.05;
-/// Expected square of a difference, in variances of one trial. Systems differ by more than their trials do.
+/// Prior variance of a difference, in variances of one trial. Systems differ by more than their trials do.
 const EFFECT: f64 = 10.0;
 
 /// Student's interval of the mean. `differences` holds at least two.
@@ -18,10 +18,10 @@ pub(super) fn fixed95(differences: &[f64]) -> Interval {
     around(mean, student(n - 1.0) * (variance / n).sqrt())
 }
 
-/// The interval of the mean that holds at all looks together; boundless while there is too little to say.
+/// A confidence sequence for the mean, valid at all checks together; unbounded while there is too little data.
 ///
-/// It holds every mean against which the Bayes factor of a normal prior stays below `1 / ALPHA`: under each true
-/// mean that factor is a martingale, which exceeds this bound with a probability of at most `ALPHA`, ever.
+/// It contains every mean against which the Bayes factor of a normal prior stays below `1 / ALPHA`. Under the true mean
+/// that factor is a martingale, so the probability that it ever exceeds this bound is at most `ALPHA`.
 pub(super) fn sequential95(differences: &[f64]) -> Interval {
     let (n, mean, variance) = moments(differences);
     let spread = 1.0 + n * EFFECT;
@@ -33,7 +33,7 @@ pub(super) fn sequential95(differences: &[f64]) -> Interval {
     around(mean, (t_squared * variance / n).sqrt())
 }
 
-/// Welch's interval of the difference of two means, second less first. Each holds at least two.
+/// Welch's interval of the difference of two means, second minus first. Each slice has at least two values.
 pub(super) fn unpaired95(first: &[f64], second: &[f64]) -> Interval {
     let ((n1, mean1, variance1), (n2, mean2, variance2)) = (moments(first), moments(second));
     let (share1, share2) = (variance1 / n1, variance2 / n2);
@@ -45,8 +45,8 @@ pub(super) fn unpaired95(first: &[f64], second: &[f64]) -> Interval {
     around(mean2 - mean1, student(freedom) * both.sqrt())
 }
 
-/// The interval, widened where it must be to hold what is said of it: a median lies beside the mean.
-pub(super) fn holding([low, high]: Interval, value: f64) -> Interval {
+/// Widens the interval to include `value`: the reported median may lie outside the interval of the mean.
+pub(super) fn widened_to([low, high]: Interval, value: f64) -> Interval {
     [low.min(value), high.max(value)]
 }
 
@@ -63,9 +63,10 @@ fn moments(values: &[f64]) -> (f64, f64, f64) {
     (n, mean, squares / (n - 1.0))
 }
 
-/// Whether two stretches differ, where the place between them was sought: one chance in a thousand, since there are many
-/// places. Where few values are looked at by themselves, t has to be larger by a `margin`. Each stretch holds at least two.
-pub(super) fn differ_for_certain(first: &[f64], second: &[f64], margin: f64) -> Option<f64> {
+/// Tests whether two segments differ, and returns the t statistic if so. The level is 0.001, because many split points
+/// are tried. For the local test on few values, t must be larger by the factor `margin`. Each segment has at least two
+/// values.
+pub(super) fn significant_difference(first: &[f64], second: &[f64], margin: f64) -> Option<f64> {
     let ((n1, mean1, variance1), (n2, mean2, variance2)) = (moments(first), moments(second));
     let freedom = n1 + n2 - 2.0;
     let pooled = ((n1 - 1.0) * variance1 + (n2 - 1.0) * variance2) / freedom;
@@ -79,7 +80,7 @@ fn student(freedom: f64) -> f64 {
     point(&FIVE_IN_A_HUNDRED, freedom)
 }
 
-/// Degrees of freedom, and the absolute value that Student's t exceeds in so many cases.
+/// Degrees of freedom, and the two-sided critical value of Student's t.
 type Points = [(f64, f64)];
 
 const FIVE_IN_A_HUNDRED: [(f64, f64); 17] = [
@@ -113,7 +114,7 @@ const ONE_IN_A_THOUSAND: [(f64, f64); 9] = [
     (f64::INFINITY, 3.291),
 ];
 
-/// Between the lines of a table the points are nearly linear in one over the degrees of freedom.
+/// Interpolates a table of critical values, which are nearly linear in one over the degrees of freedom.
 fn point(points: &Points, freedom: f64) -> f64 {
     let freedom = freedom.max(points[0].0);
     let at = points.iter().rposition(|(from, _)| *from <= freedom).unwrap_or(0);

@@ -25,15 +25,15 @@ pub enum Metric {
     ServiceP95,
     /// Due time to actual send.
     ScheduleLagP99,
-    /// Due time to the consumer's hands.
+    /// Due time to receipt by the consumer.
     EndToEndP50,
-    /// Due time to the consumer's hands.
+    /// Due time to receipt by the consumer.
     EndToEndP95,
-    /// Due time to the consumer's hands.
+    /// Due time to receipt by the consumer.
     EndToEndP99,
     /// Messages rejected.
     Errors,
-    /// Messages rejected or without a clear answer, of all that ended.
+    /// Messages rejected or with an unknown outcome, as a share of all that completed.
     ErrorShare,
     /// CPU of the subject per acknowledged message, over the whole trial.
     CpuPerMessage,
@@ -43,8 +43,8 @@ pub enum Metric {
     DrainTime,
     /// Time without answers after the faults of a phase.
     Unavailable,
-    /// From a fault until rate and p95 response time were as before; of several in a phase the longest. Where only
-    /// clients died, the longest time that a delivery took.
+    /// Time from a fault until rate and p95 response time recovered; the longest if a phase has several faults. If only
+    /// clients were killed, the longest end-to-end latency.
     Recovery,
 }
 
@@ -57,7 +57,7 @@ pub enum Direction {
     Higher,
 }
 
-/// What a metric's number counts.
+/// The unit of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
     /// Microseconds.
@@ -68,7 +68,7 @@ pub enum Unit {
     Bytes,
     /// Messages.
     Messages,
-    /// A part of one.
+    /// A fraction from 0 to 1.
     Share,
 }
 
@@ -143,7 +143,7 @@ impl Metric {
         }
     }
 
-    /// What the number counts.
+    /// The metric's unit.
     pub fn unit(self) -> Unit {
         match self {
             Self::Throughput | Self::Received => Unit::PerSecond,
@@ -210,14 +210,14 @@ impl Metric {
     }
 }
 
-/// The phase in which a backlog was drained: the one after the last in which most messages stayed where they were.
+/// The phase in which a backlog was drained: the one after the last phase in which most messages were not received.
 fn drained_in(trial: &Trial) -> Option<&Phase> {
     let waits = |phase: &Phase| phase.received_per_s < phase.achieved_per_s / 2.0;
     let built = trial.phases.iter().rposition(waits)?;
     trial.phases.get(built + 1).or(trial.phases.last())
 }
 
-/// What came after each fault that began in a phase; `None` without any, or where one cannot be judged.
+/// The recovery from each fault that began in a phase; `None` if there is no fault or one cannot be evaluated.
 fn after_faults(trial: &Trial, phase: &Phase) -> Option<Vec<Aftermath>> {
     let began =
         trial.faults.iter().filter(|fault| phase_of(trial, fault).is_some_and(|of| std::ptr::eq(of, phase)));
@@ -225,7 +225,7 @@ fn after_faults(trial: &Trial, phase: &Phase) -> Option<Vec<Aftermath>> {
     (!found.is_empty()).then_some(found)
 }
 
-/// Whose CPU and memory stand for the subject's.
+/// The resource usage that is attributed to the subject.
 fn usage(provisioner: Provisioner, trial: &Trial) -> Option<Usage> {
     let resources = &trial.resources;
     if resources.subject_observed {

@@ -16,12 +16,12 @@ pub use code::WarningCode;
 const UNSTABLE_SPREAD: f64 = 1.5;
 /// Load of other programs at the start, as a share of the cores, above which the machine counts as busy.
 const BUSY_SHARE: f64 = 0.5;
-/// Of the CPU time wanted; below it, theft is lost among a small machine's other disturbances.
+/// Threshold for the CPU steal warning. Below it, steal is lost among a small machine's other disturbances.
 const STOLEN_SHARE: f64 = 0.05;
-/// Cores below which subject, generator and consumers cannot keep out of each other's way.
+/// With fewer cores, subject, load generator and consumers compete for CPU.
 const CORES_TO_SHARE: u32 = 4;
 
-/// All warnings of a run, the weightiest first.
+/// All warnings of a run, the most serious first.
 pub(super) fn find(run: &Run) -> Vec<Warning> {
     let mut found = Found::default();
     found.about_run(run);
@@ -67,7 +67,7 @@ impl Found {
             );
         }
         self.about_differences(run);
-        self.about_theft(run);
+        self.about_cpu_steal(run);
         let trials = run.subjects.iter().map(|subject| subject.trials.len()).min().unwrap_or(0);
         if trials < TRIALS_MIN && !run.subjects.is_empty() {
             self.push(
@@ -117,7 +117,7 @@ impl Found {
         }
     }
 
-    fn about_theft(&mut self, run: &Run) {
+    fn about_cpu_steal(&mut self, run: &Run) {
         if let Some(share) = run.environment.cpu_stolen_share
             && share > STOLEN_SHARE
         {
@@ -138,7 +138,7 @@ impl Found {
         let mut by_provisioner: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for subject in &run.subjects {
             by_durability.entry(subject.durability).or_default().push(&subject.name);
-            // An embedded queue is another kind of thing, not another way to start the same one.
+            // An embedded queue is a different system, not another way to start the same one.
             if subject.provisioner != Provisioner::Embedded {
                 by_provisioner.entry(provisioner_word(subject.provisioner)).or_default().push(&subject.name);
             }

@@ -1,8 +1,8 @@
-//! What there is to warn of, and in which order.
+//! Warning codes, in order of severity.
 
 use std::{fmt, str::FromStr};
 
-/// Codes of the warnings that [`summarize`](crate::statistics::summarize) finds; stable, in the order of their weight.
+/// Stable codes of the warnings that [`summarize`](crate::statistics::summarize) finds, the most serious first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum WarningCode {
@@ -10,7 +10,7 @@ pub enum WarningCode {
     Partial,
     /// A promise was broken.
     DeliveryViolated,
-    /// Acknowledgements of the subjects survive different things.
+    /// The subjects have different durability classes.
     DurabilityDiffers,
     /// Subjects were started in different ways.
     ProvisionerDiffers,
@@ -32,7 +32,7 @@ pub enum WarningCode {
     ClosedModelPercentiles,
     /// Subject and harness share few cores.
     CoresShared,
-    /// CPU and memory of the subject could not be seen.
+    /// CPU and memory of the subject could not be observed.
     SubjectUnobserved,
     /// CPU and memory contain the harness's.
     EmbeddedResources,
@@ -105,7 +105,7 @@ impl WarningCode {
         }
     }
 
-    /// Whether it limits the comparison itself, so that it stands right below the answer.
+    /// Whether the warning limits the comparison itself; such warnings appear right below the answer.
     pub fn limits_comparison(self) -> bool {
         self <= Self::DrainDeadlinePassed || self == Self::MachineBusy
     }
