@@ -1,10 +1,10 @@
-//! A cluster of several members, started together and broken one by one: etcd, our own key-value store, our own
-//! coordination cluster, or the replicas of a broker.
+//! A cluster whose members start together and can be faulted one by one: etcd, our key-value store, our coordination
+//! cluster, or the replicas of a broker.
 //!
-//! Members know each other from the start, so their ports are chosen before any of them runs, and none is
-//! ready before most of them are. In containers they meet on a network of their own, and clients reach them
-//! through another one or through ports published on loopback; as child processes they meet on loopback, through
-//! proxies of this process if their links shall be cut (`native/links.rs`).
+//! Members know each other from the start, so all ports are chosen before any member runs, and no member is ready
+//! before a majority is. In containers they talk over their own network, and clients connect through a second network
+//! or through ports published on loopback. As child processes they talk over loopback, through proxies in this process
+//! if their links must be cuttable (`native/links.rs`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,27 +19,27 @@ use crate::options::StartOptions;
 use crate::ports::{Port, Ports};
 use crate::running::Running;
 use crate::server::{Entry, Members, Membership, Peer, Server};
-use crate::start::{PORT_ATTEMPTS, by_first_way, connect, sweep_for, swept_engine, unique};
+use crate::start::{PORT_ATTEMPTS, connect, sweep_for, swept_engine, unique, with_first_available};
 
 mod changes;
 mod faults;
 
-/// The most members of a cluster.
+/// Maximum number of members.
 const MEMBERS_MAX: usize = 9;
 
 const FIXED: &str = "the replicas of a broker stay those that were started";
 
-/// Members that run.
+/// A running cluster.
 #[derive(Debug)]
 pub struct Cluster {
     backend: Server,
     members: Vec<Running>,
-    /// As the members know each other, in the same order; nothing of external ones.
+    /// The members' peer identities, in the same order; empty for an external cluster.
     peers: Vec<Peer>,
-    /// How the members were started, for one that comes later; nothing for external ones.
-    ground: Option<Provisioning>,
+    /// How the members were started, for adding more; `None` for an external cluster.
+    provisioning: Option<Provisioning>,
     options: StartOptions,
-    /// The number of the next member: none is used twice.
+    /// The number of the next member; numbers are never reused.
     next: usize,
 }
 
@@ -54,7 +54,7 @@ enum Provisioning {
         program: Program,
         links: Option<Arc<Links>>,
     },
-    /// Containers on the machine's own network. Brokers send their clients on to each other, so they meet on loopback.
+    /// Containers on the host network. Brokers redirect clients to each other, so they all listen on loopback.
     HostNetwork {
         engine: Engine,
         links: Option<Arc<Links>>,
@@ -71,22 +71,22 @@ impl Provisioning {
 }
 
 impl Cluster {
-    /// Each member, to be broken or asked for its pids.
+    /// The members, for injecting faults or reading pids.
     pub fn members(&self) -> &[Running] {
         &self.members
     }
 
-    /// Where clients connect: every member's address, with commas.
+    /// The client addresses of all members, comma-separated.
     pub fn addresses(&self) -> String {
         self.members.iter().map(Running::address).collect::<Vec<_>>().join(",")
     }
 
-    /// What a member calls itself; nothing of an external one.
+    /// A member's name; `None` for an external member.
     pub fn name(&self, member: usize) -> Option<&str> {
         self.peers.get(member).map(|peer| peer.name.as_str())
     }
 
-    /// The member that leads, by the word of the first one that knows.
+    /// The index of the leader, according to the first member that knows one.
     pub fn leader(&self) -> BoxFuture<'_, Option<usize>> {
         Box::pin(async move {
             let name = changes::leader(self.kind()?, &self.hosts()).await?;
@@ -94,25 +94,26 @@ impl Cluster {
         })
     }
 
-    /// Starts one more member and waits until the others have let it in and it serves; returns its place.
+    /// Starts one more member and waits until it has joined and is ready; returns its index.
     ///
     /// # Errors
-    /// See [`StartError`]; then the others may have let in a member that is not there.
+    /// See [`StartError`]. After an error the membership may include a member that is not running.
     pub fn add(&mut self) -> LocalBoxFuture<'_, Result<usize, StartError>> {
         Box::pin(async move {
             let reason = |reason: &str| StartError::Option { option: "nodes", reason: reason.to_owned() };
-            let ground =
-                self.ground.clone().ok_or_else(|| reason("nothing is added to an external cluster"))?;
+            let provisioning =
+                self.provisioning.clone().ok_or_else(|| reason("nothing is added to an external cluster"))?;
             let kind = self.kind().ok_or_else(|| reason(FIXED))?;
             if self.members.len() >= MEMBERS_MAX {
                 return Err(reason(&format!("there are {MEMBERS_MAX} members already")));
             }
-            let place = Place::choose(&ground, self.backend, Entry::Joiner, self.next, unique()).await?;
+            let place =
+                MemberPlan::choose(&provisioning, self.backend, Entry::Joiner, self.next, unique()).await?;
             self.next += 1;
             let (hosts, peer) = (self.hosts(), place.peer.clone());
             let limit = self.options.time_limit;
-            let admit = async {
-                let admitted = changes::admit(kind, &hosts, &peer, limit).await;
+            let add_member = async {
+                let admitted = changes::add_member(kind, &hosts, &peer, limit).await;
                 admitted.map_err(|last| StartError::Unreachable {
                     backend: self.backend,
                     address: hosts.join(","),
@@ -121,13 +122,13 @@ impl Cluster {
                 })
             };
             let start =
-                Box::pin(place.start(&ground, self.backend, &self.options, &self.peers, Entry::Joiner));
-            let started = if kind.must_be_expected() {
-                admit.await?;
+                Box::pin(place.start(&provisioning, self.backend, &self.options, &self.peers, Entry::Joiner));
+            let started = if kind.must_be_added_first() {
+                add_member.await?;
                 start.await?
             } else {
-                // It does not serve before it is let in, nor is it let in before it answers.
-                tokio::try_join!(start, admit)?.0
+                // Run both at once: the member is not ready until it is added, and cannot be added until it responds.
+                tokio::try_join!(start, add_member)?.0
             };
             self.members.push(started);
             self.peers.push(peer);
@@ -135,10 +136,10 @@ impl Cluster {
         })
     }
 
-    /// Has the others take a member off their list, then stops it. The members behind it move up.
+    /// Removes a member from the membership, then stops it. The indices of later members drop by one.
     ///
     /// # Errors
-    /// When the others do not agree within the start's time limit, or it cannot be ended.
+    /// When the removal does not succeed within the start time limit, or the member cannot be stopped.
     pub fn remove(
         &mut self,
         member: usize,
@@ -155,21 +156,21 @@ impl Cluster {
                 reason: FIXED.to_owned(),
             })?;
             let mut hosts = self.hosts();
-            // The one that goes is asked last: it may lead, and has to be told.
+            // Ask the leaving member last. It may be the leader, so it cannot be skipped.
             let own = hosts.remove(member);
             hosts.push(own);
-            let removed = changes::dismiss(kind, &hosts, name, self.options.time_limit).await;
+            let removed = changes::remove_member(kind, &hosts, name, self.options.time_limit).await;
             removed.map_err(|reason| FaultError::Refused { backend, verb: "removed", reason })?;
             self.peers.remove(member);
             self.members.remove(member).stop(deadline).await
         })
     }
 
-    /// Stops every member, as [`Running::stop`]; all at once, since the last ones have no majority to say
-    /// goodbye to. Leaves external ones alone.
+    /// Stops every member, as [`Running::stop`] does. Stops them concurrently, since the last ones would otherwise shut
+    /// down without a quorum. Leaves external members alone.
     ///
     /// # Errors
-    /// The first member's that could not be ended.
+    /// The error of the first member that could not be stopped.
     pub fn stop(&self, deadline: Duration) -> BoxFuture<'_, Result<(), FaultError>> {
         Box::pin(async move {
             join_all(self.members.iter().map(|member| member.stop(deadline))).await.into_iter().collect()
@@ -185,9 +186,8 @@ impl Cluster {
     }
 }
 
-/// Starts `nodes` members of `backend` and waits until each of them serves; with [`Via::Auto`](crate::Via::Auto)
-/// by the first way that is open, as [`start`](crate::start). Of the options those that belong to one server
-/// alone (`port`, `data_dir`) are not used.
+/// Starts `nodes` members of `backend` and waits until each is ready. [`Via::Auto`](crate::Via::Auto) uses the first
+/// available provisioner, as [`start`](crate::start) does. The single-server options `port` and `data_dir` are ignored.
 ///
 /// # Errors
 /// See [`StartError`]; members that had been started are stopped again.
@@ -213,7 +213,7 @@ pub fn start_cluster(
         if options.via == crate::Via::Auto
             && let Some(external) = &options.external
         {
-            return meet(backend, external, options).await;
+            return connect_external(backend, external, options).await;
         }
         let docker = async {
             let engine = swept_engine(options).await?;
@@ -235,12 +235,16 @@ pub fn start_cluster(
             let links = options.cuttable.then(Arc::<Links>::default);
             start_on(Provisioning::Native { program, links }, backend, nodes, options).await
         };
-        by_first_way(backend, options, Box::pin(docker), Box::pin(native)).await
+        with_first_available(backend, options, Box::pin(docker), Box::pin(native)).await
     })
 }
 
-/// Members that somebody else runs, one at each address.
-async fn meet(backend: Server, external: &External, options: &StartOptions) -> Result<Cluster, StartError> {
+/// Connects to an external cluster, one member per address.
+async fn connect_external(
+    backend: Server,
+    external: &External,
+    options: &StartOptions,
+) -> Result<Cluster, StartError> {
     let addresses = external.address.split(',').map(|address| address.trim().trim_start_matches("http://"));
     let each = addresses.filter(|address| !address.is_empty()).map(|address| {
         let member = External { address: address.trim_end_matches('/').to_owned(), ..external.clone() };
@@ -248,23 +252,30 @@ async fn meet(backend: Server, external: &External, options: &StartOptions) -> R
     });
     let members = join_all(each).await.into_iter().collect::<Result<Vec<_>, _>>()?;
     let next = members.len();
-    Ok(Cluster { backend, members, peers: Vec::new(), ground: None, options: options.clone(), next })
+    Ok(Cluster { backend, members, peers: Vec::new(), provisioning: None, options: options.clone(), next })
 }
 
 async fn start_on(
-    ground: Provisioning,
+    provisioning: Provisioning,
     backend: Server,
     nodes: usize,
     options: &StartOptions,
 ) -> Result<Cluster, StartError> {
     let mut attempt = 1;
     loop {
-        match start_members(&ground, backend, nodes, options).await {
+        match start_members(&provisioning, backend, nodes, options).await {
             Err(error) if error.is_port_clash() && attempt < PORT_ATTEMPTS => attempt += 1,
             Err(error) => return Err(error),
             Ok((members, peers)) => {
                 let options = options.clone();
-                let cluster = Cluster { backend, members, peers, ground: Some(ground), options, next: nodes };
+                let cluster = Cluster {
+                    backend,
+                    members,
+                    peers,
+                    provisioning: Some(provisioning),
+                    options,
+                    next: nodes,
+                };
                 cluster.until_in_sync().await?;
                 return Ok(cluster);
             }
@@ -273,24 +284,26 @@ async fn start_on(
 }
 
 async fn start_members(
-    ground: &Provisioning,
+    provisioning: &Provisioning,
     backend: Server,
     nodes: usize,
     options: &StartOptions,
 ) -> Result<(Vec<Running>, Vec<Peer>), StartError> {
     let id = unique();
-    let places =
-        join_all((0..nodes).map(|number| Place::choose(ground, backend, Entry::Founder, number, id))).await;
+    let places = join_all(
+        (0..nodes).map(|number| MemberPlan::choose(provisioning, backend, Entry::Founder, number, id)),
+    )
+    .await;
     let places = places.into_iter().collect::<Result<Vec<_>, _>>()?;
     let peers: Vec<Peer> = places.iter().map(|place| place.peer.clone()).collect();
     let starts =
-        places.into_iter().map(|place| place.start(ground, backend, options, &peers, Entry::Founder));
+        places.into_iter().map(|place| place.start(provisioning, backend, options, &peers, Entry::Founder));
     let mut started = Vec::new();
     let mut failed: Option<StartError> = None;
     for result in join_all(starts).await {
         match result {
             Ok(member) => started.push(member),
-            // A member that ended is the cause; that the others found no majority is the consequence.
+            // Prefer the error of a member that exited: it is why the others found no quorum.
             Err(error) if failed.is_none() || matches!(error, StartError::Exited { .. }) => {
                 failed = Some(error);
             }
@@ -300,15 +313,15 @@ async fn start_members(
     failed.map_or(Ok((started, peers)), Err)
 }
 
-/// Where a member will be, before it runs.
-struct Place {
+/// The ports and peer identity chosen for a member before it starts.
+struct MemberPlan {
     ports: Ports,
     peer: Peer,
 }
 
-impl Place {
+impl MemberPlan {
     async fn choose(
-        ground: &Provisioning,
+        provisioning: &Provisioning,
         backend: Server,
         entry: Entry,
         number: usize,
@@ -322,7 +335,7 @@ impl Place {
             }
             _ => format!("{}-{number}-{id:032x}", backend.name()),
         };
-        let reached = async |port: &Port| match (ground, ground.links()) {
+        let reached = async |port: &Port| match (provisioning, provisioning.links()) {
             (Provisioning::Docker { .. }, _) => Ok(format!("{}:{}", host(&name), port.number())),
             (_, Some(links)) if !takes_detours(backend, entry) => {
                 let proxy = links.open(None, number, port.number()).await;
@@ -338,7 +351,7 @@ impl Place {
 
     async fn start(
         self,
-        ground: &Provisioning,
+        provisioning: &Provisioning,
         backend: Server,
         options: &StartOptions,
         peers: &[Peer],
@@ -353,7 +366,7 @@ impl Place {
         };
         let others: Vec<_> = peers.iter().filter(|peer| **peer != self.peer).cloned().collect();
         let mut detours = Vec::new();
-        if let Provisioning::Native { links: Some(links), .. } = ground
+        if let Provisioning::Native { links: Some(links), .. } = provisioning
             && takes_detours(backend, entry)
         {
             for other in &others {
@@ -363,15 +376,15 @@ impl Place {
                 detours.push((other.address.clone(), proxy.to_string()));
             }
         }
-        let link = ground.links().cloned().map(|links| MemberLinks { links, member: self.peer.number });
+        let link = provisioning.links().cloned().map(|links| MemberLinks { links, member: self.peer.number });
         let membership = Membership { own: self.peer, others, entry, detours };
-        match ground {
+        match provisioning {
             Provisioning::Docker { engine, network } => {
                 let host = host(&membership.own.name);
                 let (run, wanted) = (&options.run_label, options.container_network);
                 let clients = Arc::new(ClientNetwork::create(engine, &host, run, wanted).await?);
-                let seat = NetworkEndpoint { network: Arc::clone(network), host, clients };
-                let member = Some((membership, Some(seat), None));
+                let endpoint = NetworkEndpoint { network: Arc::clone(network), host, clients };
+                let member = Some((membership, Some(endpoint), None));
                 let started = DockerServer::start(engine, backend, &options, self.ports, member).await;
                 started.map(|(server, facts)| Running::docker(backend, server, facts))
             }
@@ -389,13 +402,13 @@ impl Place {
     }
 }
 
-/// Whether each member has proxies of its own to the others. Those that come later have none, since the first ones were
-/// not told of them.
+/// Whether the member gets its own proxy to each other member. Joiners do not, because the founders were not configured
+/// with proxies for them.
 fn takes_detours(backend: Server, entry: Entry) -> bool {
     entry == Entry::Founder && backend.recipe().members().is_some_and(Members::take_detours)
 }
 
-/// What a member's container is called, and so what the others call it on their network.
+/// The name of a member's container, which is also its host name on the peer network.
 fn host(member: &str) -> String {
     format!("queuebench-{member}")
 }

@@ -1,8 +1,8 @@
-//! A disk that can be broken: a FUSE file system under a server's data directory.
+//! A disk with fault injection: a FUSE file system under a server's data directory.
 //!
-//! It writes through to files on the real disk and remembers how to undo what was not flushed, so a power cut takes
-//! back exactly that. `disk/volume.rs` has the rules. Every call goes through this process, so a server is slower on
-//! it than on the plain disk.
+//! It writes through to files on the real disk and keeps an undo log of unflushed changes, so a power cut discards
+//! exactly those. `disk/volume.rs` has the rules. Every call goes through this process, so a server is slower than on
+//! the plain disk.
 
 use std::path::Path;
 use std::process::Command;
@@ -21,7 +21,7 @@ mod volume;
 
 use volume::Volume;
 
-/// What is wrong with a disk.
+/// A disk fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DiskFault {
@@ -39,16 +39,16 @@ pub enum DiskFault {
 #[derive(Debug)]
 pub struct Disk {
     volume: Mutex<Volume>,
-    /// The fault, and how many writes and flushes have met it.
+    /// The current fault, and the number of writes and flushes since it began.
     fault: Mutex<(Option<DiskFault>, u64)>,
     healed: Condvar,
 }
 
 impl Disk {
-    /// Mounts and unmounts an empty one, to learn whether this machine allows it.
+    /// Mounts and unmounts an empty disk, to check that this machine allows it.
     ///
     /// # Errors
-    /// Why it does not.
+    /// Why the mount failed.
     pub fn check() -> io::Result<()> {
         let (backing, at) = (tempfile::tempdir()?, tempfile::tempdir()?);
         Mount::new(backing.path(), at.path()).map(drop)
@@ -60,20 +60,19 @@ impl Disk {
         self.healed.notify_all();
     }
 
-    /// Ends the fault; returns how many writes and flushes came while it lasted.
+    /// Ends the fault; returns the number of writes and flushes during it.
     pub fn heal(&self) -> u64 {
         let (_, met) = std::mem::take(&mut *self.fault.lock());
         self.healed.notify_all();
         met
     }
 
-    /// Makes all that is written so far survive a power cut, as `sync` does.
+    /// Makes everything written so far survive a power cut, as `sync` does.
     pub fn sync(&self) {
         self.volume.lock().flush_all();
     }
 
-    /// Takes back what was not flushed; the server must be dead. With a seed in `torn`, some of the unflushed
-    /// sectors survive.
+    /// Discards unflushed data; the server must be dead. With a seed in `torn`, some unflushed sectors survive.
     ///
     /// # Errors
     /// When the real disk fails.
@@ -81,7 +80,7 @@ impl Disk {
         self.volume.lock().cut_power(torn)
     }
 
-    /// Lets a write or a flush pass, after a stall if there is one; returns the fault that is left to apply.
+    /// Admits a write or flush, blocking while the disk is stalled; returns any fault that the caller must apply.
     fn admit(&self) -> io::Result<Option<DiskFault>> {
         let mut state = self.fault.lock();
         state.1 += 1;

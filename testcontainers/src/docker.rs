@@ -1,10 +1,9 @@
 //! A server in a container, through the testcontainers crate.
 //!
-//! On Linux with an engine of this machine the container uses the host's network and listens on loopback at
-//! ports chosen here: no proxy and no bridge in the path that is measured, and the address survives a
-//! restart. Elsewhere its ports are published on 127.0.0.1 under the same numbers. It runs as the user of
-//! this process, with its configuration and data in directories of this machine, so that the data outlives
-//! the container and can be removed without privileges.
+//! On Linux with a local engine, the container uses the host network and listens on loopback at ports chosen here. The
+//! measured path then has no proxy or bridge, and the address survives a restart. Elsewhere the ports are published on
+//! 127.0.0.1 under the same numbers. The container runs as this process's user, with configuration and data in host
+//! directories, so the data outlives the container and can be removed without privileges.
 //!
 //! The crate has no reaper that survives a SIGKILL of this process; containers carry labels that say which
 //! process owns them, and the next start removes those whose owner is gone (`docker/sweep.rs`).

@@ -1,4 +1,4 @@
-//! What can go wrong when a server is started or broken on purpose.
+//! Errors from starting a server or injecting a fault.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::server::Server;
 use crate::way::Provisioner;
 
-/// A server could not be started. Whatever had been started on the way was stopped again.
+/// A server could not be started. Anything that had already been started was stopped.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
@@ -44,7 +44,7 @@ pub enum StartError {
     /// No container engine answers.
     #[error("no container engine answers: {reason}")]
     Engine {
-        /// What the connection said.
+        /// The connection error.
         reason: String,
     },
     /// The image is not here and could not be pulled.
@@ -52,7 +52,7 @@ pub enum StartError {
     Image {
         /// Which image.
         image: String,
-        /// What the engine said.
+        /// The engine's error.
         reason: String,
     },
     /// The server ended before it was ready.
@@ -78,7 +78,7 @@ pub enum StartError {
         address: String,
         /// How long it was waited for.
         waited: Duration,
-        /// What the last attempt said.
+        /// The error of the last attempt.
         last: String,
         /// The end of its log.
         tail: LogTail,
@@ -92,10 +92,10 @@ pub enum StartError {
         address: String,
         /// How long it was waited for.
         waited: Duration,
-        /// What the last attempt said.
+        /// The error of the last attempt.
         last: String,
     },
-    /// A server answers, but not one that can be used.
+    /// A server responds but cannot be used.
     #[error("{backend} at {address} cannot be used: {reason}")]
     Unsuitable {
         /// Which server.
@@ -113,35 +113,35 @@ pub enum StartError {
         /// The limit.
         waited: Duration,
     },
-    /// No way is open, each for its own reason.
+    /// No provisioner is available.
     #[error("{backend} cannot be started here: {}", list(.reasons))]
     NoWay {
         /// Which server.
         backend: Server,
-        /// Each way that was tried and why it is closed.
+        /// Each provisioner that was tried, and why it is unavailable.
         reasons: Vec<(Provisioner, String)>,
     },
-    /// An option makes no sense.
+    /// An option is invalid.
     #[error("option `{option}`: {reason}")]
     Option {
-        /// Which one.
+        /// The option's name.
         option: &'static str,
-        /// What is wrong and what would be right.
+        /// What is wrong and what was expected.
         reason: String,
     },
-    /// A file or a process of ours could not be made.
+    /// A file or process could not be created.
     #[error("{what}: {source}")]
     Io {
         /// What was attempted.
         what: String,
-        /// What the system said.
+        /// The operating system's error.
         source: std::io::Error,
     },
 }
 
 impl StartError {
-    /// Whether the way itself is closed (no engine, no image, no toolchain), so that another may be tried;
-    /// a server that was started and failed is not such a case.
+    /// Whether the provisioner is unavailable (no engine, image or toolchain), so that another may be tried. False for
+    /// a server that started and then failed.
     pub fn is_unavailable(&self) -> bool {
         matches!(self, Self::MissingToolchain { .. } | Self::Engine { .. } | Self::Image { .. })
     }
@@ -156,7 +156,7 @@ impl StartError {
     }
 }
 
-/// In the words of the operating system, and of container engines.
+/// Matches the messages of the operating system and of container engines.
 fn is_port_clash(text: &str) -> bool {
     let text = text.to_ascii_lowercase();
     text.contains("address already in use") || text.contains("port is already allocated")
@@ -196,7 +196,7 @@ impl fmt::Display for LogTail {
     }
 }
 
-/// A fault could not be injected, or what was broken did not come back.
+/// A fault could not be injected, or the server did not recover from it.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum FaultError {
@@ -207,7 +207,7 @@ pub enum FaultError {
         backend: Server,
         /// Where it is.
         address: String,
-        /// Participle of what was wanted.
+        /// The requested action, as a past participle.
         verb: &'static str,
     },
     /// The server is not running, so there is nothing to break.
@@ -215,28 +215,28 @@ pub enum FaultError {
     NotRunning {
         /// Which server.
         backend: Server,
-        /// What is known of its end.
+        /// How it ended, as far as known.
         state: String,
     },
-    /// It did not do what was asked within the time allowed.
+    /// The action did not finish in time.
     #[error("{backend} was not {verb} within {waited:.0?}")]
     Deadline {
         /// Which server.
         backend: Server,
-        /// Participle of what was wanted.
+        /// The requested action, as a past participle.
         verb: &'static str,
         /// The limit.
         waited: Duration,
     },
-    /// It has no links to other members that could be cut.
+    /// The server has no cuttable links to other members.
     #[error("{backend} cannot be {verb}: it has no links to other members that were started to be cut")]
     NoLinks {
         /// Which server.
         backend: Server,
-        /// Participle of what was wanted.
+        /// The requested action, as a past participle.
         verb: &'static str,
     },
-    /// It did not start again.
+    /// The restart failed.
     #[error("restart: {0}")]
     Restart(#[source] Box<StartError>),
     /// The engine or the operating system refused.
@@ -244,9 +244,9 @@ pub enum FaultError {
     Refused {
         /// Which server.
         backend: Server,
-        /// Participle of what was wanted.
+        /// The requested action, as a past participle.
         verb: &'static str,
-        /// What was said.
+        /// The error message.
         reason: String,
     },
 }

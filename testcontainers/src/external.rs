@@ -1,7 +1,7 @@
-//! Servers that somebody else runs: an address, and what is needed to be let in.
+//! External servers: an address and credentials.
 //!
-//! The environment variables are those that the `nats` command-line client and the usual Kafka images use,
-//! so that an environment that already works for them works here. Nothing is started, broken or stopped.
+//! The environment variables are those of the `nats` command-line client and the usual Kafka images, so an environment
+//! that works for them works here. This crate never starts, faults or stops an external server.
 
 use std::env;
 use std::fmt;
@@ -11,17 +11,17 @@ use queuebench_queue::address::without_login;
 
 use crate::server::Server;
 
-/// Where a server is and how to be let in.
+/// The address and credentials of an external server.
 #[derive(Clone, PartialEq, Eq)]
 pub struct External {
     /// NATS: `host:port` or a URL, several with commas. Kafka: bootstrap servers, several with commas.
     pub address: String,
-    /// What the server asks for.
+    /// The credentials that the server requires.
     pub credentials: Credentials,
 }
 
 impl External {
-    /// A server that lets everybody in.
+    /// A server that needs no credentials.
     pub fn at(address: impl Into<String>) -> Self {
         Self { address: address.into(), credentials: Credentials::default() }
     }
@@ -31,13 +31,14 @@ impl External {
     /// `KAFKA_SASL_USERNAME`, `KAFKA_SASL_PASSWORD`, `KAFKA_SSL_CA`, `KAFKA_SSL_CERT`, `KAFKA_SSL_KEY`.
     /// etcd: `ETCDCTL_ENDPOINTS`; our own store: `KV_URLS`; several with commas. None where the address is not set.
     ///
-    /// `NATS_URL` may carry a log-in (`nats://user:password@host:4222`), which then counts before the other variables.
+    /// `NATS_URL` may include credentials (`nats://user:password@host:4222`), which take precedence over the other
+    /// variables.
     pub fn from_env(server: Server) -> Option<Self> {
         Self::from_lookup(server, from_environment)
     }
 
-    /// The server at `address`, to be let in with what the environment has for `server`. None where no server of
-    /// that kind can be given.
+    /// The server at `address`, with the credentials for `server` from the environment. `None` if that kind of server
+    /// cannot be external.
     pub fn at_for(server: Server, address: &str) -> Option<Self> {
         let of_address = server.recipe().address_variable()?;
         Self::from_lookup(server, |name| match name {

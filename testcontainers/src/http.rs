@@ -1,16 +1,16 @@
-//! One question to a server's HTTP interface: for probes and for changes of membership, not for load.
+//! A minimal HTTP client for readiness probes and membership changes, not for load.
 
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// The longest answer that is read.
+/// Most bytes read of a response.
 const ANSWER_BYTES: u64 = 256 * 1024;
 
-/// Asks over HTTP/1.0, whose answer ends with the connection. The caller sets the time limit.
+/// Sends one request over HTTP/1.0, where the response ends with the connection. The caller sets the timeout.
 ///
 /// # Errors
-/// When there is no answer, it is no success, or it is no JSON; in the server's own words where it has some.
+/// When there is no response, the status is not 2xx, or the body is not JSON. The error quotes the body.
 pub(crate) async fn ask(host: &str, method: &str, path: &str, body: &Value) -> Result<Value, String> {
     let failed = |error: std::io::Error| format!("{path}: {error}");
     let mut stream = TcpStream::connect(host).await.map_err(failed)?;

@@ -1,9 +1,9 @@
-//! How each real backend is started, waited for, broken and stopped.
+//! Starts each real backend, waits until it is ready, injects faults and stops it.
 //!
-//! [`start`] takes a [`Server`] and [`StartOptions`] and gives a [`Running`] server: at an address the
-//! user gave (`external`), in a container (`docker`), or as a child process of this one (`native`), in that
-//! order unless told otherwise. Ready means that a client of the server's own protocol was answered by the
-//! server that was started, not that a port accepts connections.
+//! [`start`] takes a [`Server`] and [`StartOptions`] and returns a [`Running`] server: at an address the user gave
+//! (`external`), in a container (`docker`), or as a child process (`native`), by default in that order. A server is
+//! ready when it answers a client in its own protocol and proves to be the one that was started; an open port is not
+//! enough.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -18,19 +18,19 @@
 //! # }
 //! ```
 //!
-//! What it promises: a start ends within its time limits, with a server or a [`StartError`] that quotes the
-//! end of the server's log; no server outlives this process unseen (native children are killed by the
-//! kernel, and the next start sweeps whatever else a killed run left behind); load goes to loopback only.
-//! What it leaves out: topics and streams, which belong to the queues themselves, and every measurement.
+//! Guarantees: a start ends within its time limits, with a server or a [`StartError`] that quotes the end of the
+//! server's log. No server outlives this process unnoticed: the kernel kills native children, and the next start
+//! removes whatever else a killed run left behind. Load goes to loopback only. Topics and streams belong to the queues,
+//! and this crate measures nothing.
 //!
-//! What waits returns a boxed future: the clients behind it (Docker's, HTTP, TLS) are then compiled with this crate,
-//! once, and not again in every program and test that starts a server.
+//! Async functions return boxed futures, so that the clients behind them (Docker, HTTP, TLS) are compiled once with
+//! this crate and not again in every program and test that starts a server.
 //!
 //! [`start_cluster`] does the same for the members of a store or a coordination cluster and for the replicas of a
 //! broker. Their links can be broken ([`LinkFault`]), and so can the [`Disk`] of a child process.
 //!
-//! Read in this order: [`Server`] and [`StartOptions`], `start.rs` for the order of ways, `server.rs` for
-//! what is known of each, then `native.rs`, `docker.rs` and `external.rs` for the three ways.
+//! Read in this order: [`Server`] and [`StartOptions`], `start.rs` for the order of provisioners, `server.rs` for the
+//! recipe of each server, then `native.rs`, `docker.rs` and `external.rs` for the three provisioners.
 
 mod cluster;
 mod disk;
@@ -67,6 +67,6 @@ pub use start::{start, sweep};
 pub use survey::{Availability, Way, survey};
 pub use way::{Provisioner, UnknownWord, Via};
 
-/// What [`Server`] was called.
+/// Deprecated name of [`Server`].
 #[deprecated(note = "a backend is what is compared; this is its `Server`")]
 pub type Backend = Server;

@@ -8,12 +8,12 @@ use crate::error::LogTail;
 
 /// How many lines an error quotes.
 const TAIL_LINES: usize = 20;
-/// How far back from the end a line is looked for.
+/// Bytes read from the end of the file.
 const TAIL_BYTES: u64 = 64 * 1024;
 /// Longer lines are cut, so that one cannot fill the terminal.
 const LINE_CHARS: usize = 400;
 
-/// The last lines of the file at `path`; none if it cannot be read. `kept` says whether the file stays.
+/// The last lines of the file at `path`; none if it cannot be read. `kept` says whether the file outlives the error.
 pub(crate) fn tail(path: &Path, kept: bool) -> LogTail {
     LogTail { lines: last_lines(path).unwrap_or_default(), path: kept.then(|| path.to_owned()) }
 }

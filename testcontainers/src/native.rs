@@ -1,8 +1,8 @@
 //! A server as a child of this process.
 //!
-//! Children are in a process group of their own, so that Ctrl-C in a terminal reaches this process only and
-//! the server is stopped in order. Where `setpriv` of util-linux is there, the kernel kills the server when
-//! this process dies, however it dies; and a record on disk lets the next start sweep the rest.
+//! Each child has its own process group, so Ctrl-C in a terminal reaches only this process, which then stops the server
+//! gracefully. If util-linux's `setpriv` is installed, the kernel kills the server when this process dies for any
+//! reason. A record on disk lets the next start clean up the rest.
 
 pub(crate) mod build;
 mod link_fault;

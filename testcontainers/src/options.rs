@@ -1,4 +1,4 @@
-//! What a caller can choose when a server is started.
+//! Options for starting a server.
 
 use std::env;
 use std::fmt;
@@ -12,22 +12,23 @@ use crate::external::External;
 use crate::server::Server;
 use crate::way::Via;
 
-/// How to start one server. `Default` starts it by the first way that is open, with its data and its log in
-/// a temporary directory; [`StartOptions::from_env`] adds what the user's environment says.
+/// How to start one server. `Default` uses the first available provisioner, with data and log in a temporary directory;
+/// [`StartOptions::from_env`] adds settings from environment variables.
 #[derive(Clone, Debug)]
 pub struct StartOptions {
-    /// Which ways are allowed.
+    /// Which provisioners are allowed.
     pub via: Via,
-    /// A server that is already there; with [`Via::Auto`] it is used and nothing is started.
+    /// An already running server; with [`Via::Auto`] it is used and nothing is started.
     pub external: Option<External>,
     /// What an acknowledgement has to survive. [`Durability::PowerLoss`] makes the server flush before it
     /// answers; the two others are the server's defaults (memory storage is a stream's own setting).
     pub durability: Durability,
     /// Names the run in container labels and in the records that a later sweep reads.
     pub run_label: String,
-    /// Names the server, in its log's file name among others; the backend's name unless given.
+    /// The server's name, used for its log file among other things; defaults to the backend's name.
     pub name: Option<String>,
-    /// Where `<name>.log` is written (appended to); with the data unless given, and removed with it.
+    /// The directory of `<name>.log`, which is appended to. By default the log is in the temporary directory and is
+    /// removed with it.
     pub log_dir: Option<PathBuf>,
     /// Where the server keeps its data; kept after [`stop`](crate::Running::stop). A temporary directory,
     /// removed with the server, unless given.
@@ -36,27 +37,27 @@ pub struct StartOptions {
     pub cache_dir: PathBuf,
     /// The clients' port; a free one unless given.
     pub port: Option<u16>,
-    /// The container image; the backend's official one unless given. One that is given must be there.
+    /// The container image; defaults to the backend's official one. A given image must be present or pullable.
     pub image: Option<String>,
     /// How a container is reached.
     pub container_network: ContainerNetwork,
     /// The server's program, instead of the one from `PATH` or the cache.
     pub program: Option<PathBuf>,
-    /// What comes before the server's own arguments, where `program` is more than the server. Nodes of our own
-    /// only, as [`arguments`](Self::arguments).
+    /// Arguments that precede the server's own, for a `program` that does more than run the server. Only for our own
+    /// nodes, like [`arguments`](Self::arguments).
     pub program_args: Vec<String>,
     /// Further arguments of the server.
     pub arguments: Vec<String>,
-    /// Whether the links between the members of a cluster of child processes can be cut: each then runs through
-    /// a proxy of this process. Stores in containers need none.
+    /// Whether the links between cluster members can be cut; each link then runs through a proxy in this process.
+    /// Stores in containers need no proxies.
     pub cuttable: bool,
     /// Whether the data lies on a [`Disk`](crate::Disk) that can be broken. Child processes only, without `data_dir`.
     pub breakable_disk: bool,
-    /// From the start of the server until it is ready.
+    /// Timeout from the start of the server until it is ready.
     pub time_limit: Duration,
-    /// For what comes before: a build or a pull.
+    /// Timeout for a build or an image pull before the start.
     pub prepare_limit: Duration,
-    /// Told what takes long ("building nats-server 2.15.2 with go, once").
+    /// Receives messages about slow steps ("building nats-server 2.15.2 with go, once").
     pub progress: Progress,
 }
 
@@ -87,8 +88,8 @@ impl Default for StartOptions {
 }
 
 impl StartOptions {
-    /// The defaults, and what the environment says of `backend`: an address and credentials
-    /// ([`External::from_env`]), an image (`QUEUEBENCH_NATS_IMAGE` and so on), a cache (`XDG_CACHE_HOME`).
+    /// The defaults, plus the environment's settings for `backend`: address and credentials ([`External::from_env`]),
+    /// image (`QUEUEBENCH_NATS_IMAGE` and so on) and cache (`XDG_CACHE_HOME`).
     pub fn from_env(backend: Server) -> Self {
         let image = format!("QUEUEBENCH_{}_IMAGE", backend.name().to_uppercase());
         Self {
@@ -99,7 +100,7 @@ impl StartOptions {
     }
 }
 
-/// `$XDG_CACHE_HOME/queuebench`, else `~/.cache/queuebench`, else a directory among the temporary ones.
+/// `$XDG_CACHE_HOME/queuebench`, else `~/.cache/queuebench`, else `queuebench` in the temporary directory.
 fn default_cache_dir() -> PathBuf {
     let absolute = |name| env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
     absolute("XDG_CACHE_HOME")
@@ -121,7 +122,7 @@ pub enum ContainerNetwork {
     Published,
 }
 
-/// A listener for what takes long. Called from the task that starts the server; must not block.
+/// A callback for progress messages about slow steps. Runs on the task that starts the server and must not block.
 #[derive(Clone, Default)]
 pub struct Progress(Option<Arc<Listener>>);
 

@@ -1,9 +1,9 @@
-//! What a killed run leaves behind, and how the next start finds it.
+//! Cleans up the servers and directories that a killed run left behind.
 //!
-//! Each native server has a record in `<cache>/run/`: which process started it, which process it is, and
-//! which temporary directory it uses. A process is named by its pid and its start time, and the machine by
-//! its boot and pid namespace, so that a reused pid is never mistaken for an orphan. [`sweep`] kills
-//! servers whose owner is gone and removes their directories; records of living owners are left alone.
+//! Each native server has a record in `<cache>/run/` with its owner process, its own process and its temporary
+//! directory. A process is identified by pid and start time, and the machine by boot id and pid namespace, so a reused
+//! pid is never mistaken for an orphan. [`sweep`] kills servers whose owner is gone and removes their directories; it
+//! leaves the records of living owners alone.
 
 use std::fs;
 use std::io;
@@ -13,7 +13,7 @@ use procfs::process::Process;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::{Deserialize, Serialize};
 
-/// One process, for as long as this machine runs.
+/// Identifies a process uniquely within one boot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ProcessId {
     pub(crate) pid: i32,
@@ -36,14 +36,14 @@ impl ProcessId {
     }
 }
 
-/// Names this boot of this machine and this pid namespace: where a [`ProcessId`] means something.
+/// Identifies this boot and pid namespace, the scope in which a [`ProcessId`] is valid.
 pub(crate) fn host() -> String {
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     let namespace = fs::read_link("/proc/self/ns/pid").unwrap_or_default();
     format!("{} {}", boot.trim(), namespace.display())
 }
 
-/// This process and everything that it started, directly or not, as `/proc` shows it now.
+/// `root` and all its descendants, as `/proc` shows them now.
 pub(crate) fn descendants(root: i32) -> Vec<i32> {
     let parents: Vec<(i32, i32)> = procfs::process::all_processes()
         .into_iter()
@@ -86,7 +86,7 @@ pub(crate) struct Record {
 }
 
 impl Record {
-    /// Writes the record before the server is started, so that no moment is uncovered.
+    /// Writes the record before the server starts, so that a server never runs without one.
     pub(crate) fn new(cache: &Path, run: &str, name: &str, temporary: Option<PathBuf>) -> io::Result<Self> {
         let directory = cache.join("run");
         fs::create_dir_all(&directory)?;

@@ -1,8 +1,8 @@
-//! Free ports on loopback, chosen so that a server can be started again on the one it had.
+//! Free loopback ports, chosen so that a server can restart on the same port.
 //!
-//! Ports come from below the range that the kernel hands to outgoing connections: else, while a killed
-//! server is down, one of its own clients could be given its port. A port is not handed out twice by one
-//! process; two processes may still choose the same one, so a start that finds it taken tries another.
+//! Ports come from below the kernel's ephemeral range. Otherwise one of a killed server's clients could get its port
+//! while it is down. One process never hands out a port twice. Two processes may still choose the same port, so a start
+//! that finds its port taken tries another.
 
 use std::collections::HashSet;
 use std::collections::hash_map::RandomState;
@@ -16,7 +16,7 @@ const ATTEMPTS: u64 = 512;
 
 static TAKEN: LazyLock<Mutex<HashSet<u16>>> = LazyLock::new(|| Mutex::new(HashSet::new()));
 
-/// A port that nobody listens on now, given back when dropped.
+/// A reserved port that had no listener; released on drop.
 #[derive(Debug)]
 pub struct Port(u16);
 
@@ -24,15 +24,15 @@ pub struct Port(u16);
 pub(crate) type Ports = (Port, Port, Port);
 
 impl Port {
-    /// As it stands in an address.
+    /// The port number.
     pub fn number(&self) -> u16 {
         self.0
     }
 
-    /// Any free one.
+    /// Reserves any free port.
     ///
     /// # Errors
-    /// When none was found among some hundred that were looked at.
+    /// When several hundred attempts find no free port.
     pub fn free() -> std::io::Result<Self> {
         let range = candidates();
         let span = u64::from(range.end - range.start);
@@ -49,7 +49,7 @@ impl Port {
         ))
     }
 
-    /// This one, if nobody has it.
+    /// Reserves this port, if it is free.
     pub(crate) fn claim(number: u16) -> Option<Self> {
         let mut taken = TAKEN.lock().unwrap_or_else(PoisonError::into_inner);
         if !taken.contains(&number) && is_free(number) {
@@ -66,7 +66,7 @@ impl Drop for Port {
     }
 }
 
-/// Whether a listener on every address can have it, which a server in a container may ask for.
+/// Whether the port can be bound on all addresses, as a server in a container may do.
 pub(crate) fn is_free(number: u16) -> bool {
     TcpListener::bind((Ipv4Addr::UNSPECIFIED, number)).is_ok()
 }

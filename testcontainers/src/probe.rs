@@ -1,8 +1,8 @@
-//! Is it ready? Asked in the server's own protocol, by a client like the ones that follow.
+//! Readiness probes, in each server's own protocol and with a client like those of the benchmark.
 //!
-//! An open port says little (a container engine's proxy accepts before the server does), and log lines
-//! change between versions. The probe also tells our server from a stranger on the same port: it compares
-//! the name (NATS) or cluster id (Kafka) that the server states with the one it was given.
+//! An open port proves little (a container engine's proxy accepts before the server does), and log lines change between
+//! versions. The probe also detects a different server on the same port: it compares the name (NATS) or cluster id
+//! (Kafka) that the server reports with the configured one.
 
 use std::time::Duration;
 
@@ -15,13 +15,13 @@ use crate::server::Server;
 
 /// Between two attempts.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// The longest that one attempt may take.
+/// Timeout of one attempt.
 pub(crate) const ATTEMPT: Duration = Duration::from_secs(2);
 
-/// No later attempt will end otherwise.
+/// The reason given for an authentication failure, which is not retried.
 pub(crate) const LOGIN_REFUSED: &str = "the server refused the log-in";
 
-/// What a ready server says of itself.
+/// What a ready server reports about itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Ready {
     /// Its version, where the protocol carries it.
@@ -31,13 +31,13 @@ pub(crate) struct Ready {
 /// Why it is not ready.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum NotReady {
-    /// Not yet; the last attempt said this.
+    /// Not ready yet, with the error of the last attempt.
     Yet(String),
-    /// Nor will it be: a server answers and cannot be used.
+    /// A permanent failure: the server responds but cannot be used.
     Never(String),
 }
 
-/// Whom the probe expects to meet.
+/// The server to probe.
 #[derive(Clone, Debug)]
 pub(crate) struct Target<'a> {
     pub(crate) server: Server,
@@ -68,19 +68,19 @@ impl From<QueueError> for NotReady {
     }
 }
 
-/// An attempt that failed; the next one may not.
+/// A plain error is transient: the next attempt may succeed.
 impl From<String> for NotReady {
     fn from(reason: String) -> Self {
         Self::Yet(reason)
     }
 }
 
-/// Asks until the server is ready, it is clear that it never will be, or `limit` is over.
+/// Probes until the server is ready, fails permanently, or `limit` expires.
 pub(crate) async fn until_ready(target: &Target<'_>, limit: Duration) -> Result<Ready, NotReady> {
     target.server.recipe().until_ready(target, limit).await
 }
 
-/// Attempts until one succeeds or `limit` is over.
+/// Retries until an attempt succeeds, fails permanently, or `limit` expires.
 pub(crate) async fn repeat(
     limit: Duration,
     attempt: impl AsyncFn() -> Result<Ready, NotReady>,
@@ -96,7 +96,7 @@ pub(crate) async fn repeat(
             Ok(Ok(ready)) => return Ok(ready),
             Ok(Err(NotReady::Yet(reason))) => last = reason,
             Ok(Err(never)) => return Err(never),
-            // An attempt that the deadline cut short has less to say than the one before it.
+            // If the deadline cut this attempt short, keep the previous error, which says more.
             Err(_) if left >= ATTEMPT => last = format!("no answer within {ATTEMPT:?}"),
             Err(_) => {}
         }

@@ -1,8 +1,8 @@
-//! When a test or a run may leave out what cannot be started here.
+//! Decides when a test or a run may skip a server that cannot be started here.
 //!
-//! `QUEUEBENCH_REQUIRE` lists backends (`nats`, `kafka`) and ways (`docker`, `native`) with commas; `all`
-//! stands for every one. What is listed must start: leaving it out is a failure. What is not listed may be
-//! left out, with a printed reason, and is counted.
+//! `QUEUEBENCH_REQUIRE` is a comma-separated list of backends (`nats`, `kafka`) and provisioners (`docker`, `native`);
+//! `all` means every one. Skipping a listed one is a failure. Others may be skipped; each skip is counted and its
+//! reason printed.
 
 use std::io::Write as _;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,11 +18,10 @@ fn lists(list: &str, words: &[&str]) -> bool {
     list.split(',').map(str::trim).any(|item| item == "all" || words.contains(&item))
 }
 
-/// Leaves out a test because of `reason`: prints a line that names it, and another with the count of all when this
-/// process ends.
+/// Skips a test: prints `reason` now, and the total number of skips when this process exits.
 ///
 /// # Panics
-/// When one of `words` is required: then leaving it out is the failure.
+/// When one of `words` is required.
 pub fn skip(words: &[&str], reason: &dyn std::fmt::Display) {
     assert!(!is_required(words), "{} is required by QUEUEBENCH_REQUIRE: {reason}", words.join("/"));
     if SKIPPED.fetch_add(1, Ordering::Relaxed) == 0 {
@@ -31,12 +30,12 @@ pub fn skip(words: &[&str], reason: &dyn std::fmt::Display) {
     say(&format!("skipped: {}: {reason}", words.join("/")));
 }
 
-/// How many were left out in this process.
+/// The number of skips in this process.
 pub fn skipped() -> usize {
     SKIPPED.load(Ordering::Relaxed)
 }
 
-/// Past the capture of the test harness, which shows what a test printed only if it failed.
+/// Prints past the test harness's capture, which shows a test's output only if it fails.
 fn say(line: &str) {
     let _ = writeln!(std::io::stderr(), "{line}");
 }
@@ -46,7 +45,7 @@ fn say_total_at_exit() {
     extern "C" fn say_total() {
         say(&format!("skipped in all: {}, with the reasons above", skipped()));
     }
-    // SAFETY: the function is there as long as the process, and neither unwinds nor ends it.
+    // SAFETY: the callback lives as long as the process, and neither unwinds nor exits.
     unsafe { libc::atexit(say_total) };
 }
 

@@ -1,4 +1,4 @@
-//! A server that runs, and how to break it.
+//! A running server and its fault injection.
 
 use std::fmt;
 use std::path::Path;
@@ -26,15 +26,15 @@ pub struct Facts {
     pub image: Option<String>,
 }
 
-/// A server that answers. Faults and [`stop`](Self::stop) take `&self`, so that a fault timeline and the run
-/// that owns the server can share it; they wait for each other.
+/// A running server. Faults and [`stop`](Self::stop) take `&self`, so a fault timeline and the run that owns the server
+/// can share it; the calls are serialized.
 ///
-/// Dropping it kills the server and removes what was temporary: a last resort, as the server cannot write
-/// down what it still holds.
+/// Dropping it kills the server and removes its temporary files. That is a last resort, since the server cannot flush
+/// its data.
 pub struct Running {
     backend: Server,
     address: String,
-    /// Where it is reached with nothing in between, if that is not `address`.
+    /// The address that bypasses any proxy, if it differs from `address`.
     direct: Option<String>,
     facts: Facts,
     inner: Inner,
@@ -85,13 +85,13 @@ impl Running {
         &self.address
     }
 
-    /// Where a load of this machine connects: as [`Running::address`], but past the engine's proxy if that is a
-    /// container's published port. It survives a restart, too.
+    /// Where local load connects: like [`Running::address`], but bypassing the engine's proxy if that address is a
+    /// container's published port. It also survives a restart.
     pub fn direct_address(&self) -> &str {
         self.direct.as_deref().unwrap_or(&self.address)
     }
 
-    /// Where its own figures are, for a NATS server that this process started (`http://…/varz`).
+    /// The monitoring URL of a NATS server that this process started (`http://…/varz`).
     pub fn monitoring_url(&self) -> Option<String> {
         let port = match &self.inner {
             Inner::Native(server) => server.side_port(),
@@ -101,7 +101,7 @@ impl Running {
         self.backend.recipe().has_monitoring().then(|| format!("http://127.0.0.1:{port}"))
     }
 
-    /// The external address and credentials, if that is what it is.
+    /// The address and credentials, if the server is external.
     pub fn external_access(&self) -> Option<&External> {
         match &self.inner {
             Inner::External(external) => Some(external.as_ref()),
@@ -128,8 +128,8 @@ impl Running {
         &self.facts
     }
 
-    /// Its processes as this machine numbers them, to be sampled from `/proc`; none while it is down, and
-    /// none for an external server. They change with a restart.
+    /// The host pids of its processes, for sampling from `/proc`. Empty while it is down and for an external server.
+    /// They change with a restart.
     pub fn pids(&self) -> Vec<i32> {
         match &self.inner {
             Inner::Native(server) => server.pids(),
@@ -147,12 +147,12 @@ impl Running {
         }
     }
 
-    /// Its disk, where that can be broken.
+    /// Its disk, if it was started with a breakable one.
     pub fn disk(&self) -> Option<&crate::Disk> {
         if let Inner::Native(server) = &self.inner { server.disk.as_deref() } else { None }
     }
 
-    /// SIGKILL: no goodbye, nothing flushed by the server itself. Returns when it is gone.
+    /// Sends SIGKILL, so the server flushes nothing. Returns when it has exited.
     ///
     /// # Errors
     /// [`FaultError::NotRunning`] when it is already down; [`FaultError::External`] for external servers.
@@ -197,8 +197,8 @@ impl Running {
     /// Cuts a member of a cluster off from the others, in both directions; clients still reach it.
     ///
     /// # Errors
-    /// [`FaultError::NoLinks`] for a server that is alone, or a child process whose cluster was not started
-    /// with [`cuttable`](crate::StartOptions::cuttable).
+    /// [`FaultError::NoLinks`] for a standalone server, or a child process whose cluster was not started with
+    /// [`cuttable`](crate::StartOptions::cuttable).
     pub fn cut(&self) -> BoxFuture<'_, Result<(), FaultError>> {
         Box::pin(async move {
             match &self.inner {
@@ -223,8 +223,8 @@ impl Running {
         })
     }
 
-    /// Starts it again at the same address with the same data, after a [`kill`](Self::kill) or as an
-    /// orderly stop and start; returns when it is ready.
+    /// Restarts the server at the same address with the same data, after a [`kill`](Self::kill) or with a graceful stop
+    /// first. Returns when it is ready.
     ///
     /// # Errors
     /// [`FaultError::Restart`] with the reason when it does not come back within the start's time limit.
@@ -238,11 +238,11 @@ impl Running {
         })
     }
 
-    /// Stops it in order within `deadline`, else by force, and removes its temporary files (so also its log
-    /// and data, unless directories were given for them). Leaves an external server alone. Idempotent.
+    /// Stops the server gracefully within `deadline`, else kills it. Removes its temporary files, including log and
+    /// data unless directories were given for them. Leaves an external server alone. Idempotent.
     ///
     /// # Errors
-    /// When even force did not end it.
+    /// When the server could not be killed either.
     pub fn stop(&self, deadline: Duration) -> BoxFuture<'_, Result<(), FaultError>> {
         Box::pin(async move {
             match &self.inner {

@@ -1,9 +1,9 @@
-//! The servers that can be started. Each is a [`Recipe`] in a file of its own, which says all that this crate knows
-//! of it, and a line in [`RECIPES`].
+//! The servers that can be started. Each has a [`Recipe`] in its own file, with everything that this crate knows about
+//! it, and an entry in [`RECIPES`].
 //!
-//! A configuration is a pure function of a [`Layout`], so that a container and a child process differ in
-//! paths and addresses only. Everything that decides durability and limits is written down there and quoted
-//! in the run's record through [`Facts`](crate::Facts).
+//! A configuration is a pure function of a [`Layout`], so a container and a child process differ only in paths and
+//! addresses. The configuration sets everything that affects durability and limits, and the run's record quotes it
+//! through [`Facts`](crate::Facts).
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -46,10 +46,10 @@ const RECIPES: &[(&str, &dyn Recipe)] = &[
     ("cluster", &clusternode::Clusternode),
 ];
 
-/// A server that this crate knows how to start: a word that [`FromStr`] reads.
+/// A server that this crate can start. [`FromStr`] parses its name.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Server {
-    /// In [`RECIPES`].
+    /// Index into [`RECIPES`].
     place: u8,
 }
 
@@ -61,14 +61,14 @@ impl Server {
     pub const Kafka: Self = Self::named("kafka");
     /// etcd: one member, or several with [`start_cluster`](crate::start_cluster).
     pub const Etcd: Self = Self::named("etcd");
-    /// Our own key-value store: `kvnode` processes, one or several as etcd's.
+    /// Our key-value store: one or several `kvnode` processes, as with etcd.
     pub const Kv: Self = Self::named("kv");
     /// Our own coordination cluster: `clusternode` processes.
     pub const Cluster: Self = Self::named("cluster");
 }
 
 impl Server {
-    /// The servers of the queues that are compared unless told otherwise.
+    /// The queue servers that are compared by default.
     pub const QUEUES: [Self; 2] = [Self::Nats, Self::Kafka];
 
     /// Every server, in the order in which they are listed to a user.
@@ -82,7 +82,7 @@ impl Server {
         all
     };
 
-    /// For constants: a word that is not on the list does not compile.
+    /// Looks up a server at compile time; an unknown name fails to compile.
     const fn named(name: &str) -> Self {
         let mut place = 0;
         while !is_same(RECIPES[place as usize].0, name) {
@@ -91,12 +91,12 @@ impl Server {
         Self { place }
     }
 
-    /// The word for it in flags, records and file names.
+    /// Its name in flags, records and file names.
     pub fn name(self) -> &'static str {
         RECIPES[usize::from(self.place)].0
     }
 
-    /// The environment variable that says where one is; none where each trial has fresh ones.
+    /// The environment variable with an external server's address; `None` if every trial needs fresh servers.
     pub fn address_variable(self) -> Option<&'static str> {
         self.recipe().address_variable()
     }
@@ -106,12 +106,12 @@ impl Server {
         self.recipe().members().is_some()
     }
 
-    /// Whether several of them keep copies of a queue; [`start_cluster`](crate::start_cluster) starts those too.
+    /// Whether several of them replicate a queue; [`start_cluster`](crate::start_cluster) starts those too.
     pub fn has_replicas(self) -> bool {
         self.recipe().replicas().is_some()
     }
 
-    /// What is smaller than usual in such a server of ours, so that its replicas fit this machine.
+    /// Describes any resources that were reduced so that the server's replicas fit this machine.
     pub fn shrunk(self) -> Option<String> {
         self.recipe().shrunk()
     }
@@ -164,22 +164,22 @@ impl<'de> Deserialize<'de> for Server {
     }
 }
 
-/// All that is known of one server.
+/// How to obtain, configure, start and probe one kind of server.
 pub(crate) trait Recipe: Sync {
-    /// The environment variable that says where one is; none where each trial has fresh ones.
+    /// The environment variable with an external server's address; `None` if every trial needs fresh servers.
     fn address_variable(&self) -> Option<&'static str>;
 
-    /// One that somebody else runs; `lookup` reads the environment, which may know how to be let in.
+    /// Describes an external server; `lookup` reads environment variables, which may hold credentials.
     fn external(&self, address: String, _lookup: &dyn Fn(&str) -> Option<String>) -> External {
         External::at(address)
     }
 
-    /// What several of them ask each other; none of a server that is always alone.
+    /// The membership API; `None` for a server that has none.
     fn members(&self) -> Option<&dyn Members> {
         None
     }
 
-    /// What is known of its replicas; none of a server that is not replicated here.
+    /// The replication checks; `None` for a server that this crate does not replicate.
     fn replicas(&self) -> Option<&dyn Replicas> {
         None
     }
@@ -189,7 +189,7 @@ pub(crate) trait Recipe: Sync {
         None
     }
 
-    /// Variables of its process, in a container or not. They stay out of the record.
+    /// Environment variables of the server's process, native or in a container. They are not recorded.
     fn environment(
         &self,
         _layout: &Layout,
@@ -203,25 +203,25 @@ pub(crate) trait Recipe: Sync {
         false
     }
 
-    /// The version that is got where none is installed.
+    /// The version that is fetched or built if none is installed.
     fn version(&self) -> &'static str;
 
     /// Its configuration files with their text.
     fn configuration(&self, layout: &Layout) -> Vec<(&'static str, String)>;
 
-    /// What tells it from any other. `unique` is a number that no other start has.
+    /// The name that distinguishes this server from any other. `unique` differs for every start.
     fn identity(&self, unique: u128, _data_dir: &Path) -> String {
         format!("queuebench-{unique:032x}")
     }
 
-    /// Asks until it is ready, it is clear that it never will be, or `limit` is over.
+    /// Probes until the server is ready, fails permanently, or `limit` expires.
     fn until_ready<'a>(
         &'a self,
         target: &'a Target<'a>,
         limit: Duration,
     ) -> LocalBoxFuture<'a, Result<Ready, NotReady>>;
 
-    /// The version that its log states, where its protocol does not.
+    /// The version in the server's log, for protocols that do not report it.
     fn version_in_log(&self, _log: &str) -> Option<String> {
         None
     }
@@ -234,22 +234,22 @@ pub(crate) trait Recipe: Sync {
     /// The program that the caller named.
     fn given(&self, program: &Path, options: &StartOptions) -> Result<Program, StartError>;
 
-    /// The program on this machine, if it is here.
+    /// Finds the program on this machine.
     fn find<'a>(
         &'a self,
         options: &'a StartOptions,
     ) -> LocalBoxFuture<'a, Result<Option<Program>, StartError>>;
 
-    /// The tool that would get it.
+    /// The tool that would build or fetch the program.
     fn tool(&self, options: &StartOptions) -> Result<PathBuf, StartError>;
 
-    /// Gets it into the cache.
+    /// Builds or fetches the program into the cache.
     fn build<'a>(&'a self, options: &'a StartOptions) -> LocalBoxFuture<'a, Result<Program, StartError>>;
 
-    /// The program's version, as far as it tells without being started.
+    /// The program's version, if it can be read without starting the server.
     fn version_of<'a>(&'a self, program: &'a Program) -> LocalBoxFuture<'a, Option<String>>;
 
-    /// What has to run once before the first start in an empty data directory.
+    /// The command that initializes an empty data directory before the first start.
     fn prepare(&self, _program: &Program, _config_dir: &Path, _layout: &Layout) -> Option<Invocation> {
         None
     }
@@ -257,16 +257,16 @@ pub(crate) trait Recipe: Sync {
     /// The server as a child process, with its configuration in `config_dir`.
     fn serve(&self, program: &Program, config_dir: &Path) -> Invocation;
 
-    /// What asks it to stop in order.
+    /// The signal for a graceful stop.
     fn stop_signal(&self) -> Signal {
         Signal::TERM
     }
 
-    /// The official image, and the one that `images/build-local.sh` makes in its place. None of a node of ours,
-    /// whose program is mounted into an empty one.
+    /// The official image and its stand-in from `images/build-local.sh`. Empty for our own nodes, whose program is
+    /// mounted into an empty image.
     fn images(&self) -> &'static [&'static str];
 
-    /// The ports that somebody outside of its container needs.
+    /// The ports to publish from the container.
     fn published(&self, layout: &Layout) -> Vec<u16> {
         vec![layout.port]
     }
@@ -275,116 +275,116 @@ pub(crate) trait Recipe: Sync {
     fn contained(&self, layout: &Layout, program: Option<&Program>) -> Contained;
 }
 
-/// What the members of a cluster are asked: each kind has its own interface for it.
+/// The membership API of one kind of cluster.
 pub(crate) trait Members: Sync {
-    /// The name of the member that leads, as the one at `host` knows.
+    /// The leader's name, according to the member at `host`.
     fn leader<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Option<String>>;
 
-    /// Has the member at `host` let `peer` in.
-    fn admit<'a>(&'a self, host: &'a str, peer: &'a Peer) -> BoxFuture<'a, Result<(), String>>;
+    /// Asks the member at `host` to add `peer`.
+    fn add_member<'a>(&'a self, host: &'a str, peer: &'a Peer) -> BoxFuture<'a, Result<(), String>>;
 
-    /// Has the member at `host` take the one of this name off the list.
-    fn dismiss<'a>(&'a self, host: &'a str, name: &'a str) -> BoxFuture<'a, Result<(), String>>;
+    /// Asks the member at `host` to remove the named member.
+    fn remove_member<'a>(&'a self, host: &'a str, name: &'a str) -> BoxFuture<'a, Result<(), String>>;
 
-    /// Whether a member ends at once unless the others expect it.
-    fn must_be_expected(&self) -> bool {
+    /// Whether a new member exits at once unless it was added before it starts.
+    fn must_be_added_first(&self) -> bool {
         false
     }
 
-    /// Whether founders are told of a detour to each of the others, so that nobody has to find out who came through
-    /// a shared proxy.
+    /// Whether each founder is configured with its own proxy to every other member, so that no shared proxy has to
+    /// identify callers.
     fn take_detours(&self) -> bool {
         false
     }
 }
 
-/// What is known of the replicas of a broker.
+/// Status checks for the replicas of a broker.
 pub(crate) trait Replicas: Sync {
-    /// Whether a client hears the cluster's name from each of them, and not the node's own.
+    /// Whether every replica reports the cluster's name to clients, instead of its own.
     fn share_identity(&self) -> bool {
         true
     }
 
-    /// One attempt to see that all of them have joined and none is behind.
+    /// Checks once that all replicas have joined and caught up.
     fn in_sync<'a>(&'a self, replicas: &'a [Running]) -> LocalBoxFuture<'a, Result<(), String>>;
 
-    /// Which of them leads the queue of this name, or its first partition.
+    /// The index of the replica that leads the named queue, or its first partition.
     fn leader<'a>(&'a self, replicas: &'a [Running], queue: &'a str) -> LocalBoxFuture<'a, Option<usize>>;
 }
 
 /// How a container runs a server.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Contained {
-    /// The image's own where there is none.
+    /// `None` uses the image's entrypoint.
     pub(crate) entrypoint: Option<&'static str>,
     pub(crate) arguments: Vec<String>,
     pub(crate) environment: Vec<(&'static str, String)>,
 }
 
-/// Where a server listens, keeps its data, and whom it knows.
+/// A server's addresses, data directory and peers.
 #[derive(Clone, Debug)]
 pub(crate) struct Layout {
     /// The address it binds: loopback, or every address inside a container with a published port.
     pub(crate) bind: &'static str,
     /// Where clients connect on 127.0.0.1.
     pub(crate) port: u16,
-    /// For whatever else it serves: figures, a controller, the other members.
+    /// The port for anything else that it serves: monitoring, a controller, or peer traffic.
     pub(crate) side_port: u16,
     /// For replication, where that has a port of its own.
     pub(crate) peer_port: u16,
-    /// As the server sees it.
+    /// The data directory, as the server sees it.
     pub(crate) data_dir: String,
     /// What an acknowledgement has to survive.
     pub(crate) durability: Durability,
-    /// What it calls itself, and whom it knows.
+    /// Its own name and its peers.
     pub(crate) membership: Membership,
     /// Further arguments; nodes of our own only.
     pub(crate) arguments: Vec<String>,
 }
-/// Who a server is and who the others are: known before any of them runs.
+/// A server's identity and its peers, known before any of them runs.
 #[derive(Clone, Debug)]
 pub(crate) struct Membership {
     pub(crate) own: Peer,
-    /// None for a server that is alone.
+    /// Empty for a standalone server.
     pub(crate) others: Vec<Peer>,
     pub(crate) entry: Entry,
-    /// Where this member alone reaches others: their address and another one. Key-value store only.
+    /// This member's dedicated proxies, as (peer address, proxy address). Key-value store only.
     pub(crate) detours: Vec<(String, String)>,
 }
 
-/// How a member comes to its cluster.
+/// How a member enters its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Entry {
-    /// It founds it with the others.
+    /// It bootstraps the cluster with the other founders.
     Founder,
-    /// The others have one and let it in.
+    /// It joins an existing cluster.
     Joiner,
 }
 
 /// A member as the others reach it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Peer {
-    /// Unique per start: tells our server from another one that answers on the same port.
+    /// Unique per start; distinguishes our server from another one on the same port.
     pub(crate) name: String,
-    /// `host:port` of what is the clients' port too.
+    /// `host:port` of its client port.
     pub(crate) address: String,
     /// `host:port` of its side port.
     pub(crate) side_address: String,
     /// `host:port` of its port for replication.
     pub(crate) peer_address: String,
-    /// Counted from the first that was started.
+    /// Its position in start order, from 0.
     pub(crate) number: usize,
 }
 
 impl Membership {
-    /// All members, the first that was started first.
+    /// All members, in start order.
     pub(crate) fn all(&self) -> Vec<&Peer> {
         let mut all: Vec<_> = self.others.iter().chain([&self.own]).collect();
         all.sort_by_key(|peer| peer.number);
         all
     }
 
-    /// Of a server that is alone.
+    /// The membership of a standalone server.
     pub(crate) fn alone(name: String, port: u16, side_port: u16, peer_port: u16) -> Self {
         let on_loopback = |port: u16| format!("127.0.0.1:{port}");
         let own = Peer {
@@ -409,17 +409,17 @@ impl Layout {
     }
 }
 
-/// What `images/build-local.sh` makes of the servers from conda-forge where no registry answers.
+/// The image that `images/build-local.sh` builds from conda-forge's servers when no registry is reachable.
 const CONDA_IMAGE: &str = "queuebench/conda-servers:1";
 
-/// Room for the data of a store, the most that etcd advises: its usual 2 GiB are full after a few trials with large
-/// values, since it keeps what was overwritten.
+/// A store's storage quota, the maximum that etcd recommends. etcd keeps overwritten values, so its default of 2 GiB
+/// fills up after a few trials with large values.
 pub(crate) const STORE_QUOTA_BYTES: u64 = 8 << 30;
 
-/// The largest payload that every queue's server takes when it is started here.
+/// The largest payload that every queue server accepts when this crate starts it.
 pub const MAX_PAYLOAD_BYTES: usize = 1024 * 1024;
 
-/// With room for headers and keys beside it.
+/// The largest payload plus room for headers and keys.
 pub(crate) const MAX_MESSAGE_BYTES: usize = MAX_PAYLOAD_BYTES + 64 * 1024;
 
 /// A layout for tests of configurations: member `b` of three on ports 1 and 2.

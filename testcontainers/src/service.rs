@@ -1,9 +1,8 @@
-//! A service of ours as a child process: started, waited for, watched and stopped.
+//! Runs one of our services as a child process.
 //!
-//! Our programs say on standard output where they listen (`ingest listening on http://127.0.0.1:40123`), so
-//! they take a free port each and nobody chooses one for them. The child is in a process group of its own and
-//! dies with this process. Bounds: the time until it says where it listens, and the time it may take to stop,
-//! after which it is killed.
+//! Our programs print their address on standard output (`ingest listening on http://127.0.0.1:40123`), so each can bind
+//! any free port. The child has its own process group and dies with this process. Both the start and the stop have a
+//! time limit, after which the child is killed.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
@@ -16,27 +15,27 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::log;
 use crate::native::{Invocation, Process};
 
-/// Between two looks at the log.
-const LOOK: Duration = Duration::from_millis(5);
+/// Pause between two reads of the log.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How to start a service.
 #[derive(Clone, Debug)]
 pub struct ServiceSpec {
-    /// Names it in errors and names its log.
+    /// The name used in errors and for the log file.
     pub name: String,
     /// The executable.
     pub program: PathBuf,
     /// Its arguments.
     pub args: Vec<String>,
-    /// Set besides what this process has.
+    /// Environment variables, in addition to the inherited ones.
     pub env: Vec<(String, String)>,
     /// Where `<name>.log` is written; appended to.
     pub log_dir: PathBuf,
-    /// Until it says where it listens.
+    /// Timeout until the service prints its address.
     pub time_limit: Duration,
 }
 
-/// A service that did not start, or did not stop as it should.
+/// A service failed to start or to stop cleanly.
 #[derive(Debug, thiserror::Error)]
 pub enum ServiceError {
     /// The program cannot be run.
@@ -44,10 +43,10 @@ pub enum ServiceError {
     Spawn {
         /// Which service.
         name: String,
-        /// What the system said.
+        /// The operating system's error.
         source: std::io::Error,
     },
-    /// It ended instead of listening.
+    /// The service exited before it listened.
     #[error("{name} ended with {status} before it listened: {last_words}")]
     Exited {
         /// Which service.
@@ -57,12 +56,12 @@ pub enum ServiceError {
         /// The end of its log.
         last_words: String,
     },
-    /// It did not say in time where it listens.
+    /// The service did not print its address in time.
     #[error("{name} did not listen within {waited:?}: {last_words}")]
     NotReady {
         /// Which service.
         name: String,
-        /// How long.
+        /// The time limit.
         waited: Duration,
         /// The end of its log.
         last_words: String,
@@ -82,12 +81,12 @@ pub enum ServiceError {
     Killed {
         /// Which service.
         name: String,
-        /// How long.
+        /// The time limit.
         waited: Duration,
     },
 }
 
-/// A service that listens. Dropped, it is killed.
+/// A running service. Dropping it kills the process.
 #[derive(Debug)]
 pub struct Service {
     name: String,
@@ -122,7 +121,7 @@ impl Service {
                     let last_words = last_words(&log);
                     return Err(ServiceError::NotReady { name, waited: time_limit, last_words });
                 }
-                sleep(LOOK).await;
+                sleep(POLL_INTERVAL).await;
             }
         })
     }
@@ -132,15 +131,15 @@ impl Service {
         &self.address
     }
 
-    /// Its process.
+    /// Its process id.
     pub fn pid(&self) -> i32 {
         self.process.pid()
     }
 
-    /// Asks it to stop and waits for its end; kills it when `deadline` has passed.
+    /// Sends SIGTERM and waits for the service to exit; kills it after `deadline`.
     ///
     /// # Errors
-    /// When it did not end by itself in time, or said that something was left undone.
+    /// When it does not exit in time, or exits with a failure status.
     pub fn stop(self, deadline: Duration) -> BoxFuture<'static, Result<(), ServiceError>> {
         Box::pin(async move {
             let failed = |source| ServiceError::Spawn { name: self.name.clone(), source };
@@ -158,11 +157,11 @@ impl Service {
     }
 }
 
-/// The first URL after the words `listening on`, in what was written behind `from`.
+/// The first URL after the words `listening on` in the log, from byte `from`.
 fn address_in(log: &Path, from: usize) -> Option<String> {
     let text = std::fs::read(log).ok()?;
     let text = String::from_utf8_lossy(text.get(from..)?);
-    // A line that is still being written has no end yet.
+    // Ignore an incomplete last line.
     let (whole, _) = text.rsplit_once('\n')?;
     let (_, rest) = whole.split_once(" listening on ")?;
     Some(rest.split_whitespace().next()?.to_owned())

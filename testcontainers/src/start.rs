@@ -1,4 +1,4 @@
-//! Starts a server by the first way that is open.
+//! Starts a server with the first available provisioner.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -17,14 +17,13 @@ use crate::running::{Facts, Running};
 use crate::server::Server;
 use crate::way::{Provisioner, Via};
 
-/// How often a port that was taken between its choice and its use is replaced.
+/// Attempts at a start whose port is taken between choosing and binding it.
 pub(crate) const PORT_ATTEMPTS: usize = 3;
 
 /// Starts `backend` and waits until it is ready.
 ///
-/// With [`Via::Auto`] the ways are tried in the order external, docker, native. A way that is closed (no
-/// engine, no image, no toolchain) leads to the next one; a server that was started and failed is an error,
-/// as is an image that was asked for by name and is not there.
+/// [`Via::Auto`] tries the provisioners in the order external, docker, native, and skips an unavailable one (no engine,
+/// image or toolchain). A server that starts and fails is an error, as is a missing image that was requested by name.
 ///
 /// # Errors
 /// See [`StartError`]; whatever had been started is stopped again.
@@ -35,14 +34,14 @@ pub fn start(backend: Server, options: StartOptions) -> LocalBoxFuture<'static, 
         {
             return connect(backend, external, options.time_limit).await;
         }
-        // Each holds a whole start; together they would weigh on every caller.
+        // Box both futures: each is large, and together they would bloat every caller's future.
         let (docker, native) = (Box::pin(docker(backend, &options)), Box::pin(native(backend, &options)));
-        by_first_way(backend, &options, docker, native).await
+        with_first_available(backend, &options, docker, native).await
     })
 }
 
-/// By docker or natively, whichever is wanted, or is open first.
-pub(crate) async fn by_first_way<T>(
+/// Runs the docker or the native start: the requested one, or the first that is available.
+pub(crate) async fn with_first_available<T>(
     backend: Server,
     options: &StartOptions,
     docker: impl Future<Output = Result<T, StartError>>,
@@ -72,7 +71,7 @@ pub(crate) async fn by_first_way<T>(
     }
 }
 
-/// An image that the user asked for is not replaced by something else behind their back.
+/// Whether to fall back to another provisioner. An image that the user asked for is never silently replaced.
 fn may_try_another(error: &StartError, options: &StartOptions) -> bool {
     match error {
         StartError::Image { .. } => options.image.is_none(),
@@ -80,7 +79,7 @@ fn may_try_another(error: &StartError, options: &StartOptions) -> bool {
     }
 }
 
-/// Meets a server that somebody else runs.
+/// Connects to an external server.
 pub(crate) async fn connect(
     backend: Server,
     external: External,
@@ -108,13 +107,13 @@ pub(crate) async fn connect(
     Ok(Running::external(backend, external, facts))
 }
 
-/// An engine that answers, rid of what killed runs left.
+/// Connects to the engine and removes what killed runs left behind.
 pub(crate) async fn swept_engine(options: &StartOptions) -> Result<Engine, StartError> {
     let engine = Engine::connect().await;
     if let Ok(engine) = &engine {
         say_swept(docker::sweep(engine).await, options);
     }
-    // After the containers, which would still write into the directories that the records name.
+    // Sweep the records after the containers, which would otherwise still write into the recorded directories.
     sweep_for(options).await;
     engine
 }
@@ -138,8 +137,8 @@ async fn native(backend: Server, options: &StartOptions) -> Result<Running, Star
     .await
 }
 
-/// Between the choice of a port and its use another process may take it: then others are tried, unless the
-/// caller insists on this one.
+/// Starts on free ports. Another process may take a port before the server binds it; then this retries with other
+/// ports, unless the caller asked for that port.
 async fn on_free_ports(
     backend: Server,
     options: &StartOptions,
@@ -163,9 +162,8 @@ async fn on_free_ports(
     }
 }
 
-/// Removes what killed runs left behind: containers, where an engine answers, processes and temporary
-/// directories. [`start`] does so by itself; a run that starts nothing may still want to. Returns one
-/// sentence per thing removed.
+/// Removes what killed runs left behind: containers (if an engine responds), processes and temporary directories.
+/// [`start`] does this itself; call it for a run that starts nothing. Returns one sentence per item removed.
 pub fn sweep(cache_dir: &Path) -> BoxFuture<'_, Vec<String>> {
     Box::pin(async move {
         let mut swept = match Engine::connect().await {
@@ -177,7 +175,7 @@ pub fn sweep(cache_dir: &Path) -> BoxFuture<'_, Vec<String>> {
     })
 }
 
-/// Before a start: what killed runs left in this cache.
+/// Removes what killed runs left in this cache; called before a start.
 pub(crate) async fn sweep_for(options: &StartOptions) {
     say_swept(sweep_records(&options.cache_dir).await, options);
 }

@@ -1,4 +1,5 @@
-//! What could be started here, by which way, in which version; and why not. Starts, pulls and builds nothing.
+//! Reports which servers could be started here, with which provisioner and version, or why not. Starts, pulls and
+//! builds nothing.
 
 use std::time::Duration;
 
@@ -16,45 +17,45 @@ use crate::way::Provisioner;
 /// How long an external server may take to answer.
 const EXTERNAL_LIMIT: Duration = Duration::from_secs(5);
 
-/// One way of starting one backend.
+/// The availability of one provisioner for one backend.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Way {
     /// Which server.
     pub backend: Server,
-    /// By which way.
+    /// Which provisioner.
     pub provisioner: Provisioner,
-    /// Whether that is open.
+    /// Whether it is available.
     #[serde(flatten)]
     pub availability: Availability,
 }
 
-/// Whether a way is open.
+/// Whether a provisioner is available.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "state", rename_all = "kebab-case")]
 pub enum Availability {
-    /// Everything is here.
+    /// Everything needed is present.
     Available {
         /// The version, where it is known without starting the server.
         version: Option<String>,
         /// The program, image or address.
         what: String,
     },
-    /// A start would get it first, which takes a while.
+    /// A start would build or pull the server first, which takes a while.
     Obtainable {
         /// The version.
         version: Option<String>,
-        /// What would be built or pulled, with what.
+        /// What would be built or pulled, and with which tool.
         how: String,
     },
-    /// No.
+    /// Not available.
     Closed {
-        /// Why, and what would open it.
+        /// Why not, and how to fix it.
         reason: String,
     },
 }
 
 impl Availability {
-    /// Whether a start by this way can be expected to succeed.
+    /// Whether a start with this provisioner can be expected to succeed.
     pub fn is_open(&self) -> bool {
         !matches!(self, Self::Closed { .. })
     }

@@ -1,4 +1,4 @@
-//! The ways of starting a server.
+//! Provisioners: the ways of starting a server.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Via {
-    /// An external address if one was given, else docker where it can, else native.
+    /// An external address if one was given, else docker if available, else native.
     #[default]
     Auto,
-    /// In a container, or not at all.
+    /// Only in a container.
     Docker,
-    /// As a child process, or not at all.
+    /// Only as a child process.
     Native,
 }
 
@@ -49,12 +49,12 @@ pub enum Provisioner {
     Docker,
     /// As a child of this process.
     Native,
-    /// By somebody else; this process only connects to it.
+    /// Not by this process, which only connects to it.
     External,
 }
 
 impl Provisioner {
-    /// The word for it in records.
+    /// Its name in records.
     pub fn name(self) -> &'static str {
         match self {
             Self::Docker => "docker",
@@ -70,7 +70,7 @@ impl fmt::Display for Provisioner {
     }
 }
 
-/// A word that names no backend or way.
+/// An unknown name of a backend or provisioner.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{word}` is not one of {expected}")]
 pub struct UnknownWord {
@@ -79,7 +79,7 @@ pub struct UnknownWord {
 }
 
 impl UnknownWord {
-    /// Of `expected` there is one at least.
+    /// `expected` must not be empty.
     pub(crate) fn new(word: &str, expected: &[&str]) -> Self {
         let [all @ .., last] = expected else { unreachable!("a word is expected") };
         Self { word: word.to_owned(), expected: format!("{} or {last}", all.join(", ")) }

@@ -1,5 +1,5 @@
-//! What one start needs on disk: a configuration, room for data, a log file, and the record that lets a
-//! later start clean up. The same for a child process and for a container.
+//! The files of one start: configuration, data directory, log, and the record that lets a later start clean up. Child
+//! processes and containers use the same ones.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,10 +16,10 @@ use crate::orphans::Record;
 use crate::server::{Layout, Server};
 use crate::way::Provisioner;
 
-/// How long a server's statement of its version may come after its being ready.
+/// How long to wait, once a server is ready, for its version to appear in the log.
 const VERSION_LIMIT: Duration = Duration::from_secs(5);
 
-/// The files of one server. Dropping it removes what is temporary; the server must have ended before.
+/// The files of one server. Dropping it removes the temporary ones; the server must have exited before.
 #[derive(Debug)]
 pub(crate) struct Workspace {
     pub(crate) backend: Server,
@@ -95,7 +95,7 @@ impl Workspace {
         Ok(files.into_iter().map(|(file, text)| (file.to_owned(), text)).collect())
     }
 
-    /// How much of the log there is.
+    /// The log's length in bytes.
     pub(crate) fn log_length(&self) -> u64 {
         fs::metadata(&self.log).map_or(0, |metadata| metadata.len())
     }
@@ -133,7 +133,7 @@ impl Workspace {
         }
     }
 
-    /// Removes what is temporary, away from the runtime's threads: much data takes a while to unlink.
+    /// Removes the temporary files on a blocking thread, since deleting much data takes a while.
     pub(crate) async fn remove(self) {
         let Self { record, mount, temporary, .. } = self;
         let _ = tokio::task::spawn_blocking(move || {

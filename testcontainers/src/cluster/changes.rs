@@ -1,4 +1,4 @@
-//! Who leads, and letting another member in or go: asked of one member after the other.
+//! Leader lookup and membership changes, tried on one member after another.
 
 use std::time::Duration;
 
@@ -7,17 +7,17 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::server::{Members, Peer};
 
-/// Between two rounds of questions.
+/// Pause between two rounds of requests.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// For one member's word on who leads.
-const LOOK_LIMIT: Duration = Duration::from_secs(2);
-/// For one member's answer to a change, for which it may have to wait for others.
+/// Timeout for asking one member who the leader is.
+const LEADER_LIMIT: Duration = Duration::from_secs(2);
+/// Timeout for one membership request, during which the member may have to wait for others.
 const CHANGE_LIMIT: Duration = Duration::from_secs(15);
 
-/// The name of the member that leads.
+/// The leader's name.
 pub(super) async fn leader(kind: &dyn Members, hosts: &[String]) -> Option<String> {
     for host in hosts {
-        if let Ok(Some(name)) = timeout(LOOK_LIMIT, kind.leader(host)).await
+        if let Ok(Some(name)) = timeout(LEADER_LIMIT, kind.leader(host)).await
             && !name.is_empty()
         {
             return Some(name);
@@ -26,27 +26,27 @@ pub(super) async fn leader(kind: &dyn Members, hosts: &[String]) -> Option<Strin
     None
 }
 
-/// Has the members let `peer` in.
-pub(super) async fn admit(
+/// Adds `peer` to the membership.
+pub(super) async fn add_member(
     kind: &dyn Members,
     hosts: &[String],
     peer: &Peer,
     limit: Duration,
 ) -> Result<(), String> {
-    until_done(hosts, limit, |host| kind.admit(host, peer)).await
+    until_done(hosts, limit, |host| kind.add_member(host, peer)).await
 }
 
-/// Has the members take the one of this name off their list.
-pub(super) async fn dismiss(
+/// Removes the named member from the membership.
+pub(super) async fn remove_member(
     kind: &dyn Members,
     hosts: &[String],
     name: &str,
     limit: Duration,
 ) -> Result<(), String> {
-    until_done(hosts, limit, |host| kind.dismiss(host, name)).await
+    until_done(hosts, limit, |host| kind.remove_member(host, name)).await
 }
 
-/// Asks one member after the other, since only the leader may be able to do it, until one has.
+/// Sends the request to one member after another until it succeeds, since only the leader may accept it.
 async fn until_done<'a>(
     hosts: &'a [String],
     limit: Duration,

@@ -1,4 +1,4 @@
-//! What a fault needs of a cluster: who leads, whether all have caught up, and the links between the members.
+//! Cluster operations for fault injection: finding the leader, waiting for replicas to catch up, and breaking links.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,11 +10,11 @@ use super::{Cluster, Provisioning};
 use crate::error::{FaultError, StartError};
 use crate::native::LinkFault;
 
-/// Between two questions whether the replicas are in sync.
+/// Pause between two checks whether the replicas are in sync.
 const INTERVAL: Duration = Duration::from_millis(100);
 
 impl Cluster {
-    /// The replica that leads `queue` or its first partition; of a store, the [`leader`](Self::leader).
+    /// The replica that leads `queue` or its first partition; for a store, the [`leader`](Self::leader).
     pub fn leader_of<'a>(&'a self, queue: &'a str) -> LocalBoxFuture<'a, Option<usize>> {
         match self.backend.recipe().replicas() {
             Some(replicas) => replicas.leader(&self.members, queue),
@@ -22,7 +22,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until all replicas of a broker have joined and none is behind. A store's members serve only then anyway.
+    /// Waits until all replicas of a broker have joined and caught up. Returns at once for a store, whose members are
+    /// ready only after that.
     ///
     /// # Errors
     /// [`StartError::Unreachable`] after the start's time limit.
@@ -48,18 +49,19 @@ impl Cluster {
         })
     }
 
-    /// Breaks the links between `members` and the rest, or all links if there is no rest. Clients are not affected.
+    /// Breaks the links between `members` and the rest, or all links if `members` is the whole cluster. Clients are not
+    /// affected.
     ///
     /// # Errors
-    /// [`FaultError::NoLinks`] unless it was started [`cuttable`](crate::StartOptions::cuttable). Stores in containers
-    /// can only be cut, and each of `members` is then alone.
+    /// [`FaultError::NoLinks`] unless the cluster was started [`cuttable`](crate::StartOptions::cuttable). Stores in
+    /// containers support only cuts, which isolate each of `members`.
     pub fn break_links<'a>(
         &'a self,
         members: &'a [usize],
         fault: LinkFault,
     ) -> LocalBoxFuture<'a, Result<(), FaultError>> {
         Box::pin(async move {
-            match self.ground.as_ref().and_then(Provisioning::links) {
+            match self.provisioning.as_ref().and_then(Provisioning::links) {
                 Some(links) => {
                     for side in self.sides(members) {
                         links.inject(side, fault).await;
@@ -76,13 +78,13 @@ impl Cluster {
         })
     }
 
-    /// Ends [`break_links`](Self::break_links) for the same members; returns false if no traffic met the fault.
+    /// Undoes [`break_links`](Self::break_links) for the same members; returns false if the fault affected no traffic.
     ///
     /// # Errors
     /// When the container engine refuses.
     pub fn heal_links<'a>(&'a self, members: &'a [usize]) -> LocalBoxFuture<'a, Result<bool, FaultError>> {
         Box::pin(async move {
-            if let Some(links) = self.ground.as_ref().and_then(Provisioning::links) {
+            if let Some(links) = self.provisioning.as_ref().and_then(Provisioning::links) {
                 return Ok(self.sides(members).iter().filter(|side| links.heal(side)).count() > 0);
             }
             for member in members {

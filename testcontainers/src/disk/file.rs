@@ -1,6 +1,6 @@
-//! The content of one file, and how to take it back to its last flush.
+//! The content of one file, with an undo log back to its last flush.
 //!
-//! Appends need no memory. A sector that is overwritten or cut off is kept in memory until the next flush.
+//! Appends need no memory. A sector that is overwritten or truncated is kept in memory until the next flush.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -13,16 +13,16 @@ use std::sync::Arc;
 use rand::RngExt as _;
 use rand_pcg::Pcg64Mcg;
 
-/// What a disk writes whole or not at all.
+/// The unit that a disk writes atomically.
 const SECTOR: u64 = 512;
 
 #[derive(Debug)]
 pub(super) struct Content {
-    /// Has no name on the real disk, so it goes with this process.
+    /// An unlinked file on the real disk, so it disappears with this process.
     backing: Arc<File>,
     length: u64,
     flushed_length: u64,
-    /// Sectors that changed since the last flush, as they were then, by their offset.
+    /// The flushed content of each sector that has changed since, by offset.
     undo: BTreeMap<u64, Vec<u8>>,
 }
 
@@ -65,14 +65,15 @@ impl Content {
         Ok(())
     }
 
-    /// From now on the content survives. Returns the real file, so that the caller can pay for a real flush.
+    /// Marks the current content durable. Returns the real file, so that the caller can pay the cost of a real flush.
     pub(super) fn flush(&mut self) -> Arc<File> {
         self.undo.clear();
         self.flushed_length = self.length;
         Arc::clone(&self.backing)
     }
 
-    /// Back to the last flush. If `torn`, half of the overwritten sectors and a part of what was appended stay.
+    /// Reverts to the last flush. If `torn`, about half of the overwritten sectors and a prefix of the appended data
+    /// survive.
     pub(super) fn revert(&mut self, torn: Option<&mut Pcg64Mcg>) -> io::Result<()> {
         let mut length = self.flushed_length;
         if let Some(random) = torn.filter(|_| self.length >= length) {

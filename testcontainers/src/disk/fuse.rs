@@ -1,7 +1,7 @@
 //! The kernel's FUSE requests, answered from a [`Volume`].
 //!
-//! The kernel may cache no names and no attributes, and drops a file's pages when it is opened. So a server that starts
-//! after a power cut sees nothing from before it. Flushes wait on a thread of their own while other requests go on.
+//! The kernel may not cache names or attributes, and it drops a file's pages on open. So a server that starts after a
+//! power cut sees no stale data. Flushes wait on their own thread while other requests continue.
 
 use std::collections::HashMap;
 use std::ffi::{OsStr, OsString};
@@ -30,11 +30,11 @@ pub(super) struct Adapter {
     disk: Arc<Disk>,
     /// Bounded by the server's threads, each of which waits for its flush.
     flushes: mpsc::Sender<(Option<Arc<File>>, Instant, ReplyEmpty)>,
-    /// Open directories as they were when opened, so that a reader may delete while it lists.
+    /// A snapshot of each open directory, so that a reader may delete entries while it lists them.
     listings: Mutex<HashMap<u64, Listing>>,
 }
 
-/// Replies with the error, or as `$ok` says.
+/// Replies with the error, or evaluates `$ok` on success.
 macro_rules! reply {
     ($reply:ident, $result:expr, $value:pat => $ok:expr) => {
         match $result {

@@ -1,4 +1,4 @@
-//! The mounted file system, through the kernel, against a model that keeps whole copies.
+//! Tests the mounted file system, through the kernel, against a model that keeps full copies.
 
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -25,12 +25,12 @@ pub(super) type Name = (u64, OsString);
 
 #[derive(Debug)]
 pub(super) struct Inode {
-    /// None of a directory.
+    /// `None` for a directory.
     pub(super) content: Option<Content>,
     pub(super) mode: u32,
     pub(super) modified: SystemTime,
     pub(super) links: u32,
-    /// Open handles and journal entries, which keep an inode without a name.
+    /// References from open handles and journal entries, which keep an unlinked inode alive.
     holds: u32,
 }
 
@@ -40,7 +40,7 @@ pub(super) struct Volume {
     inodes: BTreeMap<u64, Inode>,
     last_inode: u64,
     names: BTreeMap<Name, u64>,
-    /// Names that changed since the last flush, with what they named then.
+    /// Names that changed since the last flush, with the inode that each referred to then.
     journal: BTreeMap<Name, Option<u64>>,
 }
 
@@ -78,7 +78,7 @@ impl Volume {
         entries.map(|((_, name), inode)| (name.clone(), *inode, self.inodes[inode].content.is_some()))
     }
 
-    /// The kernel has made sure that the name is free.
+    /// The kernel has already checked that the name is free.
     pub(super) fn create(&mut self, name: Name, mode: u32, is_file: bool) -> io::Result<u64> {
         let content = is_file.then(|| Content::new(&self.backing)).transpose()?;
         self.last_inode += 1;
@@ -138,7 +138,7 @@ impl Volume {
         }
     }
 
-    /// Returns the real file behind the inode, if it is a file's.
+    /// Commits the journal and flushes the inode; returns its real file unless it is a directory.
     pub(super) fn flush(&mut self, inode: u64) -> Option<Arc<File>> {
         for before in std::mem::take(&mut self.journal).into_values() {
             self.count(before, 0, -1);

@@ -1,11 +1,11 @@
-//! The way that clients take to one member of a cluster.
+//! The network through which clients reach one member of a cluster.
 //!
-//! With an engine of this machine, each member has a fixed address on a network that it shares with nobody, and clients
-//! talk to it directly. Its port is published on 127.0.0.1 as well, but behind such a port a program of the engine
-//! copies every byte, on the cores that are measured: a store carried half as much. Elsewhere that is the only way.
+//! With a local engine, each member has a fixed address on its own network, and clients connect to it directly. Its
+//! port is also published on 127.0.0.1, but there the engine's proxy copies every byte on the measured cores, which
+//! halved a store's throughput. With other engines the published port is the only route.
 //!
-//! One network for all members would do for clients, but names are known on it, too: members that were cut off from
-//! each other would meet there.
+//! One network for all members would work for clients, but it also resolves container names, so partitioned members
+//! could reach each other through it.
 
 use std::net::Ipv4Addr;
 
@@ -17,20 +17,20 @@ use super::network::OwnNetwork;
 use crate::error::StartError;
 use crate::options::ContainerNetwork;
 
-/// The engine's usual network, through which ports are published.
-const USUAL: &str = "bridge";
-/// Somebody else may take the chosen range of addresses first.
+/// The engine's default network, through which ports are published.
+const DEFAULT_NETWORK: &str = "bridge";
+/// Attempts to create the network; another process may take the chosen subnet first.
 const ATTEMPTS: usize = 3;
-/// The member's place in its range; the first addresses belong to the engine.
-const PLACE: u32 = 16;
+/// The member's offset in its subnet; the first addresses belong to the engine.
+const ADDRESS_OFFSET: u32 = 16;
 
-/// The network on which clients meet one member: its own, with the member's address for as long as that exists, or
-/// the engine's usual one, where addresses change with every start.
+/// The client network of one member: either its own, with a fixed address, or the engine's default network, where the
+/// address changes with every start.
 #[derive(Debug)]
 pub(crate) struct ClientNetwork(Option<(OwnNetwork, Ipv4Addr)>);
 
 impl ClientNetwork {
-    /// For the container called `host`; `wanted` is how containers are to be reached.
+    /// Creates the network for the container named `host`; `wanted` is the configured network mode.
     pub(crate) async fn create(
         engine: &Engine,
         host: &str,
@@ -42,19 +42,19 @@ impl ClientNetwork {
         }
         let network = OwnNetwork::named(engine, format!("{host}-clients"));
         let begin = network.within(make(&network, run)).await?;
-        Ok(Self(begin.map(|begin| (network, Ipv4Addr::from_bits(begin.to_bits() + PLACE)))))
+        Ok(Self(begin.map(|begin| (network, Ipv4Addr::from_bits(begin.to_bits() + ADDRESS_OFFSET)))))
     }
 
     pub(super) fn name(&self) -> &str {
-        self.0.as_ref().map_or(USUAL, |(network, _)| &network.name)
+        self.0.as_ref().map_or(DEFAULT_NETWORK, |(network, _)| &network.name)
     }
 
-    /// Where clients on this machine reach the member; none if only through its published port.
+    /// The member's address for local clients; `None` if only the published port works.
     pub(super) fn address(&self) -> Option<Ipv4Addr> {
         self.0.as_ref().map(|(_, address)| *address)
     }
 
-    /// How the member is connected.
+    /// The settings that attach the member at its fixed address.
     pub(super) fn endpoint(&self) -> Option<EndpointSettings> {
         let ipv4_address = Some(self.address()?.to_string());
         let ipam_config = Some(EndpointIpamConfig { ipv4_address, ..EndpointIpamConfig::default() });
@@ -62,11 +62,11 @@ impl ClientNetwork {
     }
 }
 
-/// Makes the network and answers where its addresses begin; makes none where the engine has no such addresses.
+/// Creates the network and returns the first address of its subnet; creates none if the engine offers no IPv4 subnet.
 async fn make(network: &OwnNetwork, run: &str) -> Result<Option<Ipv4Addr>, Error> {
     let mut attempt = 1;
     loop {
-        // An engine gives fixed addresses only in a range that it was told, and knows best which one is free.
+        // Fixed addresses need an explicit subnet. Let the engine pick a free one, then recreate the network with it.
         network.make(run, false, None).await?;
         let found = network.docker.inspect_network(&network.name, None).await;
         network.docker.remove_network(&network.name).await?;

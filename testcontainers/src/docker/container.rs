@@ -1,4 +1,4 @@
-//! What a container is asked to be: image, command, mounts, network, labels.
+//! Builds the container request: image, command, mounts, network, labels.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -24,19 +24,19 @@ pub(crate) const DATA_DIR: &str = "/queuebench/data";
 /// How a container is connected.
 #[derive(Clone, Debug)]
 pub(crate) enum Network {
-    /// As a server that is alone.
-    Usual(ContainerNetwork),
-    /// As one of several that meet on a network of their own.
+    /// A standalone server.
+    Standalone(ContainerNetwork),
+    /// A cluster member on the peer network.
     Members(NetworkEndpoint),
 }
 
 impl Network {
     pub(crate) fn is_host(&self) -> bool {
-        matches!(self, Self::Usual(ContainerNetwork::Host))
+        matches!(self, Self::Standalone(ContainerNetwork::Host))
     }
 
     fn peers(&self) -> Option<&str> {
-        if let Self::Members(seat) = self { Some(seat.network()) } else { None }
+        if let Self::Members(endpoint) = self { Some(endpoint.network()) } else { None }
     }
 }
 
@@ -61,8 +61,8 @@ pub(crate) async fn request(
     let mut request = image
         .with_cmd(arguments)
         .with_container_name(match network {
-            Network::Members(seat) => seat.host.clone(),
-            Network::Usual(_) => format!("queuebench-{}", workspace.unique_name),
+            Network::Members(endpoint) => endpoint.host.clone(),
+            Network::Standalone(_) => format!("queuebench-{}", workspace.unique_name),
         })
         .with_labels([
             (sweep::RUN, run_label),
@@ -118,7 +118,7 @@ fn on_loopback(ports: &[u16]) -> HashMap<String, Option<Vec<PortBinding>>> {
         .collect()
 }
 
-/// The user of this process, who owns the mounted directories; a rootless engine calls that one root.
+/// The user of this process, who owns the mounted directories; a rootless engine maps that user to root.
 fn user(engine: &Engine) -> String {
     if engine.rootless {
         "0:0".to_owned()
@@ -128,7 +128,7 @@ fn user(engine: &Engine) -> String {
     }
 }
 
-/// `z` lets containers read it where SELinux guards, and means nothing elsewhere.
+/// A bind mount. The mode `z` lets containers read it under SELinux and has no effect elsewhere.
 fn bind(host: &Path, container: &str, mode: &str) -> String {
     format!("{}:{container}:{mode}", host.display())
 }

@@ -1,4 +1,4 @@
-//! The container engine: whether it answers, and whether it is of this machine.
+//! Connects to the container engine and checks whether it is local.
 
 use std::env;
 use std::time::Duration;
@@ -11,10 +11,10 @@ use tokio::time::timeout;
 use crate::error::StartError;
 use crate::options::ContainerNetwork;
 
-/// How long an engine may take to answer at all.
+/// Timeout for the first requests to the engine.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
-/// An engine that answers.
+/// A connected container engine.
 #[derive(Clone, Debug)]
 pub(crate) struct Engine {
     pub(crate) docker: Docker,
@@ -23,9 +23,10 @@ pub(crate) struct Engine {
     shares_host: bool,
     /// Rootless engines run a container's root as the engine's user.
     pub(crate) rootless: bool,
-    /// The engine maps users; a container of ours has to opt out to own its files.
+    /// The engine remaps user ids; our containers must opt out to own their files.
     pub(crate) remaps_users: bool,
-    /// Whether it can say what a registry has. Podman cannot before version 6, and answers as if nothing was there.
+    /// Whether the engine can inspect images in a registry. Podman before version 6 cannot, and reports them as
+    /// missing.
     pub(crate) asks_registries: bool,
 }
 
@@ -70,7 +71,7 @@ impl Engine {
     }
 }
 
-/// An error with its causes: the outermost one alone ("error in the hyper legacy client") helps nobody.
+/// Formats an error with its causes; the outermost one alone ("error in the hyper legacy client") is useless.
 pub(crate) fn explain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();

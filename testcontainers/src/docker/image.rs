@@ -1,8 +1,8 @@
-//! Which image is used, and whether it can be had.
+//! Chooses the image and pulls it if needed.
 //!
-//! One that the user named is used or is an error. Otherwise the official one is used if it is here, else
-//! the stand-in that `images/build-local.sh` makes, else the official one is pulled. Nodes of our own run from
-//! the program of this machine (`own.rs`).
+//! An image that the user named is never substituted. Otherwise the order is: the official image if present, the
+//! stand-in from `images/build-local.sh`, then a pull of the official image. Our own nodes run from the host's
+//! executable (`own.rs`).
 
 use std::time::Duration;
 
@@ -21,22 +21,22 @@ use crate::server::Server;
 /// How long the registry may take to say whether it has an image, before a pull is tried.
 const REGISTRY_LIMIT: Duration = Duration::from_secs(10);
 
-/// What would be used.
+/// The image that a start would use.
 #[derive(Clone, Debug)]
 pub(crate) enum Choice {
-    /// This one, which is here.
+    /// An image that is present.
     Present(String),
-    /// This one, once it is pulled.
+    /// An image that must be pulled first.
     Pull(String),
-    /// An empty one, with this program of ours mounted.
+    /// The empty image, with this program of ours mounted.
     Mounted(Program),
 }
 
-/// An image that is here.
+/// An image that is present locally.
 #[derive(Clone, Debug)]
 pub(crate) struct Image {
     pub(crate) name: String,
-    /// What has to be mounted for there to be a server in it.
+    /// The program to mount, if the image does not contain the server.
     pub(crate) program: Option<Program>,
 }
 
@@ -46,7 +46,7 @@ impl Image {
     }
 }
 
-/// Decides without pulling.
+/// Chooses the image without pulling it.
 pub(crate) async fn choose(
     engine: &Engine,
     server: Server,
@@ -72,14 +72,14 @@ pub(crate) async fn choose(
     let unreachable = |reason: String| StartError::Image { image: image.clone(), reason };
     match timeout(REGISTRY_LIMIT, engine.docker.inspect_registry_image(&image, None)).await {
         Ok(Ok(_)) => Ok(Choice::Pull(image)),
-        // A private image may be hidden from strangers; the pull brings the user's credentials.
+        // A private image may be hidden from anonymous requests; the pull sends the user's credentials.
         Ok(Err(Error::DockerResponseServerError { status_code: 401 | 403, .. })) => Ok(Choice::Pull(image)),
         Ok(Err(error)) => Err(unreachable(explain(&error))),
         Err(_) => Err(unreachable(format!("the registry did not answer within {REGISTRY_LIMIT:?}"))),
     }
 }
 
-/// Makes sure that the image is here.
+/// Makes sure that the image is present.
 pub(crate) async fn obtain(
     engine: &Engine,
     server: Server,

@@ -14,13 +14,13 @@ use tokio::time::timeout;
 /// How long the last lines may take to arrive after the container has ended.
 const LAST_LINES_LIMIT: Duration = Duration::from_secs(3);
 
-/// The copier of one life of a container; ended with it.
+/// The task that copies the log of one run of a container; aborted on drop.
 #[derive(Debug)]
 pub(crate) struct LogCopy(JoinHandle<u64>);
 
 impl LogCopy {
-    /// Appends what container `id` prints to `file`. The engine keeps the log across restarts and gives it
-    /// from its beginning, so the `skip` bytes of earlier lives are left out.
+    /// Appends the output of container `id` to `file`. The engine keeps the log across restarts and replays it from the
+    /// start, so the first `skip` bytes, which earlier runs wrote, are skipped.
     pub(crate) fn start(docker: Docker, id: String, file: PathBuf, skip: u64) -> Self {
         Self(tokio::spawn(async move {
             let options = LogsOptions {
@@ -49,7 +49,7 @@ impl LogCopy {
         }))
     }
 
-    /// Waits for the last lines of a container that has ended; returns how much it printed in all its lives.
+    /// Waits for the last lines of a stopped container; returns the bytes that it printed over all its runs.
     pub(crate) async fn finish(mut self) -> u64 {
         match timeout(LAST_LINES_LIMIT, &mut self.0).await {
             Ok(Ok(seen)) => seen,

@@ -1,4 +1,4 @@
-//! A network that this process makes.
+//! A container network that this process creates.
 
 use std::collections::HashMap;
 
@@ -8,11 +8,11 @@ use bollard::models::{Ipam, IpamConfig, NetworkCreateRequest};
 use tokio::time::timeout;
 
 use super::engine::{Engine, explain};
-use super::server::{ENGINE_LIMIT, at_last};
+use super::server::{ENGINE_LIMIT, block_on_cleanup};
 use super::sweep;
 use crate::error::StartError;
 
-/// Removed when dropped, also half-way through being made; to be dropped after the containers on it.
+/// Removed on drop, even if its creation was interrupted. Drop it after the containers on it.
 #[derive(Debug)]
 pub(super) struct OwnNetwork {
     pub(super) docker: Docker,
@@ -20,12 +20,12 @@ pub(super) struct OwnNetwork {
 }
 
 impl OwnNetwork {
-    /// Not made yet.
+    /// Names a network without creating it.
     pub(super) fn named(engine: &Engine, name: String) -> Self {
         Self { docker: engine.docker.clone(), name }
     }
 
-    /// Has the engine make it, without a way out if it is `internal`, and in this range of addresses if there is one.
+    /// Creates the network: without outside access if `internal`, and with the subnet `range` if given.
     pub(super) async fn make(&self, run: &str, internal: bool, range: Option<String>) -> Result<(), Error> {
         let range = range.map(|subnet| vec![IpamConfig { subnet: Some(subnet), ..IpamConfig::default() }]);
         let request = NetworkCreateRequest {
@@ -41,7 +41,7 @@ impl OwnNetwork {
         self.docker.create_network(request).await.map(drop)
     }
 
-    /// Waits for what is asked of the engine, for as long as that may take.
+    /// Awaits an engine request with a timeout.
     pub(super) async fn within<T>(
         &self,
         asked: impl Future<Output = Result<T, Error>>,
@@ -57,7 +57,7 @@ impl OwnNetwork {
 impl Drop for OwnNetwork {
     fn drop(&mut self) {
         let (docker, name) = (self.docker.clone(), std::mem::take(&mut self.name));
-        at_last("network-removal", async move {
+        block_on_cleanup("network-removal", async move {
             let _ = timeout(ENGINE_LIMIT, docker.remove_network(&name)).await;
         });
     }

@@ -1,5 +1,5 @@
-//! Nodes of our own in containers: an empty image, into which the program of this machine and the libraries
-//! that it is linked with are mounted. What runs is what was built, and no image has to be made after a build.
+//! Runs our own nodes in containers by mounting the host's executable and its shared libraries into an empty image. The
+//! container runs exactly what was built, and a build needs no new image.
 
 use std::path::{Path, PathBuf};
 
@@ -16,7 +16,7 @@ pub(crate) const EMPTY: &str = "queuebench/empty";
 const EMPTY_TAG: &str = "1";
 /// Where a container sees the program.
 pub(crate) const PROGRAM: &str = "/queuebench/program";
-/// A tar archive of nothing: two blocks of zeros, filled up to a record.
+/// An empty tar archive: two blocks of zeros, padded to a full record.
 const EMPTY_ARCHIVE: [u8; 10_240] = [0; 10_240];
 
 /// Makes sure that the empty image is there; returns its name.
@@ -34,11 +34,11 @@ pub(crate) async fn image(engine: &Engine) -> Result<String, StartError> {
     }
 }
 
-/// What has to be mounted for `program` to run, at the places where it looks for it.
+/// The bind mounts for `program` and its libraries, at the paths where it looks for them.
 pub(crate) async fn mounts(program: &Path) -> Result<Vec<String>, StartError> {
     let program =
         program.canonicalize().map_err(StartError::io(format!("find the program {}", program.display())))?;
-    // Says for a program without libraries that it has none, and fails.
+    // `ldd` fails on a static executable, so its exit status is ignored.
     let listed = Command::new("ldd").arg(&program).output().await;
     let listed = listed.map_err(StartError::io(format!("run ldd on {}", program.display())))?;
     let libraries = libraries(&String::from_utf8_lossy(&listed.stdout));

@@ -1,7 +1,7 @@
-//! The network on which the members of a cluster meet, and nobody else.
+//! The private network between the members of a cluster.
 //!
-//! Members have names on it, and clients reach them another way ([`ClientNetwork`]). So a member that is taken off it
-//! is cut off from the others and still answers its clients.
+//! Members resolve each other's names on it, while clients use another network ([`ClientNetwork`]). So a member that is
+//! disconnected from it is partitioned from its peers but still serves clients.
 
 use std::sync::Arc;
 
@@ -20,13 +20,13 @@ pub(crate) struct PeerNetwork(OwnNetwork);
 impl PeerNetwork {
     pub(crate) async fn create(engine: &Engine, name: &str, run: &str) -> Result<Arc<Self>, StartError> {
         let network = OwnNetwork::named(engine, format!("queuebench-{name}"));
-        // No way out: what leaves it would be no peer's business.
+        // Internal: peer traffic needs no outside access.
         network.within(network.make(run, true, None)).await?;
         Ok(Arc::new(Self(network)))
     }
 }
 
-/// One member's place on the network.
+/// One member's attachment to the networks.
 #[derive(Clone, Debug)]
 pub(crate) struct NetworkEndpoint {
     pub(crate) network: Arc<PeerNetwork>,
@@ -36,12 +36,12 @@ pub(crate) struct NetworkEndpoint {
 }
 
 impl NetworkEndpoint {
-    /// The network on which its container starts: a member may end at once where it finds nobody.
+    /// The network that the container starts on; a member may exit at once if it cannot find its peers.
     pub(crate) fn network(&self) -> &str {
         &self.network.0.name
     }
 
-    /// Lets clients reach it.
+    /// Connects the member to its client network.
     pub(crate) async fn publish(&self) -> Result<(), Error> {
         self.connect(self.clients.name(), self.clients.endpoint()).await
     }

@@ -1,4 +1,4 @@
-//! One server in a container: started, broken on purpose, started again, stopped.
+//! One server in a container: start, fault injection, restart and stop.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI32, Ordering};
@@ -29,11 +29,11 @@ use crate::server::{Layout, Membership, Server};
 use crate::way::Provisioner;
 use crate::workspace::Workspace;
 
-/// How long the engine may take for one request beyond what the request itself waits for.
+/// Timeout for one engine request, on top of any wait that the request itself specifies.
 pub(super) const ENGINE_LIMIT: Duration = Duration::from_secs(15);
 /// Between two attempts to freeze a busy container.
 const FREEZE_INTERVAL: Duration = Duration::from_millis(50);
-/// How long an orderly stop may take before a restart kills.
+/// How long a restart waits for a graceful stop before it kills the server.
 const RESTART_STOP_LIMIT: Duration = Duration::from_secs(20);
 
 /// A container that this process started.
@@ -44,13 +44,13 @@ pub(crate) struct DockerServer {
     layout: Layout,
     time_limit: Duration,
     log: PathBuf,
-    /// The main process as this machine numbers it; 0 while it is down or cannot be seen from here.
+    /// Host pid of the main process; 0 while it is down or not visible from here.
     pid: AtomicI32,
     state: Mutex<State>,
     _ports: Ports,
-    /// Among the other members of its cluster. Given up last, as the network goes after its containers.
-    seat: Option<NetworkEndpoint>,
-    /// To the other replicas, on the machine's own network.
+    /// Its endpoint on the cluster's networks. Dropped after the container, which must be removed before they are.
+    endpoint: Option<NetworkEndpoint>,
+    /// Links to the other replicas, on the host network.
     link: Option<MemberLinks>,
 }
 
@@ -58,9 +58,9 @@ pub(crate) struct DockerServer {
 struct State {
     container: Option<ContainerAsync<GenericImage>>,
     log: Option<LogCopy>,
-    /// How much the container printed in its earlier lives.
+    /// Log bytes that the container printed in its earlier runs.
     printed: u64,
-    /// None once it was stopped for good.
+    /// `None` after the final stop.
     workspace: Option<Workspace>,
 }
 
@@ -77,11 +77,11 @@ impl DockerServer {
         let workspace = Workspace::new(backend, Provisioner::Docker, options)?;
         // A member has a network of its own for its peers, and another one for clients.
         let network = match &member {
-            Some((_, Some(seat), _)) => Network::Members(seat.clone()),
-            _ => Network::Usual(engine.network(options.container_network)),
+            Some((_, Some(endpoint), _)) => Network::Members(endpoint.clone()),
+            _ => Network::Standalone(engine.network(options.container_network)),
         };
         let (port, side_port, peer_port) = (ports.0.number(), ports.1.number(), ports.2.number());
-        let (membership, seat, link) = match member {
+        let (membership, endpoint, link) = match member {
             Some(member) => member,
             None => (Membership::alone(workspace.identity.clone(), port, side_port, peer_port), None, None),
         };
@@ -117,7 +117,7 @@ impl DockerServer {
         let container = match request.start().await {
             Ok(container) => container,
             Err(error) => {
-                // The crate forgets a container that it created and could not start.
+                // The testcontainers crate leaks a container that it created but could not start.
                 sweep::remove_server(&engine.docker, &workspace.unique_name).await;
                 let reason = explain(&error);
                 return Err(match error {
@@ -141,12 +141,12 @@ impl DockerServer {
                 ..State::default()
             }),
             _ports: ports,
-            seat,
+            endpoint,
             link,
         };
         let left = options.time_limit.saturating_sub(started.elapsed());
-        let served = match server.seat {
-            Some(ref seat) => server.within("published", ENGINE_LIMIT, seat.publish()).await,
+        let served = match server.endpoint {
+            Some(ref endpoint) => server.within("published", ENGINE_LIMIT, endpoint.publish()).await,
             None => Ok(()),
         };
         let served = match served {
@@ -162,7 +162,7 @@ impl DockerServer {
         }
     }
 
-    /// Waits until the container, just started, answers; returns the version it states.
+    /// Waits until the newly started server is ready; returns its version.
     async fn serve(&self, state: &mut State, limit: Duration) -> Result<String, StartError> {
         let State { container: Some(container), workspace: Some(workspace), .. } = state else {
             return Err(StartError::Engine { reason: "the container was removed".to_owned() });
@@ -205,10 +205,10 @@ impl DockerServer {
         }
     }
 
-    /// Waits for the container's end; returns how it ended.
+    /// Waits for the container to exit; returns a description of the exit.
     async fn ended(&self, id: &str) -> String {
         let mut end = std::pin::pin!(self.engine.docker.wait_container(id, None::<WaitContainerOptions>));
-        // Its error is how a non-zero exit code arrives; the engine's own words are better.
+        // A non-zero exit code arrives as an error. Ignore it: inspecting the container gives more detail.
         let _ = end.next().await;
         let state = self.engine.docker.inspect_container(id, None).await.ok().and_then(|found| found.state);
         let Some(state) = state else { return "the container is gone".to_owned() };
@@ -223,8 +223,8 @@ impl DockerServer {
         text
     }
 
-    /// The engine's number for the main process counts only if that process, seen from here, is the one of
-    /// this container: this process or the engine may have numbers of its own.
+    /// The host pid of the main process, or 0. The engine may be in another pid namespace, so its pid counts only if
+    /// that process, seen from here, is in this container's cgroup.
     async fn find_pid(&self, id: &str) -> i32 {
         let found = self.engine.docker.inspect_container(id, None).await.ok();
         let pid = found.and_then(|found| found.state?.pid).and_then(|pid| i32::try_from(pid).ok());
@@ -240,9 +240,9 @@ impl DockerServer {
         self.layout.address()
     }
 
-    /// Where it is reached past the proxy behind its published port, if there is a way.
+    /// The address that bypasses the proxy behind the published port, if there is one.
     pub(crate) fn direct_address(&self) -> Option<String> {
-        let own = self.seat.as_ref()?.clients.address()?;
+        let own = self.endpoint.as_ref()?.clients.address()?;
         Some(format!("{own}:{}", self.layout.port))
     }
 
@@ -275,7 +275,7 @@ impl DockerServer {
     pub(crate) async fn pause(&self) -> Result<(), FaultError> {
         let state = self.state.lock().await;
         let container = self.container(&state)?;
-        // An engine on version 1 control groups gives up freezing a busy process and thaws it again.
+        // With cgroups v1 the engine gives up freezing a busy process and thaws it, so retry.
         let pause = async {
             loop {
                 match container.pause().await {
@@ -295,20 +295,20 @@ impl DockerServer {
         self.within("resumed", ENGINE_LIMIT, container.unpause()).await
     }
 
-    /// Takes it off its peers' network.
+    /// Disconnects the member from the peer network.
     pub(crate) async fn cut(&self) -> Result<(), FaultError> {
-        self.within("cut off", ENGINE_LIMIT, self.seat("cut off")?.leave()).await
+        self.within("cut off", ENGINE_LIMIT, self.endpoint("cut off")?.leave()).await
     }
 
     pub(crate) async fn heal(&self) -> Result<(), FaultError> {
-        self.within("healed", ENGINE_LIMIT, self.seat("healed")?.take()).await
+        self.within("healed", ENGINE_LIMIT, self.endpoint("healed")?.take()).await
     }
 
-    fn seat(&self, verb: &'static str) -> Result<&NetworkEndpoint, FaultError> {
-        self.seat.as_ref().ok_or(FaultError::NoLinks { backend: self.backend, verb })
+    fn endpoint(&self, verb: &'static str) -> Result<&NetworkEndpoint, FaultError> {
+        self.endpoint.as_ref().ok_or(FaultError::NoLinks { backend: self.backend, verb })
     }
 
-    /// Stops it in order if it runs, and starts the same container with the same ports and data.
+    /// Stops the server gracefully if it is running, then starts the same container with the same ports and data.
     pub(crate) async fn restart(&self) -> Result<(), FaultError> {
         let mut state = self.state.lock().await;
         self.pid.store(0, Ordering::Relaxed);
@@ -321,7 +321,7 @@ impl DockerServer {
             .map_err(|error| FaultError::Restart(Box::new(error)))
     }
 
-    /// Stops it in order within `deadline`, else by force, and removes it and what was temporary.
+    /// Stops the server gracefully within `deadline`, else kills it. Removes the container and temporary files.
     pub(crate) async fn stop(&self, deadline: Duration) -> Result<(), FaultError> {
         let mut state = self.state.lock().await;
         self.pid.store(0, Ordering::Relaxed);
@@ -344,7 +344,7 @@ impl DockerServer {
         container: &ContainerAsync<GenericImage>,
         deadline: Duration,
     ) -> Result<(), FaultError> {
-        // A paused container takes no notice of a polite request.
+        // A paused container cannot handle the stop signal.
         let _ = timeout(ENGINE_LIMIT, container.unpause()).await;
         let seconds = i32::try_from(deadline.as_secs()).unwrap_or(i32::MAX);
         self.within("stopped", deadline + ENGINE_LIMIT, container.stop_with_timeout(Some(seconds))).await
@@ -402,15 +402,15 @@ impl Drop for DockerServer {
         let state = std::mem::take(self.state.get_mut());
         let Some(container) = state.container else { return };
         let docker = self.engine.docker.clone();
-        at_last("container-removal", async move {
+        block_on_cleanup("container-removal", async move {
             let _docker = docker;
             let _ = timeout(ENGINE_LIMIT, container.rm()).await;
         });
     }
 }
 
-/// Does what a drop leaves to do, on a thread with a runtime of its own, and waits for it.
-pub(super) fn at_last(name: &str, work: impl Future<Output = ()> + Send + 'static) {
+/// Runs async cleanup for a `Drop` on a thread with its own runtime, and waits for it.
+pub(super) fn block_on_cleanup(name: &str, work: impl Future<Output = ()> + Send + 'static) {
     let thread = std::thread::Builder::new().name(name.to_owned()).spawn(move || {
         if let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() {
             runtime.block_on(work);

@@ -1,8 +1,8 @@
-//! Containers of runs that were killed, and the networks on which clusters of them met.
+//! Removes the containers and networks that killed runs left behind.
 //!
-//! A container or network is removed if its labels name an owner on this boot of this machine that is gone, or one on
-//! another boot and it no longer runs: an engine may be shared with another machine, whose processes cannot
-//! be seen from here.
+//! A container or network is removed in two cases: its owner ran on this boot of this machine and is gone, or its owner
+//! ran on another boot and it is not running. The second case is cautious because the engine may be shared with another
+//! machine, whose processes are not visible from here.
 
 use std::collections::HashMap;
 
@@ -15,7 +15,7 @@ use crate::orphans::{ProcessId, host};
 
 /// Label: the run.
 pub(crate) const RUN: &str = "queuebench.run";
-/// Label: who started it, as JSON.
+/// Label: the owning process, as JSON.
 pub(crate) const OWNER: &str = "queuebench.owner";
 /// Label: unique per start.
 pub(crate) const SERVER: &str = "queuebench.server";
@@ -40,7 +40,7 @@ pub(crate) async fn sweep(engine: &Engine) -> Vec<String> {
             swept.push(format!("removed container {id:.12} of run {}", run(&labels)));
         }
     }
-    // After their containers. One that another machine's containers are on is not removed by the engine.
+    // Remove networks after their containers. The engine refuses to remove one that another machine's containers use.
     let options = ListNetworksOptionsBuilder::new().filters(&labelled_with(OWNER)).build();
     for network in engine.docker.list_networks(Some(options)).await.unwrap_or_default() {
         let (name, labels) = (network.name.unwrap_or_default(), network.labels.unwrap_or_default());

@@ -1,7 +1,7 @@
 //! Builds a pinned server into the cache, once.
 //!
-//! Builders of one cache take turns under a file lock. A build happens in a temporary directory inside the
-//! cache and is renamed into place when it is whole, so a killed build leaves nothing that looks finished.
+//! A file lock serializes builds into one cache. A build runs in a temporary directory inside the cache and is renamed
+//! into place when complete, so a killed build leaves nothing that looks finished.
 
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
@@ -17,24 +17,24 @@ use crate::options::StartOptions;
 
 /// Prefix of a build's temporary directory.
 const UNFINISHED: &str = ".build-";
-/// The last file of a package that is written.
-const WHOLE: &str = ".whole";
+/// Marker file, written last, that shows a package is completely installed.
+const COMPLETE_MARKER: &str = ".whole";
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
-/// How often a taken lock is tried again.
+/// Pause between attempts to take the lock.
 const LOCK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What builds servers written in Go.
+/// Finds the Go toolchain.
 pub(crate) fn go(program: &'static str, options: &StartOptions) -> Result<PathBuf, StartError> {
     tool(program, "go", options, "install Go 1.25 or newer, or the server itself, or use docker")
 }
 
-/// For a build with Go: no C, and for this machine, since a cross build could not run here.
+/// Environment for a Go build: no cgo, and no cross-compilation, whose result could not run here.
 pub(crate) fn for_this_machine() -> [(String, String); 3] {
     [("CGO_ENABLED", "0"), ("GOOS", ""), ("GOARCH", "")]
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
 }
 
-/// What installs programs of conda-forge.
+/// Finds an installer for conda-forge packages.
 pub(crate) fn conda(program: &'static str, options: &StartOptions) -> Result<PathBuf, StartError> {
     let installers = ["micromamba", "mamba", "conda"];
     let found = installers.into_iter().find_map(on_path);
@@ -46,7 +46,8 @@ pub(crate) fn conda(program: &'static str, options: &StartOptions) -> Result<Pat
     })
 }
 
-/// Installs a package of conda-forge into the cache, once. It stays where it was made, since its files name each other.
+/// Installs a conda-forge package into the cache, once. It is installed in place, because its files contain their
+/// absolute paths.
 pub(crate) async fn package(
     options: &StartOptions,
     name: &'static str,
@@ -55,7 +56,7 @@ pub(crate) async fn package(
 ) -> Result<PathBuf, StartError> {
     let installer = conda(name, options)?;
     let home = package_home(options, name, version);
-    let (program, is_whole) = (home.join("bin").join(program), home.join(WHOLE));
+    let (program, marker) = (home.join("bin").join(program), home.join(COMPLETE_MARKER));
     let tool = installer.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let step = format!("installing {name} {version} with {tool}, once");
     let waited = options.prepare_limit;
@@ -63,11 +64,11 @@ pub(crate) async fn package(
         let cache = &options.cache_dir;
         fs::create_dir_all(cache).map_err(StartError::io(format!("create {}", cache.display())))?;
         let _turn = lock(&cache.join("build.lock"), options).await?;
-        if is_whole.exists() {
+        if marker.exists() {
             return Ok(program);
         }
         options.progress.say(&step);
-        // What a killed installation left.
+        // Remove the remains of a killed installation.
         let _ = fs::remove_dir_all(&home);
         let output = cache.join(format!("{name}.log"));
         let _ = fs::remove_file(&output);
@@ -93,7 +94,7 @@ pub(crate) async fn package(
                 tail: log::tail(&output, true),
             });
         }
-        fs::write(&is_whole, "").map_err(StartError::io(format!("write {}", is_whole.display())))?;
+        fs::write(&marker, "").map_err(StartError::io(format!("write {}", marker.display())))?;
         Ok(program)
     };
     tokio::time::timeout(waited, install)
@@ -101,17 +102,17 @@ pub(crate) async fn package(
         .unwrap_or_else(|_| Err(StartError::PrepareLimit { what: step.clone(), waited }))
 }
 
-/// The program of a package that was installed whole.
+/// The program of a completely installed package.
 pub(crate) fn installed(options: &StartOptions, name: &str, version: &str, program: &str) -> Option<PathBuf> {
     let home = package_home(options, name, version);
-    home.join(WHOLE).exists().then(|| home.join("bin").join(program))
+    home.join(COMPLETE_MARKER).exists().then(|| home.join("bin").join(program))
 }
 
 fn package_home(options: &StartOptions, name: &str, version: &str) -> PathBuf {
     options.cache_dir.join(format!("{name}-{version}"))
 }
 
-/// The tool that gets `program`.
+/// Finds `tool`, which is needed to build or fetch `program`.
 pub(crate) fn tool(
     program: &'static str,
     tool: &'static str,
@@ -169,7 +170,7 @@ pub(crate) async fn once(
         .unwrap_or_else(|_| Err(StartError::PrepareLimit { what: step.to_owned(), waited }))
 }
 
-/// Waits for a build, and says now and then for how long it has run.
+/// Waits for a build and periodically reports the elapsed time.
 async fn watch(build: &Process, step: &str, options: &StartOptions) -> std::process::ExitStatus {
     let begin = std::time::Instant::now();
     loop {
@@ -182,17 +183,17 @@ async fn watch(build: &Process, step: &str, options: &StartOptions) -> std::proc
     }
 }
 
-/// Waits for this process's turn; released when the file is closed, also by death.
+/// Takes the file lock. It is released when the file is closed, also if the process dies.
 async fn lock(path: &Path, options: &StartOptions) -> Result<File, StartError> {
     let file = File::create(path).map_err(StartError::io(format!("create {}", path.display())))?;
-    let mut told = false;
+    let mut announced = false;
     loop {
         match file.try_lock() {
             Ok(()) => return Ok(file),
             Err(TryLockError::WouldBlock) => {
-                if !told {
+                if !announced {
                     options.progress.say("waiting for another build into the same cache");
-                    told = true;
+                    announced = true;
                 }
                 tokio::time::sleep(LOCK_INTERVAL).await;
             }
@@ -203,7 +204,7 @@ async fn lock(path: &Path, options: &StartOptions) -> Result<File, StartError> {
     }
 }
 
-/// What killed builds left; safe because the lock is held.
+/// Removes the directories of killed builds; safe because the lock is held.
 fn remove_unfinished(cache: &Path) {
     for entry in fs::read_dir(cache).into_iter().flatten().flatten() {
         if entry.file_name().to_string_lossy().starts_with(UNFINISHED) {

@@ -1,4 +1,4 @@
-//! What can be wrong with a link, and when bytes arrive over one that is degraded.
+//! Link faults, and the timing model of a degraded link.
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ const PACKET_BYTES: usize = 1_448;
 /// Linux's shortest retransmission timeout. A proxy cannot drop packets, so a loss holds the stream up this long.
 const RETRANSMISSION: Duration = Duration::from_millis(200);
 
-/// What is wrong with the links between some members and the rest.
+/// A fault on the links between some members and the rest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LinkFault {
     /// Nothing arrives, in either direction.
     Cut,
-    /// What these members send does not arrive; they still hear the others.
+    /// Traffic from these members is dropped; they still receive from the others.
     CutOneWay,
     /// Everything arrives, in order and late.
     Degraded(Degradation),
@@ -30,9 +30,9 @@ pub struct Degradation {
     pub latency: Duration,
     /// Up to this much more, at random.
     pub jitter: Duration,
-    /// Packets in a million that have to be sent again.
+    /// Packets per million that must be retransmitted.
     pub loss_ppm: u32,
-    /// Bytes a second; unlimited unless given.
+    /// Bytes per second; unlimited if `None`.
     pub bandwidth: Option<u64>,
 }
 

@@ -1,12 +1,13 @@
 //! Links between the members of a cluster of child processes, each of which can be cut.
 //!
-//! Members reach each other through TCP proxies in this process. All share the loopback address, so a shared proxy finds
-//! the caller by the process that owns the socket, and only once there is a fault. Each pair of members thus has a link
-//! for each direction, whatever the server is. A caller that is no member, such as a redirected client, always passes.
+//! Members reach each other through TCP proxies in this process. All share the loopback address, so a shared proxy
+//! identifies the caller by the process that owns the socket, and does so only once there is a fault. Each pair of
+//! members thus has a link in each direction, for any kind of server. Traffic from a non-member, such as a redirected
+//! client, always passes.
 //!
-//! A cut is silent, as in a network that drops packets: connections stay open and nothing arrives. When it is
-//! healed, connections from before are closed, and new ones pass. Bounds: 1,024 connections through a proxy at
-//! once; more are closed at once.
+//! A cut is silent, as in a network that drops packets: connections stay open and nothing arrives. Healing closes the
+//! silenced connections, and new ones pass. A proxy carries at most 1,024 connections and closes further ones
+//! immediately.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::ffi::OsStr;
@@ -26,11 +27,11 @@ use tokio_util::task::AbortOnDropHandle;
 use super::link_fault::{LinkFault, Wire};
 use crate::orphans::descendants;
 
-/// Connections through a proxy at once.
+/// Maximum concurrent connections per proxy.
 const CONNECTIONS_MAX: usize = 1024;
-/// Bytes that a degraded link holds back in one direction; then the sender has to wait.
+/// Bytes that a degraded link buffers per direction before it applies back-pressure.
 const DELAYED_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Bytes handed on at once.
+/// Bytes forwarded per read.
 const BUFFER_BYTES: usize = 64 * 1024;
 
 /// The links of one cluster. Members are numbered by the caller.
@@ -42,20 +43,20 @@ pub(crate) struct Links {
 
 #[derive(Debug, Default)]
 struct State {
-    faults: watch::Sender<Vec<Broken>>,
-    /// The process of each member that runs.
+    faults: watch::Sender<Vec<ActiveFault>>,
+    /// The pid of each running member.
     processes: Mutex<HashMap<usize, i32>>,
     connections: Mutex<Vec<Weak<Connection>>>,
-    /// One look through `/proc` at a time: a caller that waits for it is served by the next one.
-    look: tokio::sync::Mutex<()>,
+    /// Allows one scan of `/proc` at a time; the next scan covers all callers that waited.
+    scan_lock: tokio::sync::Mutex<()>,
 }
 
 /// A fault on the links between one side's members and the rest.
 #[derive(Debug)]
-struct Broken {
+struct ActiveFault {
     side: BTreeSet<usize>,
     fault: LinkFault,
-    was_met: AtomicBool,
+    was_hit: AtomicBool,
 }
 
 /// A connection through a proxy.
@@ -64,38 +65,40 @@ struct Connection {
     from: SocketAddr,
     proxy: SocketAddr,
     to: usize,
-    /// Who made it, once that was asked.
+    /// Who opened the connection, once identified.
     dialer: OnceLock<Dialer>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Dialer {
     Member(usize),
-    /// Somebody else.
-    Stranger,
-    /// It gave the connection up before it was looked for.
+    /// Not a member.
+    NonMember,
+    /// The caller closed the connection before it was identified.
     Gone,
 }
 
 impl Links {
     pub(crate) async fn inject(&self, side: BTreeSet<usize>, fault: LinkFault) {
-        // All at once before the fault: under it, healthy links would wait for their turn.
+        // Identify all connections in one scan before the fault; during it, healthy links would have to wait for scans.
         self.state.identify().await;
-        self.state.faults.send_modify(|faults| faults.push(Broken { side, fault, was_met: false.into() }));
+        self.state
+            .faults
+            .send_modify(|faults| faults.push(ActiveFault { side, fault, was_hit: false.into() }));
     }
 
-    /// Returns whether any traffic met the fault.
+    /// Ends the fault on `side`; returns whether it affected any traffic.
     pub(crate) fn heal(&self, side: &BTreeSet<usize>) -> bool {
-        let mut was_met = false;
+        let mut was_hit = false;
         self.state.faults.send_modify(|faults| {
             for broken in faults.extract_if(.., |broken| broken.side == *side) {
-                was_met |= broken.was_met.into_inner();
+                was_hit |= broken.was_hit.into_inner();
             }
         });
-        was_met
+        was_hit
     }
 
-    /// Opens a proxy to `member`'s `port`, for member `from` alone if there is one; returns where it is.
+    /// Opens a proxy to `member`'s `port`, dedicated to member `from` if given; returns the proxy's address.
     pub(crate) async fn open(&self, from: Option<usize>, member: usize, port: u16) -> io::Result<SocketAddr> {
         let dialer = from.map_or_else(OnceLock::new, |from| OnceLock::from(Dialer::Member(from)));
         let listener = TcpListener::bind("127.0.0.1:0").await?;
@@ -106,7 +109,7 @@ impl Links {
             loop {
                 let accepted = listener.accept().await;
                 while open.try_join_next().is_some() {}
-                // Dropped, one is closed; and one that broke before it was accepted is none.
+                // A connection over the limit is dropped, which closes it. Failed accepts are ignored.
                 if let Ok((near, from)) = accepted
                     && open.len() < CONNECTIONS_MAX
                 {
@@ -116,7 +119,7 @@ impl Links {
                     all.retain(|known| known.strong_count() > 0);
                     all.push(Arc::downgrade(&connection));
                     drop(all);
-                    open.spawn(carry(near, port, connection, Arc::clone(&state)));
+                    open.spawn(forward_connection(near, port, connection, Arc::clone(&state)));
                 }
             }
         });
@@ -126,21 +129,21 @@ impl Links {
 }
 
 impl State {
-    /// Finds out who made every connection of which that is not known.
+    /// Identifies the dialer of every connection that has none yet.
     async fn identify(self: &Arc<Self>) {
-        let _turn = self.look.lock().await;
+        let _turn = self.scan_lock.lock().await;
         let open = |connection: &Weak<Connection>| connection.upgrade().filter(|c| c.dialer.get().is_none());
         let unknown: Vec<_> = lock(&self.connections).iter().filter_map(open).collect();
         if !unknown.is_empty() {
             let state = Arc::clone(self);
-            let looked = spawn_blocking(move || state.look_for(&unknown)).await;
+            let looked = spawn_blocking(move || state.resolve_dialers(&unknown)).await;
             looked.expect("looking through /proc does not panic");
         }
     }
 
-    /// By what each member's process holds now.
-    fn look_for(&self, connections: &[Arc<Connection>]) {
-        // Plain text and links: a parser of all of it takes longer than some servers wait for a connection.
+    /// Matches the connections against the sockets that each member's processes hold now.
+    fn resolve_dialers(&self, connections: &[Arc<Connection>]) {
+        // Search the raw text and symlinks: parsing everything takes longer than some servers' connect timeout.
         let lists =
             ["/proc/net/tcp", "/proc/net/tcp6"].map(|list| fs::read_to_string(list).unwrap_or_default());
         // Java reaches IPv4 addresses through IPv6 sockets.
@@ -156,11 +159,11 @@ impl State {
         }
         for connection in connections {
             let dialer = match socket(&sockets, connection.from, connection.proxy) {
-                // A socket that no process holds any more has no number.
+                // A socket that no process holds has the inode number 0.
                 None | Some("0") => Dialer::Gone,
                 Some(number) => {
                     let member = members.get(OsStr::new(&format!("socket:[{number}]")));
-                    member.map_or(Dialer::Stranger, |member| Dialer::Member(*member))
+                    member.map_or(Dialer::NonMember, |member| Dialer::Member(*member))
                 }
             };
             let _ = connection.dialer.set(dialer);
@@ -168,32 +171,32 @@ impl State {
     }
 }
 
-/// The number of the socket at `local` that is connected to `remote`, in the kernel's list.
+/// The inode number of the socket from `local` to `remote`, in the kernel's socket table.
 fn socket(list: &str, local: SocketAddr, remote: SocketAddr) -> Option<&str> {
     let listed = |address: SocketAddr| match address.ip() {
-        // As the machine's own memory has it.
+        // The kernel prints the address in native byte order.
         IpAddr::V4(ip) => format!("{:08X}:{:04X}", u32::from_ne_bytes(ip.octets()), address.port()),
         IpAddr::V6(_) => String::new(),
     };
     let (_, rest) = list.split_once(&format!(" {} {} ", listed(local), listed(remote)))?;
-    // State, queues, timer, retransmits, user, timeout, number.
+    // The columns are state, queues, timer, retransmits, user, timeout and inode.
     rest.lines().next()?.split_whitespace().nth(6)
 }
 
 impl Connection {
-    /// The fault that bytes meet on their way to the accepting member, or back from it.
-    fn fault(&self, faults: &[Broken], is_reply: bool) -> Option<LinkFault> {
+    /// The fault that applies to bytes sent to the accepting member, or from it if `is_reply`.
+    fn fault(&self, faults: &[ActiveFault], is_reply: bool) -> Option<LinkFault> {
         let (from, to) = match *self.dialer.get()? {
             Dialer::Member(dialer) if is_reply => (self.to, dialer),
             Dialer::Member(dialer) => (dialer, self.to),
             Dialer::Gone => return faults.first().map(|broken| broken.fault),
-            Dialer::Stranger => return None,
+            Dialer::NonMember => return None,
         };
-        let broken = faults.iter().find(|Broken { side, fault, .. }| {
+        let broken = faults.iter().find(|ActiveFault { side, fault, .. }| {
             side.contains(&from) != side.contains(&to)
                 && (*fault != LinkFault::CutOneWay || side.contains(&from))
         })?;
-        broken.was_met.store(true, Relaxed);
+        broken.was_hit.store(true, Relaxed);
         Some(broken.fault)
     }
 }
@@ -206,7 +209,7 @@ pub(crate) struct MemberLinks {
 }
 
 impl MemberLinks {
-    /// Says which process the member is now.
+    /// Records the member's current pid.
     pub(crate) fn runs_as(&self, pid: i32) {
         lock(&self.links.state.processes).insert(self.member, pid);
     }
@@ -225,20 +228,20 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Hands a connection's bytes on, both ways, until it ends or a cut has silenced it.
-async fn carry(near: TcpStream, port: u16, connection: Arc<Connection>, state: Arc<State>) {
+/// Forwards a connection's bytes in both directions until it ends or a cut silences it.
+async fn forward_connection(near: TcpStream, port: u16, connection: Arc<Connection>, state: Arc<State>) {
     let Ok(far) = TcpStream::connect(("127.0.0.1", port)).await else { return };
     let _ = (near.set_nodelay(true), far.set_nodelay(true));
     let ((near_in, near_out), (far_in, far_out)) = (near.into_split(), far.into_split());
-    // An end may have said all it has to say and still wait for answers.
+    // Wait for both directions: a half-closed connection may still expect responses.
     let _ = tokio::try_join!(
-        pass(near_in, far_out, &connection, &state, false),
-        pass(far_in, near_out, &connection, &state, true),
+        forward(near_in, far_out, &connection, &state, false),
+        forward(far_in, near_out, &connection, &state, true),
     );
 }
 
-/// Fails when the connection breaks, or was silenced and the cut is healed.
-async fn pass(
+/// Forwards one direction. Fails when the connection breaks, or when a cut that silenced it is healed.
+async fn forward(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
     connection: &Arc<Connection>,
@@ -297,7 +300,7 @@ mod tests {
 
     use super::*;
 
-    /// A server that sends back what it gets, and a proxy to it for a "member" that is this very process.
+    /// An echo server, and a proxy to it for a "member" that is this process.
     async fn scene() -> (MemberLinks, SocketAddr) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
@@ -354,7 +357,7 @@ mod tests {
         let met = |fault, side: &[usize]| {
             let at = SocketAddr::from(([127, 0, 0, 1], 1));
             let connection = Connection { from: at, proxy: at, to: 1, dialer: Dialer::Member(0).into() };
-            let faults = [Broken { side: side.iter().copied().collect(), fault, was_met: false.into() }];
+            let faults = [ActiveFault { side: side.iter().copied().collect(), fault, was_hit: false.into() }];
             [false, true].map(|is_reply| connection.fault(&faults, is_reply).is_some())
         };
         assert_eq!(met(LinkFault::Cut, &[0]), [true, true]);

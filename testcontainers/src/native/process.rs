@@ -1,9 +1,8 @@
-//! One child process with its death watched.
+//! One child process, with a thread that watches for its exit.
 //!
-//! The kernel's death signal goes out when the *thread* that forked the child ends. So each child has a
-//! thread of its own that forks it, waits for its end, and lives exactly as long. That thread also makes
-//! signals safe: it reaps the child under the lock that [`Process::signal`] takes, so a signal never hits a
-//! reused pid.
+//! The kernel sends the parent-death signal when the *thread* that forked the child ends. So each child has its own
+//! thread, which forks it, waits for its exit and lives exactly as long. That thread also makes signals safe: it reaps
+//! the child under the lock that [`Process::signal`] takes, so a signal never hits a reused pid.
 
 use std::fs::OpenOptions;
 use std::io;
@@ -51,7 +50,7 @@ impl Process {
         let thread_end = Arc::clone(&end);
         thread::Builder::new()
             .name("server-child".to_owned())
-            .spawn(move || own(command, started, &thread_end, &ended))?;
+            .spawn(move || supervise(command, started, &thread_end, &ended))?;
         let pid = start.await.map_err(|_| io::Error::other("the child's thread ended"))??;
         Ok(Self { pid, end, exit })
     }
@@ -60,12 +59,12 @@ impl Process {
         self.pid.as_raw_nonzero().get()
     }
 
-    /// How it ended, if it did.
+    /// The exit status, if it has exited.
     pub(crate) fn status(&self) -> Option<ExitStatus> {
         *self.exit.borrow()
     }
 
-    /// Waits for its end.
+    /// Waits for it to exit.
     pub(crate) async fn exited(&self) -> ExitStatus {
         let mut exit = self.exit.clone();
         // The sender is dropped only after it has sent, so the channel cannot close without a value.
@@ -75,13 +74,13 @@ impl Process {
         }
     }
 
-    /// Sends `signal` to the whole group; nothing if it has ended.
+    /// Sends `signal` to the whole process group; does nothing if the child has exited.
     pub(crate) fn signal(&self, signal: Signal) -> io::Result<()> {
         let reaped = self.end.reaped.lock().unwrap_or_else(PoisonError::into_inner);
         if *reaped {
             return Ok(());
         }
-        // Each child of PostgreSQL has a group of its own. A request to stop is for the parent to pass on.
+        // Each PostgreSQL child has its own group, so signal descendants too. The parent forwards stop requests itself.
         let is_for_all = [Signal::KILL, Signal::STOP, Signal::CONT].contains(&signal);
         let family = if is_for_all { descendants(self.pid()) } else { Vec::new() };
         kill_process_group(self.pid, signal)?;
@@ -100,15 +99,15 @@ impl Drop for Process {
     }
 }
 
-/// Whether the child was reaped, and a bell for that moment.
+/// Whether the child was reaped, and a condition variable that signals it.
 #[derive(Debug, Default)]
 struct End {
     reaped: Mutex<bool>,
     changed: Condvar,
 }
 
-/// The life of the child's thread.
-fn own(
+/// The body of the child's thread: spawns the child, waits for its exit and reaps it.
+fn supervise(
     mut command: Command,
     started: oneshot::Sender<io::Result<Pid>>,
     end: &End,
@@ -123,7 +122,7 @@ fn own(
     };
     let pid = Pid::from_child(&child);
     if started.send(Ok(pid)).is_err() {
-        // Nobody waits for it any more: the start was cancelled.
+        // The receiver is gone: the start was cancelled.
         let _ = kill_process_group(pid, Signal::KILL);
     }
     while waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT)
@@ -131,7 +130,7 @@ fn own(
     {}
     let status = {
         let mut reaped = end.reaped.lock().unwrap_or_else(PoisonError::into_inner);
-        // What the child itself started goes with it; the group's name is safe until the child is reaped.
+        // Kill the child's own children too. The group id cannot be reused until the child is reaped.
         let _ = kill_process_group(pid, Signal::KILL);
         let status = child.wait().unwrap_or_default();
         *reaped = true;
@@ -141,7 +140,7 @@ fn own(
     ended.send_replace(Some(status));
 }
 
-/// Wrapped so that the kernel kills it with this process, where the tool for that is installed.
+/// Wraps the command in `setpriv`, if installed, so that the kernel kills it when this process dies.
 fn die_with_parent(invocation: &Invocation) -> Command {
     static SETPRIV: OnceLock<bool> = OnceLock::new();
     let available = *SETPRIV.get_or_init(|| {

@@ -26,7 +26,7 @@ pub(crate) struct Invocation {
 }
 
 impl Invocation {
-    /// As a user would type it, but for quoting.
+    /// The program and its arguments, unquoted.
     pub(crate) fn command_line(&self) -> Vec<String> {
         std::iter::once(self.program.display().to_string()).chain(self.args.iter().cloned()).collect()
     }
@@ -35,11 +35,11 @@ impl Invocation {
 /// A server's program on this machine.
 #[derive(Clone, Debug)]
 pub(crate) struct Program {
-    /// What is run.
+    /// The executable.
     pub(crate) executable: PathBuf,
-    /// What comes before the server's own arguments.
+    /// Arguments that precede the server's own.
     pub(crate) args: Vec<String>,
-    /// What the executable needs to be the server: Kafka's jars.
+    /// Files that the executable needs to run the server: Kafka's jars.
     files: Option<PathBuf>,
 }
 
@@ -77,7 +77,7 @@ impl Program {
         }
     }
 
-    /// What the caller named is something else.
+    /// The error for a given program that is not what was `expected`.
     pub(crate) fn not(program: &Path, expected: &str) -> StartError {
         let reason = format!("{} is not {expected}", program.display());
         StartError::Option { option: "program", reason }
@@ -93,7 +93,7 @@ impl Program {
         is_executable(cached).then(|| Self::at(cached.to_owned()))
     }
 
-    /// Whether this server knows what is asked of it. Distributions ship some that do not.
+    /// Whether the version is at least `oldest`. Some distributions ship servers that lack features we need.
     async fn is_recent(&self, oldest: (u32, u32)) -> bool {
         let version = self.stated_version().await;
         let recent = version.as_deref().and_then(release).is_some_and(|release| release >= oldest);
@@ -103,7 +103,7 @@ impl Program {
         recent
     }
 
-    /// What it answers to `--version`.
+    /// The version that `--version` prints.
     pub(crate) async fn stated_version(&self) -> Option<String> {
         let mut command = Command::new(&self.executable);
         let output = command.arg("--version").stdin(Stdio::null()).kill_on_drop(true).output();
@@ -116,7 +116,7 @@ impl Program {
         self.files.as_deref().unwrap_or(&self.executable)
     }
 
-    /// The program with these arguments behind its own.
+    /// An invocation of the program with `args` after its own arguments.
     pub(crate) fn call(&self, args: impl IntoIterator<Item = String>) -> Invocation {
         let args = self.args.iter().cloned().chain(args).collect();
         Invocation { program: self.executable.clone(), args, ..Invocation::default() }

@@ -1,4 +1,4 @@
-//! One server as a child process: started, broken on purpose, started again, stopped.
+//! One server as a child process: start, fault injection, restart and stop.
 
 use std::path::Path;
 use std::process::ExitStatus;
@@ -23,11 +23,11 @@ use crate::server::{Layout, Membership, Server};
 use crate::way::Provisioner;
 use crate::workspace::Workspace;
 
-/// How long a killed process may take to be gone, and a paused one to stand still.
+/// Timeout for a killed process to exit, and for a paused one to stop.
 const KILL_LIMIT: Duration = Duration::from_secs(10);
-/// Between two looks at whether a process that was told to stop has.
+/// Pause between checks whether a signalled process has stopped or exited.
 const STOPPED_INTERVAL: Duration = Duration::from_millis(1);
-/// How long an orderly stop may take before a restart kills.
+/// How long a restart waits for a graceful stop before it kills the server.
 const RESTART_STOP_LIMIT: Duration = Duration::from_secs(20);
 
 /// A server that this process started.
@@ -38,7 +38,7 @@ pub(crate) struct NativeServer {
     invocation: Invocation,
     time_limit: Duration,
     log: std::path::PathBuf,
-    /// To the other members of its cluster, where it can be cut.
+    /// Links to the other members of its cluster, if they are cuttable.
     link: Option<MemberLinks>,
     pub(crate) disk: Option<std::sync::Arc<crate::Disk>>,
     state: Mutex<State>,
@@ -49,7 +49,7 @@ pub(crate) struct NativeServer {
 struct State {
     // Dropped in this order: the process first, then the files that it writes.
     process: Option<Process>,
-    /// None once it was stopped for good.
+    /// `None` after the final stop.
     workspace: Option<Workspace>,
 }
 
@@ -104,7 +104,7 @@ impl NativeServer {
         Ok((started, Facts { version, command, configuration, image: None }))
     }
 
-    /// Starts the process and waits until it answers; returns the version it states.
+    /// Starts the process and waits until it is ready; returns its version.
     async fn serve(
         &self,
         workspace: &mut Workspace,
@@ -156,7 +156,7 @@ impl NativeServer {
     }
 
     pub(crate) fn pids(&self) -> Vec<i32> {
-        // The lock is taken only while a fault is injected; then there is nothing steady to sample either.
+        // The lock is held only during fault injection, when there is nothing stable to sample anyway.
         let Ok(state) = self.state.try_lock() else { return Vec::new() };
         match &state.process {
             Some(process) if process.status().is_none() => descendants(process.pid()),
@@ -182,8 +182,8 @@ impl NativeServer {
         let state = self.state.lock().await;
         let process = self.living(&state)?;
         self.signal(process, Signal::STOP, "paused")?;
-        // The thread that the signal was given to stops the others once it runs; on a busy machine they
-        // serve clients until then.
+        // The thread that receives the signal stops the others only once it is scheduled. On a busy machine they keep
+        // serving clients until then.
         let stopped = async {
             while !descendants(process.pid()).into_iter().all(is_stopped) {
                 sleep(STOPPED_INTERVAL).await;
@@ -211,7 +211,7 @@ impl NativeServer {
         self.link.as_ref().ok_or(FaultError::NoLinks { backend: self.server, verb })
     }
 
-    /// Stops it in order if it runs, and starts it on the same ports with the same data.
+    /// Stops the server gracefully if it is running, then starts it on the same ports with the same data.
     pub(crate) async fn restart(&self) -> Result<(), FaultError> {
         let mut state = self.state.lock().await;
         if state.workspace.is_some()
@@ -228,7 +228,7 @@ impl NativeServer {
         Ok(())
     }
 
-    /// Stops it in order within `deadline`, else by force, and removes what was temporary.
+    /// Stops the server gracefully within `deadline`, else kills it, and removes its temporary files.
     pub(crate) async fn stop(&self, deadline: Duration) -> Result<(), FaultError> {
         let mut state = self.state.lock().await;
         let ended = match state.process.take() {
@@ -247,7 +247,7 @@ impl NativeServer {
             disk.heal();
         }
         self.signal(process, self.server.recipe().stop_signal(), "stopped")?;
-        // A paused process takes no notice of a polite request.
+        // A paused process cannot handle the stop signal.
         self.signal(process, Signal::CONT, "stopped")?;
         if timeout(deadline, process.exited()).await.is_ok() {
             return Ok(());
@@ -288,7 +288,7 @@ impl NativeServer {
     }
 }
 
-/// Runs what has to run before the first start.
+/// Runs the preparation step before the first start.
 async fn prepare(
     workspace: &Workspace,
     invocation: &Invocation,

@@ -8,7 +8,7 @@ use super::{Entry, Layout, Members, Peer};
 use crate::http::ask;
 use crate::probe::{NotReady, Target, host};
 
-/// Of all clusters that are started here; they never meet.
+/// Shared by all clusters that this crate starts; they never talk to each other.
 const CLUSTER_NAME: &str = "queuebench";
 
 /// One node.
@@ -23,12 +23,12 @@ impl Members for Clusternode {
         })
     }
 
-    /// A node asks for it itself.
-    fn admit<'a>(&'a self, _: &'a str, _: &'a Peer) -> BoxFuture<'a, Result<(), String>> {
+    /// Does nothing: a new node requests to join by itself.
+    fn add_member<'a>(&'a self, _: &'a str, _: &'a Peer) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(std::future::ready(Ok(())))
     }
 
-    fn dismiss<'a>(&'a self, host: &'a str, name: &'a str) -> BoxFuture<'a, Result<(), String>> {
+    fn remove_member<'a>(&'a self, host: &'a str, name: &'a str) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(
             async move { ask(host, "POST", "/remove-node", &json!({ "node_id": name })).await.map(drop) },
         )
@@ -39,7 +39,7 @@ impl OwnNode for Clusternode {
     const PROGRAM: &'static str = "clusternode";
     const ADDRESS_VARIABLE: Option<&'static str> = None;
 
-    /// It shows a cluster that it is a member of.
+    /// Ready when the node lists itself as a member of the cluster.
     async fn check_ready(target: &Target<'_>) -> Result<(), NotReady> {
         let shown = ask(host(target.address), "GET", "/cluster", &Value::Null).await?;
         let nodes = shown["cluster"]["nodes"].as_array().into_iter().flatten();
@@ -51,13 +51,13 @@ impl OwnNode for Clusternode {
         Ok(())
     }
 
-    /// The arguments, one a line. The first founder begins the cluster unless another member has one; the others
-    /// ask for it. A node flushes before it answers, so every durability class is met.
+    /// The arguments, one per line. The first founder bootstraps the cluster unless another member already has one; the
+    /// others join. A node flushes before it acknowledges, so every durability class is met.
     fn arguments(layout: &Layout) -> String {
         let membership = &layout.membership;
         let own = &membership.own;
         let known: Vec<_> = membership.others.iter().map(|peer| peer.address.as_str()).collect();
-        // The member with the least name: every member works it out alike.
+        // The member with the smallest name bootstraps, so all members agree on who does.
         let begins =
             membership.entry == Entry::Founder && membership.others.iter().all(|other| own.name < other.name);
         let lines = vec![

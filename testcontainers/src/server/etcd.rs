@@ -17,11 +17,11 @@ use crate::probe::{NotReady, Ready, Target, host, repeat};
 
 /// The version that is built where none is installed.
 const VERSION: &str = "3.6.6";
-/// The Go package of that version. Its module replaces its own dependencies, so `go install` refuses it and
-/// a module of ours asks for it.
+/// The Go package of that version. Its module has `replace` directives, which `go install` rejects, so a wrapper module
+/// requires it.
 const GO_PACKAGE: &str = "go.etcd.io/etcd/server/v3";
-/// The oldest release line that is used from `PATH`. Members of 3.4, which Debian ships, do not answer the
-/// probe when they are three.
+/// The oldest release line that is used from `PATH`. A three-member cluster of 3.4, which Debian ships, does not answer
+/// the probe.
 const OLDEST: (u32, u32) = (3, 6);
 /// The configuration's file name.
 const CONFIG_FILE: &str = "etcd.yaml";
@@ -29,7 +29,7 @@ const CONFIG_FILE: &str = "etcd.yaml";
 /// The official image, and the one that `images/build-local.sh` makes in its place.
 const IMAGE: &str = "gcr.io/etcd-development/etcd:v3.6.6";
 const LOCAL_IMAGE: &str = "queuebench/etcd:3.6.6";
-/// The program in both.
+/// The executable's path in both images.
 const PROGRAM: &str = "/usr/local/bin/etcd";
 
 /// One member.
@@ -76,7 +76,7 @@ impl Recipe for Etcd {
         build::go("etcd", options)
     }
 
-    /// By `go build` in a module of its own.
+    /// Runs `go build` in a wrapper module.
     fn build<'a>(&'a self, options: &'a StartOptions) -> LocalBoxFuture<'a, Result<Program, StartError>> {
         Box::pin(async move {
             let go = self.tool(options)?;
@@ -125,14 +125,14 @@ impl Members for Etcd {
         })
     }
 
-    fn admit<'a>(&'a self, host: &'a str, peer: &'a Peer) -> BoxFuture<'a, Result<(), String>> {
+    fn add_member<'a>(&'a self, host: &'a str, peer: &'a Peer) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
             let body = json!({ "peerURLs": [format!("http://{}", peer.side_address)] });
             ask(host, "POST", "/v3/cluster/member/add", &body).await.map(drop)
         })
     }
 
-    fn dismiss<'a>(&'a self, host: &'a str, name: &'a str) -> BoxFuture<'a, Result<(), String>> {
+    fn remove_member<'a>(&'a self, host: &'a str, name: &'a str) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
             let member = member(host, |member| member["name"] == name).await?;
             let body = json!({ "ID": member["ID"] });
@@ -140,7 +140,7 @@ impl Members for Etcd {
         })
     }
 
-    fn must_be_expected(&self) -> bool {
+    fn must_be_added_first(&self) -> bool {
         true
     }
 }
@@ -149,15 +149,15 @@ fn cached(options: &StartOptions) -> PathBuf {
     options.cache_dir.join(format!("etcd-{VERSION}"))
 }
 
-/// The first member on the list that is meant.
-async fn member(host: &str, is_meant: impl Fn(&Value) -> bool) -> Result<Value, String> {
+/// The first listed member that matches the predicate.
+async fn member(host: &str, predicate: impl Fn(&Value) -> bool) -> Result<Value, String> {
     let list = ask(host, "POST", "/v3/cluster/member/list", &json!({})).await?;
     let members = list["members"].as_array().into_iter().flatten();
-    let found = members.into_iter().find(|member| is_meant(member));
+    let found = members.into_iter().find(|member| predicate(member));
     found.cloned().ok_or_else(|| "there is no such member".to_owned())
 }
 
-/// This member serves linearizable reads, so it sees a leader, and knows itself by the name it was given.
+/// Ready when the member serves linearizable reads, which needs a leader, and reports the configured name.
 async fn attempt(target: &Target<'_>) -> Result<Ready, NotReady> {
     let host = host(target.address);
     let health = ask(host, "GET", "/health", &Value::Null).await?;

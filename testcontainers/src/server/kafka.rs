@@ -28,13 +28,13 @@ const VERSION: &str = "4.1.0";
 const LOG_BINDING_VERSION: &str = "2.24.3";
 /// The official image.
 const IMAGE: &str = "apache/kafka:4.1.0";
-/// What `testcontainers/images/build-local.sh` makes where no registry answers.
+/// The image that `testcontainers/images/build-local.sh` builds when no registry is reachable.
 const LOCAL_IMAGE: &str = "queuebench/kafka:4.1.0";
 /// The configuration's file name.
 const CONFIG_FILE: &str = "server.properties";
 /// The logging configuration's file name.
 const LOG_CONFIG_FILE: &str = "log4j2.properties";
-/// Collector settings, as in the distribution's start script.
+/// Garbage collector settings, as in the distribution's start script.
 const JVM: &str = "-server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 \
     -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent -Djava.awt.headless=true";
 
@@ -216,7 +216,7 @@ impl Recipe for Kafka {
                 ("KAFKA_HEAP_OPTS", heap::options()),
                 ("KAFKA_JVM_PERFORMANCE_OPTS", JVM.to_owned()),
                 ("KAFKA_LOG4J_OPTS", format!("-Dlog4j2.configurationFile={CONFIG_DIR}/{LOG_CONFIG_FILE}")),
-                // The distribution's script writes its collector's log there.
+                // The distribution's script writes its GC log there.
                 ("LOG_DIR", "/tmp/kafka-logs".to_owned()),
             ],
         }
@@ -247,13 +247,13 @@ fn distribution_on_path() -> Option<PathBuf> {
 
 fn java_call(program: &Program, config_dir: &Path, options: &str, call: &[&str]) -> Invocation {
     let log = format!("-Dlog4j2.configurationFile={}", config_dir.join(LOG_CONFIG_FILE).display());
-    // Not expanded by a shell: the star is Java's own.
+    // Java expands the star itself; no shell is involved.
     let jars = format!("{}/*", program.location().display());
     let before = options.split_whitespace().map(str::to_owned).chain([log, "-cp".to_owned(), jars]);
     program.call(before.chain(call.iter().map(|&word| word.to_owned())))
 }
 
-/// Maven's description of what is fetched.
+/// The Maven POM that lists the jars to fetch.
 fn project() -> String {
     let dependency = |group: &str, artifact: &str, version: &str| {
         format!(
@@ -276,7 +276,7 @@ fn formatted_as(data_dir: &Path) -> Option<String> {
     text.lines().find_map(|line| line.strip_prefix("cluster.id=").map(str::to_owned))
 }
 
-/// `server.properties`. Internal topics get few partitions, as one node makes them all at first use.
+/// `server.properties`. Internal topics get few partitions, because one node creates them all on first use.
 fn config(layout: &Layout) -> String {
     let Layout { bind, port, side_port, peer_port, data_dir, membership, .. } = layout;
     let voters: Vec<_> =
@@ -324,7 +324,7 @@ fn config(layout: &Layout) -> String {
     text
 }
 
-/// Everything to standard output: the way of starting decides where that goes.
+/// Logs everything to standard output, which the provisioner redirects.
 const LOG_CONFIG: &str = "rootLogger.level = INFO\n\
      rootLogger.appenderRefs = stdout\n\
      rootLogger.appenderRef.stdout.ref = stdout\n\

@@ -20,14 +20,14 @@ impl Members for Kv {
         })
     }
 
-    fn admit<'a>(&'a self, host: &'a str, peer: &'a Peer) -> BoxFuture<'a, Result<(), String>> {
+    fn add_member<'a>(&'a self, host: &'a str, peer: &'a Peer) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
             let body = json!({ "id": peer.name, "url": format!("http://{}", peer.address) });
             ask(host, "POST", "/raft/members", &body).await.map(drop)
         })
     }
 
-    fn dismiss<'a>(&'a self, host: &'a str, name: &'a str) -> BoxFuture<'a, Result<(), String>> {
+    fn remove_member<'a>(&'a self, host: &'a str, name: &'a str) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
             ask(host, "DELETE", &format!("/raft/members/{name}"), &Value::Null).await.map(drop)
         })
@@ -42,7 +42,7 @@ impl OwnNode for Kv {
     const PROGRAM: &'static str = "kvnode";
     const ADDRESS_VARIABLE: Option<&'static str> = Some("KV_URLS");
 
-    /// This member knows a leader, and itself by the name it was given.
+    /// Ready when the member knows a leader and reports the configured name.
     async fn check_ready(target: &Target<'_>) -> Result<(), NotReady> {
         let state = ask(host(target.address), "GET", "/raft/state", &Value::Null).await?;
         let name = state["id"].as_str();
@@ -55,7 +55,7 @@ impl OwnNode for Kv {
         Ok(())
     }
 
-    /// The arguments, one a line. A node flushes before it answers, so every durability class is met.
+    /// The arguments, one per line. A node flushes before it acknowledges, so every durability class is met.
     fn arguments(layout: &Layout) -> String {
         let membership = &layout.membership;
         let mut lines = vec![

@@ -27,7 +27,7 @@ const OLDEST: (u32, u32) = (2, 12);
 const GO_PACKAGE: &str = "github.com/nats-io/nats-server/v2";
 /// The official image.
 const IMAGE: &str = "nats:2.12.2";
-/// What `testcontainers/images/build-local.sh` makes where no registry answers.
+/// The image that `testcontainers/images/build-local.sh` builds when no registry is reachable.
 const LOCAL_IMAGE: &str = "queuebench/nats:2.15.2";
 /// The configuration's file name.
 const CONFIG_FILE: &str = "nats.conf";
@@ -86,7 +86,7 @@ impl Recipe for Nats {
 
     fn external(&self, address: String, lookup: &dyn Fn(&str) -> Option<String>) -> External {
         let path = |name| lookup(name).map(PathBuf::from);
-        // The client sends no log-in out of an address, and errors and records show addresses.
+        // Move credentials out of the URL: the client ignores them there, and errors and records show addresses.
         let (servers, login) = take_login(&address);
         let tls = Credentials {
             tls_ca: path("NATS_CA"),
@@ -226,7 +226,7 @@ fn config(layout: &Layout) -> String {
     text
 }
 
-/// Connected, introduced, and JetStream answers.
+/// Ready when a client connects, the server reports the configured name, and JetStream responds.
 async fn attempt(target: &Target<'_>) -> Result<Ready, NotReady> {
     let servers: Vec<&str> = target.address.split(',').map(str::trim).collect();
     let client = options(target.credentials)
@@ -260,8 +260,7 @@ async fn attempt(target: &Target<'_>) -> Result<Ready, NotReady> {
 }
 
 async fn options(credentials: &Credentials) -> Result<ConnectOptions, String> {
-    // As the queue's own client does: where a program links two providers of cryptography, TLS has none until
-    // one is chosen, and panics.
+    // Choose a crypto provider, as the queue's client does. If a program links two, TLS has no default and panics.
     let _ = ring::default_provider().install_default();
     let mut options = ConnectOptions::new().name("queuebench probe");
     if let (Some(user), Some(password)) = (&credentials.user, &credentials.password) {

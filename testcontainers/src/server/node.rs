@@ -1,4 +1,4 @@
-//! What the nodes of our own have in common: the programs `kvnode` and `clusternode`, with their arguments in a file.
+//! The shared recipe of our own nodes, `kvnode` and `clusternode`, whose arguments are kept in a file.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -13,10 +13,10 @@ use crate::native::{Invocation, Program, is_executable, on_path};
 use crate::options::StartOptions;
 use crate::probe::{NotReady, Ready, Target, repeat};
 
-/// The file of the arguments, one a line.
+/// The file of arguments, one per line.
 const ARGUMENTS: &str = "node.args";
 
-/// A node states no version; ours are of one build.
+/// Nodes do not report a version; they come from the same build as this crate.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// What differs between the two programs.
@@ -79,7 +79,8 @@ impl<N: OwnNode> Recipe for N {
     }
 
     fn serve(&self, program: &Program, config_dir: &Path) -> Invocation {
-        // Written by us a moment ago, so a file that cannot be read shows as a node without a name.
+        // We have just written this file. If it cannot be read, the node starts without a name, which shows the
+        // problem.
         let own = std::fs::read_to_string(config_dir.join(ARGUMENTS)).unwrap_or_default();
         program.call(own.lines().map(str::to_owned))
     }
@@ -98,7 +99,7 @@ impl<N: OwnNode> Recipe for N {
     }
 }
 
-/// The program beside our own (or beside the directory of test programs), else on `PATH`.
+/// Finds the program beside the current executable or one directory up (for tests), else on `PATH`.
 fn find(name: &str) -> Option<Program> {
     let own = env::current_exe().ok()?;
     let beside = own.ancestors().skip(1).take(2).map(|directory| directory.join(name));
@@ -107,7 +108,7 @@ fn find(name: &str) -> Option<Program> {
     found.map(Program::at)
 }
 
-/// Nothing gets it: it comes with this program.
+/// The error for a missing node program; it is built with the workspace and cannot be fetched.
 fn absent(name: &'static str, options: &StartOptions) -> StartError {
     StartError::MissingToolchain {
         program: name,
@@ -117,7 +118,7 @@ fn absent(name: &'static str, options: &StartOptions) -> StartError {
     }
 }
 
-/// A line for each further argument that the caller gave.
+/// Appends the caller's extra arguments and joins everything, one argument per line.
 pub(super) fn joined(mut lines: Vec<String>, layout: &Layout) -> String {
     lines.extend(layout.arguments.iter().cloned());
     lines.join("\n") + "\n"

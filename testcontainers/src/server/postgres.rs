@@ -19,7 +19,7 @@ use crate::options::StartOptions;
 use crate::probe::{NotReady, Ready, Target, repeat};
 use crate::running::Running;
 
-/// The package of conda-forge, and its version that is installed where there is no server.
+/// The conda-forge package, and the version that is installed if no server is found.
 const PACKAGE: &str = "postgresql";
 const VERSION: &str = "18";
 /// The oldest release line that is used from `PATH`.
@@ -28,7 +28,7 @@ const PROGRAM: &str = "postgres";
 /// The official image.
 const IMAGE: &str = "postgres:18";
 const CONFIG_FILE: &str = "postgresql.conf";
-/// The port of an address that has none.
+/// The default port.
 const PORT: &str = "5432";
 
 /// The server.
@@ -130,12 +130,12 @@ impl Recipe for Postgres {
         if Path::new(&layout.data_dir).join("PG_VERSION").exists() {
             return None;
         }
-        // Beside the server, which `PATH` may know by a link.
+        // The tools are beside the server's executable; `PATH` may only have a symlink to it.
         let server = program.executable.canonicalize().unwrap_or_else(|_| program.executable.clone());
         let directory = server.parent().unwrap_or(&server).display().to_string();
         let script = format!("PATH=$0:$PATH; {}", initialise(layout));
         let words = ["-c".to_owned(), script, directory, layout.data_dir.clone()];
-        Some(as_nobody_special(Program::at("/bin/sh".into()).call(words)))
+        Some(as_non_root(Program::at("/bin/sh".into()).call(words)))
     }
 
     fn looks_up_its_user(&self) -> bool {
@@ -144,10 +144,10 @@ impl Recipe for Postgres {
 
     fn serve(&self, program: &Program, config_dir: &Path) -> Invocation {
         let config = config_dir.join(CONFIG_FILE);
-        as_nobody_special(program.call([format!("--config-file={}", config.display())]))
+        as_non_root(program.call([format!("--config-file={}", config.display())]))
     }
 
-    /// Else it would wait for its clients to leave.
+    /// On SIGTERM PostgreSQL would wait for its clients to disconnect.
     fn stop_signal(&self) -> Signal {
         Signal::INT
     }
@@ -170,7 +170,7 @@ impl Recipe for Postgres {
     }
 }
 
-/// Shell commands that fill the data directory `$1`. A standby copies the primary's as soon as that one answers.
+/// Shell commands that initialize the data directory `$1`. A standby copies the primary's once the primary is ready.
 fn initialise(layout: &Layout) -> String {
     let primary = layout.membership.all()[0];
     if *primary == layout.membership.own {
@@ -184,8 +184,9 @@ fn initialise(layout: &Layout) -> String {
     )
 }
 
-/// PostgreSQL refuses to run as root. In a namespace of its own it sees another user, and files of root as that one's.
-fn as_nobody_special(call: Invocation) -> Invocation {
+/// PostgreSQL refuses to run as root. For root, runs it in a user namespace that maps root and its files to another
+/// user.
+fn as_non_root(call: Invocation) -> Invocation {
     if !rustix::process::geteuid().is_root() {
         return call;
     }
@@ -197,8 +198,8 @@ fn as_nobody_special(call: Invocation) -> Invocation {
     }
 }
 
-/// The configuration file. Without `fsync` a commit is in the operating system's hands before it is answered for, as
-/// with the other servers in that class.
+/// The configuration file. Without `fsync`, a commit reaches the operating system before it is acknowledged, as with
+/// the other servers in the class `process-crash`.
 fn config(layout: &Layout) -> String {
     let fsync = if layout.durability == Durability::ProcessCrash { "off" } else { "on" };
     let standbys = if layout.membership.others.is_empty() { "" } else { "ANY 1 (*)" };
@@ -225,7 +226,7 @@ fn config(layout: &Layout) -> String {
     )
 }
 
-/// It answers a client, and has the name that it was given.
+/// Ready when the server answers a client and reports the configured name.
 async fn attempt(target: &Target<'_>) -> Result<Ready, NotReady> {
     let config = PostgresConfig { connect_timeout_ms: 1_500, ..target.settings::<Queue>()? };
     let said = inspect(&config).await?;

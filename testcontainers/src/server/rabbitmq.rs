@@ -23,11 +23,11 @@ use crate::options::StartOptions;
 use crate::probe::{NotReady, Ready, Target, repeat};
 use crate::running::Running;
 
-/// The version that is installed where there is none.
+/// The version that is installed if no server is found.
 const VERSION: &str = "4.2";
 /// The package of conda-forge, and the program in it.
 const PROGRAM: &str = "rabbitmq-server";
-/// The real program of a Linux distribution. The one on `PATH` there only starts the system's own node.
+/// The actual server in a Linux distribution's package. The wrapper on `PATH` starts only the system's own node.
 const PACKAGED: &str = "/usr/lib/rabbitmq/bin/rabbitmq-server";
 /// The official image.
 const IMAGE: &str = "rabbitmq:4.2";
@@ -101,7 +101,7 @@ impl Recipe for Rabbitmq {
         layout: &Layout,
         config_dir: &Path,
     ) -> Result<Vec<(&'static str, String)>, StartError> {
-        // Whoever knows the cookie can run any code in a node.
+        // The cookie is random, because anyone who knows it can run arbitrary code in a node.
         static COOKIE: LazyLock<u128> = LazyLock::new(rand::random);
         let file = |name| config_dir.join(name).display().to_string();
         let mut variables = vec![
@@ -112,14 +112,14 @@ impl Recipe for Rabbitmq {
             ("RABBITMQ_ERLANG_COOKIE", format!("{:032x}", *COOKIE)),
             ("RABBITMQ_CONFIG_FILE", file(CONFIG_FILE)),
             ("RABBITMQ_ENABLED_PLUGINS_FILE", file(PLUGINS_FILE)),
-            // These do not exist: the machine's own configuration must not count.
+            // These files do not exist; naming them keeps the machine's own configuration out.
             ("RABBITMQ_CONF_ENV_FILE", file("rabbitmq-env.conf")),
             ("RABBITMQ_ADVANCED_CONFIG_FILE", file("advanced.config")),
             ("RABBITMQ_CONFIG_FILES", file("conf.d")),
             ("RABBITMQ_MNESIA_BASE", layout.data_dir.clone()),
             ("RABBITMQ_LOG_BASE", layout.data_dir.clone()),
             ("RABBITMQ_LOGS", "-".to_owned()),
-            // The start script then becomes the server instead of forking it, so that signals reach it.
+            // Makes the start script exec the server instead of forking it, so that signals reach it.
             ("RUNNING_UNDER_SYSTEMD", "true".to_owned()),
         ];
         // A container with a network of its own starts its own port mapper.
@@ -170,7 +170,7 @@ impl Recipe for Rabbitmq {
         Box::pin(async move { build::package(options, PROGRAM, VERSION, PROGRAM).await.map(Program::at) })
     }
 
-    /// The program has no `--version`: it would start.
+    /// The program has no `--version`; it would start the server.
     fn version_of<'a>(&'a self, _: &'a Program) -> LocalBoxFuture<'a, Option<String>> {
         Box::pin(std::future::ready(None))
     }
@@ -211,7 +211,7 @@ impl Replicas for Rabbitmq {
         Box::pin(async { attempt.await.map_err(|error| error.to_string()) })
     }
 
-    /// AMQP does not name leaders either, but the node that becomes one logs it.
+    /// AMQP does not report leaders either, but a node logs it when it becomes one.
     fn leader<'a>(&'a self, replicas: &'a [Running], queue: &'a str) -> LocalBoxFuture<'a, Option<usize>> {
         let terms = replicas.iter().enumerate().filter_map(|(index, node)| {
             let log = fs::read(node.log_path()?).ok()?;
@@ -237,8 +237,8 @@ fn node_name(peer: &Peer) -> String {
     format!("qb-{}@localhost", peer.peer_address.rsplit(':').next().unwrap_or_default())
 }
 
-/// Stands in for `epmd`, which would outlive the run as a daemon and lead nodes past our proxies. One thread serves all
-/// nodes until this process ends; returns its port.
+/// Replaces `epmd`, which would outlive the run as a daemon and let nodes bypass our proxies. One thread serves all
+/// nodes until this process exits. Returns its port.
 fn port_mapper() -> io::Result<u16> {
     static PORT: parking_lot::Mutex<Option<u16>> = parking_lot::Mutex::new(None);
     let mut port = PORT.lock();
@@ -285,7 +285,7 @@ fn map_port(mut stream: TcpStream) -> io::Result<Option<TcpStream>> {
                 .write_all(&[&FOUND[..], &port.to_be_bytes(), &NORMAL_NODE_OF_VERSION_6, &[0; 4]].concat())?;
         }
         [FIND, ..] => stream.write_all(&[FOUND[0], 1])?,
-        // The list of names: none.
+        // A request for the list of names; reply with an empty list.
         _ => stream.write_all(&u32::from(stream.local_addr()?.port()).to_be_bytes())?,
     }
     Ok(None)

@@ -16,7 +16,7 @@ use crate::native::{Invocation, Program, build};
 use crate::options::StartOptions;
 use crate::probe::{NotReady, Ready, Target, repeat};
 
-/// The version that is installed where there is none.
+/// The version that is installed if no server is found.
 const VERSION: &str = "8.8";
 /// The oldest release line that is used from `PATH`.
 const OLDEST: (u32, u32) = (7, 0);
@@ -25,7 +25,7 @@ const PROGRAM: &str = "redis-server";
 /// The official image.
 const IMAGE: &str = "redis:8";
 const CONFIG_FILE: &str = "redis.conf";
-/// The port of an address that has none.
+/// The default port.
 const PORT: &str = "6379";
 
 /// The server.
@@ -108,14 +108,14 @@ impl Recipe for Redis {
     }
 
     fn contained(&self, _: &Layout, _: Option<&Program>) -> Contained {
-        // The image's own entrypoint gives up privileges that a container of ours never has.
+        // Skip the image's entrypoint: it drops privileges that our containers never have.
         let arguments = vec![format!("{CONFIG_DIR}/{CONFIG_FILE}")];
         Contained { entrypoint: Some(PROGRAM), arguments, ..Contained::default() }
     }
 }
 
-/// The configuration file. With `everysec`, the usual setting, the server may answer before it writes, so that is the
-/// class `volatile`.
+/// The configuration file. With the default `everysec` the server may acknowledge before it writes, so that setting is
+/// the class `volatile`.
 fn config(layout: &Layout) -> String {
     let sync = match layout.durability {
         Durability::Volatile => "everysec",
@@ -139,7 +139,7 @@ fn config(layout: &Layout) -> String {
     )
 }
 
-/// It answers a client, and its process has the title that it was given.
+/// Ready when the server answers a client and has the configured process title.
 async fn attempt(target: &Target<'_>) -> Result<Ready, NotReady> {
     let config = RedisConfig { connect_timeout_ms: 1_500, ..target.settings::<Queue>()? };
     let said = inspect(config).await?;

@@ -12,7 +12,7 @@ pub(super) fn options() -> String {
     format!("-Xms{0}m -Xmx{0}m", heap_mib(memory_mib()))
 }
 
-/// A sentence for the record, unless the heap is the usual one.
+/// A note for the record if the heap is smaller than the default.
 pub(super) fn shrunk() -> Option<String> {
     let memory = memory_mib();
     let heap = heap_mib(memory);
@@ -28,7 +28,7 @@ fn heap_mib(memory_mib: u64) -> u64 {
     (memory_mib / 6).clamp(LEAST_MIB, USUAL_MIB)
 }
 
-/// Of the machine, or of the container that this process runs in.
+/// The memory of the machine, or the limit of this process's container if lower.
 fn memory_mib() -> u64 {
     let machine = procfs::Meminfo::current().ok().map(|memory| memory.mem_total);
     let container =

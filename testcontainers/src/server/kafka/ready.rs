@@ -1,8 +1,7 @@
-//! Kafka: the broker is in its own cluster's metadata, and a group finds its coordinator.
+//! Kafka's readiness probe: the broker is in its own cluster's metadata, and a group finds its coordinator.
 //!
-//! The second question also makes the broker create its offsets topic, so that the first consumer of a run
-//! does not pay for that. The client blocks, so it lives on a blocking thread, which ends within
-//! [`ATTEMPT`] of its caller's losing interest.
+//! The second request also makes the broker create its offsets topic, so the first consumer of a run does not pay for
+//! that. The client blocks, so it runs on a blocking thread, which ends within [`ATTEMPT`] after the caller cancels.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,7 +18,7 @@ use super::version;
 use crate::external::Credentials;
 use crate::probe::{LOGIN_REFUSED, NotReady, Ready, Target};
 
-/// The longest that one question may take.
+/// Timeout of one request.
 const ATTEMPT: Duration = Duration::from_secs(1);
 
 pub(super) async fn until_ready(target: &Target<'_>, limit: Duration) -> Result<Ready, NotReady> {
@@ -40,19 +39,20 @@ pub(super) async fn until_ready(target: &Target<'_>, limit: Duration) -> Result<
 pub(super) async fn metadata(brokers: &[crate::Running]) -> Result<rdkafka::metadata::Metadata, String> {
     let addresses: Vec<_> = brokers.iter().map(crate::Running::address).collect();
     let mut config = config(&addresses.join(","), &Credentials::default());
-    // A client without a group has none to leave, which takes time.
+    // Without a group id the client skips leaving the group, which is slow.
     config.remove("group.id");
-    let ask =
-        move || config.create_with_context::<_, Asking>(Listener::default())?.fetch_metadata(None, ATTEMPT);
+    let ask = move || {
+        config.create_with_context::<_, ProbeConsumer>(Listener::default())?.fetch_metadata(None, ATTEMPT)
+    };
     tokio::task::spawn_blocking(ask)
         .await
         .map_err(|error| error.to_string())?
         .map_err(|error| error.to_string())
 }
 
-type Asking = BaseConsumer<Listener>;
+type ProbeConsumer = BaseConsumer<Listener>;
 
-/// Hears that the log-in was refused, and keeps to itself what librdkafka says each time that it tries again.
+/// Records authentication failures, and demotes librdkafka's retry messages to debug level.
 #[derive(Default)]
 struct Listener {
     is_refused: AtomicBool,
@@ -90,7 +90,7 @@ fn ask(
     cancelled: &AtomicBool,
 ) -> Result<(), NotReady> {
     let deadline = Instant::now() + limit;
-    let consumer: Asking = config
+    let consumer: ProbeConsumer = config
         .create_with_context(Listener::default())
         .map_err(|error: KafkaError| NotReady::Never(error.to_string()))?;
     let mut last = "no answer".to_owned();
@@ -103,18 +103,18 @@ fn ask(
             Ok(()) => return Ok(()),
             Err(reason) => last = reason,
         }
-        // Errors are told while it is polled.
+        // The client reports errors only while it is polled.
         while consumer.poll(Duration::ZERO).is_some() {}
         if consumer.context().is_refused.load(Ordering::Relaxed) {
             return Err(NotReady::Never(LOGIN_REFUSED.to_owned()));
         }
-        // Some refusals come at once; the pause bounds how often they are asked for.
+        // Some failures return immediately; the pause limits the retry rate.
         std::thread::sleep(Duration::from_millis(50).min(left));
     }
     Err(NotReady::Yet(last))
 }
 
-fn attempt(consumer: &Asking, identity: Option<&str>, limit: Duration) -> Result<(), String> {
+fn attempt(consumer: &ProbeConsumer, identity: Option<&str>, limit: Duration) -> Result<(), String> {
     let metadata = consumer.fetch_metadata(None, limit).map_err(|error| error.to_string())?;
     if metadata.brokers().is_empty() {
         return Err("the metadata names no broker".to_owned());

@@ -1,9 +1,9 @@
-//! Which release a Kafka cluster runs, as far as it says.
+//! Infers the release of a Kafka cluster from its metadata version.
 //!
-//! A broker does not state its version to clients. It states the finalized `metadata.version` of its
-//! cluster (ApiVersions, version 3), which is raised after every broker runs the release that brought it.
-//! So this names the release whose format is in use, not a patch version. Asked over a plain connection
-//! only; one frame is sent, and at most [`MAX_FRAME`] bytes are read.
+//! A broker does not report its version to clients. It reports the cluster's finalized `metadata.version` (ApiVersions,
+//! version 3), which is raised once every broker runs the release that introduced it. So the result is the release
+//! whose format is in use, not a patch version. The request works over plaintext only; it sends one frame and reads at
+//! most [`MAX_FRAME`] bytes.
 
 use std::time::Duration;
 
@@ -11,9 +11,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// How long the question may take.
+/// Timeout of the request.
 const LIMIT: Duration = Duration::from_secs(3);
-/// The largest answer that is read; a real one has some hundred bytes.
+/// The largest response that is read; a real one has a few hundred bytes.
 const MAX_FRAME: u32 = 64 * 1024;
 
 const API_VERSIONS: u16 = 18;
@@ -63,7 +63,7 @@ fn request() -> Vec<u8> {
     [length.to_be_bytes().to_vec(), body].concat()
 }
 
-/// The finalized level of `metadata.version` in an answer.
+/// The finalized level of `metadata.version` in a response.
 fn metadata_version(frame: &[u8]) -> Option<i16> {
     let mut reader = Reader(frame);
     let correlation = reader.bytes(4)?;
@@ -102,7 +102,7 @@ fn level_of(features: &[u8], wanted: &[u8]) -> Option<i16> {
     None
 }
 
-/// The release that brought this level.
+/// The release that introduced this level.
 fn release(level: i16) -> Option<&'static str> {
     Some(match level {
         7 => "3.3",
@@ -119,7 +119,7 @@ fn release(level: i16) -> Option<&'static str> {
     })
 }
 
-/// Reads a frame from its front; none at its end.
+/// A cursor over a frame; reads past the end return `None`.
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
