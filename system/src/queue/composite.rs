@@ -1,17 +1,17 @@
 //! Several queues used as one: every message goes to all of them, every message is received once.
 //!
-//! Publishing hands a message to all children at the same time; a [`Strategy`] says how many must have it.
-//! A message without an id gets one, so that its copies are known as such, and a retry under the same id is
-//! no second message. Receiving merges all children and drops copies by id: those in hand are answered
-//! together, those that come after the answer are acknowledged at their child. The memory of ids is bounded
-//! by [`CompositeConfig::window`]; a copy that lags further behind is delivered again.
+//! A publish goes to all children concurrently, and a [`Strategy`] says how many must acknowledge it. A message without
+//! an id gets one, so that its copies, and retries under the same id, are recognised as one message. Receiving merges
+//! all children and deduplicates by id. Copies that arrive while a consumer holds the message are acknowledged or
+//! returned with it; later copies are acknowledged at their child. [`CompositeConfig::window`] bounds the remembered
+//! ids; a copy that lags further behind is delivered again.
 //!
-//! A child that fails or does not answer is left out and tried again with single messages; with `fail-fast`
-//! publishing is refused meanwhile, before any child has the message. Ids are remembered per process:
-//! consumers of one group in two processes may each get a copy.
+//! A child that fails or times out is skipped, and probed with single messages. Meanwhile `fail-fast` refuses a publish
+//! before any child gets the message. Ids are remembered per process, so consumers of one group in two processes may
+//! each get a copy.
 //!
-//! Bounds: messages in flight per publisher, messages in hand per subscriber (its prefetch, and as much
-//! again at each child), 8 copies of a message in hand, a time limit for every answer.
+//! Bounds: messages in flight per publisher, unacknowledged messages per subscriber (its prefetch, and as many again at
+//! each child), 8 copies of an unacknowledged message, and a timeout for every response.
 
 use std::collections::{BTreeMap, HashMap};
 use std::future::Future;
@@ -56,25 +56,25 @@ use table::{Common, Table};
 
 const BACKEND: &str = "composite";
 
-/// What is left of a closing queue's time for a child when those before it used it up.
-const LEAST_CLOSE: Duration = Duration::from_millis(100);
+/// The minimum time that a child gets to close, even if earlier children used up the deadline.
+const MIN_CLOSE_TIME: Duration = Duration::from_millis(100);
 
 type ChildDelivery<Q> = <<Q as Queue>::Subscriber as Subscriber>::Delivery;
 
-/// The fate of a message that some children have and others have not, or may not.
+/// A message that some children acknowledged, while the others rejected it or may not have it.
 #[derive(Clone, Debug)]
 pub struct Partial {
-    /// The publisher's name for it.
+    /// The token that the publisher gave it.
     pub token: Token,
-    /// Its id; publishing it again under this id completes it.
+    /// Its id. Publishing it again under this id completes it.
     pub id: MessageId,
-    /// Which child said what, by its place in [`Composite::children`].
+    /// Each child's outcome, by its index in [`Composite::children`].
     pub answers: Answers,
 }
 
-/// Is told which children have a message, when not all do.
+/// Receives a report for each message that only some children acknowledged.
 pub trait Partials: Send + Sync + 'static {
-    /// Called once for such a message, when every child has answered or was given up. Must not block.
+    /// Called once per such message, when every child has answered or timed out. Must not block.
     fn partial(&self, partial: &Partial);
 }
 
@@ -183,7 +183,7 @@ impl<Q: Queue> Composite<Q> {
         self.inner.children.iter().map(|(name, _)| name.as_str())
     }
 
-    /// Reports messages that only some children have. False: somebody is told already.
+    /// Registers `to` for messages that only some children have. False: a receiver is already registered.
     pub fn report_partials(&self, to: Arc<dyn Partials>) -> bool {
         self.inner.common.partials.set(to).is_ok()
     }
@@ -221,7 +221,7 @@ impl<Q: Queue> Inner<Q> {
         of.iter().map(|child| self.children[child].0.as_str()).collect::<Vec<_>>().join(", ")
     }
 
-    fn say_down(&self, children: ChildSet) -> String {
+    fn down_reason(&self, children: ChildSet) -> String {
         format!("down, and tried again within {:?}: {}", self.settings.retry_after, self.names(children))
     }
 
@@ -243,10 +243,10 @@ impl<Q: Queue> Queue for Composite<Q> {
         BACKEND
     }
 
-    /// At least once, as durable as the strategy makes sure that one child is. Order is promised where
-    /// every acknowledged message is in every child and every child promises it, and only to a group's
-    /// single consumer: the children hand a key's messages to different consumers, so a later message's
-    /// first copy may reach one consumer before an earlier message's reaches it from the other child.
+    /// Delivery is at least once, with the durability that the strategy guarantees for at least one child. Order per
+    /// key holds if every child must acknowledge and every child promises order, and only for a group with a single
+    /// consumer. With several, the children may give a key's messages to different consumers, so a consumer can get a
+    /// later message from one child before an earlier one from another.
     fn promise(&self) -> Promise {
         let Inner { children, common, .. } = &*self.inner;
         let needed = common.strategy.needed(children.len());
@@ -275,7 +275,7 @@ impl<Q: Queue> Queue for Composite<Q> {
         CompositeSubscriber::open(&self.inner, options).await
     }
 
-    /// The longest backlog of all children, less what consumers hold. A child that does not say is left out.
+    /// The longest backlog of any child, less what consumers hold. Ignores children that report no depth.
     async fn depth(&self) -> Result<Depth, QueueError> {
         let Inner { children, common, .. } = &*self.inner;
         let in_hand = common.counters.in_hand();
@@ -301,7 +301,7 @@ impl<Q: Queue> Queue for Composite<Q> {
         let Inner { children, common, .. } = &*self.inner;
         let children: Vec<_> =
             children.iter().map(|(name, queue)| (name.clone(), queue.statistics())).collect();
-        // Where all children are needed, the smallest is the bound.
+        // If all children must acknowledge, the smallest capacity is the bound.
         let capacity = match common.strategy {
             Strategy::FailFast => children.iter().filter_map(|(_, child)| child.capacity).min(),
             Strategy::BestEffort | Strategy::Quorum => None,
@@ -320,19 +320,19 @@ impl<Q: Queue> Queue for Composite<Q> {
         Ok(all)
     }
 
-    /// Waits for outcomes, then closes the children one after the other in their order, all of them
-    /// whatever happens, and tells the first error.
+    /// Waits for pending outcomes, then closes the children in order. Closes all of them even if one fails, and returns
+    /// the first error.
     async fn close(&self, deadline: Duration) -> Result<(), QueueError> {
         let inner = &self.inner;
         let until = Instant::now() + deadline;
         inner.closed.store(true, Ordering::Release);
         let tables = inner.tables();
         let settling = join_all(tables.iter().map(|table| table.settle()));
-        // What is undecided at the deadline is decided below.
+        // The sweeps below decide whatever is still undecided at the deadline.
         let _ = tokio::time::timeout_at(until, settling).await;
         let mut first = Ok(());
         for (name, queue) in &inner.children {
-            let left = until.saturating_duration_since(Instant::now()).max(LEAST_CLOSE.min(deadline));
+            let left = until.saturating_duration_since(Instant::now()).max(MIN_CLOSE_TIME.min(deadline));
             if let Err(error) = queue.close(left).await {
                 tracing::warn!(child = name, %error, "closing a child");
                 if first.is_ok() {
@@ -342,12 +342,12 @@ impl<Q: Queue> Queue for Composite<Q> {
         }
         inner.stop.cancel();
         inner.tasks.close();
-        let left = until.saturating_duration_since(Instant::now()).max(LEAST_CLOSE);
+        let left = until.saturating_duration_since(Instant::now()).max(MIN_CLOSE_TIME);
         if tokio::time::timeout(left, inner.tasks.wait()).await.is_err() {
             tracing::warn!("a task of the composite is still ending");
         }
         for table in tables {
-            // Children report every outcome before they are closed; one that did not is not waited for.
+            // A child reports every outcome before it closes. Time out any that is still missing.
             table.sweep(0);
             table.sweep(0);
         }

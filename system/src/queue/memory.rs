@@ -1,17 +1,16 @@
 //! The in-process queue: bounded, many producers, many consumers, groups, acknowledgement and redelivery.
 //!
-//! One short lock guards the order, the counts and the waiters, so the bound is exact: a group's backlog
-//! (ready, delivered and not yet acknowledged, given back) never exceeds [`MemoryConfig::capacity`], not by
-//! one and not for a moment. A message that was handed out and not acknowledged counts until it is.
-//! Counters are atomics with one writer at a time; reading them takes no lock.
+//! One briefly held lock guards the order, the counts and the waiters, so the bound is exact: a group's backlog (ready,
+//! unacknowledged and returned messages) never exceeds [`MemoryConfig::capacity`]. A delivered message counts until it
+//! is acknowledged. Counters are atomics with one writer at a time; reading them takes no lock.
 //!
-//! Once a publisher met somebody at that lock, publishers get an intake with a lock of its own, which knows how
-//! many messages there is room for. Consumers fetch from it when they have nothing left, all at once: so the two
-//! sides work beside each other and meet once for many messages. It is shut while somebody waits, for a message or
-//! for room, and whenever there is more than one group.
+//! Once a publisher finds that lock contended, publishers write to a buffer that has its own lock and knows how much
+//! room the queue has. A consumer that runs out of messages collects the whole buffer, so the two sides contend once
+//! per batch. The buffer is closed while a consumer waits for a message, a publisher waits for room, or there is more
+//! than one group.
 //!
-//! Items of one queue are delivered in the order of publication; what comes back is delivered before what
-//! was never delivered, oldest first. Nothing survives the process.
+//! Items are delivered in the order of publication. Returned items are redelivered before new ones, oldest first.
+//! Nothing survives the process.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -45,11 +44,11 @@ pub use subscriber::{MemorySubscriber, Recv};
 
 use shared::Shared;
 
-/// The word for this backend in settings, errors and reports.
+/// This backend's name in settings, errors and reports.
 const BACKEND: &str = "memory";
 
-/// The most messages that a list has room for from the start, and the most empty envelopes that are kept. A longer
-/// queue makes more while it fills.
+/// The most list slots that are allocated up front, and the most empty envelopes that are kept. A longer queue
+/// allocates more as it fills.
 const PREALLOCATED: usize = 65_536;
 
 /// Settings of a [`Memory`] queue.
@@ -58,9 +57,9 @@ const PREALLOCATED: usize = 65_536;
 pub struct MemoryConfig {
     /// The most messages of one group that are ready or delivered and not yet acknowledged; at least 1.
     pub capacity: usize,
-    /// What a publisher meets when the queue is full.
+    /// What happens to a publish when the queue is full.
     pub full: FullPolicy,
-    /// The largest payload taken, in bytes; none: any.
+    /// The largest payload accepted, in bytes. `None`: no limit.
     pub max_payload_bytes: Option<usize>,
 }
 
@@ -71,7 +70,7 @@ impl Default for MemoryConfig {
 }
 
 impl MemoryConfig {
-    /// Refuses what cannot work.
+    /// Checks the settings.
     ///
     /// # Errors
     /// A capacity of zero.
@@ -87,15 +86,15 @@ impl MemoryConfig {
     }
 }
 
-/// What a publisher meets when the queue is full.
+/// What happens to a publish when the queue is full.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FullPolicy {
-    /// An error at once.
+    /// The publish fails at once.
     #[default]
     Reject,
-    /// A wait until a message is acknowledged, in the order in which the publishers came; one that comes
-    /// just when room appears may overtake.
+    /// The publisher waits until a message is acknowledged. Waiters are served in order of arrival, but a publisher
+    /// that arrives just as room appears may overtake them.
     Wait,
 }
 
@@ -135,8 +134,8 @@ impl<T: Clone> Memory<T> {
         }
     }
 
-    /// A handle to receive with. The first group ever gets what was published before it came; each later
-    /// one gets what is published from now on.
+    /// A handle to receive with. The first group also gets the messages published before it subscribed. Later groups
+    /// get only those published afterwards.
     ///
     /// # Errors
     /// The queue is closed, or the prefetch is zero.
@@ -151,9 +150,8 @@ impl<T: Clone> Memory<T> {
         MemorySubscriber::open(Arc::clone(&self.shared), options).ok_or(QueueError::Closed(BACKEND))
     }
 
-    /// Forgets a group and what it has not processed, so that it no longer holds capacity. False, and
-    /// nothing is done, when there is no such group, it has subscribers or deliveries in hand, or it is
-    /// the only group.
+    /// Removes a group and its backlog, which frees its capacity. Returns false and does nothing if the group does not
+    /// exist, has subscribers or unacknowledged deliveries, or is the only group.
     pub fn forget_group(&self, name: &str) -> bool {
         self.shared.forget_group(name)
     }
@@ -209,8 +207,8 @@ impl Queue for Memory<Message> {
         ]))
     }
 
-    /// Waits for the groups that have subscribers to take and answer everything. What is left in a group
-    /// without subscribers can never be taken and is not waited for; it counts as outstanding.
+    /// Waits until the groups with subscribers have acknowledged everything. It does not wait for a group without
+    /// subscribers, whose backlog counts as outstanding.
     async fn close(&self, deadline: Duration) -> Result<(), QueueError> {
         self.shared.close(deadline).await
     }

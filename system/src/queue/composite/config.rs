@@ -1,4 +1,4 @@
-//! What a user sets on a composite: one place for the defaults, unknown keys refused.
+//! The settings of a composite and their defaults. Unknown keys are refused.
 
 use serde::{Deserialize, Serialize};
 
@@ -18,14 +18,13 @@ pub struct CompositeConfig<C> {
     /// How many processed messages are remembered to recognise late copies; per group. Default 65,536.
     #[serde(default = "defaults::window")]
     pub window: usize,
-    /// The most messages without an answer of some child, per publisher. Default 4,096.
+    /// The most messages per publisher that still wait for a child's response. Default 4,096.
     #[serde(default = "defaults::max_in_flight")]
     pub max_in_flight: u32,
-    /// A child that has not answered for so long is taken for down, and its answer for unknown. Default
-    /// 10,000.
+    /// After this time without a response, the child counts as down and its outcome as unknown. Default 10,000.
     #[serde(default = "defaults::answer_timeout_ms")]
     pub answer_timeout_ms: u64,
-    /// How long a child that is down is left out before it is tried again. Default 1,000.
+    /// How long a child that is down is skipped before the next probe. Default 1,000.
     #[serde(default = "defaults::retry_after_ms")]
     pub retry_after_ms: u64,
 }
@@ -61,7 +60,7 @@ impl<C> CompositeConfig<C> {
         }
     }
 
-    /// Refuses what cannot work, children aside.
+    /// Checks the composite's own settings, not those of its children.
     ///
     /// # Errors
     /// The first impossible setting.

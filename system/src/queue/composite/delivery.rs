@@ -1,4 +1,4 @@
-//! One logical message in a consumer's hands, with the copies that other children delivered meanwhile.
+//! One logical message that a consumer holds, with the copies that other children delivered meanwhile.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,9 +11,9 @@ use super::merge::Merge;
 use crate::message::{Message, MessageId};
 use crate::{AckError, Delivery};
 
-/// What an answer changes beside the children.
+/// The composite's state that an ack or nack updates.
 #[derive(Debug)]
-pub(super) struct Answering<D> {
+pub(super) struct AckContext<D> {
     pub(super) merge: Arc<Merge<D>>,
     /// The subscriber's prefetch.
     pub(super) permits: Arc<Semaphore>,
@@ -22,15 +22,15 @@ pub(super) struct Answering<D> {
     pub(super) on_receive: bool,
 }
 
-/// A message of a [`Composite`](super::Composite). Acknowledging it acknowledges every copy that has come;
-/// giving it back gives every copy back, and the first to come again is delivered.
+/// A message of a [`Composite`](super::Composite). An ack or nack applies to every copy that has arrived. After a nack,
+/// the first copy to arrive again is delivered.
 pub struct CompositeDelivery<D: Delivery> {
-    /// None once answered.
+    /// `None` after an ack or nack.
     delivery: Option<D>,
     id: MessageId,
     attempt: u32,
     handed_out: bool,
-    answering: Answering<D>,
+    context: AckContext<D>,
 }
 
 impl<D: Delivery> fmt::Debug for CompositeDelivery<D> {
@@ -42,45 +42,42 @@ impl<D: Delivery> fmt::Debug for CompositeDelivery<D> {
     }
 }
 
-/// Why the message is there.
+/// The `expect` message for access to the delivery.
 const UNANSWERED: &str = "only an answer, which takes the delivery, empties it";
 
 impl<D: Delivery> CompositeDelivery<D> {
-    pub(super) fn new(delivery: D, attempt: u32, answering: Answering<D>) -> Self {
+    pub(super) fn new(delivery: D, attempt: u32, context: AckContext<D>) -> Self {
         let id = delivery.message().id.clone();
-        Self { delivery: Some(delivery), id, attempt, handed_out: false, answering }
+        Self { delivery: Some(delivery), id, attempt, handed_out: false, context }
     }
 
     pub(super) fn handed_out(&mut self) {
         self.handed_out = true;
-        if self.answering.on_receive {
-            self.answering.counters.acked.add();
-            self.answering.permits.add_permits(1);
-            // The children hold nothing; what is remembered is that copies are to be dropped.
+        if self.context.on_receive {
+            self.context.counters.acked.add();
+            self.context.permits.add_permits(1);
+            // The children need no ack. Only remember the id, so that later copies are dropped.
             drop(self.settled());
         }
     }
 
     fn settled(&self) -> Vec<D> {
-        if self.id.is_empty() { Vec::new() } else { self.answering.merge.settle(&self.id) }
+        if self.id.is_empty() { Vec::new() } else { self.context.merge.settle(&self.id) }
     }
 
-    /// Takes the message back from the consumer. Returns what the children are to be told about.
+    /// Takes the message back from the consumer. Returns the children's deliveries to nack.
     fn take_back(&mut self) -> (Option<D>, Vec<D>) {
         let Some(delivery) = self.delivery.take() else { return (None, Vec::new()) };
-        let answering = &self.answering;
-        if answering.on_receive && self.handed_out {
+        let context = &self.context;
+        if context.on_receive && self.handed_out {
             return (Some(delivery), Vec::new());
         }
-        let copies = if self.id.is_empty() {
-            Vec::new()
-        } else {
-            answering.merge.give_back(&self.id, self.handed_out)
-        };
+        let copies =
+            if self.id.is_empty() { Vec::new() } else { context.merge.give_back(&self.id, self.handed_out) };
         if self.handed_out {
-            answering.counters.nacked.add();
+            context.counters.nacked.add();
         }
-        answering.permits.add_permits(1);
+        context.permits.add_permits(1);
         (Some(delivery), copies)
     }
 }
@@ -109,16 +106,16 @@ impl<D: Delivery> Delivery for CompositeDelivery<D> {
         self.attempt > 1 || self.delivery.as_ref().is_some_and(Delivery::redelivered)
     }
 
-    /// Fails only if no child took the answer: a child that did not will deliver its copy again, which is
-    /// then recognised and dropped.
+    /// Fails only if no child accepted the ack. A child that missed it redelivers its copy, which is then recognised
+    /// and dropped.
     async fn ack(mut self) -> Result<(), AckError> {
         let delivery = self.delivery.take().expect(UNANSWERED);
-        if self.answering.on_receive {
+        if self.context.on_receive {
             return Ok(());
         }
         let copies = self.settled();
-        self.answering.counters.acked.add();
-        self.answering.permits.add_permits(1);
+        self.context.counters.acked.add();
+        self.context.permits.add_permits(1);
         let mut result = delivery.ack().await;
         for copy in copies {
             let copied = copy.ack().await;
@@ -129,7 +126,7 @@ impl<D: Delivery> Delivery for CompositeDelivery<D> {
         result
     }
 
-    /// Fails if a child did not take the answer; that child delivers again when its own time comes.
+    /// Fails if any child did not accept the nack. That child redelivers after its own timeout.
     async fn nack(mut self, delay: Duration) -> Result<(), AckError> {
         let (delivery, copies) = self.take_back();
         let mut result = Ok(());

@@ -1,5 +1,5 @@
-//! Which children are up. A child that failed or did not answer is left out for a while, then tried with
-//! single messages until it answers again.
+//! Tracks which children are up. A child that failed or timed out is skipped for a while, then probed with single
+//! messages until it responds.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -17,17 +17,17 @@ pub(super) struct Health {
     retry_after_ms: u64,
     /// For each child: [`UP`], or the time from which it may be tried again, in milliseconds since the start.
     next_try_ms: Box<[AtomicU64]>,
-    /// How often any child came back.
-    returns: AtomicU64,
-    /// For each child: which of the returns was its last. 0: it was never down.
-    returned: Box<[AtomicU64]>,
+    /// The number of recoveries of all children so far.
+    recoveries: AtomicU64,
+    /// For each child: the number of its latest recovery, or 0 if it has had none.
+    last_recovery: Box<[AtomicU64]>,
 }
 
-/// Whom one message goes to.
+/// The children that one message goes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Plan {
     pub(super) tried: ChildSet,
-    /// Of the tried, those that were down.
+    /// The tried children that are marked down.
     pub(super) probes: ChildSet,
 }
 
@@ -37,8 +37,8 @@ impl Health {
             started: Instant::now(),
             retry_after_ms: u64::try_from(retry_after.as_millis()).unwrap_or(u64::MAX),
             next_try_ms: (0..children).map(|_| AtomicU64::new(UP)).collect(),
-            returns: AtomicU64::new(0),
-            returned: (0..children).map(|_| AtomicU64::new(0)).collect(),
+            recoveries: AtomicU64::new(0),
+            last_recovery: (0..children).map(|_| AtomicU64::new(0)).collect(),
         }
     }
 
@@ -46,9 +46,8 @@ impl Health {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Whom the next message goes to. Where `all_needed`, a child that is due is tried only if no other is
-    /// left out: else its turn would be used up for nothing, and children that went down at different times
-    /// would never be due together.
+    /// Chooses the children for the next message. With `all_needed`, a child is probed only if no other is skipped.
+    /// Otherwise the probe would be wasted, and children that went down at different times would never be due together.
     pub(super) fn plan(&self, all_needed: bool) -> Plan {
         let is_left_out = |next: &AtomicU64| {
             let next_try = next.load(Ordering::Relaxed);
@@ -64,7 +63,7 @@ impl Health {
             }
             let now = self.now_ms();
             let later = now.saturating_add(self.retry_after_ms).max(1);
-            // Of all who publish at this time one tries.
+            // Only one of several concurrent publishers sends the probe.
             if may_probe
                 && now >= next_try
                 && next.compare_exchange(next_try, later, Ordering::Relaxed, Ordering::Relaxed).is_ok()
@@ -80,27 +79,27 @@ impl Health {
 
     pub(super) fn up(&self, child: usize) {
         if self.next_try_ms[child].load(Ordering::Relaxed) != UP {
-            let number = self.returns.fetch_add(1, Ordering::Relaxed) + 1;
-            self.returned[child].store(number, Ordering::Relaxed);
+            let number = self.recoveries.fetch_add(1, Ordering::Relaxed) + 1;
+            self.last_recovery[child].store(number, Ordering::Relaxed);
             self.next_try_ms[child].store(UP, Ordering::Relaxed);
         }
     }
 
-    /// A clock of returns: what it shows when a message is handed out belongs to [`silent`](Self::silent).
-    pub(super) fn returns(&self) -> u64 {
-        self.returns.load(Ordering::Relaxed)
+    /// The number of recoveries so far. Read it when a message is sent, and pass it to [`timed_out`](Self::timed_out).
+    pub(super) fn recoveries(&self) -> u64 {
+        self.recoveries.load(Ordering::Relaxed)
     }
 
-    /// A message that was handed out at `returns` has no answer from `child`. If that was before the child came
-    /// back, it tells nothing of now.
-    pub(super) fn silent(&self, child: usize, returns: u64) {
-        if returns >= self.returned[child].load(Ordering::Relaxed) {
+    /// Marks `child` down after a missing response, unless the child has recovered since the message was sent.
+    /// `recoveries` is the count at the time of sending.
+    pub(super) fn timed_out(&self, child: usize, recoveries: u64) {
+        if recoveries >= self.last_recovery[child].load(Ordering::Relaxed) {
             self.down(child);
         }
     }
 
-    /// A child that is down already keeps its time: many messages fail one after the other, and would put the
-    /// next try off each time.
+    /// Marks `child` down. If it is down already, its probe time stays, or a series of failures would keep postponing
+    /// the probe.
     pub(super) fn down(&self, child: usize) {
         let later = self.now_ms().saturating_add(self.retry_after_ms).max(1);
         let _ = self.next_try_ms[child].compare_exchange(UP, later, Ordering::Relaxed, Ordering::Relaxed);

@@ -1,9 +1,8 @@
-//! One group's memory of message ids: which are in a consumer's hands, which are processed.
+//! Deduplication for one group: which message ids consumers hold, and which are processed.
 //!
-//! All subscribers of the group in this process share it. An id is remembered while its message is in hand,
-//! and after that until [`window`](super::CompositeConfig::window) other messages were processed or given
-//! back; a copy that comes later than that is delivered again. Ids of messages in hand are bounded by the
-//! subscribers' prefetch.
+//! All subscribers of the group in this process share it. An id is remembered while a consumer holds its message, and
+//! then until [`window`](super::CompositeConfig::window) other messages have been processed or returned. A later copy
+//! is delivered again. The subscribers' prefetch bounds the ids of held messages.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -11,14 +10,14 @@ use parking_lot::Mutex;
 
 use crate::message::MessageId;
 
-/// The most copies of one message that are kept to be answered with it.
+/// The most copies of one message that are kept to be acknowledged or returned with it.
 const MAX_COPIES: usize = 8;
 
 #[derive(Debug)]
 enum Known<D> {
-    /// With a consumer, or on the way to one; copies that came meanwhile wait for its answer.
-    InHand { attempt: u32, copies: Vec<D> },
-    /// Given back: the next copy is delivered, as this attempt.
+    /// Held by a consumer, or on the way to one. Copies that arrive meanwhile wait for its ack or nack.
+    Held { attempt: u32, copies: Vec<D> },
+    /// Returned: the next copy is delivered with this attempt number.
     Returned { attempt: u32, stamp: u64 },
     /// Processed: copies are acknowledged and dropped.
     Settled { stamp: u64 },
@@ -27,7 +26,7 @@ enum Known<D> {
 #[derive(Debug)]
 struct Ids<D> {
     known: HashMap<MessageId, Known<D>>,
-    /// Ids not in hand, the oldest first, under the stamp that they had when they came here.
+    /// Processed and returned ids, oldest first, each with its stamp at insertion.
     order: VecDeque<(MessageId, u64)>,
     stamp: u64,
 }
@@ -38,16 +37,16 @@ pub(super) struct Merge<D> {
     window: usize,
 }
 
-/// What is to be done with a message that a child delivered.
+/// What to do with a copy that a child delivered.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Sorted<D> {
-    /// It was passed on.
+pub(super) enum Disposition<D> {
+    /// It was passed on to the subscriber.
     Passed,
-    /// It waits for the answer to another copy. What it displaced, if anything, is to be given back.
+    /// It waits for the ack or nack of another copy. The caller must return the copy that it displaced, if any.
     Kept(Option<D>),
-    /// Processed before: to be acknowledged.
+    /// The message is already processed. The caller must acknowledge this copy.
     Late(D),
-    /// Not seen before, or given back: it needs room with the consumer.
+    /// The message is new or was returned. It needs a prefetch permit.
     Wanted(D),
 }
 
@@ -57,38 +56,38 @@ impl<D> Merge<D> {
         Self { ids: Mutex::new(ids), window }
     }
 
-    /// Sorts a copy without passing it on.
-    pub(super) fn sort(&self, id: &MessageId, copy: D) -> Sorted<D> {
-        self.ids.lock().sort(id, copy)
+    /// Classifies a copy without passing it on.
+    pub(super) fn classify(&self, id: &MessageId, copy: D) -> Disposition<D> {
+        self.ids.lock().classify(id, copy)
     }
 
-    /// Sorts a copy and passes it on if it is wanted, under the lock: what was sorted first is passed on
-    /// first, so that the children's common order is kept.
+    /// Classifies a copy and passes it on if it is wanted. Both happen under the lock, which preserves the children's
+    /// common order.
     ///
-    /// `first` is the attempt as which a message goes that is not known here.
-    pub(super) fn sort_or_pass(
+    /// `first` is the attempt number for a message whose id is not known here.
+    pub(super) fn classify_or_pass(
         &self,
         id: &MessageId,
         copy: D,
         first: u32,
         pass: impl FnOnce(D, u32),
-    ) -> Sorted<D> {
+    ) -> Disposition<D> {
         let mut ids = self.ids.lock();
-        match ids.sort(id, copy) {
-            Sorted::Wanted(copy) => {
+        match ids.classify(id, copy) {
+            Disposition::Wanted(copy) => {
                 let attempt = match ids.known.get(id) {
                     Some(Known::Returned { attempt, .. }) => *attempt,
                     _ => first,
                 };
-                ids.known.insert(id.clone(), Known::InHand { attempt, copies: Vec::new() });
+                ids.known.insert(id.clone(), Known::Held { attempt, copies: Vec::new() });
                 pass(copy, attempt);
-                Sorted::Passed
+                Disposition::Passed
             }
             other => other,
         }
     }
 
-    /// The message was processed. Returns the copies to acknowledge with it.
+    /// Marks the message processed. Returns the copies to acknowledge with it.
     pub(super) fn settle(&self, id: &MessageId) -> Vec<D> {
         let mut ids = self.ids.lock();
         ids.stamp += 1;
@@ -98,14 +97,14 @@ impl<D> Merge<D> {
         copies_of(before)
     }
 
-    /// The message was given back (`delivered`), or never reached a consumer. Returns the copies to give
-    /// back with it.
+    /// Marks the message returned, either by a consumer (`delivered`) or before it reached one. Returns the copies to
+    /// give back with it.
     pub(super) fn give_back(&self, id: &MessageId, delivered: bool) -> Vec<D> {
         let mut ids = self.ids.lock();
         ids.stamp += 1;
         let stamp = ids.stamp;
         let attempt = match ids.known.get(id) {
-            Some(Known::InHand { attempt, .. } | Known::Returned { attempt, .. }) => *attempt,
+            Some(Known::Held { attempt, .. } | Known::Returned { attempt, .. }) => *attempt,
             _ => 1,
         };
         let attempt = attempt.saturating_add(u32::from(delivered));
@@ -116,14 +115,14 @@ impl<D> Merge<D> {
 }
 
 impl<D> Ids<D> {
-    fn sort(&mut self, id: &MessageId, copy: D) -> Sorted<D> {
+    fn classify(&mut self, id: &MessageId, copy: D) -> Disposition<D> {
         match self.known.get_mut(id) {
-            None | Some(Known::Returned { .. }) => Sorted::Wanted(copy),
-            Some(Known::Settled { .. }) => Sorted::Late(copy),
-            Some(Known::InHand { copies, .. }) => {
+            None | Some(Known::Returned { .. }) => Disposition::Wanted(copy),
+            Some(Known::Settled { .. }) => Disposition::Late(copy),
+            Some(Known::Held { copies, .. }) => {
                 let displaced = (copies.len() == MAX_COPIES).then(|| copies.remove(0));
                 copies.push(copy);
-                Sorted::Kept(displaced)
+                Disposition::Kept(displaced)
             }
         }
     }
@@ -134,9 +133,9 @@ impl<D> Ids<D> {
             let Some((oldest, stamp)) = self.order.pop_front() else { return };
             let current = match self.known.get(&oldest) {
                 Some(Known::Settled { stamp } | Known::Returned { stamp, .. }) => Some(*stamp),
-                Some(Known::InHand { .. }) | None => None,
+                Some(Known::Held { .. }) | None => None,
             };
-            // An id that came back meanwhile stands further behind under a later stamp.
+            // An id that was inserted again has a later entry with a newer stamp.
             if current == Some(stamp) {
                 self.known.remove(&oldest);
             }
@@ -146,7 +145,7 @@ impl<D> Ids<D> {
 
 fn copies_of<D>(known: Option<Known<D>>) -> Vec<D> {
     match known {
-        Some(Known::InHand { copies, .. }) => copies,
+        Some(Known::Held { copies, .. }) => copies,
         _ => Vec::new(),
     }
 }
@@ -155,19 +154,20 @@ fn copies_of<D>(known: Option<Known<D>>) -> Vec<D> {
 mod tests {
     use super::*;
 
-    fn deliver(merge: &Merge<u32>, id: &str, copy: u32) -> (Sorted<u32>, Option<u32>) {
+    fn deliver(merge: &Merge<u32>, id: &str, copy: u32) -> (Disposition<u32>, Option<u32>) {
         let mut passed = None;
-        let sorted = merge.sort_or_pass(&MessageId::from(id), copy, 1, |_, attempt| passed = Some(attempt));
-        (sorted, passed)
+        let disposition =
+            merge.classify_or_pass(&MessageId::from(id), copy, 1, |_, attempt| passed = Some(attempt));
+        (disposition, passed)
     }
 
     #[test]
     fn a_copy_waits_for_the_first_and_a_late_one_is_recognised() {
         let merge = Merge::new(10);
-        assert_eq!(deliver(&merge, "a", 1), (Sorted::Passed, Some(1)));
-        assert_eq!(deliver(&merge, "a", 2), (Sorted::Kept(None), None));
+        assert_eq!(deliver(&merge, "a", 1), (Disposition::Passed, Some(1)));
+        assert_eq!(deliver(&merge, "a", 2), (Disposition::Kept(None), None));
         assert_eq!(merge.settle(&"a".into()), [2]);
-        assert_eq!(deliver(&merge, "a", 3), (Sorted::Late(3), None));
+        assert_eq!(deliver(&merge, "a", 3), (Disposition::Late(3), None));
     }
 
     #[test]
@@ -176,10 +176,10 @@ mod tests {
         deliver(&merge, "a", 1);
         deliver(&merge, "a", 2);
         assert_eq!(merge.give_back(&"a".into(), true), [2]);
-        assert_eq!(deliver(&merge, "a", 1), (Sorted::Passed, Some(2)));
-        assert_eq!(deliver(&merge, "a", 2), (Sorted::Kept(None), None));
+        assert_eq!(deliver(&merge, "a", 1), (Disposition::Passed, Some(2)));
+        assert_eq!(deliver(&merge, "a", 2), (Disposition::Kept(None), None));
         assert_eq!(merge.give_back(&"a".into(), false), [2]);
-        assert_eq!(deliver(&merge, "a", 2), (Sorted::Passed, Some(2)), "it never reached the consumer");
+        assert_eq!(deliver(&merge, "a", 2), (Disposition::Passed, Some(2)), "it never reached the consumer");
     }
 
     #[test]
@@ -187,9 +187,9 @@ mod tests {
         let merge = Merge::new(10);
         deliver(&merge, "a", 0);
         for copy in 1..=8 {
-            assert_eq!(deliver(&merge, "a", copy).0, Sorted::Kept(None));
+            assert_eq!(deliver(&merge, "a", copy).0, Disposition::Kept(None));
         }
-        assert_eq!(deliver(&merge, "a", 9).0, Sorted::Kept(Some(1)));
+        assert_eq!(deliver(&merge, "a", 9).0, Disposition::Kept(Some(1)));
     }
 
     #[test]
@@ -200,9 +200,9 @@ mod tests {
             deliver(&merge, id, 0);
             merge.settle(&id.into());
         }
-        assert_eq!(deliver(&merge, "b", 1).0, Sorted::Late(1));
-        assert_eq!(deliver(&merge, "a", 1).0, Sorted::Passed, "its place in the window was taken");
-        assert_eq!(deliver(&merge, "held", 1).0, Sorted::Kept(None));
+        assert_eq!(deliver(&merge, "b", 1).0, Disposition::Late(1));
+        assert_eq!(deliver(&merge, "a", 1).0, Disposition::Passed, "its place in the window was taken");
+        assert_eq!(deliver(&merge, "held", 1).0, Disposition::Kept(None));
         assert!(merge.ids.lock().known.len() <= 3 + 2);
     }
 
@@ -217,6 +217,6 @@ mod tests {
         merge.settle(&"a".into());
         deliver(&merge, "c", 0);
         merge.settle(&"c".into());
-        assert_eq!(deliver(&merge, "a", 1).0, Sorted::Late(1));
+        assert_eq!(deliver(&merge, "a", 1).0, Disposition::Late(1));
     }
 }

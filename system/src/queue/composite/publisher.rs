@@ -17,12 +17,12 @@ use crate::{
     UnknownReason,
 };
 
-/// How often waiting messages are looked at for children that do not answer.
-const TURN: Duration = Duration::from_millis(100);
+/// How often the sweeper checks pending messages for timeouts.
+const TICK: Duration = Duration::from_millis(100);
 
 /// Publishes to every child of a [`Composite`](super::Composite).
 ///
-/// Two or three children cost no allocation of its own per message; more cost one.
+/// With two or three children it allocates nothing per message; with more it allocates once.
 pub struct CompositePublisher<Q: Queue>(Arc<Core<Q>>);
 
 struct Core<Q: Queue> {
@@ -43,7 +43,7 @@ impl<Q: Queue> fmt::Debug for CompositePublisher<Q> {
     }
 }
 
-/// One child's answers on their way into the table.
+/// Passes one child's outcomes to the table.
 struct ChildSink {
     table: Arc<Table>,
     child: usize,
@@ -55,16 +55,16 @@ impl Completions for ChildSink {
     }
 }
 
-/// Frees the place of a message whose publishing was dropped half-way.
-struct Handing<'a> {
+/// Frees a message's slot if its publish is cancelled.
+struct SlotGuard<'a> {
     table: &'a Table,
-    place: Option<Token>,
+    slot: Option<Token>,
 }
 
-impl Drop for Handing<'_> {
+impl Drop for SlotGuard<'_> {
     fn drop(&mut self) {
-        if let Some(place) = self.place.take() {
-            self.table.give_up(place);
+        if let Some(slot) = self.slot.take() {
+            self.table.give_up(slot);
         }
     }
 }
@@ -80,34 +80,34 @@ impl<Q: Queue> CompositePublisher<Q> {
         });
         let children = join_all(opening).await.into_iter().collect::<Result<Vec<_>, _>>()?;
         inner.register(&table);
-        let limit = inner.settings.answer_timeout.as_millis().div_ceil(TURN.as_millis());
+        let limit = inner.settings.answer_timeout.as_millis().div_ceil(TICK.as_millis());
         let limit = u64::try_from(limit).unwrap_or(u64::MAX);
         inner.tasks.spawn(sweep(Arc::downgrade(&table), limit, inner.stop.child_token()));
         Ok(Self(Arc::new(Core { inner: Arc::clone(inner), children, table })))
     }
 
-    /// Hands `message` to one child. The error, if the child did not accept it.
-    async fn hand(
+    /// Submits `message` to one child. Returns the error if the child refused it.
+    async fn submit(
         &self,
         child: usize,
         tried: ChildSet,
         message: Message,
-        place: Token,
+        slot: Token,
     ) -> Option<PublishError> {
         if !tried.contains(child) {
             return None;
         }
         let core = &*self.0;
-        let publishing = core.children[child].publish(message, place);
-        // Where all children are needed, one that is full holds up the publisher as it would alone.
-        // Elsewhere it must not hold up the others.
+        let publishing = core.children[child].publish(message, slot);
+        // If all children must acknowledge, a full child blocks the publisher, as it would on its own. Otherwise it
+        // must not block the others.
         let submitted = match core.inner.common.strategy {
             Strategy::FailFast => publishing.await,
             Strategy::BestEffort | Strategy::Quorum => {
                 match tokio::time::timeout(core.inner.settings.answer_timeout, publishing).await {
                     Ok(submitted) => submitted,
                     Err(_) => {
-                        core.table.answer(place, child, Outcome::Unknown(UnknownReason::TimedOut));
+                        core.table.answer(slot, child, Outcome::Unknown(UnknownReason::TimedOut));
                         return None;
                     }
                 }
@@ -129,12 +129,12 @@ impl<Q: Queue> CompositePublisher<Q> {
                 (Outcome::Rejected(reason), Some(error))
             }
         };
-        core.table.answer(place, child, outcome);
+        core.table.answer(slot, child, outcome);
         error
     }
 
-    /// Hands `message` to all children of the plan; the first error if every child refused or was left out.
-    async fn hand_to_all(&self, tried: ChildSet, message: Message, place: Token) -> Option<PublishError> {
+    /// Submits `message` to the children in `tried`. Returns the first error if all of them refused it.
+    async fn submit_to_all(&self, tried: ChildSet, message: Message, slot: Token) -> Option<PublishError> {
         let count = self.0.children.len();
         let first_if_all = |errors: &mut dyn Iterator<Item = Option<PublishError>>| {
             let mut first = None;
@@ -148,21 +148,21 @@ impl<Q: Queue> CompositePublisher<Q> {
         match count {
             2 => {
                 let (one, two) =
-                    join(self.hand(0, tried, message.clone(), place), self.hand(1, tried, message, place))
+                    join(self.submit(0, tried, message.clone(), slot), self.submit(1, tried, message, slot))
                         .await;
                 first_if_all(&mut [one, two].into_iter())
             }
             3 => {
                 let (one, two, three) = join3(
-                    self.hand(0, tried, message.clone(), place),
-                    self.hand(1, tried, message.clone(), place),
-                    self.hand(2, tried, message, place),
+                    self.submit(0, tried, message.clone(), slot),
+                    self.submit(1, tried, message.clone(), slot),
+                    self.submit(2, tried, message, slot),
                 )
                 .await;
                 first_if_all(&mut [one, two, three].into_iter())
             }
             _ => {
-                let all = (0..count).map(|child| self.hand(child, tried, message.clone(), place));
+                let all = (0..count).map(|child| self.submit(child, tried, message.clone(), slot));
                 first_if_all(&mut join_all(all).await.into_iter())
             }
         }
@@ -176,27 +176,27 @@ impl<Q: Queue> Publisher for CompositePublisher<Q> {
             inner.common.counters.refused.add();
             return Err(PublishError::Closed);
         }
-        name(&mut message);
+        ensure_id(&mut message);
         let all_needed = inner.common.strategy == Strategy::FailFast;
         let plan = inner.common.health.plan(all_needed);
         let left_out = ChildSet::all(inner.children.len()).without(plan.tried);
         if plan.tried.is_empty() || (all_needed && !left_out.is_empty()) {
             inner.common.counters.refused.add();
-            return Err(PublishError::Client { backend: BACKEND, reason: inner.say_down(left_out) });
+            return Err(PublishError::Client { backend: BACKEND, reason: inner.down_reason(left_out) });
         }
-        let place = table.reserve(token, message.id.clone(), plan).await;
-        let mut handing = Handing { table, place: Some(place) };
-        let refusal = self.hand_to_all(plan.tried, message, place).await;
-        handing.place = None;
-        table.handed(place, refusal)
+        let slot = table.reserve(token, message.id.clone(), plan).await;
+        let mut guard = SlotGuard { table, slot: Some(slot) };
+        let refusal = self.submit_to_all(plan.tried, message, slot).await;
+        guard.slot = None;
+        table.submitted(slot, refusal)
     }
 
-    /// Message by message, each to all children at once.
+    /// Publishes one message at a time, each to all children concurrently.
     async fn publish_batch(&self, batch: &mut VecDeque<(Message, Token)>) -> Result<usize, PublishError> {
         let mut count = 0;
         while let Some((message, token)) = batch.front_mut() {
-            // The id stays with the message in the batch, so that a second try is the same message.
-            name(message);
+            // Assign the id inside the batch, so that a retry has the same id.
+            ensure_id(message);
             let token = *token;
             match self.publish(message.clone(), token).await {
                 Ok(submitted) => {
@@ -219,24 +219,24 @@ impl<Q: Queue> Publisher for CompositePublisher<Q> {
             join_all(children.iter().map(|child| child.flush(deadline))).await;
             table.settle().await;
         };
-        // At the deadline the count below tells what is left.
+        // After a timeout, the count below reports what is left.
         let _ = tokio::time::timeout(deadline, flushing).await;
         table.undecided()
     }
 }
 
-/// Gives a message without an id a random one: the copies must be known as such.
-fn name(message: &mut Message) {
+/// Gives a message without an id a random one, so that its copies can be recognised.
+fn ensure_id(message: &mut Message) {
     if message.id.is_empty() {
         message.id = MessageId::from(uuid::Uuid::new_v4().simple().to_string());
     }
 }
 
-/// Looks at the table until it is gone or the queue is closed.
+/// Sweeps the table for timeouts until it is dropped or the queue is closed.
 async fn sweep(table: Weak<Table>, limit: u64, stop: CancellationToken) {
-    let mut turns = tokio::time::interval(TURN);
-    turns.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    while stop.run_until_cancelled(turns.tick()).await.is_some() {
+    let mut ticks = tokio::time::interval(TICK);
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    while stop.run_until_cancelled(ticks.tick()).await.is_some() {
         let Some(table) = table.upgrade() else { return };
         table.sweep(limit);
     }

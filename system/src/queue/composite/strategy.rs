@@ -1,4 +1,4 @@
-//! When the answers of several children make one outcome. Plain functions, no clock and no lock.
+//! Combines the outcomes of several children into one. Pure functions, without a clock or a lock.
 
 use std::fmt;
 use std::str::FromStr;
@@ -17,9 +17,9 @@ pub enum Strategy {
     /// All. The first failure decides: rejected if no child can have the message, else unknown (partial).
     #[default]
     FailFast,
-    /// At least one, and the outcome waits for all that are up. Rejected only if none has it.
+    /// At least one, but the outcome waits for all children that are up. Rejected only if no child has the message.
     BestEffort,
-    /// More than half, and the outcome waits for no more than that.
+    /// More than half. The outcome does not wait for the rest.
     Quorum,
 }
 
@@ -47,7 +47,7 @@ impl FromStr for Strategy {
     }
 }
 
-/// Some of a composite's children, by their place in its list.
+/// A set of a composite's children, by index.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub struct ChildSet(u16);
 
@@ -71,22 +71,22 @@ impl ChildSet {
         Self(self.0 | others.0)
     }
 
-    /// Whether `child` is one of them.
+    /// Whether `child` is in the set.
     pub fn contains(self, child: usize) -> bool {
         child < MAX_CHILDREN && self.0 & (1 << child) != 0
     }
 
-    /// How many they are.
+    /// The number of children in the set.
     pub fn len(self) -> usize {
         self.0.count_ones() as usize
     }
 
-    /// Whether there is none.
+    /// Whether the set is empty.
     pub fn is_empty(self) -> bool {
         self.0 == 0
     }
 
-    /// Their places, ascending.
+    /// The indices, ascending.
     pub fn iter(self) -> impl Iterator<Item = usize> {
         (0..MAX_CHILDREN).filter(move |child| self.contains(*child))
     }
@@ -98,26 +98,26 @@ impl fmt::Debug for ChildSet {
     }
 }
 
-/// What the children said about one message.
+/// The children's outcomes for one message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Answers {
-    /// These have it.
+    /// The children that have the message.
     pub acknowledged: ChildSet,
-    /// These certainly do not; children that were down and not tried are among them.
+    /// The children that certainly do not have it, including those skipped as down.
     pub rejected: ChildSet,
-    /// These may have it.
+    /// The children that may have it.
     pub unknown: ChildSet,
-    /// These have not answered yet.
+    /// The children that have not answered yet.
     pub pending: ChildSet,
-    /// Of the pending, those that were down: this message tries whether they are back. Nobody waits for them
-    /// once enough others have it.
+    /// The children that are marked down and get this message as a probe. The outcome does not wait for them once
+    /// enough others have acknowledged.
     pub(super) probes: ChildSet,
     reject_reason: Option<RejectReason>,
     unknown_reason: Option<UnknownReason>,
 }
 
 impl Answers {
-    /// Before the first answer: `tried` are to answer, `probes` among them need not.
+    /// The state before the first response. `tried` are pending, and `probes` are those among them that are down.
     pub(super) fn new(children: usize, tried: ChildSet, probes: ChildSet) -> Self {
         let skipped = ChildSet::all(children).without(tried);
         Self {
@@ -131,7 +131,7 @@ impl Answers {
         }
     }
 
-    /// Takes one answer. False: this child has answered before.
+    /// Records one child's outcome. False: the child is not pending.
     pub(super) fn take(&mut self, child: usize, outcome: Outcome) -> bool {
         if !self.pending.contains(child) {
             return false;
@@ -141,7 +141,7 @@ impl Answers {
             Outcome::Acknowledged => self.acknowledged = self.acknowledged.with(child),
             Outcome::Rejected(reason) => {
                 self.rejected = self.rejected.with(child);
-                // A child's own reason says more than that another was not tried.
+                // A child's own reason is more useful than the `NotSent` of a skipped child.
                 if matches!(self.reject_reason, None | Some(RejectReason::NotSent)) {
                     self.reject_reason = Some(reason);
                 }
@@ -172,11 +172,11 @@ impl Answers {
             let complete = strategy != Strategy::BestEffort || awaited.is_empty();
             return complete.then_some(Outcome::Acknowledged);
         }
-        // A probe is as good as any child here: it may be the one that has the message.
+        // Pending probes count here, since they may still acknowledge.
         if self.acknowledged.len() + self.pending.len() >= needed {
             return None;
         }
-        // It cannot be acknowledged any more. Whether it is certainly nowhere may still be open.
+        // Too few children are left to acknowledge. It may still be open whether all reject the message.
         if self.acknowledged.is_empty() && self.unknown.is_empty() {
             return match (self.pending.is_empty(), strategy) {
                 (true, _) => Some(Outcome::Rejected(self.reject_reason.unwrap_or(RejectReason::Refused))),
@@ -200,7 +200,7 @@ mod tests {
     const LATE: Outcome = Outcome::Unknown(UnknownReason::TimedOut);
     const PARTIAL: Outcome = Outcome::Unknown(UnknownReason::Partial);
 
-    /// The decision after each of `answers`, the first child's first.
+    /// The decision after each of `answers`, which are in the children's order.
     fn decisions(strategy: Strategy, children: usize, answers: &[Outcome]) -> Vec<Option<Outcome>> {
         let mut state = Answers::new(children, ChildSet::all(children), ChildSet::default());
         let step = |(child, outcome): (usize, &Outcome)| {
@@ -262,8 +262,7 @@ mod tests {
         }
     }
 
-    /// Whatever the answers and their order: when all have come there is an outcome, and it never claims
-    /// more than is so.
+    /// Any complete set of answers gives an outcome, and the outcome never claims more than the answers show.
     #[test]
     fn every_complete_set_of_answers_decides_and_claims_no_more_than_is_so() {
         for strategy in [Strategy::FailFast, Strategy::BestEffort, Strategy::Quorum] {

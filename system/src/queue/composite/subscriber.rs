@@ -8,22 +8,22 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::counters::Counters;
-use super::delivery::{Answering, CompositeDelivery};
-use super::merge::{Merge, Sorted};
+use super::delivery::{AckContext, CompositeDelivery};
+use super::merge::{Disposition, Merge};
 use super::{ChildDelivery, Inner};
 use crate::{Acknowledge, Delivery, Queue, QueueError, SubscribeError, SubscribeOptions, Subscriber};
 
 /// The most messages taken from a child at once, before another subscriber of the group has its turn.
 const BATCH: usize = 16;
 
-/// When a copy comes again that is one too many to be kept. At once, it would displace the next, and so on for
-/// as long as the message is in hand.
-const COPY_AGAIN: Duration = Duration::from_secs(1);
+/// The redelivery delay for a copy that exceeds the limit of kept copies. Without a delay it would displace the next
+/// copy, in a loop, for as long as a consumer holds the message.
+const COPY_REDELIVERY_DELAY: Duration = Duration::from_secs(1);
 
-/// Receives from a [`Composite`](super::Composite). One task per child fetches; a child that fails is
-/// subscribed to again until the subscriber is dropped.
+/// Receives from a [`Composite`](super::Composite). One task per child fetches messages, and resubscribes after a
+/// failure until the subscriber is dropped.
 pub struct CompositeSubscriber<Q: Queue> {
-    /// Not longer than the prefetch: a message is put here only with a permit.
+    /// Bounded by the prefetch, because each message here holds a permit.
     ready: mpsc::UnboundedReceiver<CompositeDelivery<ChildDelivery<Q>>>,
     counters: Arc<Counters>,
     _stop: DropGuard,
@@ -36,7 +36,7 @@ impl<Q: Queue> fmt::Debug for CompositeSubscriber<Q> {
 }
 
 impl<Q: Queue> CompositeSubscriber<Q> {
-    /// Subscribes to all children; those that are down are tried again in the background, unless all are.
+    /// Subscribes to all children, and retries in the background those that are down. Fails if all are down.
     pub(super) async fn open(inner: &Arc<Inner<Q>>, options: SubscribeOptions) -> Result<Self, QueueError> {
         let subscribing = inner.children.iter().map(|(_, queue)| {
             tokio::time::timeout(inner.settings.answer_timeout, queue.subscriber(options.clone()))
@@ -46,7 +46,7 @@ impl<Q: Queue> CompositeSubscriber<Q> {
         for result in futures_util::future::join_all(subscribing).await {
             match result {
                 Ok(Ok(subscriber)) => subscribers.push(Some(subscriber)),
-                // No later try can help.
+                // A retry cannot help.
                 Ok(Err(error @ (QueueError::Setting { .. } | QueueError::Clash { .. }))) => {
                     return Err(error);
                 }
@@ -130,7 +130,7 @@ struct Puller<Q: Queue> {
 }
 
 impl<Q: Queue> Puller<Q> {
-    /// Until stopped, or the child is closed.
+    /// Runs until it is stopped or the child is closed.
     async fn run(self, first: Option<Q::Subscriber>) {
         let stop = self.stop.clone();
         // Cancelling drops what was fetched, which gives it back.
@@ -167,51 +167,51 @@ impl<Q: Queue> Puller<Q> {
                 return error;
             }
             for delivery in taken.drain(..) {
-                self.sort(delivery).await;
+                self.classify(delivery).await;
             }
             tokio::task::yield_now().await;
         }
     }
 
-    async fn sort(&self, delivery: ChildDelivery<Q>) {
+    async fn classify(&self, delivery: ChildDelivery<Q>) {
         let id = delivery.message().id.clone();
         if id.is_empty() {
-            // Put into the child by somebody else; there is nothing to know a copy by.
+            // Another client published this directly to the child. Without an id it cannot be deduplicated.
             self.take_permit().await;
             let attempt = delivery.attempt().unwrap_or(1);
             let _ = self.pass.send(self.delivery(delivery, attempt));
             return;
         }
-        // A copy of a message in hand needs no room, and must not wait for it.
-        let sorted = match self.merge.sort(&id, delivery) {
-            Sorted::Wanted(delivery) => {
+        // A copy of a held message needs no permit, and must not wait for one.
+        let disposition = match self.merge.classify(&id, delivery) {
+            Disposition::Wanted(delivery) => {
                 self.take_permit().await;
                 let first = delivery.attempt().unwrap_or(1);
-                // What could not be sent, as the subscriber was dropped, must be dropped outside of the
-                // merge's lock, which it asks for.
+                // If the subscriber is gone, the send fails. Drop that delivery outside the merge's lock, because its
+                // destructor takes the lock.
                 let mut unsent = None;
-                let sorted = self.merge.sort_or_pass(&id, delivery, first, |delivery, attempt| {
+                let disposition = self.merge.classify_or_pass(&id, delivery, first, |delivery, attempt| {
                     unsent = self.pass.send(self.delivery(delivery, attempt)).err();
                 });
                 drop(unsent);
-                if !matches!(sorted, Sorted::Passed) {
+                if !matches!(disposition, Disposition::Passed) {
                     self.permits.add_permits(1);
                 }
-                sorted
+                disposition
             }
             other => other,
         };
-        match sorted {
-            Sorted::Passed | Sorted::Wanted(_) => {}
-            Sorted::Kept(displaced) => {
+        match disposition {
+            Disposition::Passed | Disposition::Wanted(_) => {}
+            Disposition::Kept(displaced) => {
                 self.inner.common.counters.copies.add();
                 if let Some(copy) = displaced
-                    && let Err(error) = copy.nack(COPY_AGAIN).await
+                    && let Err(error) = copy.nack(COPY_REDELIVERY_DELAY).await
                 {
                     tracing::debug!(%error, "a copy was not given back and will come again at its own time");
                 }
             }
-            Sorted::Late(copy) => {
+            Disposition::Late(copy) => {
                 self.inner.common.counters.copies.add();
                 if let Err(error) = copy.ack().await {
                     tracing::debug!(%error, "a late copy was not acknowledged and will come again");
@@ -225,12 +225,12 @@ impl<Q: Queue> Puller<Q> {
     }
 
     fn delivery(&self, delivery: ChildDelivery<Q>, attempt: u32) -> CompositeDelivery<ChildDelivery<Q>> {
-        let answering = Answering {
+        let context = AckContext {
             merge: Arc::clone(&self.merge),
             permits: Arc::clone(&self.permits),
             counters: Arc::clone(&self.inner.common.counters),
             on_receive: self.options.acknowledge == Acknowledge::OnReceive,
         };
-        CompositeDelivery::new(delivery, attempt, answering)
+        CompositeDelivery::new(delivery, attempt, context)
     }
 }

@@ -1,8 +1,7 @@
-//! Messages that some child has not answered yet: a bounded table, one per publisher.
+//! A bounded table, one per publisher, of the messages that still wait for a child's response.
 //!
-//! A child's token is a slot in the table and the slot's generation, so an answer that comes after the
-//! message was given up changes nothing. The lock is held for a few loads and stores; outcomes are reported
-//! outside it.
+//! The token given to a child holds a slot index and the slot's generation, so a response to an abandoned message
+//! changes nothing. The lock is held for a few loads and stores; outcomes are reported outside it.
 
 use std::sync::{Arc, OnceLock};
 
@@ -21,32 +20,32 @@ use crate::{Completions, Outcome, PublishError, RejectReason, Submitted, Token, 
 struct Entry {
     generation: u32,
     /// None: free.
-    message: Option<Waiting>,
+    message: Option<InFlight>,
 }
 
 #[derive(Debug)]
-struct Waiting {
+struct InFlight {
     token: Token,
     id: MessageId,
     answers: Answers,
-    /// What [`Health::returns`] showed when it was handed out.
-    returns: u64,
-    /// The children are being handed the message; no outcome is reported yet.
-    handing: bool,
+    /// The value of [`Health::recoveries`] when the message was sent.
+    recoveries: u64,
+    /// True while the message is being submitted to the children. No outcome is reported until then.
+    submitting: bool,
     decided: bool,
-    /// When all children had been handed the message, in turns of the sweeper: what one of them takes to
-    /// make room is no missing answer.
-    turn: u64,
+    /// The sweeper's tick at which submission ended. Time spent waiting for room at a child does not count towards the
+    /// timeout.
+    tick: u64,
 }
 
 #[derive(Debug)]
 struct Slots {
     entries: Vec<Entry>,
     undecided: usize,
-    turn: u64,
+    tick: u64,
 }
 
-/// What is to be told once the lock is open.
+/// What to report after the lock is released.
 #[derive(Default)]
 struct Notifications {
     outcome: Option<(Token, Outcome)>,
@@ -58,7 +57,7 @@ struct Notifications {
 pub(super) struct Table {
     slots: Mutex<Slots>,
     pool: SlotPool,
-    /// Told when nothing is undecided.
+    /// Notified when no message is undecided.
     settled: Notify,
     children: usize,
     strategy: Strategy,
@@ -85,7 +84,7 @@ impl Table {
             slots: Mutex::new(Slots {
                 entries: (0..slots).map(|_| Entry { generation: 0, message: None }).collect(),
                 undecided: 0,
-                turn: 0,
+                tick: 0,
             }),
             pool: SlotPool::new(slots),
             settled: Notify::new(),
@@ -102,46 +101,46 @@ impl Table {
         &self.completions
     }
 
-    /// Waits for a slot, and keeps it for a message that is about to be handed to the children.
+    /// Waits for a slot, and reserves it for a message that is about to be submitted to the children.
     pub(super) async fn reserve(&self, token: Token, id: MessageId, plan: Plan) -> Token {
         let index = self.pool.reserve().await.expect("this pool is never closed");
         let mut slots = self.slots.lock();
         let slots = &mut *slots;
         let entry = &mut slots.entries[index as usize];
         entry.generation = entry.generation.wrapping_add(1);
-        entry.message = Some(Waiting {
+        entry.message = Some(InFlight {
             token,
             id,
             answers: Answers::new(self.children, plan.tried, plan.probes),
-            returns: self.health.returns(),
-            handing: true,
+            recoveries: self.health.recoveries(),
+            submitting: true,
             decided: false,
-            turn: slots.turn,
+            tick: slots.tick,
         });
         slots.undecided += 1;
         token_of(index, entry.generation)
     }
 
-    /// Takes one child's answer to the message at `slot`.
+    /// Records one child's outcome for the message at `slot`.
     pub(super) fn answer(&self, slot: Token, child: usize, outcome: Outcome) {
-        // A full child is there: its next message may find room.
+        // A full child is up: the next message may find room.
         if matches!(outcome, Outcome::Acknowledged | Outcome::Rejected(RejectReason::Full)) {
             self.health.up(child);
         }
-        let notifications =
-            self.change(slot, |message, _| message.answers.take(child, outcome).then_some(message.returns));
+        let notifications = self
+            .change(slot, |message, _| message.answers.take(child, outcome).then_some(message.recoveries));
         let Some((waited_since, notifications)) = notifications else { return };
-        // Before the outcome is told: the next message must not be tried on a child that is down.
+        // Do this before reporting the outcome, so that the next message skips a child that is down.
         if let Outcome::Unknown(UnknownReason::TimedOut | UnknownReason::Disconnected) = outcome
-            && let Some(returns) = waited_since
+            && let Some(recoveries) = waited_since
         {
-            self.health.silent(child, returns);
+            self.health.timed_out(child, recoveries);
         }
-        self.tell(notifications);
+        self.notify(notifications);
     }
 
-    /// All children were handed the message, and `refusal` is the first error if every one refused it.
-    pub(super) fn handed(
+    /// Ends the submission to the children. `refusal` is the first error if all of them refused the message.
+    pub(super) fn submitted(
         &self,
         slot: Token,
         refusal: Option<PublishError>,
@@ -152,17 +151,17 @@ impl Table {
             return Err(error);
         }
         self.counters.accepted.add();
-        let handed = self.change(slot, |message, turn| {
-            message.handing = false;
-            message.turn = turn;
+        let submitted = self.change(slot, |message, tick| {
+            message.submitting = false;
+            message.tick = tick;
         });
-        let Some(((), mut notifications)) = handed else { return Ok(Submitted::Pending) };
+        let Some(((), mut notifications)) = submitted else { return Ok(Submitted::Pending) };
         let at_once = matches!(notifications.outcome, Some((_, Outcome::Acknowledged)));
         if at_once {
             notifications.outcome = None;
             self.counters.acknowledged.add();
         }
-        self.tell(notifications);
+        self.notify(notifications);
         Ok(if at_once { Submitted::Acknowledged } else { Submitted::Pending })
     }
 
@@ -185,20 +184,21 @@ impl Table {
         }
     }
 
-    /// Changes the message at `slot`, if it is still there, and decides anew. `change` is told the turn.
+    /// Applies `change` to the message at `slot`, if it is still there, and tries to decide its outcome. `change` also
+    /// gets the current tick.
     fn change<R>(
         &self,
         slot: Token,
-        change: impl FnOnce(&mut Waiting, u64) -> R,
+        change: impl FnOnce(&mut InFlight, u64) -> R,
     ) -> Option<(R, Notifications)> {
         let (index, generation) = split(slot);
         let mut slots = self.slots.lock();
         let slots = &mut *slots;
         let entry = slots.entries.get_mut(index as usize).filter(|entry| entry.generation == generation)?;
         let message = entry.message.as_mut()?;
-        let result = change(message, slots.turn);
+        let result = change(message, slots.tick);
         let mut notifications = Notifications::default();
-        if message.handing {
+        if message.submitting {
             return Some((result, notifications));
         }
         if !message.decided
@@ -220,7 +220,7 @@ impl Table {
         Some((result, notifications))
     }
 
-    fn tell(&self, notifications: Notifications) {
+    fn notify(&self, notifications: Notifications) {
         if let Some(index) = notifications.freed {
             self.pool.release(index);
         }
@@ -243,13 +243,13 @@ impl Table {
         }
     }
 
-    /// One turn of the clock: children that have not answered for `limit` turns are taken for down.
+    /// Advances one tick, and times out responses that have been pending for more than `limit` ticks.
     pub(super) fn sweep(&self, limit: u64) {
         let overdue: Vec<(Token, Answers)> = {
             let mut slots = self.slots.lock();
-            slots.turn += 1;
-            let turn = slots.turn;
-            let late = |message: &Waiting| !message.handing && turn - message.turn > limit;
+            slots.tick += 1;
+            let tick = slots.tick;
+            let late = |message: &InFlight| !message.submitting && tick - message.tick > limit;
             (0..)
                 .zip(&slots.entries)
                 .filter_map(|(index, entry)| {

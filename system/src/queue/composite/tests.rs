@@ -13,14 +13,14 @@ mod settings;
 const UP: u8 = 0;
 /// Publishing and subscribing fail.
 const FAILING: u8 = 1;
-/// Messages are taken, and nothing is heard of them.
+/// Messages are accepted, but never get an outcome.
 const SILENT: u8 = 2;
 /// Subscribing fails.
 const DEAF: u8 = 3;
-/// Messages are taken, and acknowledged when the test says so.
+/// Messages are accepted, and acknowledged when the test says so.
 const SLOW: u8 = 4;
 
-/// Whom to tell of messages that are not acknowledged yet.
+/// The sink and token of each message that is not acknowledged yet.
 type Owed = Arc<Mutex<Vec<(Arc<dyn Completions>, Token)>>>;
 
 /// A real queue behind a connection that a test can break.
@@ -57,7 +57,7 @@ impl Child {
         self.mode.store(mode, Ordering::SeqCst);
     }
 
-    /// Acknowledges what it took while it was slow.
+    /// Acknowledges the messages that it accepted while it was slow.
     fn acknowledge(&self) {
         let owed = std::mem::take(&mut *self.owed.lock());
         owed.into_iter().for_each(|(to, token)| to.complete(token, Outcome::Acknowledged));

@@ -1,5 +1,5 @@
-//! The same queue for threads that have no runtime: they give way to other threads a few times, which in a
-//! busy queue is all it takes, and then sleep until they are woken.
+//! Blocking calls for threads without a runtime. A thread yields a few times, which is enough in a busy queue, and then
+//! parks until it is woken.
 
 use std::future::Future;
 use std::pin::pin;
@@ -12,8 +12,8 @@ use super::publisher::{MemoryPublisher, Publish};
 use super::subscriber::MemorySubscriber;
 use crate::{PublishError, SubscribeError};
 
-/// How often a thread gives way before it sleeps. Putting a thread to sleep and waking it costs the same as
-/// some dozen of these, and as much again to the thread that wakes it.
+/// How often a thread yields before it parks. Parking and waking cost the thread as much as a few dozen yields, and
+/// cost the waking thread as much again.
 const YIELDS: usize = 64;
 
 impl<T: Clone> MemoryPublisher<T> {
@@ -25,8 +25,8 @@ impl<T: Clone> MemoryPublisher<T> {
     pub fn send_blocking(&self, item: T) -> Result<(), PublishError> {
         let mut item = Some(item);
         match (self.try_send(&mut item), item) {
-            // In a `Publish`, not as it is: a call that knew the item's address would keep the compiler from
-            // writing it straight into its place in the queue.
+            // Wrapped in a `Publish`: passing the item's address to a call would keep the compiler from writing the
+            // item straight into its envelope.
             (Err(PublishError::Full), Some(item)) if self.shared.waits_when_full() => {
                 self.send_when_room(self.send(item))
             }
@@ -57,12 +57,12 @@ impl<T: Clone> MemorySubscriber<T> {
     pub fn receive_blocking(&mut self) -> Result<MemoryDelivery<T>, SubscribeError> {
         match self.try_receive()? {
             Some(delivery) => Ok(delivery),
-            None => self.receive_when_there(),
+            None => self.receive_slow(),
         }
     }
 
     #[cold]
-    fn receive_when_there(&mut self) -> Result<MemoryDelivery<T>, SubscribeError> {
+    fn receive_slow(&mut self) -> Result<MemoryDelivery<T>, SubscribeError> {
         for _ in 0..YIELDS {
             std::thread::yield_now();
             if let Some(delivery) = self.try_receive()? {

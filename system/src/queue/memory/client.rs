@@ -1,11 +1,11 @@
-//! The settings of a queue that a comparison fills.
+//! The settings of the in-process queue in a comparison.
 
 use super::{BACKEND, FullPolicy, Memory, MemoryConfig};
 use crate::QueueError;
 use crate::client::{Client, Place};
 use crate::message::Message;
 
-/// Messages that it holds at least: at 10,000/s, a second of consumers' absence.
+/// The minimum capacity: at 10,000/s, enough for consumers to stall for a second.
 const CAPACITY: usize = 10_000;
 
 impl Client for Memory<Message> {

@@ -1,5 +1,5 @@
-//! Counters with one writer at a time: the holder of the state's lock, or for what is accepted of the intake's while
-//! that is open. Readers need no lock.
+//! Counters with one writer at a time: the holder of the state's lock or, for `accepted` while the publisher buffer is
+//! open, the holder of the buffer's lock. Readers need no lock.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -7,12 +7,12 @@ use crossbeam_utils::CachePadded;
 
 use crate::Statistics;
 
-/// One count. Not a read-modify-write: the lock that every writer holds makes a plain store enough.
+/// A counter without read-modify-write: every writer holds a lock, so a plain store is enough.
 #[derive(Debug, Default)]
 pub(super) struct Counter(AtomicU64);
 
 impl Counter {
-    /// Returns the count before.
+    /// Returns the previous count.
     #[inline]
     pub(super) fn add(&self, count: u64) -> u64 {
         let before = self.0.load(Ordering::Relaxed);
@@ -27,9 +27,9 @@ impl Counter {
 
 #[derive(Debug, Default)]
 pub(super) struct Counters {
-    /// Also the number of the next message. Apart, since publishers write it while consumers write the others.
+    /// Also the next sequence number. Padded, since publishers write it while consumers write the other counters.
     pub(super) accepted: CachePadded<Counter>,
-    /// Counted by the refused publisher, with no lock in hand.
+    /// Incremented without a lock by the refused publisher.
     pub(super) refused: AtomicU64,
     pub(super) delivered: Counter,
     pub(super) redelivered: Counter,
@@ -38,8 +38,7 @@ pub(super) struct Counters {
 }
 
 impl Counters {
-    /// Read from the end of a message's way to its start, so that a snapshot taken while messages move
-    /// never shows more answers than deliveries.
+    /// Reads the last stage first, so that a snapshot under load never shows more acks and nacks than deliveries.
     pub(super) fn snapshot(&self, capacity: usize) -> Statistics {
         let acked = self.acked.get();
         let nacked = self.nacked.get();

@@ -1,4 +1,4 @@
-//! A message in a consumer's hands.
+//! A message that a consumer holds.
 
 use std::fmt;
 use std::mem::needs_drop;
@@ -13,14 +13,14 @@ use super::subscriber::Subscription;
 use crate::message::Message;
 use crate::{AckError, Delivery};
 
-/// An item taken from a [`Memory`](super::Memory) queue. Given back when it is dropped without an answer.
+/// An item taken from a [`Memory`](super::Memory) queue. Dropping it unacknowledged returns it to the queue.
 pub struct MemoryDelivery<T: Clone> {
-    /// None once it is answered.
+    /// `None` once it is acknowledged or returned.
     envelope: Option<Box<Envelope<T>>>,
-    link: Arc<Subscription<T>>,
+    subscription: Arc<Subscription<T>>,
 }
 
-/// Why the item is there.
+/// The `expect` message for access to the item.
 const UNANSWERED: &str = "only an answer, which takes the delivery, empties it";
 
 impl<T: Clone> fmt::Debug for MemoryDelivery<T> {
@@ -31,11 +31,11 @@ impl<T: Clone> fmt::Debug for MemoryDelivery<T> {
 
 impl<T: Clone> MemoryDelivery<T> {
     #[inline]
-    pub(super) fn new(link: &Arc<Subscription<T>>, envelope: Box<Envelope<T>>) -> Self {
-        Self { envelope: Some(envelope), link: Arc::clone(link) }
+    pub(super) fn new(subscription: &Arc<Subscription<T>>, envelope: Box<Envelope<T>>) -> Self {
+        Self { envelope: Some(envelope), subscription: Arc::clone(subscription) }
     }
 
-    /// What was delivered.
+    /// The delivered item.
     #[inline]
     pub fn item(&self) -> &T {
         self.envelope.as_ref().and_then(|envelope| envelope.item.as_ref()).expect(UNANSWERED)
@@ -46,13 +46,13 @@ impl<T: Clone> MemoryDelivery<T> {
         self.envelope.as_ref().map_or(0, |envelope| envelope.attempt)
     }
 
-    /// Processed: not to be delivered again.
+    /// Acknowledges the item, so that it is not delivered again.
     #[inline(always)]
     pub fn accept(mut self) {
         self.discard();
     }
 
-    /// Processed: not to be delivered again, but moved out.
+    /// Acknowledges the item and moves it out.
     #[inline]
     pub fn accept_into(mut self) -> T {
         let mut envelope = self.envelope.take().expect(UNANSWERED);
@@ -64,8 +64,8 @@ impl<T: Clone> MemoryDelivery<T> {
     #[inline(always)]
     fn discard(&mut self) {
         let Some(mut envelope) = self.envelope.take() else { return };
-        // Here, not under the lock: what it drops could come back to the queue. What has nothing to drop stays until
-        // another is written over it: to write here would take the cache line away from the publisher.
+        // Drop the item outside the lock, since its destructor may call into the queue. An item that needs no drop
+        // stays until it is overwritten: a write here would take the cache line away from the publisher.
         if needs_drop::<T>() {
             envelope.item = None;
         }
@@ -74,24 +74,25 @@ impl<T: Clone> MemoryDelivery<T> {
 
     #[inline(always)]
     fn finish(&self, envelope: Box<Envelope<T>>) {
-        self.link.shared.finish(self.link.place, envelope);
+        self.subscription.shared.finish(self.subscription.place, envelope);
     }
 
-    /// Not processed: to be delivered again, not before `delay`. False: the queue is closed and dropped it.
+    /// Returns the item for redelivery after `delay`. False: the queue is closed and dropped the item.
     pub fn give_back(mut self, delay: Duration) -> bool {
         self.put_back(delay)
     }
 
     fn put_back(&mut self, delay: Duration) -> bool {
-        if self.link.place.on_receive {
+        if self.subscription.place.on_receive {
             self.discard();
             return true;
         }
-        let link = &self.link;
+        let subscription = &self.subscription;
         let Some(back) = self.envelope.take() else { return true };
         let due = if delay.is_zero() { None } else { Instant::now().checked_add(delay) };
-        let dropped =
-            link.shared.step(|state, counters, wakes| state.nack(link.place, back, due, counters, wakes));
+        let dropped = subscription
+            .shared
+            .step(|state, counters, wakes| state.nack(subscription.place, back, due, counters, wakes));
         dropped.is_none()
     }
 }
@@ -114,7 +115,7 @@ impl Delivery for MemoryDelivery<Message> {
     /// With explicit acknowledgement the queue keeps a copy that shares the payload, to deliver it again.
     fn take_message(&mut self) -> Message {
         let item = self.envelope.as_mut().and_then(|envelope| envelope.item.as_mut()).expect(UNANSWERED);
-        if self.link.place.on_receive { std::mem::take(item) } else { item.clone() }
+        if self.subscription.place.on_receive { std::mem::take(item) } else { item.clone() }
     }
 
     fn attempt(&self) -> Option<u32> {

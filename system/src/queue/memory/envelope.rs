@@ -1,12 +1,12 @@
-//! What a message lies in on its way.
+//! The reusable allocation that holds a message.
 
-/// A place in memory for one message. It goes from hand to hand as a pointer, so that the item is moved once, when
-/// it is published, and comes back to the queue for another message.
+/// Storage for one message. It is passed by pointer, so the item moves only once, when it is published. The queue
+/// reuses it for later messages.
 #[derive(Debug)]
 pub(super) struct Envelope<T> {
-    /// What is here while no message has the envelope has nothing to drop.
+    /// A spare envelope may still hold an old item, but only if `T` needs no drop.
     pub(super) item: Option<T>,
-    /// The place in the order of publication.
+    /// The position in the order of publication.
     pub(super) sequence: u64,
     /// Which delivery this is, from 1.
     pub(super) attempt: u32,
@@ -19,8 +19,8 @@ impl<T> Default for Envelope<T> {
 }
 
 impl<T> Envelope<T> {
-    /// Puts a new message in. To be called with the item as it is taken out of its place: whatever is done between the
-    /// two has it moved twice.
+    /// Stores a new message. Pass the item straight from `Option::take`: any work between the two calls makes the
+    /// compiler move it twice.
     #[inline(always)]
     pub(super) fn fill(&mut self, item: Option<T>, sequence: u64) {
         self.item = item;

@@ -1,4 +1,4 @@
-//! One group: what waits for it, what comes back to it, and who sits in it.
+//! One consumer group: its ready, returned and delayed messages, and its subscribers.
 
 use std::cmp::Ordering;
 use std::collections::{BinaryHeap, VecDeque};
@@ -34,13 +34,13 @@ impl<K: Ord, T> Ord for Earliest<K, T> {
     }
 }
 
-/// A subscriber's place in its group. Stays taken until its last delivery is answered.
+/// A subscriber's state in its group. The slot is not reused until its last delivery is acknowledged or returned.
 #[derive(Debug, Default)]
-pub(super) struct Seat {
+pub(super) struct SubscriberSlot {
     pub(super) occupied: bool,
     pub(super) prefetch: usize,
-    pub(super) in_hand: usize,
-    /// Set while a receive waits: for a message (then the seat is in `idle`) or for its own prefetch.
+    pub(super) unacked: usize,
+    /// Set while a receive waits, either for a message (then the slot is in `idle`) or at its prefetch limit.
     pub(super) waker: Option<Waker>,
     pub(super) idle: bool,
 }
@@ -49,17 +49,17 @@ pub(super) struct Seat {
 pub(super) struct Group<T> {
     /// None until the first subscriber of the queue names it.
     pub(super) name: Option<String>,
-    /// False: forgotten; its place may be used again.
+    /// False once the group is forgotten; its index may then be reused.
     pub(super) active: bool,
     ready: VecDeque<Box<Envelope<T>>>,
     returned: BinaryHeap<Earliest<u64, T>>,
     delayed: BinaryHeap<Earliest<Instant, T>>,
-    /// Everything not yet processed: ready, returned, delayed and in hand.
+    /// All unprocessed messages: ready, returned, delayed and unacknowledged.
     pub(super) backlog: usize,
-    pub(super) in_hand: usize,
-    pub(super) seats: Vec<Seat>,
+    pub(super) unacked: usize,
+    pub(super) subscribers: Vec<SubscriberSlot>,
     pub(super) occupied: usize,
-    /// Seats that wait for a message, the longest first.
+    /// The slots that wait for a message, longest wait first.
     idle: VecDeque<usize>,
 }
 
@@ -72,8 +72,8 @@ impl<T> Group<T> {
             returned: BinaryHeap::new(),
             delayed: BinaryHeap::new(),
             backlog: 0,
-            in_hand: 0,
-            seats: Vec::new(),
+            unacked: 0,
+            subscribers: Vec::new(),
             occupied: 0,
             idle: VecDeque::new(),
         }
@@ -85,7 +85,7 @@ impl<T> Group<T> {
         self.ready.push_back(envelope);
     }
 
-    /// Takes over all of `fresh`.
+    /// Moves all of `fresh` into the group.
     #[inline]
     pub(super) fn append(&mut self, fresh: &mut VecDeque<Box<Envelope<T>>>) {
         self.backlog += fresh.len();
@@ -101,7 +101,7 @@ impl<T> Group<T> {
         !self.idle.is_empty()
     }
 
-    /// The next message: what came back, oldest first, then what is new.
+    /// The next message: returned ones first, oldest first, then new ones.
     #[inline]
     pub(super) fn pop(&mut self, counters: &Counters) -> Option<Box<Envelope<T>>> {
         if !(self.delayed.is_empty() && self.returned.is_empty())
@@ -125,7 +125,7 @@ impl<T> Group<T> {
         self.returned.pop().map(|Earliest(_, back)| back)
     }
 
-    /// Takes back a message that was in hand.
+    /// Requeues an unacknowledged message.
     pub(super) fn give_back(&mut self, mut back: Box<Envelope<T>>, due: Option<Instant>) {
         back.attempt = back.attempt.saturating_add(1);
         match due {
@@ -145,7 +145,7 @@ impl<T> Group<T> {
         self.ready.len() + self.returned.len() + self.delayed.len()
     }
 
-    /// Drops every message that is not in hand.
+    /// Removes and returns every message that no consumer holds.
     pub(super) fn clear(&mut self) -> Vec<Box<Envelope<T>>> {
         self.backlog -= self.waiting();
         let ready = self.ready.drain(..);
@@ -154,22 +154,22 @@ impl<T> Group<T> {
         ready.chain(returned).chain(delayed).collect()
     }
 
-    pub(super) fn sit_down(&mut self, prefetch: usize) -> usize {
+    pub(super) fn subscribe(&mut self, prefetch: usize) -> usize {
         self.occupied += 1;
-        let seat = Seat { occupied: true, prefetch, ..Seat::default() };
-        match self.seats.iter().position(|seat| !seat.occupied && seat.in_hand == 0) {
+        let subscriber = SubscriberSlot { occupied: true, prefetch, ..SubscriberSlot::default() };
+        match self.subscribers.iter().position(|subscriber| !subscriber.occupied && subscriber.unacked == 0) {
             Some(free) => {
-                self.seats[free] = seat;
+                self.subscribers[free] = subscriber;
                 free
             }
             None => {
-                self.seats.push(seat);
-                self.seats.len() - 1
+                self.subscribers.push(subscriber);
+                self.subscribers.len() - 1
             }
         }
     }
 
-    /// The waker of the seat that has waited longest for a message.
+    /// The waker of the subscriber that has waited longest for a message.
     #[inline]
     pub(super) fn next_idle(&mut self) -> Option<Waker> {
         if self.idle.is_empty() { None } else { self.pop_idle() }
@@ -177,31 +177,32 @@ impl<T> Group<T> {
 
     #[inline(never)]
     fn pop_idle(&mut self) -> Option<Waker> {
-        let seat = &mut self.seats[self.idle.pop_front()?];
-        seat.idle = false;
-        seat.waker.take()
+        let subscriber = &mut self.subscribers[self.idle.pop_front()?];
+        subscriber.idle = false;
+        subscriber.waker.take()
     }
 
-    /// Makes `seat` wait for a message (`idle`) or for its own prefetch. Returns a waker to drop.
+    /// Registers the subscriber at `index` as waiting for a message (`idle`) or at its prefetch limit. Returns a waker
+    /// to drop.
     pub(super) fn wait(&mut self, index: usize, waker: &Waker, idle: bool) -> Option<Waker> {
-        let seat = &mut self.seats[index];
-        if idle && !seat.idle {
-            seat.idle = true;
+        let subscriber = &mut self.subscribers[index];
+        if idle && !subscriber.idle {
+            subscriber.idle = true;
             self.idle.push_back(index);
         }
-        match &seat.waker {
+        match &subscriber.waker {
             Some(known) if known.will_wake(waker) => None,
-            _ => seat.waker.replace(waker.clone()),
+            _ => subscriber.waker.replace(waker.clone()),
         }
     }
 
-    /// Ends the wait of `seat`, if it still waits. Returns its waker.
+    /// Ends the wait of the subscriber at `index`, if it still waits. Returns its waker.
     pub(super) fn stop_waiting(&mut self, index: usize) -> Option<Waker> {
-        let seat = &mut self.seats[index];
-        if seat.idle {
-            seat.idle = false;
+        let subscriber = &mut self.subscribers[index];
+        if subscriber.idle {
+            subscriber.idle = false;
             self.idle.retain(|other| *other != index);
         }
-        seat.waker.take()
+        subscriber.waker.take()
     }
 }

@@ -1,7 +1,7 @@
 //! The queue's spin locks, which are held for some tens of nanoseconds.
 //!
-//! Unlocking is a plain store. A lock that parks threads has to check for sleepers, which costs a tenth of a message's way
-//! through the queue. A waiter spins only a few times and then yields, so that a preempted holder or a consumer can run
+//! Unlocking is a plain store. A lock that parks threads has to check for sleepers, which costs a tenth of a message's
+//! time in the queue. A waiter spins only a few times and then yields, so that a preempted holder or a consumer can run
 //! (`benches/examples/memory_throughput.rs`).
 
 use std::hint::spin_loop;
@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use spin::mutex::{SpinMutex, SpinMutexGuard};
 
-/// Turns of the processor's pause instruction before the last try that does not yield; doubled from try to try.
+/// The longest spin before a waiter yields, in pause instructions. The spin doubles with each try.
 const LAST_PAUSE: u32 = 32;
-/// How often a thread yields before it naps.
+/// How often a waiter yields before it sleeps.
 const YIELDS: u32 = 16;
-/// For a holder that does not get the processor that we yield: a real-time thread, as pacers are, yields to its equals
-/// only, and an ordinary holder on the same processor waited for two seconds. From a shorter nap such a thread is back
-/// before the holder runs.
-const NAP: Duration = Duration::from_micros(50);
+/// How long a waiter sleeps when yielding does not help. A real-time thread, such as a pacer, yields only to threads of
+/// its priority, and can starve an ordinary holder on the same processor for two seconds. After a shorter sleep the
+/// waiter would be back before the holder has run.
+const SLEEP: Duration = Duration::from_micros(50);
 
 #[derive(Debug)]
 pub(super) struct Lock<T>(SpinMutex<T>);
@@ -55,7 +55,7 @@ impl<T> Lock<T> {
                 yields += 1;
                 yield_now();
             } else {
-                sleep(NAP);
+                sleep(SLEEP);
             }
         }
     }

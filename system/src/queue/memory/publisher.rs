@@ -13,8 +13,8 @@ use super::state::Refusal;
 use crate::message::Message;
 use crate::{Completions, Outcome, PublishError, Publisher, Submitted, Token};
 
-/// Messages of a batch handed over at once; bounds how long the lock is held and the tokens kept aside.
-const AT_ONCE: usize = 64;
+/// The most messages of a batch that are enqueued in one step. Bounds the time under the lock and the token array.
+const MAX_PER_STEP: usize = 64;
 
 /// Sends into a [`Memory`](super::Memory) queue. A message is acknowledged when it is in the queue.
 pub struct MemoryPublisher<T> {
@@ -43,37 +43,37 @@ impl<T: Clone> MemoryPublisher<T> {
     /// ready sends nothing.
     #[inline]
     pub fn send(&self, item: T) -> Publish<'_, T> {
-        Publish { shared: &self.shared, item: Some(item), ticket: None }
+        Publish { shared: &self.shared, item: Some(item), waiter_id: None }
     }
 
-    /// Puts `item` in the queue if there is room now, whatever the policy. Takes it out of its place only
-    /// then.
+    /// Puts `item` in the queue if there is room now, whatever the policy. On failure the item stays in its `Option`.
     ///
     /// # Errors
     /// The queue is full or closed.
     #[inline(always)]
     pub fn try_send(&self, item: &mut Option<T>) -> Result<(), PublishError> {
         let Err(refusal) = self.shared.offer(item) else { return Ok(()) };
-        // A publisher that is set to wait was not refused.
+        // Under the wait policy, a full queue does not count as a refusal.
         if refusal == Refusal::Closed || !self.shared.waits_when_full() {
             self.shared.refuse();
         }
         Err(refusal.into())
     }
 
-    /// Waits until at least one message of `batch` was taken, or fails; `taken` hears of each token.
+    /// Waits until at least one message of `batch` is enqueued, or fails. Calls `taken` with each enqueued token.
     async fn send_batch(
         &self,
         batch: &mut VecDeque<(T, Token)>,
         mut taken: impl FnMut(Token),
     ) -> Result<usize, PublishError> {
-        let mut room = Ticket { shared: &self.shared, ticket: None };
+        let mut room = WaitGuard { shared: &self.shared, waiter_id: None };
         let mut count = 0;
         while !batch.is_empty() {
-            let mut tokens = [Token(0); AT_ONCE];
-            let (sent, end) =
-                poll_fn(|context| self.send_some(batch, &mut tokens, &mut room.ticket, count == 0, context))
-                    .await;
+            let mut tokens = [Token(0); MAX_PER_STEP];
+            let (sent, end) = poll_fn(|context| {
+                self.send_some(batch, &mut tokens, &mut room.waiter_id, count == 0, context)
+            })
+            .await;
             tokens[..sent].iter().for_each(|token| taken(*token));
             count += sent;
             match end {
@@ -85,17 +85,17 @@ impl<T: Clone> MemoryPublisher<T> {
         Ok(count)
     }
 
-    /// Hands over at most [`AT_ONCE`] messages. Waits for room only when `may_wait` and none was taken.
+    /// Enqueues at most [`MAX_PER_STEP`] messages. Waits for room only if `may_wait` and none was enqueued.
     fn send_some(
         &self,
         batch: &mut VecDeque<(T, Token)>,
-        tokens: &mut [Token; AT_ONCE],
-        ticket: &mut Option<u64>,
+        tokens: &mut [Token; MAX_PER_STEP],
+        waiter_id: &mut Option<u64>,
         may_wait: bool,
         context: &Context<'_>,
     ) -> Poll<(usize, Option<Refusal>)> {
         self.shared.step(|state, counters, wakes| {
-            for (sent, told) in tokens.iter_mut().enumerate() {
+            for (sent, sent_token) in tokens.iter_mut().enumerate() {
                 let Some((item, token)) = batch.pop_front() else { return Poll::Ready((sent, None)) };
                 let mut slot = Some(item);
                 let offered = state.offer(&mut slot, counters, wakes);
@@ -103,9 +103,9 @@ impl<T: Clone> MemoryPublisher<T> {
                     batch.push_front((item, token));
                 }
                 match offered {
-                    Ok(()) => *told = token,
+                    Ok(()) => *sent_token = token,
                     Err(Refusal::Full) if sent == 0 && may_wait && self.shared.waits_when_full() => {
-                        state.wait_for_room(ticket, context.waker(), wakes);
+                        state.wait_for_room(waiter_id, context.waker(), wakes);
                         return Poll::Pending;
                     }
                     Err(refusal) => {
@@ -116,36 +116,36 @@ impl<T: Clone> MemoryPublisher<T> {
                     }
                 }
             }
-            Poll::Ready((AT_ONCE, None))
+            Poll::Ready((MAX_PER_STEP, None))
         })
     }
 }
 
-/// A place in the line for room; given up when dropped.
-struct Ticket<'a, T: Clone> {
+/// Removes a publisher from the wait list when dropped.
+struct WaitGuard<'a, T: Clone> {
     shared: &'a Shared<T>,
-    ticket: Option<u64>,
+    waiter_id: Option<u64>,
 }
 
-impl<T: Clone> Drop for Ticket<'_, T> {
+impl<T: Clone> Drop for WaitGuard<'_, T> {
     fn drop(&mut self) {
-        if let Some(ticket) = self.ticket {
-            self.shared.step(|state, _, wakes| state.leave(ticket, wakes));
+        if let Some(waiter_id) = self.waiter_id {
+            self.shared.step(|state, _, wakes| state.leave(waiter_id, wakes));
         }
     }
 }
 
-/// One item on its way into the queue.
+/// A future that puts one item in the queue.
 #[must_use = "nothing is sent until this is awaited"]
 pub struct Publish<'a, T: Clone> {
     shared: &'a Shared<T>,
     pub(super) item: Option<T>,
-    ticket: Option<u64>,
+    waiter_id: Option<u64>,
 }
 
 impl<T: Clone> fmt::Debug for Publish<'_, T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Publish").field("waiting", &self.ticket).finish_non_exhaustive()
+        f.debug_struct("Publish").field("waiting", &self.waiter_id).finish_non_exhaustive()
     }
 }
 
@@ -157,13 +157,13 @@ impl<T: Clone> Future for Publish<'_, T> {
 
     #[inline]
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let Self { shared, item, ticket } = &mut *self;
+        let Self { shared, item, waiter_id } = &mut *self;
         let mut offered = shared.offer(item);
         if offered == Err(Refusal::Full) && shared.waits_when_full() {
             offered = shared.step(|state, counters, wakes| {
                 let offered = state.offer(item, counters, wakes);
                 if offered == Err(Refusal::Full) {
-                    state.wait_for_room(ticket, context.waker(), wakes);
+                    state.wait_for_room(waiter_id, context.waker(), wakes);
                 }
                 offered
             });
@@ -181,8 +181,8 @@ impl<T: Clone> Future for Publish<'_, T> {
 impl<T: Clone> Drop for Publish<'_, T> {
     #[inline]
     fn drop(&mut self) {
-        if self.ticket.is_some() {
-            drop(Ticket { shared: self.shared, ticket: self.ticket.take() });
+        if self.waiter_id.is_some() {
+            drop(WaitGuard { shared: self.shared, waiter_id: self.waiter_id.take() });
         }
     }
 }
@@ -217,8 +217,8 @@ impl Publisher for MemoryPublisher<Message> {
         if let Some((first, _)) = batch.front().filter(|_| fits == 0) {
             self.check(first)?;
         }
-        let mut rest = Rest { tail: batch.split_off(fits), batch };
-        let Rest { batch, .. } = &mut rest;
+        let mut rest = BatchTail { tail: batch.split_off(fits), batch };
+        let BatchTail { batch, .. } = &mut rest;
         self.send_batch(batch, |token| {
             if let Some(completions) = &self.completions {
                 completions.complete(token, Outcome::Acknowledged);
@@ -233,14 +233,14 @@ impl Publisher for MemoryPublisher<Message> {
     }
 }
 
-/// Puts the part of a batch that starts with an oversized message back behind the other, also when the
-/// call is dropped.
-struct Rest<'a> {
+/// Holds a batch's tail from its first oversized message on, and appends it to the batch again when dropped, also if
+/// the call is cancelled.
+struct BatchTail<'a> {
     batch: &'a mut VecDeque<(Message, Token)>,
     tail: VecDeque<(Message, Token)>,
 }
 
-impl Drop for Rest<'_> {
+impl Drop for BatchTail<'_> {
     fn drop(&mut self) {
         self.batch.append(&mut self.tail);
     }

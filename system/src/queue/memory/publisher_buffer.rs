@@ -5,15 +5,15 @@ use std::collections::VecDeque;
 use super::counters::Counters;
 use super::envelope::Envelope;
 
-/// Takes messages without a look at the groups, as many as it was told that there is room for. While it is shut it is
-/// empty, and publishers put their messages into the groups themselves.
+/// Accepts up to `room` messages without touching the groups. A closed buffer is empty, and publishers then push to the
+/// groups directly.
 #[derive(Debug)]
 pub(super) struct PublisherBuffer<T> {
-    /// How many more messages it takes; zero while it is shut.
+    /// How many more messages it accepts; zero while it is closed.
     pub(super) room: usize,
-    /// What no group has seen yet.
+    /// Messages that are not in a group yet.
     pub(super) fresh: VecDeque<Box<Envelope<T>>>,
-    /// Empty envelopes for messages to come.
+    /// Empty envelopes for reuse.
     pub(super) spare: VecDeque<Box<Envelope<T>>>,
 }
 

@@ -1,4 +1,4 @@
-//! The one object that all handles of a queue share: the locks and their order, the counters, and the end of the queue.
+//! What all handles of a queue share: the two locks, the counters, and shutdown.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Context;
@@ -23,19 +23,19 @@ mod tests;
 #[derive(Debug)]
 pub(super) struct Shared<T> {
     state: CachePadded<Lock<State<T>>>,
-    /// Where both locks are needed, this one is taken second.
-    intake: CachePadded<Lock<PublisherBuffer<T>>>,
-    /// Written under the lock of the state; a reader that does not hold that may see it late.
-    intake_open: AtomicBool,
+    /// Lock order: `state` first, then this.
+    buffer: CachePadded<Lock<PublisherBuffer<T>>>,
+    /// Written under the state's lock. A reader without that lock may see a stale value.
+    buffer_open: AtomicBool,
     counters: Counters,
-    /// Told when a draining queue has nothing left to wait for, and when it is closed.
+    /// Notified when the queue has drained, and when it is closed.
     drained: Notify,
     config: MemoryConfig,
 }
 
-/// The lock in hand.
+/// The held state lock, and the wakers collected under it.
 #[must_use = "its wakers are woken by `end`"]
-struct Turn<'a, T> {
+struct Locked<'a, T> {
     state: SpinMutexGuard<'a, State<T>>,
     counters: &'a Counters,
     wakes: Wakes,
@@ -60,104 +60,103 @@ impl<T: Clone> Shared<T> {
     pub(super) fn new(config: MemoryConfig) -> Self {
         Self {
             state: CachePadded::new(Lock::new(State::new(config.capacity))),
-            intake: CachePadded::new(Lock::new(PublisherBuffer::new())),
-            intake_open: AtomicBool::new(false),
+            buffer: CachePadded::new(Lock::new(PublisherBuffer::new())),
+            buffer_open: AtomicBool::new(false),
             counters: Counters::default(),
             drained: Notify::new(),
             config,
         }
     }
 
-    /// Runs one step on all that there is, then wakes whom it named, outside the locks.
+    /// Runs `step` on the state, including any buffered messages. Then wakes the collected wakers outside the locks.
     #[inline]
     pub(super) fn step<R>(&self, step: impl FnOnce(&mut State<T>, &Counters, &mut Wakes) -> R) -> R {
         self.step_in(self.begin(), false, step)
     }
 
-    /// `open`: whether to open the intake, if the state allows it.
+    /// `open`: whether to open the publisher buffer, if the state allows it.
     #[inline]
     fn step_in<R>(
         &self,
-        mut turn: Turn<'_, T>,
+        mut locked: Locked<'_, T>,
         open: bool,
         step: impl FnOnce(&mut State<T>, &Counters, &mut Wakes) -> R,
     ) -> R {
-        let intake = (open || self.intake_open.load(Ordering::Relaxed)).then(|| self.collect(&mut turn));
-        let result = step(&mut turn.state, turn.counters, &mut turn.wakes);
-        if let Some(intake) = intake {
-            self.supply(&mut turn, intake);
+        let buffer = (open || self.buffer_open.load(Ordering::Relaxed)).then(|| self.collect(&mut locked));
+        let result = step(&mut locked.state, locked.counters, &mut locked.wakes);
+        if let Some(buffer) = buffer {
+            self.supply(&mut locked, buffer);
         }
-        self.end(turn);
+        self.end(locked);
         result
     }
 
     #[inline]
-    fn collect(&self, turn: &mut Turn<'_, T>) -> SpinMutexGuard<'_, PublisherBuffer<T>> {
-        let mut intake = self.intake.lock();
-        turn.state.collect(&mut intake);
-        intake
+    fn collect(&self, locked: &mut Locked<'_, T>) -> SpinMutexGuard<'_, PublisherBuffer<T>> {
+        let mut buffer = self.buffer.lock();
+        locked.state.collect(&mut buffer);
+        buffer
     }
 
     #[inline]
-    fn supply(&self, turn: &mut Turn<'_, T>, mut intake: SpinMutexGuard<'_, PublisherBuffer<T>>) {
-        let open = turn.state.supply(&mut intake);
-        if open != self.intake_open.load(Ordering::Relaxed) {
-            self.intake_open.store(open, Ordering::Relaxed);
+    fn supply(&self, locked: &mut Locked<'_, T>, mut buffer: SpinMutexGuard<'_, PublisherBuffer<T>>) {
+        let open = locked.state.supply(&mut buffer);
+        if open != self.buffer_open.load(Ordering::Relaxed) {
+            self.buffer_open.store(open, Ordering::Relaxed);
         }
     }
 
-    /// Takes the item out of `slot` if there is room. This, [`take`](Self::take) and what they call for each message is
-    /// always inlined: an item that the caller has just made is then moved once on its way into the queue instead of
-    /// twice.
+    /// Takes the item out of `slot` if there is room. This function, [`take`](Self::take) and their per-message callees
+    /// are always inlined, so that a newly built item moves into the queue once instead of twice.
     #[inline(always)]
     pub(super) fn offer(&self, slot: &mut Option<T>) -> Result<(), Refusal> {
-        if self.intake_open.load(Ordering::Relaxed) {
-            if self.intake.lock().offer(slot, &self.counters) {
+        if self.buffer_open.load(Ordering::Relaxed) {
+            if self.buffer.lock().offer(slot, &self.counters) {
                 return Ok(());
             }
         } else if let Some(state) = self.state.try_lock()
-            && !self.intake_open.load(Ordering::Relaxed)
+            && !self.buffer_open.load(Ordering::Relaxed)
         {
-            let mut turn = self.turn(state);
-            let offered = turn.state.offer(slot, turn.counters, &mut turn.wakes);
-            self.end(turn);
+            let mut locked = self.locked(state);
+            let offered = locked.state.offer(slot, locked.counters, &mut locked.wakes);
+            self.end(locked);
             return offered;
         }
-        let (left, offered) = self.offer_among_others(slot.take());
+        let (left, offered) = self.offer_contended(slot.take());
         *slot = left;
         offered
     }
 
-    /// For a publisher that met somebody at the lock, or an intake without room. Not by reference: a call that knew the
-    /// item's address would have it moved twice.
+    /// The slow path, for a contended lock or a buffer without room. Takes the item by value: passing its address would
+    /// make the fast path move it twice.
     #[inline(never)]
-    fn offer_among_others(&self, mut slot: Option<T>) -> (Option<T>, Result<(), Refusal>) {
+    fn offer_contended(&self, mut slot: Option<T>) -> (Option<T>, Result<(), Refusal>) {
         let offered = self
             .step_in(self.begin(), true, |state, counters, wakes| state.offer(&mut slot, counters, wakes));
         (slot, offered)
     }
 
-    /// Counts one more message that was not taken.
+    /// Counts a refused message.
     pub(super) fn refuse(&self) {
         self.counters.refused.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The next message for `place`. With a context, registers it when there is none.
+    /// The next message for `place`. If there is none, registers the waker of `context`, if given.
     #[inline(always)]
     pub(super) fn take(&self, place: Place, context: Option<&Context<'_>>) -> Found<T> {
-        let mut turn = self.begin();
-        match turn.state.take(place, turn.counters, &mut turn.wakes) {
+        let mut locked = self.begin();
+        match locked.state.take(place, locked.counters, &mut locked.wakes) {
             Some(envelope) => {
-                self.end(turn);
+                self.end(locked);
                 Found::Message(envelope)
             }
-            None => self.look_further(turn, place, context),
+            None => self.take_slow(locked, place, context),
         }
     }
 
     #[inline(never)]
-    fn look_further(&self, turn: Turn<'_, T>, place: Place, context: Option<&Context<'_>>) -> Found<T> {
-        self.step_in(turn, false, |state, counters, wakes| match state.take(place, counters, wakes) {
+    fn take_slow(&self, locked: Locked<'_, T>, place: Place, context: Option<&Context<'_>>) -> Found<T> {
+        self.step_in(locked, false, |state, counters, wakes| match state.take(place, counters, wakes) {
             Some(envelope) => Found::Message(envelope),
             None => state.found_nothing(place, context, wakes),
         })
@@ -166,27 +165,27 @@ impl<T: Clone> Shared<T> {
     /// Takes the envelope of a processed message back.
     #[inline(always)]
     pub(super) fn finish(&self, place: Place, envelope: Box<Envelope<T>>) {
-        let mut turn = self.begin();
+        let mut locked = self.begin();
         if place.on_receive {
-            turn.state.keep(envelope);
+            locked.state.keep(envelope);
         } else {
-            turn.state.ack(place, envelope, turn.counters, &mut turn.wakes);
+            locked.state.ack(place, envelope, locked.counters, &mut locked.wakes);
         }
-        self.end(turn);
+        self.end(locked);
     }
 
     #[inline(always)]
-    fn begin(&self) -> Turn<'_, T> {
-        self.turn(self.state.lock())
+    fn begin(&self) -> Locked<'_, T> {
+        self.locked(self.state.lock())
     }
 
     #[inline(always)]
-    fn turn<'a>(&'a self, state: SpinMutexGuard<'a, State<T>>) -> Turn<'a, T> {
-        Turn { state, counters: &self.counters, wakes: Wakes::default() }
+    fn locked<'a>(&'a self, state: SpinMutexGuard<'a, State<T>>) -> Locked<'a, T> {
+        Locked { state, counters: &self.counters, wakes: Wakes::default() }
     }
 
     #[inline(always)]
-    fn end(&self, Turn { state, wakes, .. }: Turn<'_, T>) {
+    fn end(&self, Locked { state, wakes, .. }: Locked<'_, T>) {
         let drained = state.phase != Phase::Open && state.is_drained();
         drop(state);
         wakes.wake();
@@ -199,8 +198,8 @@ impl<T: Clone> Shared<T> {
         self.state.lock().phase == Phase::Open
     }
 
-    /// A place in a group, which is made if it is new. None: the queue is closed.
-    pub(super) fn sit_down(&self, options: &SubscribeOptions) -> Option<Place> {
+    /// Adds a subscriber to its group, and creates the group if it is new. `None`: the queue is closed.
+    pub(super) fn subscribe(&self, options: &SubscribeOptions) -> Option<Place> {
         self.step(|state, _, _| {
             if state.phase != Phase::Open {
                 return None;
@@ -224,17 +223,17 @@ impl<T: Clone> Shared<T> {
                     state.groups.len() - 1
                 }
             });
-            let seat = state.groups[group].sit_down(options.prefetch);
-            Some(Place { group, seat, on_receive: options.acknowledge == Acknowledge::OnReceive })
+            let subscriber = state.groups[group].subscribe(options.prefetch);
+            Some(Place { group, subscriber, on_receive: options.acknowledge == Acknowledge::OnReceive })
         })
     }
 
-    /// The subscriber at `place` is gone; what it holds it may still answer.
-    pub(super) fn stand_up(&self, place: Place) {
+    /// Removes the subscriber at `place`. Its outstanding deliveries can still be acknowledged or returned.
+    pub(super) fn unsubscribe(&self, place: Place) {
         self.step(|state, _, wakes| {
             state.stop_waiting(place, wakes);
             let group = &mut state.groups[place.group];
-            group.seats[place.seat].occupied = false;
+            group.subscribers[place.subscriber].occupied = false;
             group.occupied -= 1;
         });
     }
@@ -246,12 +245,12 @@ impl<T: Clone> Shared<T> {
                 group.active
                     && group.name.as_deref() == Some(name)
                     && group.occupied == 0
-                    && group.in_hand == 0
+                    && group.unacked == 0
             });
             let group = group.filter(|_| others)?;
             group.active = false;
             let left = group.clear();
-            // With one group less there may be a single one again, for which everything is simpler.
+            // Drop trailing inactive groups, so that the single-group fast path can apply again.
             while state.groups.pop_if(|group| !group.active).is_some() {}
             state.wake_all_publishers(wakes);
             Some(left)
@@ -261,11 +260,11 @@ impl<T: Clone> Shared<T> {
 
     /// The depth of the group that is furthest behind, which is the one that the capacity bounds.
     pub(super) fn depth(&self) -> Depth {
-        let (backlog, in_hand) = self.step(|state, _, _| {
+        let (backlog, unacked) = self.step(|state, _, _| {
             let furthest = state.groups.iter().max_by_key(|group| group.backlog);
-            furthest.map_or((0, 0), |group| (group.backlog, group.in_hand))
+            furthest.map_or((0, 0), |group| (group.backlog, group.unacked))
         });
-        Depth { ready: Some((backlog - in_hand) as u64), unacknowledged: Some(in_hand as u64) }
+        Depth { ready: Some((backlog - unacked) as u64), unacknowledged: Some(unacked as u64) }
     }
 
     pub(super) async fn close(&self, deadline: Duration) -> Result<(), QueueError> {
@@ -283,7 +282,7 @@ impl<T: Clone> Shared<T> {
             state.drain(wakes);
             !state.is_drained() && state.phase != Phase::Closed
         }) {
-            // At the deadline what is left is counted below.
+            // After a timeout, the remaining messages are counted below.
             let _ = tokio::time::timeout(deadline, drained).await;
         }
         let (left, unprocessed) = self.step(|state, _, wakes| match state.phase {

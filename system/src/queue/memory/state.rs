@@ -1,5 +1,5 @@
-//! What the state's lock guards, and each step as a plain function: from a state and a call to a new
-//! state and the wakers that the caller must use after it let go of the lock.
+//! The state behind the main lock, and its transitions. Each transition collects the wakers that the caller must wake
+//! after it releases the lock.
 
 use std::collections::VecDeque;
 use std::task::{Context, Waker};
@@ -16,23 +16,23 @@ use crate::PublishError;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
     Open,
-    /// Takes nothing more, still delivers.
+    /// Refuses new messages, but still delivers.
     Draining,
     Closed,
 }
 
-/// Wakers (and wakers to drop) collected under the lock. Neither may run under it: a task that a waker
-/// drops or runs could come back for the lock.
+/// Wakers collected under the lock, to be woken or dropped after it is released. Waking or dropping one may run code
+/// that takes the lock again.
 #[derive(Debug, Default)]
 #[must_use]
 pub(super) struct Wakes {
     first: Option<Waker>,
-    /// In a box, since an empty pointer is all that the usual step, which wakes nobody, should pay for.
-    rest: Option<Box<Rest>>,
+    /// Boxed, so that the usual step, which wakes no task, pays only for a null pointer.
+    rest: Option<Box<MoreWakes>>,
 }
 
 #[derive(Debug, Default)]
-struct Rest {
+struct MoreWakes {
     more: Vec<Waker>,
     /// Not to be woken, just to be dropped outside the lock.
     discarded: Option<Waker>,
@@ -93,17 +93,17 @@ impl From<Refusal> for PublishError {
 #[derive(Debug)]
 pub(super) enum Found<T> {
     Message(Box<Envelope<T>>),
-    /// Nothing now; look again when woken, or at this time.
+    /// No message now. Try again when woken, or at this time.
     Wait(Option<Instant>),
     Closed,
 }
 
-/// Whose receive it is.
+/// Identifies a subscriber by its group and its slot in that group.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Place {
     pub(super) group: usize,
-    pub(super) seat: usize,
-    /// Whether a delivery is answered by being delivered.
+    pub(super) subscriber: usize,
+    /// Whether a message is acknowledged on receipt.
     pub(super) on_receive: bool,
 }
 
@@ -113,16 +113,16 @@ pub(super) struct State<T> {
     pub(super) phase: Phase,
     /// Never empty.
     pub(super) groups: Vec<Group<T>>,
-    /// Publishers that wait for room, the longest first; as many as there are waiting calls.
+    /// The waiter id and waker of each publish call that waits for room, oldest first.
     waiting: VecDeque<(u64, Waker)>,
-    next_ticket: u64,
-    /// Empty envelopes for messages to come. The one that is empty longest is used first: so they stay in the order of
-    /// their addresses, which the processor's prefetcher follows when several cores fill and empty a long queue.
+    next_waiter_id: u64,
+    /// Empty envelopes, reused in FIFO order. That keeps them in address order, which the processor's prefetcher
+    /// follows when several cores fill and drain a long queue.
     spare: VecDeque<Box<Envelope<T>>>,
-    /// How many of them the intake was given.
+    /// How many empty envelopes the publisher buffer was given.
     lent: usize,
-    /// The most that are kept, here and there.
-    most_spare: usize,
+    /// The most empty envelopes to keep, here and in the buffer together.
+    max_spare: usize,
 }
 
 impl<T: Clone> State<T> {
@@ -132,10 +132,10 @@ impl<T: Clone> State<T> {
             phase: Phase::Open,
             groups: vec![Group::new(None, capacity)],
             waiting: VecDeque::new(),
-            next_ticket: 0,
+            next_waiter_id: 0,
             spare: VecDeque::with_capacity(capacity.min(PREALLOCATED)),
             lent: 0,
-            most_spare: capacity.min(PREALLOCATED),
+            max_spare: capacity.min(PREALLOCATED),
         }
     }
 
@@ -144,35 +144,35 @@ impl<T: Clone> State<T> {
         self.groups.iter().all(|group| group.backlog < self.capacity)
     }
 
-    /// Takes over what the intake took, and the envelopes for more.
+    /// Moves the buffer's messages into the group, and takes back its empty envelopes.
     #[inline]
-    pub(super) fn collect(&mut self, intake: &mut PublisherBuffer<T>) {
+    pub(super) fn collect(&mut self, buffer: &mut PublisherBuffer<T>) {
         if let [only] = &mut self.groups[..] {
-            only.append(&mut intake.fresh);
+            only.append(&mut buffer.fresh);
         }
         // The shorter list is copied; their order matters to the prefetcher only.
-        if self.spare.len() < intake.spare.len() {
-            std::mem::swap(&mut self.spare, &mut intake.spare);
+        if self.spare.len() < buffer.spare.len() {
+            std::mem::swap(&mut self.spare, &mut buffer.spare);
         }
-        self.spare.append(&mut intake.spare);
+        self.spare.append(&mut buffer.spare);
         self.lent = 0;
     }
 
-    /// Tells the intake, which is empty, how much it may take, and gives it the envelopes to do so. False: it is shut,
-    /// since the next message concerns somebody who waits, a second group, or the end of the queue.
+    /// Gives the empty buffer its room and the spare envelopes. Returns false and closes the buffer if a publisher or
+    /// consumer waits, there is a second group, or the queue is closing.
     #[inline]
-    pub(super) fn supply(&mut self, intake: &mut PublisherBuffer<T>) -> bool {
+    pub(super) fn supply(&mut self, buffer: &mut PublisherBuffer<T>) -> bool {
         let [only] = &self.groups[..] else {
-            intake.room = 0;
+            buffer.room = 0;
             return false;
         };
         let open = self.phase == Phase::Open && self.waiting.is_empty() && !only.has_idle();
         if open {
-            intake.room = self.capacity - only.backlog;
-            std::mem::swap(&mut self.spare, &mut intake.spare);
-            self.lent = intake.spare.len();
+            buffer.room = self.capacity - only.backlog;
+            std::mem::swap(&mut self.spare, &mut buffer.spare);
+            self.lent = buffer.spare.len();
         } else {
-            intake.room = 0;
+            buffer.room = 0;
         }
         open
     }
@@ -222,25 +222,25 @@ impl<T: Clone> State<T> {
         }
     }
 
-    /// Makes a publisher wait for room under `ticket`.
-    pub(super) fn wait_for_room(&mut self, ticket: &mut Option<u64>, waker: &Waker, wakes: &mut Wakes) {
-        match *ticket {
+    /// Registers a publisher that waits for room, and assigns its `waiter_id` if it has none.
+    pub(super) fn wait_for_room(&mut self, waiter_id: &mut Option<u64>, waker: &Waker, wakes: &mut Wakes) {
+        match *waiter_id {
             None => {
-                *ticket = Some(self.next_ticket);
-                self.waiting.push_back((self.next_ticket, waker.clone()));
-                self.next_ticket += 1;
+                *waiter_id = Some(self.next_waiter_id);
+                self.waiting.push_back((self.next_waiter_id, waker.clone()));
+                self.next_waiter_id += 1;
             }
-            Some(ticket) => match self.waiting.iter_mut().find(|(other, _)| *other == ticket) {
+            Some(waiter_id) => match self.waiting.iter_mut().find(|(other, _)| *other == waiter_id) {
                 Some((_, known)) => wakes.discard(Some(std::mem::replace(known, waker.clone()))),
-                // It was woken and another took the room: it keeps its place at the front.
-                None => self.waiting.push_front((ticket, waker.clone())),
+                // It was woken, but another publisher took the room. It stays at the front.
+                None => self.waiting.push_front((waiter_id, waker.clone())),
             },
         }
     }
 
-    /// Ends the wait of `ticket`. If it had been woken and leaves the room unused, wakes the next.
-    pub(super) fn leave(&mut self, ticket: u64, wakes: &mut Wakes) {
-        match self.waiting.iter().position(|(other, _)| *other == ticket) {
+    /// Ends the wait of `waiter_id`. If that publisher was already woken, wakes the next one while there is room.
+    pub(super) fn leave(&mut self, waiter_id: u64, wakes: &mut Wakes) {
+        match self.waiting.iter().position(|(other, _)| *other == waiter_id) {
             Some(at) => wakes.discard(self.waiting.remove(at).map(|(_, waker)| waker)),
             None => self.wake_publishers(wakes),
         }
@@ -269,27 +269,27 @@ impl<T: Clone> State<T> {
         wakes: &mut Wakes,
     ) -> Option<Box<Envelope<T>>> {
         let group = &mut self.groups[place.group];
-        let seat = &group.seats[place.seat];
-        let may_take = seat.in_hand < seat.prefetch && self.phase != Phase::Closed;
-        let waits = seat.idle || seat.waker.is_some();
+        let subscriber = &group.subscribers[place.subscriber];
+        let may_take = subscriber.unacked < subscriber.prefetch && self.phase != Phase::Closed;
+        let waits = subscriber.idle || subscriber.waker.is_some();
         let envelope = if may_take { group.pop(counters) } else { None }?;
         if waits {
-            // The clock, or something else that its task waits for, brought it here: it must not be woken for the
-            // next message in the stead of one that waits.
-            wakes.discard(group.stop_waiting(place.seat));
+            // A timer or another event woke this subscriber. Deregister it, or the next message would wake it instead
+            // of one that still waits.
+            wakes.discard(group.stop_waiting(place.subscriber));
         }
         counters.delivered.add(1);
         if group.next_due().is_some() {
-            // Another waiter must watch the clock in this one's stead.
+            // Another waiter must take over the timer for the next delayed message.
             wakes.add(group.next_idle());
         }
         if place.on_receive {
             group.backlog -= 1;
             counters.acked.add(1);
-            self.after_answer(place.group, wakes);
+            self.after_ack(place.group, wakes);
         } else {
-            group.in_hand += 1;
-            group.seats[place.seat].in_hand += 1;
+            group.unacked += 1;
+            group.subscribers[place.subscriber].unacked += 1;
         }
         Some(envelope)
     }
@@ -301,35 +301,35 @@ impl<T: Clone> State<T> {
         wakes: &mut Wakes,
     ) -> Found<T> {
         let group = &mut self.groups[place.group];
-        let seat = &group.seats[place.seat];
+        let subscriber = &group.subscribers[place.subscriber];
         let is_over = self.phase == Phase::Draining && group.backlog == 0;
         if is_over || self.phase == Phase::Closed {
             return Found::Closed;
         }
-        let wants_message = seat.in_hand < seat.prefetch;
+        let wants_message = subscriber.unacked < subscriber.prefetch;
         if let Some(context) = context {
-            wakes.discard(group.wait(place.seat, context.waker(), wants_message));
+            wakes.discard(group.wait(place.subscriber, context.waker(), wants_message));
         }
         Found::Wait(if wants_message { group.next_due() } else { None })
     }
 
-    /// Takes an empty envelope back, unless there are enough.
+    /// Keeps an empty envelope for reuse, unless there are enough.
     #[inline(always)]
     pub(super) fn keep(&mut self, empty: Box<Envelope<T>>) {
-        if self.spare.len() + self.lent < self.most_spare {
+        if self.spare.len() + self.lent < self.max_spare {
             self.spare.push_back(empty);
         }
     }
 
     #[inline]
-    fn put_down(&mut self, place: Place, wakes: &mut Wakes) {
+    fn release_prefetch(&mut self, place: Place, wakes: &mut Wakes) {
         let group = &mut self.groups[place.group];
-        group.in_hand -= 1;
-        let seat = &mut group.seats[place.seat];
-        seat.in_hand -= 1;
-        if !seat.idle && seat.waker.is_some() {
-            // It waited for its own prefetch.
-            wakes.add(seat.waker.take());
+        group.unacked -= 1;
+        let subscriber = &mut group.subscribers[place.subscriber];
+        subscriber.unacked -= 1;
+        if !subscriber.idle && subscriber.waker.is_some() {
+            // The subscriber was waiting at its prefetch limit.
+            wakes.add(subscriber.waker.take());
         }
     }
 
@@ -342,10 +342,10 @@ impl<T: Clone> State<T> {
         wakes: &mut Wakes,
     ) {
         self.keep(empty);
-        self.put_down(place, wakes);
+        self.release_prefetch(place, wakes);
         self.groups[place.group].backlog -= 1;
         counters.acked.add(1);
-        self.after_answer(place.group, wakes);
+        self.after_ack(place.group, wakes);
     }
 
     /// Takes a message back. Returns it when the queue is closed and will not deliver it again.
@@ -357,7 +357,7 @@ impl<T: Clone> State<T> {
         counters: &Counters,
         wakes: &mut Wakes,
     ) -> Option<Box<Envelope<T>>> {
-        self.put_down(place, wakes);
+        self.release_prefetch(place, wakes);
         counters.nacked.add(1);
         let group = &mut self.groups[place.group];
         if self.phase == Phase::Closed {
@@ -370,14 +370,14 @@ impl<T: Clone> State<T> {
     }
 
     #[inline]
-    fn after_answer(&mut self, group: usize, wakes: &mut Wakes) {
+    fn after_ack(&mut self, group: usize, wakes: &mut Wakes) {
         self.wake_publishers(wakes);
         if self.phase == Phase::Draining {
             self.wake_drained(group, wakes);
         }
     }
 
-    /// Tells receives that wait for a group that is now empty for ever.
+    /// Wakes the group's waiting receives once the draining group is empty.
     #[cold]
     fn wake_drained(&mut self, group: usize, wakes: &mut Wakes) {
         let group = &mut self.groups[group];
@@ -388,16 +388,16 @@ impl<T: Clone> State<T> {
         }
     }
 
-    /// Ends a receive that was dropped while it waited: a message meant for it must go to another.
+    /// Cancels a receive that was dropped while it waited, and passes its wake-up on to another subscriber.
     pub(super) fn stop_waiting(&mut self, place: Place, wakes: &mut Wakes) {
         let group = &mut self.groups[place.group];
-        wakes.discard(group.stop_waiting(place.seat));
+        wakes.discard(group.stop_waiting(place.subscriber));
         if group.waiting() > 0 {
             wakes.add(group.next_idle());
         }
     }
 
-    /// Starts the end: nothing more is accepted, and everybody who waits looks again.
+    /// Starts draining: refuses new messages and wakes all waiters.
     pub(super) fn drain(&mut self, wakes: &mut Wakes) {
         if self.phase == Phase::Open {
             self.phase = Phase::Draining;
@@ -405,7 +405,7 @@ impl<T: Clone> State<T> {
         self.wake_all(wakes);
     }
 
-    /// The end: returns what is left to drop, and how many messages were never processed.
+    /// Closes the queue. Returns the envelopes to drop, and how many messages were never processed.
     pub(super) fn shut(&mut self, wakes: &mut Wakes) -> (Vec<Box<Envelope<T>>>, usize) {
         self.phase = Phase::Closed;
         self.wake_all(wakes);
@@ -422,19 +422,19 @@ impl<T: Clone> State<T> {
     fn wake_all(&mut self, wakes: &mut Wakes) {
         self.wake_all_publishers(wakes);
         for group in &mut self.groups {
-            for seat in 0..group.seats.len() {
-                let waker = group.stop_waiting(seat);
+            for subscriber in 0..group.subscribers.len() {
+                let waker = group.stop_waiting(subscriber);
                 wakes.add(waker);
             }
         }
     }
 
-    /// Whether waiting longer would change nothing: all is answered, or nobody is left to take it.
+    /// Whether draining is done: no delivery is unacknowledged, and every group is empty or has no subscribers.
     pub(super) fn is_drained(&self) -> bool {
-        self.groups.iter().all(|group| group.in_hand == 0 && (group.backlog == 0 || group.occupied == 0))
+        self.groups.iter().all(|group| group.unacked == 0 && (group.backlog == 0 || group.occupied == 0))
     }
 
-    /// Empty envelopes, here and in the intake.
+    /// The number of empty envelopes, here and in the publisher buffer.
     #[cfg(test)]
     pub(super) fn spares(&self) -> usize {
         self.spare.len() + self.lent

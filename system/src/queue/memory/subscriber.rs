@@ -14,8 +14,8 @@ use super::state::{Found, Place};
 use crate::message::Message;
 use crate::{SubscribeError, SubscribeOptions, Subscriber};
 
-/// What a subscriber and its deliveries share. One per subscriber, so that the count of references is
-/// touched by one consumer only.
+/// What a subscriber and its deliveries share. Each subscriber has its own, so only one consumer touches the reference
+/// count.
 pub(super) struct Subscription<T> {
     pub(super) shared: Arc<Shared<T>>,
     pub(super) place: Place,
@@ -23,21 +23,21 @@ pub(super) struct Subscription<T> {
 
 /// Receives from a [`Memory`](super::Memory) queue.
 pub struct MemorySubscriber<T: Clone> {
-    link: Arc<Subscription<T>>,
-    /// Watches the clock while the next message is a delayed one; made when first needed.
+    subscription: Arc<Subscription<T>>,
+    /// Fires when the next delayed message is due. Created on first use.
     timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl<T: Clone> fmt::Debug for MemorySubscriber<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("MemorySubscriber").field("place", &self.link.place).finish_non_exhaustive()
+        f.debug_struct("MemorySubscriber").field("place", &self.subscription.place).finish_non_exhaustive()
     }
 }
 
 impl<T: Clone> MemorySubscriber<T> {
     pub(super) fn open(shared: Arc<Shared<T>>, options: &SubscribeOptions) -> Option<Self> {
-        let place = shared.sit_down(options)?;
-        Some(Self { link: Arc::new(Subscription { shared, place }), timer: None })
+        let place = shared.subscribe(options)?;
+        Some(Self { subscription: Arc::new(Subscription { shared, place }), timer: None })
     }
 
     /// The next message; waits for one. Dropping the future loses nothing.
@@ -52,7 +52,7 @@ impl<T: Clone> MemorySubscriber<T> {
     #[inline(always)]
     pub fn try_receive(&mut self) -> Result<Option<MemoryDelivery<T>>, SubscribeError> {
         match self.look(None) {
-            Found::Message(envelope) => Ok(Some(MemoryDelivery::new(&self.link, envelope))),
+            Found::Message(envelope) => Ok(Some(MemoryDelivery::new(&self.subscription, envelope))),
             Found::Wait(_) => Ok(None),
             Found::Closed => Err(SubscribeError::Closed),
         }
@@ -60,7 +60,7 @@ impl<T: Clone> MemorySubscriber<T> {
 
     #[inline(always)]
     fn look(&self, context: Option<&Context<'_>>) -> Found<T> {
-        self.link.shared.take(self.link.place, context)
+        self.subscription.shared.take(self.subscription.place, context)
     }
 
     #[inline]
@@ -68,7 +68,7 @@ impl<T: Clone> MemorySubscriber<T> {
         loop {
             match self.look(Some(context)) {
                 Found::Message(envelope) => {
-                    return Poll::Ready(Ok(MemoryDelivery::new(&self.link, envelope)));
+                    return Poll::Ready(Ok(MemoryDelivery::new(&self.subscription, envelope)));
                 }
                 Found::Closed => return Poll::Ready(Err(SubscribeError::Closed)),
                 Found::Wait(None) => return Poll::Pending,
@@ -86,13 +86,13 @@ impl<T: Clone> MemorySubscriber<T> {
         timer.as_mut().poll(context)
     }
 
-    /// Takes up to `max` messages that are here already.
+    /// Takes up to `max` messages without waiting.
     fn take_ready(&mut self, max: usize, into: &mut Vec<MemoryDelivery<T>>) -> usize {
-        let Self { link, .. } = self;
-        link.shared.step(|state, counters, wakes| {
+        let Self { subscription, .. } = self;
+        subscription.shared.step(|state, counters, wakes| {
             for count in 0..max {
-                match state.take(link.place, counters, wakes) {
-                    Some(envelope) => into.push(MemoryDelivery::new(link, envelope)),
+                match state.take(subscription.place, counters, wakes) {
+                    Some(envelope) => into.push(MemoryDelivery::new(subscription, envelope)),
                     None => return count,
                 }
             }
@@ -103,7 +103,7 @@ impl<T: Clone> MemorySubscriber<T> {
 
 impl<T: Clone> Drop for MemorySubscriber<T> {
     fn drop(&mut self) {
-        self.link.shared.stand_up(self.link.place);
+        self.subscription.shared.unsubscribe(self.subscription.place);
     }
 }
 
@@ -135,8 +135,8 @@ impl<T: Clone> Drop for Recv<'_, T> {
     #[inline]
     fn drop(&mut self) {
         if self.registered {
-            let link = &self.subscriber.link;
-            link.shared.step(|state, _, wakes| state.stop_waiting(link.place, wakes));
+            let subscription = &self.subscriber.subscription;
+            subscription.shared.step(|state, _, wakes| state.stop_waiting(subscription.place, wakes));
         }
     }
 }

@@ -70,7 +70,7 @@ async fn a_delayed_message_comes_after_its_delay_to_whoever_waits() {
     send(&sender, 1).unwrap();
     let delivery = take(&mut receiver);
     let start = Instant::now();
-    // `other` waits before there is anything to watch the clock for, and `receiver` gives up its watch.
+    // `other` starts to wait before any message is delayed, and `receiver` abandons its timer.
     let waiting = tokio::spawn(async move { other.receive().await.map(MemoryDelivery::accept_into) });
     tokio::task::yield_now().await;
     assert!(delivery.give_back(Duration::from_secs(3)));
@@ -81,7 +81,7 @@ async fn a_delayed_message_comes_after_its_delay_to_whoever_waits() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn whom_the_clock_served_is_not_woken_in_the_stead_of_one_that_waits() {
+async fn a_subscriber_served_by_its_timer_does_not_take_the_next_wake_up() {
     let queue = open(10, FullPolicy::Reject);
     let (sender, mut busy) = (queue.sender().unwrap(), queue.receiver(&explicit("g")).unwrap());
     let mut other = queue.receiver(&explicit("g")).unwrap();
@@ -119,7 +119,7 @@ async fn a_publisher_that_waits_gets_the_room_of_an_acknowledged_message() {
     let mut cancelled = Box::pin(sender.send(2));
     let mut waiting = Box::pin(sender.send(3));
     assert!(poll!(cancelled.as_mut()).is_pending() && poll!(waiting.as_mut()).is_pending());
-    // The room goes to the first in line, which is dropped before it could use it.
+    // The first waiter is woken, but is dropped before it can use the room.
     take(&mut receiver).accept_into();
     drop(cancelled);
     waiting.await.unwrap();
@@ -162,7 +162,7 @@ fn a_late_group_gets_what_is_published_from_then_on_and_can_be_forgotten() {
     assert!(queue.forget_group("late"));
     assert!(!queue.forget_group("first"), "it is the only one");
     send(&sender, 5).unwrap();
-    // The place is used again, empty.
+    // The group's index is reused, without its old messages.
     let mut again = queue.receiver(&explicit("late")).unwrap();
     assert!(again.try_receive().unwrap().is_none());
     send(&sender, 6).unwrap();
@@ -250,7 +250,7 @@ async fn on_receive_needs_no_answer() {
     assert_eq!((counted.delivered, counted.acked, counted.nacked), (3, 3, 0));
 }
 
-/// Any mix of threads: nothing is lost, doubled or counted wrongly.
+/// With any mix of threads, no message is lost, duplicated or miscounted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn many_producers_and_consumers_lose_nothing() {
     const PRODUCERS: u32 = 4;

@@ -1,4 +1,4 @@
-//! What becomes of a message that some children take and others do not.
+//! Publishing when only some children accept a message.
 
 use std::task::Poll;
 
@@ -78,7 +78,7 @@ async fn fail_fast_goes_on_when_children_that_went_down_at_different_times_are_b
     children[0].is(FAILING);
     assert_eq!(outcome(&producer, "b").await, Outcome::Unknown(UnknownReason::Partial));
     children[0].is(UP);
-    // The second is taken for down half a second after the first.
+    // The second is marked down half a second after the first.
     assert_eq!(unanswered.await, Outcome::Unknown(UnknownReason::Partial));
     let back = tokio::time::timeout(Duration::from_secs(10), async {
         while producer.publish(message("c")).await.is_err() {
@@ -190,7 +190,7 @@ async fn best_effort_rejects_nothing_that_a_child_may_have_that_was_down() {
     let producer = Producer::open(&queue, 8).await.unwrap();
     children.iter().for_each(|child| child.is(FAILING));
     assert!(producer.publish(message("a")).await.is_err());
-    // Both are back, and slow to say so.
+    // Both have recovered, but acknowledge slowly.
     children.iter().for_each(|child| child.is(SLOW));
     tokio::time::advance(Duration::from_secs(1)).await;
     let mut sent = producer.publish(message("b")).await.unwrap();
@@ -206,7 +206,7 @@ async fn best_effort_rejects_nothing_that_a_child_may_have_that_was_down() {
     assert_eq!(poll!(&mut sent), Poll::Pending);
     children[1].acknowledge();
     assert_eq!(sent.await, Outcome::Acknowledged);
-    // One that never answers is waited for as long as any other.
+    // A probe that gets no response has the same timeout as any other message.
     children[1].is(FAILING);
     assert_eq!(producer.publish(message("e")).await.unwrap_err(), PublishError::Full);
     children[1].is(SILENT);
@@ -242,11 +242,11 @@ async fn messages_in_flight_are_bounded_and_a_dropped_publish_frees_its_place() 
     assert!(poll!(second.as_mut()).is_pending());
     drop(second);
     assert_eq!(publisher.flush(Duration::from_millis(10)).await, 1);
-    // After the answer timeout the first is given up, and there is room again.
+    // The first message times out, which frees its slot.
     children.iter().for_each(|child| child.is(UP));
     assert_eq!(publisher.flush(Duration::from_secs(60)).await, 0);
     let third = tokio::time::timeout(Duration::from_secs(60), async {
-        // Both children are down for a moment after their silence.
+        // Both children stay marked down for a moment after the timeout.
         while publisher.publish(message("c"), Token(3)).await.is_err() {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }

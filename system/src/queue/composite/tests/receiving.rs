@@ -1,4 +1,4 @@
-//! One delivery of what every child delivers.
+//! Receiving: the children's copies become one delivery.
 
 use super::*;
 use crate::{Delivery, SubscribeError};
@@ -44,7 +44,7 @@ async fn what_is_given_back_or_dropped_is_delivered_once_more() {
             1 => delivery.nack(Duration::ZERO).await.unwrap(),
             2 => drop(delivery),
             3 => {
-                // The consumer dies with the message in hand, and another takes its place.
+                // The consumer dies while it holds the message, and another replaces it.
                 subscriber = queue.subscriber(options()).await.unwrap();
                 drop(delivery);
             }
@@ -65,7 +65,7 @@ async fn a_delayed_message_is_not_delivered_early_from_another_child() {
     let mut subscriber = queue.subscriber(options()).await.unwrap();
     assert_eq!(outcome(&producer, "a").await, Outcome::Acknowledged);
     let delivery = subscriber.recv().await.unwrap();
-    // Both copies are here: the second waits for the answer to the first.
+    // Both copies have arrived, and the second waits for the ack or nack of the first.
     while queue.statistics().deduplicated == 0 {
         tokio::task::yield_now().await;
     }
@@ -92,7 +92,7 @@ async fn copies_that_are_too_many_to_be_kept_do_not_go_round_in_a_loop() {
     let delivered: u64 = children.iter().map(|child| child.queue.statistics().delivered).sum();
     assert_eq!(delivered, 12, "each copy came once");
     delivery.ack().await.unwrap();
-    // What was given back comes again, and is known.
+    // The returned copies are redelivered and recognised.
     tokio::time::sleep(Duration::from_secs(2)).await;
     for child in &children {
         assert_eq!(child.queue.depth().await.unwrap().total(), Some(0));
@@ -105,7 +105,7 @@ async fn a_copy_that_lags_behind_the_window_is_delivered_again_and_one_within_it
     let children = [Child::new(100), Child::new(100)];
     let queue = composite(Strategy::FailFast, &children).await;
     let producer = Producer::open(&queue, 16).await.unwrap();
-    // The second child cannot be received from at first, so its copies lag.
+    // Subscribing to the second child fails at first, so its copies lag.
     children[1].is(DEAF);
     let mut subscriber = queue.subscriber(options()).await.unwrap();
     for number in 0..6 {
@@ -113,7 +113,7 @@ async fn a_copy_that_lags_behind_the_window_is_delivered_again_and_one_within_it
         subscriber.recv().await.unwrap().ack().await.unwrap();
     }
     children[1].is(UP);
-    // The window holds 4 of the 6: the copies of 0 and 1 are taken for new.
+    // The window holds 4 of the 6 ids, so the copies of 0 and 1 count as new.
     for expected in ["0", "1"] {
         let delivery =
             tokio::time::timeout(Duration::from_secs(60), subscriber.recv()).await.unwrap().unwrap();

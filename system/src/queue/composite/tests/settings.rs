@@ -1,4 +1,4 @@
-//! What can be set, and what opening makes of it.
+//! Parsing and validation of the settings.
 
 use super::*;
 use crate::QueueConfig;

@@ -1,4 +1,4 @@
-//! The way through the intake, opened here by a publisher that acts as if it had met somebody at the lock.
+//! Tests of the publisher buffer. They open it by calling the path for a contended lock directly.
 
 use std::future::Future;
 use std::pin::pin;
@@ -13,17 +13,17 @@ use crate::{Acknowledge, SubscribeOptions};
 
 const CAPACITY: usize = 4;
 
-/// A queue with `1` in a group and its intake open.
-fn met() -> Memory<u32> {
+/// A queue with `1` in a group and its publisher buffer open.
+fn with_open_buffer() -> Memory<u32> {
     let config = MemoryConfig { capacity: CAPACITY, full: FullPolicy::Reject, max_payload_bytes: None };
     let queue = Memory::open(config).unwrap();
-    assert_eq!(queue.shared.offer_among_others(Some(1)), (None, Ok(())));
+    assert_eq!(queue.shared.offer_contended(Some(1)), (None, Ok(())));
     assert!(is_open(&queue));
     queue
 }
 
 fn is_open(queue: &Memory<u32>) -> bool {
-    queue.shared.intake_open.load(Ordering::Relaxed)
+    queue.shared.buffer_open.load(Ordering::Relaxed)
 }
 
 fn send(queue: &Memory<u32>, item: u32) -> Result<(), Refusal> {
@@ -41,10 +41,10 @@ fn take(subscriber: &mut MemorySubscriber<u32>) -> Option<u32> {
 }
 
 #[test]
-fn messages_in_the_intake_count_and_keep_their_order() {
-    let queue = met();
+fn buffered_messages_count_and_keep_their_order() {
+    let queue = with_open_buffer();
     assert_eq!(send(&queue, 2), Ok(()));
-    assert_eq!(queue.shared.intake.lock().fresh.len(), 1);
+    assert_eq!(queue.shared.buffer.lock().fresh.len(), 1);
     assert_eq!(queue.shared.depth().ready, Some(2));
     assert_eq!(send(&queue, 3), Ok(()));
     let mut subscriber = subscribe(&queue, "g");
@@ -61,8 +61,8 @@ fn messages_in_the_intake_count_and_keep_their_order() {
 }
 
 #[test]
-fn a_consumer_that_waits_and_a_second_group_shut_the_intake() {
-    let queue = met();
+fn a_waiting_consumer_or_a_second_group_closes_the_buffer() {
+    let queue = with_open_buffer();
     let mut first = subscribe(&queue, "first");
     assert_eq!(take(&mut first), Some(1));
     {
@@ -74,7 +74,7 @@ fn a_consumer_that_waits_and_a_second_group_shut_the_intake() {
         assert!(receive.as_mut().poll(&mut context).is_ready());
     }
     assert_eq!(take(&mut first), Some(2), "the delivery was dropped");
-    assert_eq!(queue.shared.offer_among_others(Some(3)), (None, Ok(())));
+    assert_eq!(queue.shared.offer_contended(Some(3)), (None, Ok(())));
     assert_eq!(send(&queue, 4), Ok(()));
     assert!(is_open(&queue));
     let mut second = subscribe(&queue, "second");
@@ -84,13 +84,13 @@ fn a_consumer_that_waits_and_a_second_group_shut_the_intake() {
     assert_eq!([(); 2].map(|()| take(&mut second)), [Some(5), None], "it came after the others");
     drop(second);
     assert!(queue.forget_group("second"));
-    assert_eq!(queue.shared.offer_among_others(Some(6)), (None, Ok(())));
+    assert_eq!(queue.shared.offer_contended(Some(6)), (None, Ok(())));
     assert!(is_open(&queue), "there is one group again");
 }
 
 #[tokio::test]
-async fn what_is_in_the_intake_is_left_when_the_queue_closes() {
-    let queue = met();
+async fn buffered_messages_are_outstanding_when_the_queue_closes() {
+    let queue = with_open_buffer();
     assert_eq!(send(&queue, 2), Ok(()));
     let closed = queue.shared.close(std::time::Duration::ZERO).await;
     let left = super::QueueError::CloseDeadline { backend: super::BACKEND, outstanding: 2 };
@@ -98,14 +98,14 @@ async fn what_is_in_the_intake_is_left_when_the_queue_closes() {
     assert_eq!(send(&queue, 3), Err(Refusal::Closed));
 }
 
-/// What is empty is used again, wherever it was emptied, so that messages need no memory after the first ones.
+/// Empty envelopes are reused on both paths, so only the first messages allocate.
 #[test]
-fn envelopes_are_neither_lost_nor_gathered() {
-    let queue = met();
+fn spare_envelopes_are_neither_lost_nor_accumulated() {
+    let queue = with_open_buffer();
     let mut subscriber = subscribe(&queue, "g");
     assert_eq!(take(&mut subscriber), Some(1));
     for round in 0..10 {
-        // Through the intake, then, as somebody waited in between, past it.
+        // First through the buffer, then past it, because a waiting receive closes it.
         (0..3).for_each(|item| send(&queue, item).unwrap());
         (0..3).for_each(|item| assert_eq!(take(&mut subscriber), Some(item)));
         assert!(subscriber.receive().now_or_never().is_none());
@@ -113,7 +113,7 @@ fn envelopes_are_neither_lost_nor_gathered() {
         (0..4).for_each(|item| send(&queue, item).unwrap());
         (0..4).for_each(|item| assert_eq!(take(&mut subscriber), Some(item)));
         assert_eq!(queue.shared.state.lock().spares(), CAPACITY, "round {round}");
-        assert_eq!(queue.shared.offer_among_others(Some(1)), (None, Ok(())));
+        assert_eq!(queue.shared.offer_contended(Some(1)), (None, Ok(())));
         assert_eq!(take(&mut subscriber), Some(1));
     }
 }
@@ -135,7 +135,7 @@ fn threads_keep_the_order_of_each_and_the_bound() {
             let (producer, item) = subscriber.receive_blocking().unwrap().accept_into();
             assert_eq!(item, next[producer]);
             next[producer] += 1;
-            // Not every time: whoever asks empties the intake.
+            // Only now and then, because `depth` empties the buffer.
             if item % 64 == 0 {
                 let depth = queue.shared.depth().total().unwrap();
                 assert!(depth <= BOUND as u64, "{depth}");
