@@ -1,7 +1,6 @@
-//! What a message through the memory queue takes from the allocator: calls and bytes, beside the times that the other
-//! benches show. `cargo bench --bench allocations`
+//! Allocator calls and bytes per message through the memory queue: `cargo bench --bench allocations`.
 //!
-//! That the queue itself takes nothing is a promise with a test (`system/tests/queue_allocations.rs`).
+//! A test checks that the queue itself allocates nothing (`system/tests/queue_allocations.rs`).
 #![expect(clippy::print_stdout, reason = "a program for a terminal")]
 #![expect(unsafe_code, reason = "an allocator can be counted only by being one")]
 
@@ -20,7 +19,7 @@ const MESSAGES: u64 = 1_000;
 static CALLS: AtomicU64 = AtomicU64::new(0);
 static BYTES: AtomicU64 = AtomicU64::new(0);
 
-/// The system's allocator, counting what is asked of it.
+/// The system allocator, with counters of calls and bytes.
 struct Counting;
 
 fn count(bytes: usize) {
@@ -32,7 +31,7 @@ fn count(bytes: usize) {
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size());
-        // SAFETY: the caller keeps the promises of `alloc`, which are the same.
+        // SAFETY: the caller upholds the contract of `alloc`, which is the same for `System`.
         unsafe { System.alloc(layout) }
     }
 
@@ -60,7 +59,7 @@ impl Completions for IgnoreOutcomes {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let payload = bytes::Bytes::from(vec![7; 14]);
-    // A clone of it shares its bytes.
+    // A clone of the payload shares its bytes.
     show("publish, receive, acknowledge", || Message::new(payload.clone())).await?;
     show("the same, with a payload and an id of its own", || Message::new(vec![7; 14]).with_id("0123456789"))
         .await
@@ -72,7 +71,7 @@ async fn show(what: &str, message: impl Fn() -> Message) -> Result<(), Box<dyn s
     let options =
         SubscribeOptions { group: "bench".to_owned(), prefetch: 100, acknowledge: Acknowledge::Explicit };
     let mut subscriber = queue.subscriber(options).await?;
-    // The first round is for what is made once and used again.
+    // The first round makes the one-time allocations.
     for _ in 0..2 {
         CALLS.store(0, Ordering::Relaxed);
         BYTES.store(0, Ordering::Relaxed);

@@ -1,7 +1,7 @@
 //! Bench of `cluster::topology`: key → partition → nodes on the read path, 64 and 16,384 partitions.
 //!
-//! The claim it supports is "below 200 ns without a lock"; the writer that replaces the picture meanwhile
-//! shows that readers do not wait for it.
+//! It supports the claim "below 200 ns without a lock". A writer replaces the topology meanwhile, to show that readers
+//! do not wait for it.
 
 use std::{
     collections::BTreeMap,

@@ -1,8 +1,8 @@
-//! goose as a plain load generator, to be put beside ours on the same server; `benches/generators.sh` does so:
+//! goose as a plain load generator. `benches/generators.sh` compares it with ours on the same server:
 //!
 //!     goose_generator 127.0.0.1:18082 64 10          64 users without a pause for 10 s
 //!
-//! Counts what is answered once all users are there, with goose's own books as lean as it lets them be.
+//! Counts responses once all users have started, with goose's own metrics reduced to the minimum.
 #![expect(clippy::print_stdout, reason = "a program for a terminal")]
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,7 +26,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         return Err("usage: goose_generator ADDRESS USERS SECONDS".into());
     };
     let seconds: u64 = seconds.parse()?;
-    // Users come within the first second; one more before and after what is counted.
+    // Users start within the first second. One more second runs before the measurement and one after it.
     let plan = format!("{users},1;{users},{};0,0", seconds + 2);
     let host = format!("http://{address}");
     let configuration = GooseConfiguration::parse_args_default(&[
@@ -63,7 +63,7 @@ async fn post(user: &mut GooseUser) -> TransactionResult {
         .body(BODY);
     let request = GooseRequest::builder().set_request_builder(request).build();
     let answered = match user.request(request).await?.response {
-        // A connection is used again once its answer is read.
+        // A connection is reused only after the response has been read.
         Ok(response) => response.status().is_success() && response.bytes().await.is_ok(),
         Err(_) => false,
     };

@@ -1,4 +1,4 @@
-//! What the harness adds to every message, piece by piece: `envelope`, `ledger`, `plan` and `recorder`.
+//! The harness's cost per message, by module: `envelope`, `ledger`, `plan` and `recorder`.
 //!
 //! The sum bounds what a trial can send; `queuebench run harness/examples/own-cost.toml` measures the whole.
 

@@ -1,4 +1,4 @@
-//! Our HTTP client for load as a program, to be put beside wrk and oha on the same server:
+//! Our HTTP load generator as a program, for comparison with wrk and oha on the same server:
 //!
 //!     three_hops 18082 &
 //!     http_generator 127.0.0.1:18082 64 10          closed: 64 connections for 10 s
@@ -7,7 +7,7 @@
 //!     wrk -t2 -c64 -d10s -s benches/post.lua http://127.0.0.1:18082/ingest
 //!     oha -z 10s -c 64 -q 5000 --latency-correction -m POST -d … http://127.0.0.1:18082/ingest
 //!
-//! `benches/generators.sh` does that in turns and says how they compare.
+//! `benches/generators.sh` alternates these runs and compares the results.
 //!
 //! It is the publisher of `compare pipeline`, with a message of 54 bytes, so that bodies are as long as wrk's.
 #![expect(clippy::print_stdout, reason = "a program for a terminal")]
@@ -22,14 +22,14 @@ use queuebench::subject::pipeline::{Pipeline, PipelineConfig, PipelinePublisher}
 use queuebench_system::message::Message;
 use queuebench_system::queue::{Completions, Outcome, Publisher, Queue, Token};
 
-/// A producer of its own: its connections live on its thread.
+/// One producer, whose connections live on its thread.
 struct Producer {
     runtime: tokio::runtime::Runtime,
     publisher: PipelinePublisher,
     sink: Arc<Sink>,
 }
 
-/// Counts answers and how long they took; a token is the moment a request was due.
+/// Counts responses and their latencies. A token is the time at which its request was due.
 #[derive(Debug)]
 struct Sink(parking_lot::Mutex<Figures>);
 
@@ -71,7 +71,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let end = begun + seconds * 1_000_000_000;
     std::thread::scope(|scope| {
         for (index, producer) in (0_u64..).zip(&producers) {
-            // Each has its share of the schedule.
+            // Each producer takes its share of the schedule.
             let slots = (index..).step_by(producers.len());
             scope.spawn(move || producer.produce(begun, end, rate, slots));
         }
@@ -99,7 +99,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
 
 impl Figures {
     fn new() -> Result<Self, hdrhistogram::CreationError> {
-        // A minute at most: what takes longer is recorded as that.
+        // Latencies above one minute are recorded as one minute.
         Ok(Self { answered_ns: Histogram::new_with_bounds(1, 60_000_000_000, 3)?, failed: 0 })
     }
 }
@@ -136,7 +136,7 @@ fn message() -> Message {
     Message::new(&b"kwh=12.4 volts=229.8 amps=3.2 phase=1 ok=true site=1 n"[..])
 }
 
-/// As many requests in work as there are connections.
+/// Closed loop: one request in flight per connection.
 async fn closed(publisher: &PipelinePublisher, end: u64) {
     let mut since_yield = 0_u32;
     loop {
@@ -152,7 +152,7 @@ async fn closed(publisher: &PipelinePublisher, end: u64) {
     }
 }
 
-/// On a schedule, from a thread that sleeps until each request is due.
+/// Open loop: a thread sleeps until each request is due.
 async fn open(publisher: PipelinePublisher, schedule: impl Iterator<Item = u64> + Send + 'static) {
     let (done, finished) = tokio::sync::oneshot::channel();
     let pacer = std::thread::spawn(move || {
@@ -165,7 +165,7 @@ async fn open(publisher: PipelinePublisher, schedule: impl Iterator<Item = u64> 
         }
         let _ = done.send(());
     });
-    // The pacer's last word, or its end.
+    // Resolves when the pacer finishes or panics.
     let _ = finished.await;
     let _ = pacer.join();
 }

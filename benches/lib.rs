@@ -1,4 +1,4 @@
-//! Nothing here but the benches beside this file, each named after the module that it measures.
+//! Shared code of the benches beside this file. Each bench is named after the module that it measures.
 
 /// Prints the path of criterion's page, which links all benches that have run.
 #[expect(clippy::print_stdout, reason = "the last line of a bench")]

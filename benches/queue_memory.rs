@@ -1,15 +1,15 @@
 //! `queue::memory` beside raw channels: one thread, a 152-byte item, capacity 1,000, publish then receive.
 //!
-//! Three forms of ours: acknowledged on receipt, acknowledged by the consumer, and the latter through
-//! `AnyQueue` with a message instead of a bare item. The raw channels do neither acknowledgement nor
-//! redelivery nor statistics: they are the floor.
+//! Our queue runs in three forms: acknowledged on receipt, acknowledged by the consumer, and the latter through
+//! `AnyQueue` with a message instead of a bare item. The raw channels have no acknowledgement, redelivery or
+//! statistics, so they are the baseline.
 //!
-//! The item is opaque to the compiler before it is sent and after it was received, as it is in a program whose parts
-//! know nothing of each other. `in_one_loop` shows what is left where the compiler sees both ends: it builds the item in
-//! a raw channel's buffer and reads it there, without a copy.
+//! The item is opaque to the compiler before the send and after the receive, as in a program with independent parts. In
+//! `in_one_loop` the compiler sees both ends, so it builds and reads the item in a raw channel's buffer without a copy.
 //!
-//! Most of a raw channel's time here goes into copying the item, and how the C library does that matters: on an AMD EPYC
-//! they took 38 to 45 ns with `GLIBC_TUNABLES=glibc.cpu.hwcaps=-AVX_Fast_Unaligned_Load`, and 57 to 72 without.
+//! A raw channel spends most of its time here copying the item, so the C library's copy routine matters. On an AMD EPYC
+//! the raw channels took 38 to 45 ns with `GLIBC_TUNABLES=glibc.cpu.hwcaps=-AVX_Fast_Unaligned_Load`, and 57 to 72 ns
+//! without.
 
 use std::collections::VecDeque;
 use std::hint::black_box;
@@ -99,7 +99,7 @@ fn pair(c: &mut Criterion) {
     group.finish();
 }
 
-/// Every word of the item is written and read, and nothing is hidden.
+/// Writes and reads every word of the item, and hides nothing from the compiler.
 fn in_one_loop(c: &mut Criterion) {
     let mut group = c.benchmark_group("queue::memory/in_one_loop");
     group.throughput(Throughput::Elements(1));
@@ -128,7 +128,7 @@ fn in_one_loop(c: &mut Criterion) {
     group.finish();
 }
 
-/// The same through the traits: what a generic harness pays, and what dispatch by kind adds.
+/// The same through the traits: the cost for a generic harness, and the added cost of dispatch by backend.
 fn traits(c: &mut Criterion) {
     let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
     let mut group = c.benchmark_group("queue::memory/traits");

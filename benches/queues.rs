@@ -25,12 +25,12 @@ use tokio::time::timeout;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
-/// Far more than a subscriber prefetches, so that consuming asks the server.
+/// Far more than a subscriber prefetches, so that consuming has to fetch from the server.
 const BATCH: usize = 5_000;
 const PREFETCH: usize = 500;
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Name, messages of an iteration, and what counts of its two times: publishing and consuming.
+/// The name, the messages per iteration, and a function that gives the result from the publish and consume times.
 type Case = (&'static str, usize, fn([Duration; 2]) -> Duration);
 
 const CASES: [Case; 3] = [

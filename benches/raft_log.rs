@@ -1,12 +1,13 @@
-//! Bench of `raft::log`: how much of what a disk can do is left when the log does it.
+//! Bench of `raft::log`: how much of the disk's raw rate the log reaches.
 //!
-//! `append` makes batches of entries durable, in turns with a bare write and `fdatasync` of as many bytes to
-//! a file that exists; the line after each says which part of the bare rate the log reached (wanted: 0.8). Both flush on
-//! the caller's thread, the log as in a `kvnode` that serves one client with one thread. It is purged as a node does it,
-//! and has gone through some of its segments before, so that it writes to used ones.
-//! `group_commit` lets clients write to a node of one member whose disk takes 1 ms for every flush. Each flush must
-//! carry what arrived during the one before (wanted with 64: 30,000 writes/s), and wait for clients that are about to
-//! come back: 8 that took turns by halves would write 4,000 a second.
+//! `append` makes batches of entries durable, alternating with a bare write and `fdatasync` of the same size to an
+//! existing file. A line after each result gives the log's share of the bare rate (target: 0.8). Both flush on the
+//! caller's thread, as a single-threaded `kvnode` does for one client. The log is purged as in a node, and is aged
+//! first so that it writes to recycled segments.
+//!
+//! In `group_commit`, clients write to a single-member cluster whose disk takes 1 ms per flush. Each flush must carry
+//! what arrived during the previous one (target with 64 clients: 30,000 writes/s). It must also wait for clients that
+//! are about to write again: 8 clients in two alternating halves would reach only 4,000 writes/s.
 
 #![expect(
     clippy::print_stderr,
@@ -40,12 +41,12 @@ use queuebench_system::{
 use tokio::{runtime::Runtime, task::JoinSet};
 
 const VALUE_BYTES: usize = 256;
-/// As the log has them unless told otherwise.
+/// The log's default segment size.
 const SEGMENT_BYTES: u64 = 64 << 20;
-/// Entries after which a node takes a snapshot and purges, and how many it keeps then.
+/// A node takes a snapshot and purges after `PURGE_EVERY` entries, and keeps `PURGE_KEEPS`.
 const PURGE_EVERY: u64 = 50_000;
 const PURGE_KEEPS: u64 = 25_000;
-/// More than three segments full, in batches of so many.
+/// The entries written before the measurement (more than three segments), and their batch size.
 const AGED: (u64, u64) = (750_000, 4_000);
 
 fn entry(index: u64) -> EntryOf<Types> {
@@ -53,7 +54,7 @@ fn entry(index: u64) -> EntryOf<Types> {
     EntryOf::<Types> { log_id, payload: EntryPayload::Normal(Command(Bytes::from_static(&[7; VALUE_BYTES]))) }
 }
 
-/// A log on a disk, as a node without anything else would use it.
+/// A log on disk, used as an otherwise idle node would use it.
 struct Growing {
     runtime: Runtime,
     log: LogStore,
@@ -61,7 +62,7 @@ struct Growing {
 }
 
 impl Growing {
-    /// Returns once so many more entries are durable, and how long that took.
+    /// Appends `batch` entries, waits until they are durable, and returns the time taken.
     fn append(&mut self, batch: u64) -> Duration {
         let entries: Vec<_> = (self.next..self.next + batch).map(entry).collect();
         let purges = self.next / PURGE_EVERY < (self.next + batch) / PURGE_EVERY;
@@ -80,7 +81,7 @@ impl Growing {
     }
 }
 
-/// A folder of its own on the disk that the target directory is on, removed at the end.
+/// A temporary folder on the same disk as the target directory.
 struct Folder(PathBuf);
 
 impl Folder {
@@ -109,7 +110,7 @@ fn append(c: &mut Criterion) {
         let bare = RealDisk.create(&folder.0.join("bare")).expect("a new file");
         write_zeros(&*bare, 0..SEGMENT_BYTES).expect("room on the disk");
         bare.sync().expect("a disk that works");
-        // Header and codec of an entry's record; what the disk gets must be the same.
+        // Add an entry's header and encoding overhead, so that both write the same number of bytes.
         let bytes = vec![7; usize::try_from(batch).expect("a small batch") * (VALUE_BYTES + 50)];
         let (mut at, mut by_log, mut by_hand) = (0, Duration::ZERO, Duration::ZERO);
         group.throughput(Throughput::Elements(batch));

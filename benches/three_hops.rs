@@ -1,17 +1,18 @@
-//! The yardstick of the pipeline's services: one hop of a bare chain of axum servers with pooled hyper clients.
+//! The baseline for the pipeline's services: one hop of a bare chain of axum servers with pooled hyper clients.
 //!
-//! A hop that is given a next one passes `POST` bodies through to it, streamed; the last one parses the body's
-//! JSON and answers with an id. It does nothing of what a gateway, an ingest service or a processor does, so it
-//! is what plain HTTP between three services costs at the least:
+//! A hop with a successor streams `POST` bodies through to it. The last hop parses the JSON body and responds with an
+//! id. The chain does none of the work of a gateway, an ingest service or a processor, so it shows the minimum cost of
+//! plain HTTP between three services:
 //!
 //!     three_hops 18082 & three_hops 18081 18082 & three_hops 18080 18081 &
 //!     wrk -t1 -c16 -d10s -s benches/post.lua http://127.0.0.1:18080/ingest
 //!
-//! `benches/three_hops.sh` does that in turns with our own three programs. Threads: the third argument or 2.
+//! `benches/three_hops.sh` alternates that with our own three programs. The third argument sets the threads (default
+//! 2).
 //!
-//! The last hop alone is also the server that `benches/generators.sh` puts load generators on. With a fourth
-//! argument it answers nothing in the first so many milliseconds of every second of the clock, so that a load can
-//! begin and end between two stalls.
+//! The last hop is also the target of the load generators in `benches/generators.sh`. A fourth argument makes it stall
+//! for that many milliseconds at the start of every wall-clock second, so that a load can begin and end between two
+//! stalls.
 #![expect(clippy::print_stderr, reason = "a program for a terminal")]
 
 use std::sync::Arc;
@@ -46,7 +47,7 @@ struct Next {
 /// The last hop.
 struct Last {
     answered: AtomicU64,
-    /// At the start of every second.
+    /// How long it stalls at the start of every second.
     stall: Duration,
 }
 

@@ -1,8 +1,8 @@
-//! Raft logs: batches of entries made durable one after another, each in turns with a bare write and `fdatasync`
-//! of as many bytes; then a log that is opened again and read, as at a restart.
+//! Compares Raft logs. Each makes batches of entries durable one after another, alternating with a bare write and
+//! `fdatasync` of the same size. Then a log is reopened and read, as at a restart.
 //!
-//! Entries are purged as a node does it. Before anything is measured each log has gone through several of its
-//! files, so that those that use them again do.
+//! Entries are purged as in a node. Each log fills several files before the measurement, so that a log that recycles
+//! files does so.
 
 use std::{
     io,
@@ -38,21 +38,21 @@ type Trial = fn(&Path, Duration) -> Result<Figures>;
 pub(crate) const ENGINES: [(&str, Trial); 3] =
     [("raft::log", trial::<Ours>), ("raft-log", trial::<Chunked>), ("raft-engine", trial::<Tikv>)];
 pub(crate) const BATCHES: [u64; 3] = [1, 16, 256];
-/// Entries of the log that is opened again.
+/// Entries in the log that is reopened.
 pub(crate) const REOPENED: u64 = 200_000;
 
-/// Entries after which a node takes a snapshot and purges, and how many it keeps then.
+/// A node takes a snapshot and purges after this many entries, and keeps `PURGE_KEEPS`.
 const PURGE_EVERY: u64 = 50_000;
 const PURGE_KEEPS: u64 = 25_000;
-/// Size of a log's files, and of the one that is written to without any log.
+/// The size of a log's files, and of the file for bare writes.
 const FILE_BYTES: u64 = 64 << 20;
-/// What our log keeps in memory.
+/// The size of our log's cache.
 const CACHE_BYTES: usize = 16 << 20;
-/// Header and codec of an entry in our log.
+/// The size of an entry in our log, with header and encoding.
 const ENTRY_BYTES: usize = VALUE_BYTES + 50;
-/// More than three files full.
+/// The entries written before the measurement: more than three files.
 const AGED: u64 = 750_000;
-/// Entries in a batch where nothing is measured.
+/// The batch size for unmeasured writes.
 const FILL: u64 = 4096;
 
 trait Log: Sized {
@@ -64,7 +64,7 @@ trait Log: Sized {
     fn append(&mut self, entries: Vec<Self::Entry>) -> Result<()>;
     /// Drops the entries below `first`.
     fn purge(&mut self, first: u64) -> Result<()>;
-    /// Reads entries from `from` on, at most up to `to`, and answers how many.
+    /// Reads entries from `from` up to at most `to`, and returns how many.
     fn read(&mut self, from: u64, to: u64) -> Result<u64>;
     fn close(self) {}
 }
@@ -82,7 +82,7 @@ impl<L: Log> Growing<L> {
         Ok(Self { log: L::open(dir)?, next: 0, purge_at: PURGE_EVERY })
     }
 
-    /// Appends so many entries, and answers how long that took without making them.
+    /// Appends `count` entries. Returns the time taken, not counting the time to build them.
     fn append(&mut self, count: u64) -> Result<Duration> {
         let entries = (self.next..self.next + count).map(|index| L::entry(index, value(index))).collect();
         let began = Instant::now();
@@ -227,7 +227,7 @@ impl Log for Chunked {
     fn open(dir: &Path) -> Result<Self> {
         let mut config = raft_log::Config::new(dir.display());
         config.wal.chunk_max_size = Some(usize::try_from(FILE_BYTES)?);
-        // Else it waits a millisecond before every flush for others to join, and here are none.
+        // By default it waits a millisecond before every flush for other writers, and there are none here.
         config.wal.flush_batch_wait = Some(Duration::ZERO);
         config.log_cache_capacity = Some(CACHE_BYTES);
         Ok(Self(RaftLog::open(Arc::new(config))?))
@@ -257,10 +257,10 @@ impl Log for Chunked {
 /// The crate `raft-engine`.
 struct Tikv(Engine);
 
-/// The only group of entries.
+/// The id of the only Raft group.
 const GROUP: u64 = 1;
 
-/// Entries must be messages of protobuf: the value behind its index is the smallest that there is ready-made.
+/// Entries must be protobuf messages. `BytesValue` is the smallest ready-made one; it holds the index, then the value.
 struct Indexed;
 
 impl MessageExt for Indexed {

@@ -1,11 +1,11 @@
-//! Our Raft log and key-value state beside the crates that could take their place: the figures of decisions 0011 and
-//! 0012, as tables for them.
+//! Compares our Raft log and key-value state with crates that could replace them. Prints the tables of decisions 0011
+//! and 0012.
 //!
 //!     just engines logs
 //!     just engines states
 //!
-//! Every trial is in processes of its own, the engines take turns, and each figure is the median of the rounds. They
-//! want an idle machine, and a real disk under the folder of this program or `--dir`.
+//! Every trial runs in its own processes, the engines alternate, and each figure is the median of the rounds. Use an
+//! idle machine, and a real disk under this program's folder or `--dir`.
 
 use std::{
     path::PathBuf,
@@ -23,7 +23,7 @@ mod states;
 /// Bytes of a value.
 const VALUE_BYTES: usize = 256;
 
-/// What a trial found, by name.
+/// A trial's measurements, by name.
 type Figures = Vec<(String, f64)>;
 
 #[derive(Parser)]
@@ -35,12 +35,12 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Raft logs: raft::log, raft-log, raft-engine, and a file without any.
+    /// Compares Raft logs: raft::log, raft-log, raft-engine, and bare writes to a file.
     Logs {
         #[command(flatten)]
         how: How,
     },
-    /// States of a key-value store: ours in memory, fjall, redb.
+    /// Compares key-value states: ours in memory, fjall, redb.
     States {
         #[command(flatten)]
         how: How,
@@ -55,13 +55,13 @@ enum Task {
 
 #[derive(Args)]
 struct How {
-    /// Times that each engine has its turn.
+    /// Trials per engine.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
     /// How long each rate is measured.
     #[arg(long, default_value_t = 2.0)]
     seconds: f64,
-    /// Where the files go, and are removed again.
+    /// The folder for temporary files.
     #[arg(long)]
     dir: Option<PathBuf>,
 }
@@ -134,11 +134,11 @@ fn compare_states(how: &How, keys: u64) -> Result<()> {
     Ok(())
 }
 
-/// What the trials found: number of the engine, name, figure.
+/// The results of all trials: engine index, name and value.
 struct Seen(Vec<(usize, String, f64)>);
 
 impl Seen {
-    /// Lets the engines take turns, and another begin in each round.
+    /// Runs the engines in turn, starting with a different one in each round.
     fn by_trials(how: &How, names: &[&str], parts: &[Part], keys: u64) -> Result<Self> {
         let program = std::env::current_exe()?;
         let place = how.dir.as_deref().or(program.parent()).context("no folder for the files")?;
@@ -147,7 +147,7 @@ impl Seen {
             for engine in (0..names.len()).map(|turn| (round + turn) % names.len()) {
                 eprintln!("round {} of {}: {}", round + 1, how.rounds, names[engine]);
                 let dir = tempfile::Builder::new().prefix("engines-").tempdir_in(place)?;
-                // What the trial before has left to write must not be written during this one.
+                // Flush the previous trial's dirty pages, so that they are not written during this one.
                 ensure!(Command::new("sync").status()?.success(), "sync failed");
                 for part in parts {
                     let part = part.to_possible_value().context("a part without a name")?;
@@ -173,7 +173,7 @@ impl Seen {
         Ok(Self(seen))
     }
 
-    /// Of one engine, or over all.
+    /// The median for one engine, or over all.
     fn median(&self, engine: Option<usize>, name: &str) -> f64 {
         let wanted =
             self.0.iter().filter(|seen| engine.is_none_or(|engine| engine == seen.0) && seen.1 == name);
@@ -184,7 +184,7 @@ impl Seen {
     }
 }
 
-/// Three digits that count, and commas.
+/// Formats with three significant digits and thousands separators.
 fn rounded(figure: f64) -> String {
     let unit = 10f64.powf((figure.log10().floor() - 2.0).max(0.0));
     let digits = format!("{:.0}", (figure / unit).round() * unit);

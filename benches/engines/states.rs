@@ -1,8 +1,8 @@
-//! States that committed puts are applied to: ours in memory, with snapshots written beside as a node does it, and
-//! data, revision and applied index in one atomic batch on disk, which is not flushed, since the log is.
+//! Compares states that apply committed puts. Ours is in memory and writes snapshots as a node does. The on-disk stores
+//! write data, revision and applied index in one atomic batch, without a flush, since the log is flushed.
 //!
-//! Those on disk keep no history and count no versions, as ours does, and their reads copy nothing: what is left out
-//! would make them slower.
+//! Unlike ours, the on-disk stores keep no history and count no versions, and their reads copy nothing. Adding that
+//! work would make them slower.
 
 use std::{
     fs,
@@ -34,7 +34,7 @@ use tokio::{runtime::Runtime, task::JoinHandle};
 use crate::{Figures, VALUE_BYTES, value};
 
 type Trial = fn(&Path, Duration, u64) -> Result<Figures>;
-/// Each with its two processes: one that fills it and is killed, and one that starts from what that left.
+/// Each engine has two processes: one fills the state and is killed, and the other restarts from its files.
 pub(crate) const ENGINES: [(&str, Trial, Trial); 3] = [
     ("in memory", fill::<Memory>, serve::<Memory>),
     ("fjall", fill::<Fjall>, serve::<Fjall>),
@@ -42,30 +42,30 @@ pub(crate) const ENGINES: [(&str, Trial, Trial); 3] = [
 ];
 pub(crate) const BATCHES: [usize; 2] = [1, 64];
 
-/// Entries after which a node asks for a snapshot; what is on disk is made durable as often.
+/// Entries between a node's snapshot requests. The on-disk stores are flushed at the same interval.
 const SAVE_EVERY: usize = 50_000;
-/// Commands and keys that are made at a time, before the clock runs.
+/// How many commands and keys are built at a time, outside the measured time.
 const PREPARED: usize = 1024;
-/// What either store on disk may keep in memory of it.
+/// The cache size of each on-disk store.
 const CACHE_BYTES: u32 = 256 << 20;
 /// Revisions that a node keeps.
 const HISTORY: i64 = 10_000;
 
 trait State: Sized {
     fn open(dir: &Path) -> Result<Self>;
-    /// Applies commands of the log, together.
+    /// Applies a batch of log commands.
     fn apply(&mut self, commands: Vec<Bytes>) -> Result<()>;
-    /// Bytes of the value.
+    /// Reads `key` and returns the length of its value.
     fn get(&self, key: &Bytes) -> Result<usize>;
-    /// Sees to it that what is applied need not be applied again after a restart, sooner or later.
+    /// Makes the applied state durable, possibly later, so that a restart need not replay it.
     fn save(&mut self) -> Result<()>;
-    /// The same at once.
+    /// Makes the applied state durable before it returns.
     fn save_now(&mut self) -> Result<()> {
         self.save()
     }
 }
 
-/// Goes through all keys again and again, far from one to the next.
+/// Cycles through all keys with a large stride.
 struct Keys {
     count: u64,
     next: u64,
@@ -88,7 +88,7 @@ struct Puts<S> {
 }
 
 impl<S: State> Puts<S> {
-    /// Answers how long so many puts took without making them.
+    /// Applies `count` puts. Returns the time taken, not counting the time to build them.
     fn apply(&mut self, count: usize, batch: usize) -> Result<Duration> {
         let keys = &mut self.keys;
         let mut put = |_| Command::put(keys.next(), value(keys.next)).encode_bytes();
@@ -122,7 +122,7 @@ fn fill<S: State>(dir: &Path, lasts: Duration, keys: u64) -> Result<Figures> {
         figures.push((format!("puts/{batch}"), applied / took.as_secs_f64()));
     }
     puts.state.save_now()?;
-    // Nobody closes it: it ends with its process, as if killed.
+    // Never closed: the state ends with the process, as if killed.
     std::mem::forget(puts.state);
     Ok(figures)
 }
@@ -149,7 +149,7 @@ fn serve<S: State>(dir: &Path, lasts: Duration, keys: u64) -> Result<Figures> {
     Ok(figures)
 }
 
-/// What the files under `dir` take up.
+/// The disk space used by the files under `dir`.
 fn disk_bytes(dir: &Path) -> Result<u64> {
     let mut bytes = 0;
     for entry in fs::read_dir(dir)? {
@@ -240,7 +240,7 @@ fn put_of(command: Bytes) -> Result<Put> {
     bail!("the command is not a put")
 }
 
-/// A value behind the revision of its change.
+/// A row: the revision of the change, then the value.
 fn row(revision: u64, value: &[u8]) -> Vec<u8> {
     [&revision.to_le_bytes(), value].concat()
 }
@@ -320,7 +320,7 @@ impl State for Redb {
 
     fn save(&mut self) -> Result<()> {
         let mut batch = self.database.begin_write()?;
-        // Else the next start after a kill reads everything.
+        // Without this, the next start after a kill reads the whole database.
         batch.set_quick_repair(true);
         Ok(batch.commit()?)
     }

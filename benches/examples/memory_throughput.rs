@@ -27,7 +27,7 @@ fn main() {
         return;
     }
     println!("{:12} {:>8} {:>8} {:>8}  million messages/s", "queue", "median", "lowest", "highest");
-    // Interleaved, so that a slow minute of the machine falls on all.
+    // Interleaved, so that a slow period of the machine affects all queues.
     let mut rates = vec![Vec::new(); QUEUES.len()];
     for _ in 0..PROCESSES {
         for (name, rates) in QUEUES.iter().zip(&mut rates) {
@@ -47,7 +47,7 @@ fn in_process(name: &str) -> f64 {
     String::from_utf8_lossy(&output.stdout).trim().parse().expect("it prints a number")
 }
 
-/// Million messages a second of one pass.
+/// Runs one pass and returns millions of messages a second.
 fn once(name: &str) -> f64 {
     let item: Item = [7; 19];
     match name {
