@@ -1,7 +1,7 @@
-//! Backups: the state of a serving member as one file, and a cluster of one that goes on from it.
+//! Backups: saves a serving member's state to one file, and restores that file as a single-node cluster.
 //!
-//! The file is a snapshot as members send it to one another. What is in it was acknowledged before the backup was asked
-//! for; the members that it names do not count where it comes back.
+//! The file is a snapshot, in the format that members send to each other. It holds every write acknowledged before the
+//! backup was requested. A restore ignores the membership in it.
 
 use std::{
     io,
@@ -23,10 +23,10 @@ use super::{
     types::{LeaderId, SnapshotMeta, StoredMembership, Vote},
 };
 
-/// Longest wait for a snapshot: of the largest state on a slow disk.
+/// Longest wait for a snapshot, sized for the largest state on a slow disk.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);
 const PART_BYTES: u64 = 256 << 10;
-/// Of the first log; the node that runs there makes its own as large as it is told.
+/// Segment size of the restored log. The node that later runs on it uses its own configured size.
 const SEGMENT_BYTES: u64 = 1 << 20;
 
 /// A backup that is being read.
@@ -37,16 +37,16 @@ pub struct Backup {
 }
 
 impl Backup {
-    /// How long it is.
+    /// Size of the backup in bytes.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.file.bytes
     }
 
-    /// The next part, until there is none.
+    /// Reads the next chunk, or returns `None` at the end.
     ///
     /// # Errors
-    /// Whatever the disk answers.
+    /// Any I/O error.
     pub async fn next(&mut self) -> io::Result<Option<Bytes>> {
         let (from, length) = (self.at, PART_BYTES.min(self.file.bytes - self.at));
         if length == 0 {
@@ -63,10 +63,10 @@ impl Backup {
 }
 
 impl<M: Machine> Node<M> {
-    /// A backup of everything that was acknowledged before the call, from this member's disk.
+    /// Opens a backup, from this member's disk, of every write acknowledged before the call.
     ///
     /// # Errors
-    /// When no leader confirms what that is, or no snapshot is written in time.
+    /// When no leader confirms the read index, or no snapshot is written in time.
     pub async fn backup(&self) -> Result<Backup, ReadError> {
         self.read_barrier(ReadPolicy::ReadIndex).await?;
         let (wanted, began) = (self.applied_next(), Instant::now());
@@ -74,7 +74,7 @@ impl<M: Machine> Node<M> {
             if began.elapsed() > SNAPSHOT_TIMEOUT {
                 return Err(ReadError::Behind);
             }
-            // One that began before may be under way; the next covers all.
+            // An older snapshot may still be in progress; the next one covers everything.
             self.snapshot().await;
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -88,19 +88,19 @@ fn open(path: &Path) -> io::Result<SnapshotFile> {
     Ok(SnapshotFile { path: path.into(), bytes: file.bytes()?, file })
 }
 
-/// Reads a backup to its end.
+/// Verifies a backup by reading it to its end.
 ///
 /// # Errors
-/// When it is not whole.
+/// When the backup is truncated or damaged.
 pub fn check(path: &Path) -> io::Result<()> {
     io::copy(&mut SnapshotReader::new(&open(path)?)?, &mut io::sink()).map(drop)
 }
 
-/// Makes a data directory from a backup. The node `name` that starts on it is a cluster of its own with that state, and
-/// others join it.
+/// Creates a data directory from a backup. The node `name` starts on it as a single-node cluster with that state, and
+/// other nodes join it.
 ///
 /// # Errors
-/// When the backup is not whole, or there is something at `dir` already.
+/// When the backup is truncated or damaged, or `dir` is not empty.
 pub async fn restore(backup: &Path, dir: &Path, name: &str, url: &str) -> Result<(), StartError> {
     let named = |path: &Path, error: io::Error| {
         StartError::Snapshot(io::Error::new(error.kind(), format!("{}: {error}", path.display())))
@@ -112,7 +112,7 @@ pub async fn restore(backup: &Path, dir: &Path, name: &str, url: &str) -> Result
     }
     let source = open(backup).map_err(|error| named(backup, error))?;
     let mut reader = SnapshotReader::new(&source).map_err(|error| named(backup, error))?;
-    // Elsewhere until it is whole: a node that finds a part of it would begin with nothing.
+    // Build it under a temporary name: a node that found a partial directory would start empty.
     let mut unfinished = dir.as_os_str().to_owned();
     unfinished.push(".unfinished");
     let unfinished = PathBuf::from(unfinished);

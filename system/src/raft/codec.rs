@@ -169,7 +169,7 @@ mod tests {
         LogId { leader_id: LeaderId { term, node_id: 7 }, index }
     }
 
-    /// What is put is what is got, for every kind of entry.
+    /// Every kind of entry decodes to what was encoded.
     #[test]
     fn append_requests_survive_a_round_trip() {
         let nodes: BTreeMap<u64, Peer> = (1..4).map(|n| (n, Peer { url: format!("http://h:{n}") })).collect();
@@ -197,7 +197,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever a peer sends, decoding returns.
+        /// Decoding returns for any input from a peer.
         #[test]
         fn decoding_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             let bytes = Bytes::from(bytes);

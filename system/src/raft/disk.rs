@@ -1,10 +1,11 @@
 //! The files under the log and the snapshots, behind a trait.
 //!
-//! [`RealDisk`] is the file system; [`memory::MemoryDisk`] is one that can lose power at any operation,
-//! keeps only what was synced (and any part of the rest), and fails or stalls on demand. Everything that
-//! promises durability is written against the traits, so that the same code is tested against both.
+//! [`RealDisk`] is the file system. [`memory::MemoryDisk`] simulates one: it can lose power at any operation, then
+//! keeps the synced data and an arbitrary part of the rest, and it fails or stalls on demand. All code that promises
+//! durability uses the traits, so tests run the same code against both.
 //!
-//! What is made here is for its owner alone: stored values are read by who may ask a node for them.
+//! Only the owner can access the files and directories created here, so that other users cannot bypass the node's
+//! access control.
 
 use std::{
     fmt::Debug,
@@ -23,22 +24,22 @@ pub trait DiskFile: Send + Sync + Debug {
     /// Writes all of `bytes` at `offset`, growing the file when needed.
     ///
     /// # Errors
-    /// Whatever the disk answers; how much was written is then unknown.
+    /// Any I/O error; the number of bytes written is then unknown.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
     /// Fills `bytes` from `offset`.
     ///
     /// # Errors
-    /// `UnexpectedEof` when the file ends before that, else whatever the disk answers.
+    /// `UnexpectedEof` when the file is too short, or any other I/O error.
     fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()>;
     /// Returns once the file's content and size survive power loss.
     ///
     /// # Errors
-    /// Whatever the disk answers; what is durable is then unknown, and a later success proves nothing.
+    /// Any I/O error. It is then unknown which data is durable, and a later successful sync proves nothing.
     fn sync(&self) -> io::Result<()>;
     /// Current size.
     ///
     /// # Errors
-    /// Whatever the disk answers.
+    /// Any I/O error.
     fn bytes(&self) -> io::Result<u64>;
 }
 
@@ -47,32 +48,32 @@ pub trait Disk: Send + Sync + Debug + 'static {
     /// Makes a new, empty file for reading and writing; an existing one is emptied.
     ///
     /// # Errors
-    /// Whatever the disk answers.
+    /// Any I/O error.
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
     /// Opens an existing file for reading and writing.
     ///
     /// # Errors
-    /// `NotFound` when there is none, else whatever the disk answers.
+    /// `NotFound` when the file does not exist, or any other I/O error.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
     /// Names of the files in a directory, sorted; the directory is made when absent.
     ///
     /// # Errors
-    /// Whatever the disk answers.
+    /// Any I/O error.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
-    /// Gives a file another name, replacing what had it.
+    /// Renames a file, replacing any file at `to`.
     ///
     /// # Errors
-    /// Whatever the disk answers.
+    /// Any I/O error.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file.
     ///
     /// # Errors
-    /// Whatever the disk answers.
+    /// Any I/O error.
     fn remove(&self, path: &Path) -> io::Result<()>;
     /// Returns once the directory's names survive power loss.
     ///
     /// # Errors
-    /// Whatever the disk answers.
+    /// Any I/O error.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 }
 
@@ -81,8 +82,8 @@ pub(super) fn create(path: &Path) -> io::Result<File> {
     OpenOptions::new().read(true).write(true).create(true).truncate(true).mode(0o600).open(path)
 }
 
-/// Lets nobody but its owner into a directory that an earlier version made for everybody; one that belongs to another
-/// user is left as it is.
+/// Restricts a directory to its owner, since an earlier release may have created it open to all. Leaves a directory of
+/// another user unchanged.
 fn close_to_others(dir: &Path) -> io::Result<()> {
     let mut permissions = fs::metadata(dir)?.permissions();
     if permissions.mode() & 0o077 == 0 {
@@ -95,7 +96,7 @@ fn close_to_others(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Makes a directory for its owner alone, and those above it, whose names survive power loss.
+/// Creates an owner-only directory and its missing parents, durably.
 pub(super) fn make_dir(dir: &Path) -> io::Result<()> {
     if dir.is_dir() {
         return Ok(());
@@ -108,8 +109,8 @@ pub(super) fn make_dir(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Writes a small file anew. A reader that opens it at any time, also after a loss of power, finds the old content or the
-/// new one, whole.
+/// Replaces a small file atomically. A reader always sees either the whole old content or the whole new content, even
+/// after a power loss.
 pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     let temporary = path.with_extension("tmp");
     let mut file = create(&temporary)?;
@@ -122,21 +123,21 @@ pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     }
 }
 
-/// Opens a file that may be read alone.
+/// Opens a file read-only.
 pub(super) fn open_to_read(path: &Path) -> io::Result<Arc<dyn DiskFile>> {
     Ok(Arc::new(RealFile(File::open(path)?)))
 }
 
-/// Gives a directory its final name, where there is none or an empty one. It survives a loss of power.
+/// Renames a directory durably. `to` must be absent or empty.
 pub(super) fn move_dir(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
     let above = to.parent().filter(|above| !above.as_os_str().is_empty()).unwrap_or(Path::new("."));
     File::open(above)?.sync_all()
 }
 
-/// Writes zeros, a little at a time: Linux keeps what one call wrote as one unit of its page cache, and goes through all
-/// blocks of a unit whenever something in it is written again or flushed. With units of 1 MiB, 400 bytes written and
-/// flushed took 48 to 52 µs of a processor instead of 41.
+/// Writes zeros in small pieces. Linux keeps the data of one write call as one unit in the page cache, and visits all
+/// blocks of a unit whenever a part of it is rewritten or flushed. With units of 1 MiB, writing and flushing 400 bytes
+/// took 48 to 52 µs of CPU time instead of 41.
 ///
 /// # Errors
 /// As [`DiskFile::write_at`].

@@ -1,8 +1,8 @@
-//! What Raft's types look like in files and messages that hold JSON: snapshot heads, membership entries, votes.
+//! JSON forms of Raft's types in files and messages: snapshot headers, membership entries, votes.
 //!
-//! The forms are ours, so that another openraft changes nothing about what is stored or sent. Their fields and names are
-//! part of format 1 of the log, of snapshots and of the peers' protocol, and stay as they are within it: a new field has
-//! to be one that older programs may ignore.
+//! This crate defines the forms itself, so that an openraft upgrade cannot change what is stored or sent. Their fields
+//! and names are part of format 1 of the log, of snapshots and of the peer protocol, and are fixed within that format.
+//! Older releases must be able to ignore any new field.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,8 +14,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwn
 
 use crate::types::{LeaderId, LogId, Membership, NodeId, Peer, SnapshotMeta, StoredMembership, Types, Vote};
 
-/// If the first bytes of a file say that it has another format of ours than `own`, what to tell about that. They are a
-/// name of six letters and a number.
+/// Returns an error message if a file's magic names another version of the format `own`. A magic is a six-letter name
+/// followed by a version number.
 pub(crate) fn other_format(found: &[u8], own: &[u8; 8]) -> Option<String> {
     let number = found.get(6..8).filter(|_| found[..6] == own[..6] && found != own)?;
     let (number, own) = (String::from_utf8_lossy(number), String::from_utf8_lossy(&own[6..]));
@@ -24,12 +24,12 @@ pub(crate) fn other_format(found: &[u8], own: &[u8; 8]) -> Option<String> {
     ))
 }
 
-/// A type of Raft that is written in a form of ours.
+/// A Raft type that is serialized through one of this module's forms.
 pub(crate) trait Formed: Sized {
     type Form: Serialize + DeserializeOwned;
 
     fn form(&self) -> Self::Form;
-    /// Why not: the form parses, but makes no sense.
+    /// Fails with the reason when the form parses but is invalid.
     fn of(form: Self::Form) -> Result<Self, String>;
 }
 
@@ -194,7 +194,7 @@ impl Formed for Membership {
     }
 
     fn of(form: MembershipForm) -> Result<Self, String> {
-        // Before there is any member.
+        // The empty membership, before the cluster is initialized.
         if form.configs.is_empty() && form.nodes.is_empty() {
             return Ok(Self::default());
         }
@@ -377,7 +377,7 @@ mod tests {
         assert_eq!(from_json::<T>(json.as_bytes()).unwrap(), *value);
     }
 
-    /// Literally: members of the first release read and write the same.
+    /// Compares exact bytes, because members of the first release read and write the same JSON.
     #[test]
     fn format_1_stays_as_it_is() {
         let log_id = LogId { leader_id: LeaderId { term: 3, node_id: 7 }, index: 9 };

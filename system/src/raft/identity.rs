@@ -1,9 +1,9 @@
 //! A node's identity, and the identities of its peers.
 //!
-//! A data directory has a random incarnation, made once. Every node remembers durably which incarnation it
-//! first met under each node number and refuses another one: a member whose disk was wiped has forgotten its
-//! votes, and must come back under a new number. So must one whose disk is an older copy of itself (`starts`). One
-//! process at a time owns a directory.
+//! A data directory has an incarnation: a random number, generated once. Every node durably records the first
+//! incarnation it sees for each node id, and refuses any other. A member whose disk was wiped has lost its votes, so it
+//! must rejoin under a new id. The same applies to a member whose disk was rolled back to an older copy (`starts`).
+//! Only one process at a time can own a directory.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -33,19 +33,19 @@ use starts::{Start, Starts};
 
 pub(crate) mod starts;
 
-/// Where a node stands, as it tells its peers when it greets them.
+/// Cluster and log position that a node reports to its peers in the handshake.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Place {
-    /// It belongs to a cluster that has begun.
+    /// Whether the node belongs to an initialized cluster.
     pub(crate) founded: bool,
-    /// Index after the last entry that its log had at the start.
+    /// Index after the last entry in its log when the process started.
     pub(crate) began_at: Option<u64>,
 }
 
 /// The last entry that a peer has acknowledged to this node, while this node leads.
 type Acknowledged = Box<dyn Fn(NodeId) -> Option<u64> + Send + Sync>;
 
-/// Of the file `meta`.
+/// Format version of the file `meta`.
 const FORMAT: u32 = 1;
 
 /// Why a directory cannot be used.
@@ -56,7 +56,7 @@ pub enum IdentityError {
     Io {
         /// Which file.
         path: PathBuf,
-        /// What happened.
+        /// The I/O error.
         source: io::Error,
     },
     /// Another process runs on it.
@@ -67,12 +67,12 @@ pub enum IdentityError {
     Mismatch {
         /// The directory.
         path: PathBuf,
-        /// Whose it is.
+        /// The owner recorded in the directory.
         found: String,
-        /// Who tried to use it.
+        /// The node or cluster that tried to use it.
         wanted: String,
     },
-    /// A peer must not be talked to.
+    /// A peer was refused.
     #[error("{0}")]
     Peer(String),
 }
@@ -80,7 +80,7 @@ pub enum IdentityError {
 /// How a node joins its cluster the first time.
 #[derive(Debug, Clone)]
 pub enum Membership {
-    /// One of a fixed set of URLs, its own included, which found the cluster together.
+    /// The node is one of a fixed set of founders. The list holds all their URLs, including its own.
     Founder(Vec<String>),
     /// Waits to be added.
     Joiner,
@@ -90,16 +90,16 @@ pub enum Membership {
 struct KnownPeer {
     incarnation: u64,
     name: String,
-    /// Its newest start that this node knows of.
+    /// The peer's newest start that this node has seen.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     start: Option<Start>,
-    /// Whether it came back without that start, and is refused for good.
+    /// Whether the peer came back rolled back to an older copy of its directory. It is then refused permanently.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     set_back: bool,
 }
 
 impl KnownPeer {
-    /// Why a peer must not be talked to that now says this of itself.
+    /// Refuses the peer if its incarnation has changed or its directory was rolled back.
     fn refuse(&self, node: NodeId, incarnation: u64) -> Result<(), WireError> {
         let what = if self.incarnation != incarnation {
             "lost its data directory"
@@ -123,7 +123,7 @@ struct Meta {
     incarnation: u64,
     cluster: Option<u64>,
     met: BTreeMap<NodeId, KnownPeer>,
-    /// Whether there was a log, which must then be found again.
+    /// Whether a log was ever created. If so, a missing log is an error.
     #[serde(default)]
     begun: bool,
 }
@@ -159,10 +159,10 @@ pub struct Identity {
     refusals: Mutex<BTreeMap<NodeId, String>>,
     pub(crate) standing: Standing,
     pub(crate) place: Mutex<Place>,
-    /// Those of peers, when they were met last.
+    /// The position that each peer reported in its last handshake.
     places: Mutex<BTreeMap<NodeId, Place>>,
     pub(crate) loss: Mutex<Option<Loss>>,
-    /// Whether all members were asked after the start whether this node has lost something.
+    /// Whether this node, since it started, has asked all members if it lost data.
     pub(crate) introduced: AtomicBool,
     acknowledged: Evidence,
 }
@@ -176,7 +176,7 @@ impl fmt::Debug for Evidence {
     }
 }
 
-/// What can be read of a `meta` in any format.
+/// The part of `meta` that is the same in every format.
 #[derive(Deserialize)]
 struct Format {
     format: u32,
@@ -193,7 +193,7 @@ fn parse(json: &[u8]) -> io::Result<Meta> {
     Ok(serde_json::from_slice(json)?)
 }
 
-/// A stable number for a text; never zero, below 2^63.
+/// Hashes a text to a stable number; never zero, below 2^63.
 fn number_of(text: &str) -> u64 {
     let digest = Sha256::digest(text.as_bytes());
     let mut first = [0; 8];
@@ -207,7 +207,7 @@ fn cluster_of(founders: &[String]) -> u64 {
     number_of(&format!("cluster {}", urls.join(" ")))
 }
 
-/// Number of a founding member.
+/// Node id of the founding member at `url`.
 #[must_use]
 pub fn founder_id(url: &str) -> NodeId {
     number_of(&format!("node {url}"))
@@ -217,7 +217,7 @@ impl Identity {
     /// Opens the identity in `dir`, or makes one.
     ///
     /// # Errors
-    /// When the directory is in use, belongs to someone else, or cannot be read or written.
+    /// When the directory is in use, belongs to another node, or cannot be read or written.
     pub fn open(dir: &Path, name: &str, url: &str, membership: &Membership) -> Result<Self, IdentityError> {
         let at = |path: &Path| {
             let path = path.to_owned();
@@ -267,7 +267,7 @@ impl Identity {
         })
     }
 
-    /// That the cluster here was founded with other peers than are wanted now.
+    /// The error for a cluster that was founded with other peers than the configured ones.
     pub(crate) fn mismatch(&self, found: &BTreeSet<String>, wanted: &BTreeSet<String>) -> IdentityError {
         let peers = |urls: &BTreeSet<String>| match urls.len() {
             0 => "without peers".to_owned(),
@@ -283,35 +283,35 @@ impl Identity {
         self.meta.lock().begun
     }
 
-    /// Notes that there is a log now; the directory's names are durable too when this returns.
+    /// Records that a log exists. The directory's entries are also durable when this returns.
     pub(crate) fn begin(&self) -> Result<(), IdentityError> {
         let mut meta = self.meta.lock();
         if meta.begun { Ok(()) } else { self.change(&mut meta, |meta| meta.begun = true) }
     }
 
-    /// Lets another process, or another node in this one, have the directory. Only after the last write to it.
+    /// Unlocks the directory for another process, or another node in this one. Call it only after the last write.
     pub(crate) fn release(&self) {
         self.lock.lock().take();
     }
 
-    /// With other addresses at which some peers are reached, by their public URLs.
+    /// Sets the URLs through which some peers are reached, keyed by their public URLs.
     #[must_use]
     pub fn with_detours(self, detours: BTreeMap<String, String>) -> Self {
         Self { detours, ..self }
     }
 
-    /// Beside members of this one's name, or not.
+    /// Sets whether other members may have this node's name.
     #[must_use]
     pub fn with_namesakes(self, namesakes: bool) -> Self {
         Self { namesakes, ..self }
     }
 
-    /// Where the peer with this public URL is reached from here.
+    /// The URL to connect to for the peer with this public URL.
     pub(crate) fn route<'a>(&'a self, url: &'a str) -> &'a str {
         self.detours.get(url).map_or(url, String::as_str)
     }
 
-    /// Number of this node.
+    /// Id of this node.
     #[must_use]
     pub fn node(&self) -> NodeId {
         self.meta.lock().node
@@ -329,13 +329,13 @@ impl Identity {
         self.meta.lock().incarnation
     }
 
-    /// Number of the cluster, once known.
+    /// Id of the cluster, once known.
     #[must_use]
     pub fn cluster(&self) -> Option<u64> {
         self.meta.lock().cluster
     }
 
-    /// Name of a node, if it was ever met.
+    /// Name of a node, if it is this one or has ever completed a handshake with it.
     #[must_use]
     pub fn name_of(&self, node: NodeId) -> Option<String> {
         let meta = self.meta.lock();
@@ -350,13 +350,13 @@ impl Identity {
         Greeting { who, starts: Some(self.starts.clone()), place: self.place_now() }
     }
 
-    /// What a peer said of its place when it was met last.
+    /// The position that a peer reported in its last handshake.
     pub(crate) fn place_of(&self, peer: NodeId) -> Place {
         self.places.lock().get(&peer).copied().unwrap_or_default()
     }
 
-    /// By what this node knows how far its followers were when they ended, and whether it has a cluster.
-    pub(crate) fn know_acknowledged(
+    /// Installs the callbacks that report each follower's last acknowledged index, and whether this node has a cluster.
+    pub(crate) fn set_callbacks(
         &self,
         acknowledged: impl Fn(NodeId) -> Option<u64> + Send + Sync + 'static,
         has_members: impl Fn() -> bool + Send + Sync + 'static,
@@ -364,7 +364,7 @@ impl Identity {
         let _ = self.acknowledged.0.set((Box::new(acknowledged), Box::new(has_members)));
     }
 
-    /// Asks Raft at this moment: a cluster can acknowledge writes within milliseconds of its founding.
+    /// Queries Raft on every call: a cluster can acknowledge writes within milliseconds of its founding.
     fn place_now(&self) -> Place {
         let founded = self.acknowledged.0.get().is_some_and(|(_, has_members)| has_members());
         let mut place = self.place.lock();
@@ -384,28 +384,28 @@ impl Identity {
         if self.is_introduced() { Ok(()) } else { Err("this node has just started, and does not vote yet") }
     }
 
-    /// A peer says that this node has lost something.
-    pub(crate) fn hear_of_loss(&self, judge: NodeId, reason: &[u8]) {
-        if !self.standing.is_overruled(judge) && self.standing.excluded().is_none() {
+    /// Records a peer's report that this node has lost data.
+    pub(crate) fn record_loss(&self, reporter: NodeId, reason: &[u8]) {
+        if !self.standing.is_overruled(reporter) && self.standing.excluded().is_none() {
             let reason = String::from_utf8_lossy(reason).into_owned();
-            self.loss.lock().get_or_insert(Loss { judge, reason, told: Instant::now() });
+            self.loss.lock().get_or_insert(Loss { reporter, reason, reported_at: Instant::now() });
         }
     }
 
-    /// Whether a peer, as this node remembers it, has lost what it once acknowledged.
+    /// Whether this node's records show that a peer has lost data it once acknowledged.
     pub(crate) fn has_lost(&self, peer: &Hello) -> bool {
         let meta = self.meta.lock();
         let lost = |met: &KnownPeer| met.set_back || met.incarnation != peer.incarnation;
         self.place.lock().founded && meta.met.get(&peer.from).is_some_and(lost)
     }
 
-    /// Peers that refuse this node or are refused by it since they met last, and why.
+    /// Peers whose last handshake ended in a refusal by either side, with the reason.
     pub(crate) fn refusals(&self) -> BTreeMap<NodeId, String> {
         self.refusals.lock().clone()
     }
 
-    /// How meeting a peer went; without a refusal once both ends agreed.
-    pub(crate) fn met(&self, peer: NodeId, refusal: Option<String>) {
+    /// Records the result of a handshake. `refusal` is `None` once both sides have accepted.
+    pub(crate) fn record_handshake(&self, peer: NodeId, refusal: Option<String>) {
         let mut refusals = self.refusals.lock();
         match refusal {
             Some(refusal) => _ = refusals.insert(peer, refusal),
@@ -423,7 +423,7 @@ impl Identity {
         Ok(Hello { cluster, from: meta.node, name: meta.name.clone(), incarnation: meta.incarnation, to })
     }
 
-    /// Begins a cluster that has no other member, and that none of the old one belongs to.
+    /// Takes a new cluster id and forgets all peers, so that no member of the old cluster belongs to the new one.
     pub(crate) fn begin_cluster(&self) -> Result<(), IdentityError> {
         let cluster = (uuid::Uuid::new_v4().as_u64_pair().0 >> 1).max(1);
         self.change(&mut self.meta.lock(), |meta| {
@@ -432,7 +432,7 @@ impl Identity {
         })
     }
 
-    /// Judges a peer that knocked; a joiner adopts the cluster of the first.
+    /// Checks the handshake of a connecting peer. A joiner adopts the cluster id of the first such peer.
     pub(crate) fn accept(&self, greeting: &Greeting<Hello>) -> Result<(), IdentityError> {
         let hello = &greeting.who;
         {
@@ -449,20 +449,21 @@ impl Identity {
                 None => self.change(&mut meta, |meta| meta.cluster = Some(hello.cluster))?,
             }
         }
-        let met = self.meet(greeting).map_err(|error| match error {
+        let met = self.check_peer(greeting).map_err(|error| match error {
             WireError::Refused(reason) => reason,
             error => error.to_string(),
         });
         if let Err(refusal) = &met {
-            self.met(hello.from, Some(refusal.clone()));
+            self.record_handshake(hello.from, Some(refusal.clone()));
         }
         met.map_err(IdentityError::Peer)
     }
 
-    /// Remembers a peer, or refuses it when it is not who was known under its number.
-    pub(crate) fn meet(&self, greeting: &Greeting<Hello>) -> Result<(), WireError> {
+    /// Records a peer, or refuses it when it does not match the record under its id.
+    pub(crate) fn check_peer(&self, greeting: &Greeting<Hello>) -> Result<(), WireError> {
         let Greeting { who, starts, place } = greeting;
-        // In this order: a peer that greets at the same time may have been met meanwhile, and have acknowledged more.
+        // Read these first: a concurrent handshake with the peer may finish meanwhile, and the peer may then
+        // acknowledge more.
         let acknowledged = self.acknowledged.0.get().and_then(|(acknowledged, _)| acknowledged(who.from));
         let founded = self.place_now().founded;
         let mut meta = self.meta.lock();
@@ -474,7 +475,7 @@ impl Identity {
             return Err(WireError::Refused(reason));
         }
         let start = starts.as_ref().and_then(Starts::newest);
-        // Where nothing has begun yet, nothing was lost with a directory.
+        // Before the cluster is initialized, a wiped directory has lost no data.
         let is_same = |met: &&KnownPeer| met.incarnation == who.incarnation || founded;
         let before = meta.met.get(&who.from).filter(is_same).cloned();
         let is_new = before.as_ref().is_some_and(|before| before.start != start);
@@ -487,9 +488,9 @@ impl Identity {
                 KnownPeer { incarnation: who.incarnation, name: who.name.clone(), start, set_back: false }
             }
         };
-        // Releases that do not count their starts leave no trace of one, so there is nothing to compare with later.
+        // Releases that do not count their starts report none, so there is nothing to compare with later.
         met.set_back = met.start.zip(starts.as_ref()).is_some_and(|(known, starts)| !starts.include(known));
-        // Nothing was sent to it since it started.
+        // Nothing was sent to the peer since it started, so its log must already hold all that it acknowledged.
         met.set_back |= is_new && place.began_at.zip(acknowledged).is_some_and(|(at, last)| at <= last);
         if !met.set_back {
             met.start = start;
@@ -503,14 +504,14 @@ impl Identity {
         met.refuse(who.from, who.incarnation)
     }
 
-    /// Takes the cluster that these founders begin for its own.
+    /// Adopts the cluster id derived from these founders' URLs.
     pub(crate) fn found(&self, urls: &[String]) -> Result<(), IdentityError> {
         let cluster = Some(cluster_of(urls));
         let mut meta = self.meta.lock();
         if meta.cluster == cluster { Ok(()) } else { self.change(&mut meta, |meta| meta.cluster = cluster) }
     }
 
-    /// On disk first: what was not saved is not believed.
+    /// Saves the change to disk before it takes effect in memory.
     fn change(&self, meta: &mut Meta, change: impl FnOnce(&mut Meta)) -> Result<(), IdentityError> {
         let mut changed = meta.clone();
         change(&mut changed);

@@ -1,5 +1,4 @@
-//! What a member measures of itself: metrics under fixed names, and, if traces are wanted, when recent
-//! entries of the log passed each stage of their way.
+//! A member's metrics and, when tracing is on, the times at which recent log entries passed each stage.
 
 use queuebench_service::telemetry::metrics::{Counter, Gauge, Histogram, Registry};
 
@@ -7,7 +6,7 @@ mod timeline;
 
 pub use timeline::{Stage, Timeline};
 
-/// Handles that are recorded into without a lock.
+/// Metric handles; recording takes no lock.
 #[derive(Debug)]
 pub struct Instruments {
     pub(super) flush_seconds: Histogram,
@@ -54,7 +53,7 @@ impl Instruments {
         }
     }
 
-    /// How often somebody read here, or had this member confirm its leadership to read elsewhere.
+    /// Local reads plus leadership confirmations, which also serve reads at other members.
     pub(super) fn reads(&self) -> u64 {
         self.state_reads.get() + self.read_rounds.get()
     }
@@ -67,7 +66,7 @@ impl Instruments {
 }
 
 impl Default for Instruments {
-    /// Measures into a registry that nobody reads.
+    /// Records into a private registry that is never exported.
     fn default() -> Self {
         Self::new(&Registry::default(), Timeline::off())
     }

@@ -1,13 +1,13 @@
 //! Raft plumbing shared by the key-value store and the cluster library.
 //!
-//! The replicated log, its storage, the peer connections and snapshots know nothing of what they replicate:
-//! a command is a run of bytes, and an application implements [`machine::Machine`] to apply it. openraft
-//! decides who leads and what is committed; its types stay inside this module.
+//! The replicated log, its storage, the peer connections and snapshots treat commands as opaque bytes. An application
+//! implements [`machine::Machine`] to apply them. openraft elects the leader and decides what is committed; its types
+//! stay inside this crate.
 //!
-//! Read in this order: [`disk`] (files, real or with a power-loss model), [`log`] (the one ordered record
-//! stream with group commit), [`snapshot`], [`machine`], [`network`] with [`tls`], [`identity`], [`node`] (all of
-//! it running) and what it measures of itself ([`instruments`]), `serve` (HTTP for many clients), [`program`] (a
-//! node as a process), [`backup`].
+//! Read in this order: [`disk`] (files, real or with simulated power loss), [`log`] (one ordered record stream with
+//! group commit), [`snapshot`], [`machine`], [`network`] with [`tls`], [`identity`], [`node`] (a running member),
+//! [`instruments`] (its metrics), `serve` (an HTTP server with connection limits), [`program`] (a node as a process),
+//! [`backup`].
 
 pub mod backup;
 pub mod codec;

@@ -1,15 +1,15 @@
 //! The replicated log on disk: one ordered, checksummed stream of records for entries, votes, commit marks,
 //! truncations and purges, in pre-allocated segments.
 //!
-//! One writer takes whatever is queued, writes it with one call and flushes it with one `fdatasync`, so that one flush
-//! acknowledges all that arrived during the one before (group commit). It has a thread of its own, which
-//! [`LogConfig::in_place`] spares a writer who is alone.
-//! A vote is on disk when [`openraft::storage::RaftLogStorage::save_vote`] returns; entries are readable when
-//! `append` returns and acknowledged when durable. A commit mark is written but not flushed for.
+//! One writer takes the whole queue, writes it with one call and flushes it with one `fdatasync`. Each flush thus
+//! acknowledges everything that arrived during the previous one (group commit). The writer has its own thread;
+//! [`LogConfig::in_place`] lets a single client bypass it. A vote is on disk when
+//! [`openraft::storage::RaftLogStorage::save_vote`] returns. Entries are readable when `append` returns, and
+//! acknowledged when durable. A commit mark is written but triggers no flush.
 //!
-//! Bounds: the queue takes 16 MiB before `append` waits; entries kept in memory are limited by
-//! [`LogConfig::cache_bytes`], older ones are read back from their segment. After one failed write or flush
-//! the store refuses everything: what is durable is then unknown, and only a restart can tell.
+//! Bounds: `append` waits once the queue holds 16 MiB. [`LogConfig::cache_bytes`] limits the entries in memory; older
+//! ones are read back from their segment. After one failed write or flush the store refuses all writes, because only a
+//! restart can determine what is durable.
 
 use std::{
     fmt::{self, Debug},
@@ -62,21 +62,21 @@ const READ_BYTES: usize = 1 << 20;
 pub struct LogConfig {
     /// Directory of the segments; nothing else may live there.
     pub dir: PathBuf,
-    /// Random number of this data directory: a segment of another one is refused.
+    /// Random id of this data directory. Segments of another directory are refused.
     pub store: u64,
     /// Pre-allocated size of a segment.
     pub segment_bytes: u64,
     /// Most bytes of entries kept in memory.
     pub cache_bytes: usize,
-    /// Whether there was a log before: finding none is then an error.
+    /// Whether the log must already exist. If so, a missing log is an error.
     pub exists: bool,
-    /// Whether entries are written and flushed on the thread that appends them while nobody else writes or reads, which
-    /// saves handing them over and back. The runtime of that thread stands still during the flush, and for as long as a
-    /// disk hangs: only for one that has nothing else to do and is watched from outside.
+    /// Whether the appending thread writes and flushes entries itself while no other client reads or writes. This saves
+    /// two thread hand-overs, but blocks that thread's runtime during the flush, and for as long as the disk hangs. Use
+    /// it only for a runtime that has no other work and that another thread watches.
     pub in_place: bool,
-    /// Who this is: a leader's own entries are sent before they are written.
+    /// Id of this node. A leader sends its own entries to its peers before it writes them.
     pub member: Option<NodeId>,
-    /// Where flushes are measured.
+    /// Metrics for flushes.
     pub instruments: Arc<Instruments>,
 }
 
@@ -106,11 +106,11 @@ struct State {
     durable_seq: u64,
     failed: Option<String>,
     stop: bool,
-    /// The writer waits a moment for so many entries; zero if it does not.
+    /// Number of queued entries that the commit delay is waiting for; zero when it is not waiting.
     wanted: usize,
-    /// Whether the writer waits without a limit, and must be woken even for what need not be durable.
+    /// Whether the writer waits without a timeout. It must then be woken even for records that need no flush.
     asleep: bool,
-    /// Since when the writer has had the disk write, flush or remove something.
+    /// When the writer began its current write, flush or removal.
     busy_since: Option<Instant>,
 }
 
@@ -123,10 +123,10 @@ struct Shared {
 }
 
 impl Shared {
-    /// Has what is queued written, by this thread or by the writer's own.
+    /// Writes the queue on this thread, or wakes the writer thread.
     fn start_writing(&self, in_place: InPlace) {
         match in_place {
-            // If it is at work, it will see what is queued.
+            // A busy writer picks up the queue by itself.
             Some(writer) => _ = writer.try_lock().map(|mut writer| writer.write_queue(false)),
             None => _ = self.wake.notify_one(),
         }
@@ -147,7 +147,7 @@ impl Shared {
     }
 }
 
-/// The writer, in the hands of a thread that is to do its work.
+/// The writer, when the calling thread is to flush inline.
 type InPlace = Option<Arc<Mutex<Writer>>>;
 
 fn failed(reason: &str) -> io::Error {
@@ -158,7 +158,7 @@ fn failed(reason: &str) -> io::Error {
 pub struct LogStore {
     shared: Arc<Shared>,
     member: Option<NodeId>,
-    /// For writing in place, if that is wanted.
+    /// Set when inline flushes are enabled.
     writer: InPlace,
 }
 
@@ -168,7 +168,7 @@ impl Debug for LogStore {
     }
 }
 
-/// Watches and ends the writer thread of a [`LogStore`]. Dropping it asks the thread to end.
+/// Monitors and stops the writer thread of a [`LogStore`]. Dropping the handle asks the thread to stop.
 pub struct LogHandle {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
@@ -181,19 +181,19 @@ impl Debug for LogHandle {
 }
 
 impl LogHandle {
-    /// How long the disk has been at work on what the writer took last: writing, flushing, removing segments.
+    /// How long the writer's current batch has been writing, flushing or removing segments; `None` when idle.
     #[must_use]
     pub fn flush_age(&self) -> Option<Duration> {
         self.shared.state.lock().busy_since.map(|since| since.elapsed())
     }
 
-    /// Term of the newest entry, also of one that is gone from the log.
+    /// Term of the newest entry, even if that entry was purged.
     #[must_use]
     pub fn last_term(&self) -> Option<u64> {
         self.shared.state.lock().index.last_log_id().map(|id| id.leader_id.term)
     }
 
-    /// Why the log takes nothing more, if so.
+    /// The error that stopped the log, if any.
     #[must_use]
     pub fn failure(&self) -> Option<String> {
         self.shared.state.lock().failed.clone()
@@ -220,7 +220,7 @@ impl Drop for LogHandle {
 }
 
 impl LogStore {
-    /// Opens the log in `config.dir`, or begins one; repairs a torn tail.
+    /// Opens the log in `config.dir`, or creates one. Repairs a torn tail.
     ///
     /// # Errors
     /// When the disk fails, or a record that was durable is damaged: the error names file and offset, and
@@ -263,8 +263,8 @@ impl LogStore {
         self.shared.state.lock().index.marks.vote
     }
 
-    /// Makes the log follow the snapshot that the state was loaded from. Where a process ended between receiving
-    /// one and dropping what contradicts it, the log still has other entries that were never committed.
+    /// Reconciles the log with the snapshot that the state was loaded from. If the process died after receiving a
+    /// snapshot but before truncating the log, the log still holds conflicting entries that were never committed.
     pub(super) async fn follow(&mut self, snapshot: LogId) -> io::Result<()> {
         let (found, committed) = {
             let state = self.shared.state.lock();
@@ -278,11 +278,11 @@ impl LogStore {
         Ok(())
     }
 
-    /// The writer, if the thread that brought all that is queued had better do its work.
+    /// Returns the writer if the caller queued the only pending append and should flush it inline.
     fn writer_in_place(&self, state: &State) -> InPlace {
         let writer = self.writer.as_ref().filter(|_| state.queue.waiters.len() == 1 && !state.stop)?;
-        let for_caller = writer.try_lock()?.is_for_caller(&state.queue, self.shared.instruments.reads());
-        for_caller.then(|| writer.clone())
+        let is_inline = writer.try_lock()?.should_flush_inline(&state.queue, self.shared.instruments.reads());
+        is_inline.then(|| writer.clone())
     }
 
     async fn wait_for_room(&self) {
@@ -329,7 +329,7 @@ impl LogReader {
         for stored in found {
             match stored {
                 Stored::Cached(entry) => entries.push(entry),
-                Stored::OnDisk(stretch) => stretch.read(self.shared.seed, &mut entries)?,
+                Stored::OnDisk(extent) => extent.read(self.shared.seed, &mut entries)?,
             }
         }
         Ok(entries)
@@ -384,7 +384,7 @@ impl RaftLogStorage<Types> for LogStore {
             codec::put_log_id_option(out, committed.as_ref());
         })?;
         state.index.marks.committed = committed;
-        // Else it rides along with the next entries, or is written soon.
+        // Otherwise the mark is written with the next entries, or after a short timeout.
         if state.asleep {
             self.shared.wake.notify_one();
         }
@@ -426,8 +426,8 @@ impl RaftLogStorage<Types> for LogStore {
             let last = state.queue.entries.last();
             let is_own = last.is_some_and(|last| Some(last.log_id.leader_id.node_id) == self.member);
             if is_own && (in_place.is_some() || state.queue.entries.len() == 1) {
-                // A leader's peers have further to go than its own disk, so they are told first: the writer may get
-                // this core. The task ends at its next turn.
+                // Replication takes longer than the local flush, so let the leader send to its peers first: the writer
+                // may take this core. The task finishes on its next poll.
                 let shared = self.shared.clone();
                 tokio::spawn(async move {
                     tokio::task::yield_now().await;
@@ -446,7 +446,7 @@ impl RaftLogStorage<Types> for LogStore {
             codec::put_log_id_option(out, last_log_id.as_ref());
         })?;
         state.index.truncate_after(last_log_id.map(|id| id.index));
-        // Not flushed for by itself: newer entries follow it in the stream, so none can be durable without it.
+        // Needs no flush of its own: newer entries follow it in the stream, so none can be durable without it.
         if state.asleep {
             self.shared.wake.notify_one();
         }

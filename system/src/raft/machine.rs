@@ -1,13 +1,12 @@
-//! The application's side of replication: what it implements, and how it is driven.
+//! The state machine that an application implements, and the adapter that drives it for openraft.
 //!
-//! A [`Machine`] is state in memory that changes only by applying committed commands in order. Its durability
-//! is the log's and the snapshots': a restart loads the newest snapshot and applies the log from there up to
-//! the saved commit mark, before anything is served. A snapshot is taken from a cheap frozen view, so
-//! commands go on being applied while it is written.
+//! A [`Machine`] is in-memory state that changes only by applying committed commands in order. The log and the
+//! snapshots make it durable: before it serves, a restarted node loads the newest snapshot and applies the log up to
+//! the saved commit mark. Snapshots are written from a cheap frozen view, so commands are still applied meanwhile.
 //!
-//! A snapshot is the whole state, however little has changed. So a large one waits until the log has grown by a
-//! quarter of its size: what snapshots write stays in proportion to what clients do, and what a restart applies
-//! stays in proportion to what it loads.
+//! A snapshot holds the whole state, however little has changed. A large snapshot therefore waits until the log has
+//! grown by a quarter of its size. This keeps snapshot writes proportional to client writes, and log replay
+//! proportional to the snapshot's size.
 
 use std::{
     io::{self, Read, Write},
@@ -32,37 +31,37 @@ use super::{
 
 /// Snapshots below this size are taken as often as the settings say.
 const SMALL_BYTES: u64 = 16 << 20;
-/// The part of a larger one that the log must have grown by.
+/// A larger snapshot waits until the log has grown by its size divided by this.
 const GROWTH: u64 = 4;
-/// What an entry costs beside its command, in the log's index and when it is applied again.
+/// Overhead of an entry beyond its command, in the log's index and during replay.
 const ENTRY_BYTES: u64 = 256;
 
 /// State that is replicated by applying the same commands in the same order everywhere.
 ///
 /// Methods take `&self`: the application shares the machine with its readers and locks inside.
 pub trait Machine: Send + Sync + 'static {
-    /// A consistent view of the state that stays as it is while the machine goes on.
+    /// A consistent view of the state that later commands do not change.
     type Frozen: Send + Sync + 'static;
 
-    /// Applies a committed command and answers its proposer. Must depend on nothing but the state, the
-    /// command and `index`, and must not fail: a command that makes no sense is answered, not applied.
+    /// Applies a committed command and returns the reply for its proposer. Must depend only on the state, the command
+    /// and `index`. Must not fail: an invalid command gets a reply and changes nothing.
     fn apply(&self, index: u64, command: Bytes) -> Bytes;
-    /// Why the command that was just applied was not: a newer version of the application made it, and this one does
-    /// not know what it does. The node stops there, before its state is another than that of the rest.
+    /// Why the last command could not be applied: it comes from a newer version of the application, and this version
+    /// does not understand it. The node stops there, before its state diverges from the other members'.
     fn failure(&self) -> Option<String> {
         None
     }
-    /// Freezes the state; must be quick, commands wait meanwhile.
+    /// Takes a frozen view of the state. Must be fast, because it blocks commands.
     fn freeze(&self) -> Self::Frozen;
     /// Writes a frozen state.
     ///
     /// # Errors
-    /// Whatever the writer answers.
+    /// Any error from `out`.
     fn write(frozen: &Self::Frozen, out: &mut dyn Write) -> io::Result<()>;
-    /// Replaces the state by a written one, all or nothing.
+    /// Replaces the state with one read from `input`, all or nothing.
     ///
     /// # Errors
-    /// When the reader fails or what it gives does not parse.
+    /// When `input` fails or does not parse.
     fn restore(&self, input: &mut dyn Read) -> io::Result<()>;
 }
 
@@ -85,8 +84,8 @@ impl<M: Machine> std::fmt::Debug for Replica<M> {
 }
 
 impl<M: Machine> Replica<M> {
-    /// Loads the newest snapshot, if any, into `machine`. Answers the replica and where it tells the index
-    /// that was applied last, plus one.
+    /// Loads the newest snapshot, if any, into `machine`. Returns the replica and a watch on the last applied index
+    /// plus one.
     ///
     /// # Errors
     /// When the snapshot is damaged or the disk fails.
@@ -109,14 +108,14 @@ impl<M: Machine> Replica<M> {
         Ok((replica, observer))
     }
 
-    /// The entry that the state shows last.
+    /// Id of the last applied entry.
     pub(super) fn last_applied(&self) -> Option<LogId> {
         self.last_applied
     }
 
     /// Whether the log has grown enough for another snapshot.
     fn due(&self) -> bool {
-        // One that cannot be read is replaced.
+        // An unreadable snapshot is replaced.
         let newest = self.store.newest().ok().flatten().map_or(0, |(_, file)| file.bytes);
         self.store.is_wanted() || newest < SMALL_BYTES || self.grown >= newest / GROWTH
     }
@@ -204,7 +203,7 @@ impl<M: Machine> RaftStateMachine<Types> for Replica<M> {
             restore(&*machine, &file)?;
             store.remove_old().map(|()| file.bytes)
         };
-        // Seconds for millions of keys, in which votes and heartbeats must go on.
+        // This takes seconds for millions of keys, and votes and heartbeats must continue meanwhile.
         let bytes = tokio::task::spawn_blocking(install).await.map_err(io::Error::other)??;
         self.loaded(meta);
         self.instruments.snapshot_size(bytes);

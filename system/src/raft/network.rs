@@ -1,10 +1,10 @@
 //! Connections to peers.
 //!
-//! A peer is reached at its public URL: a request to [`PATH`] is upgraded to a plain stream of frames, so one
-//! port serves clients and peers. Entries go over one ordered connection per peer, pipelined, with answers in
-//! order; votes, heartbeats and read indexes share a second, multiplexed one, so that a large batch delays no
-//! heartbeat; a snapshot travels over a third and goes on where it broke off. Every connection begins by
-//! naming cluster, sender and target, and is refused when one of them is wrong.
+//! A node reaches a peer at its public URL. A request to [`PATH`] is upgraded to a stream of frames, so one port serves
+//! clients and peers. Entries use one pipelined connection per peer, with responses in order. Votes, heartbeats and
+//! read indexes share a second, multiplexed connection, so that a large batch delays no heartbeat. Snapshots use a
+//! third, and resume after an interruption. Every connection starts with a handshake that names cluster, sender and
+//! target, and is refused if one of them is wrong.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -50,10 +50,10 @@ pub mod server;
 pub(crate) mod transfer;
 pub mod wire;
 
-/// Where peers knock.
+/// Upgrade endpoint for peer connections.
 pub const PATH: &str = "/raft/stream";
 
-/// The ways to all peers: one [`PeerLink`] each, shared by all that ask it something.
+/// The connections to all peers: one shared [`PeerLink`] for each.
 #[derive(Debug, Clone)]
 pub(crate) struct Network {
     identity: Arc<Identity>,
@@ -61,7 +61,7 @@ pub(crate) struct Network {
     /// A peer that answers nothing for this long is treated as unreachable.
     progress_timeout: Duration,
     links: Arc<Mutex<BTreeMap<NodeId, Arc<PeerLink>>>>,
-    /// Peers that said where they are: the URL that the cluster knew then, and the one that leads to them.
+    /// Peers that announced a new address: the URL in the membership at that time, and the new URL.
     moved: Arc<Mutex<BTreeMap<NodeId, (String, String)>>>,
     commit_notify: Arc<CommitNotify>,
     followed: Arc<Followed>,
@@ -80,28 +80,28 @@ impl Network {
         }
     }
 
-    /// When peers followed this node.
+    /// When each peer last acknowledged this node as leader.
     pub(crate) fn followed(&self) -> &Followed {
         &self.followed
     }
 
-    /// The same peers over connections of their own.
-    pub(crate) fn apart(&self) -> Self {
+    /// A copy that opens separate connections to the same peers.
+    pub(crate) fn with_own_connections(&self) -> Self {
         Self { links: Arc::default(), ..self.clone() }
     }
 
-    /// Lets followers know soon that entries up to `index` are committed: a read there waits for them.
+    /// Sends the commit index to followers without delay, because a follower read waits for `index`.
     pub(crate) fn notify_commit(&self, index: u64) {
         self.commit_notify.want(index);
     }
 
-    /// Reaches a peer at `now` for as long as others name it by the URL that is `known`.
+    /// Connects to a peer at `now` for as long as the membership lists it at `known`.
     pub(crate) fn note_move(&self, target: NodeId, known: &str, now: &str) {
         self.moved.lock().insert(target, (known.to_owned(), now.to_owned()));
         self.link(target, known);
     }
 
-    /// The link to a peer; one that is held already leads to `url` too from now on.
+    /// The link to a peer. An existing link is redirected to `url`.
     pub(crate) fn link(&self, target: NodeId, url: &str) -> Arc<PeerLink> {
         let moved =
             self.moved.lock().get(&target).filter(|(known, _)| known == url).map(|(_, now)| now.clone());
@@ -116,7 +116,7 @@ impl Network {
         PeerLink::new(self.identity.clone(), self.dial.clone(), target, url.to_owned())
     }
 
-    /// Makes sure that a peer answers at `url` as who it is, and talks to it there from now on.
+    /// Verifies that the peer `target` answers at `url`, and uses that URL from now on.
     pub(crate) async fn find(&self, target: NodeId, url: &str) -> Result<(), WireError> {
         self.new_link(target, url).connect().await?;
         self.link(target, url);
@@ -276,11 +276,12 @@ impl RaftNetworkV2<Types> for PeerClient {
     }
 }
 
-/// When each request was sent that is not answered yet, the oldest first.
+/// Send times of the unanswered requests, oldest first.
 type Sent = Arc<Mutex<VecDeque<Moment>>>;
 
-/// Sends requests as they come, and flushes when none is waiting. One without entries, which only says what is
-/// committed, waits for the next one and is left out then: that one says it, too, and its answer counts for both.
+/// Sends requests as they arrive, and flushes when no more are waiting. A request without entries only carries the
+/// commit index, so it waits briefly for the next request and is then dropped. That request carries the index too, and
+/// its response counts for both.
 async fn send_appends<S>(
     mut input: S,
     mut writer: wire::Sender,
@@ -292,8 +293,8 @@ where
 {
     let mut frame = Vec::new();
     let mut flushed = true;
-    // The peer knows that all below is committed.
-    let mut told = 0;
+    // The peer knows that all entries below this index are committed.
+    let mut notified = 0;
     let mut next = input.next().await;
     while let Some(request) = next {
         let mut newer = None;
@@ -301,7 +302,7 @@ where
             newer = tokio::select! {
                 biased;
                 newer = input.next() => Some(newer),
-                () = commit_notify.due(told) => None,
+                () = commit_notify.due(notified) => None,
             };
             if let Some(Some(newer)) = newer {
                 next = Some(newer);
@@ -312,7 +313,7 @@ where
         codec::put_append(&mut frame, &request).map_err(std::io::Error::from)?;
         sent.lock().push_back(Moment::now());
         writer.send(FrameKind::Append, 0, &frame).await?;
-        told = request.leader_commit.map_or(0, |committed| committed.index + 1);
+        notified = request.leader_commit.map_or(0, |committed| committed.index + 1);
         let ready = newer.or_else(|| input.next().now_or_never());
         flushed = ready.is_none();
         next = match ready {
@@ -340,7 +341,7 @@ impl Answers {
         loop {
             let frame = match tokio::time::timeout(self.silence, self.reader.next()).await {
                 Ok(frame) => frame?,
-                // Silence is a fault only while something waits for an answer.
+                // The timeout only counts while a request is outstanding.
                 Err(_) if !self.sent.lock().is_empty() => return Err(WireError::Silent),
                 Err(_) => continue,
             };
@@ -393,8 +394,8 @@ fn decode_append_answer(mut payload: Bytes) -> Result<StreamAppendResult<Types>,
 }
 
 impl Connection {
-    async fn answer(&mut self, patience: Duration) -> Result<Bytes, WireError> {
-        let frame = tokio::time::timeout(patience, self.next()).await.map_err(|_| WireError::Silent)??;
+    async fn answer(&mut self, timeout: Duration) -> Result<Bytes, WireError> {
+        let frame = tokio::time::timeout(timeout, self.next()).await.map_err(|_| WireError::Silent)??;
         frame.ok_or(WireError::Closed)?.into_answer()
     }
 }

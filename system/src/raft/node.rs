@@ -1,8 +1,8 @@
-//! One member of a cluster, running: log, state machine, peers and openraft together.
+//! A running cluster member: log, state machine, peer connections and openraft.
 //!
-//! A [`Node`] is generic over the [`Machine`] it replicates and serves no clients by itself. Writes and reads
-//! under way are bounded; every wait has a deadline. A write whose outcome is not known says so
-//! ([`WriteError::Unknown`]) and is never repeated here.
+//! A [`Node`] is generic over the [`Machine`] it replicates and serves no clients by itself. Writes and reads in flight
+//! are bounded, and every wait has a deadline. A write with an unknown outcome returns [`WriteError::Unknown`]; the
+//! node never retries it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -64,7 +64,7 @@ pub(crate) use new_cluster::alone;
 pub use reads::ReadPolicy;
 pub use status::{Member, Role, Status};
 
-/// Writes under way at one node; more are refused.
+/// Writes in flight at one node; more are refused.
 const WRITES_MAX: usize = 10_000;
 /// Committed entries that may wait to be applied; beyond that writes are refused.
 const BEHIND_MAX: u64 = 5000;
@@ -92,28 +92,28 @@ pub enum StartError {
     Tls(#[from] TlsError),
 }
 
-/// A member that can be asked instead.
+/// The leader that a client should retry at.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Leader {
-    /// Its number.
+    /// Its node id.
     pub node: NodeId,
     /// Its public URL.
     pub url: String,
 }
 
-/// Why a write was not done, or may not have been.
+/// Why a write failed, or may have failed.
 #[derive(Debug, thiserror::Error, Serialize, Deserialize)]
 pub enum WriteError {
-    /// Certainly not done: another node leads, if any.
+    /// Not applied: this node is not the leader. Holds the leader, if known.
     #[error("this node does not lead")]
     NotLeader(Option<Leader>),
-    /// Certainly not done: too many writes are under way here.
+    /// Not applied: too many writes are in flight here.
     #[error("too many requests under way")]
     Busy,
-    /// May or may not have been done, now or later.
+    /// The write may have been applied, or may still be.
     #[error("the outcome is unknown: {0}")]
     Unknown(String),
-    /// Certainly not done: this node has stopped.
+    /// Not applied: this node has stopped.
     #[error("this node has stopped: {0}")]
     Stopped(String),
 }
@@ -127,9 +127,9 @@ pub struct Node<M: Machine> {
     identity: Arc<Identity>,
     reads: ReadIndexes,
     network: Network,
-    /// To ask the leader to write.
+    /// Separate connections for forwarding writes to the leader.
     forwards: Network,
-    /// Of the leader, while another node leads.
+    /// When the leader was last heard, while another node leads.
     liveness: LeaderLiveness,
     peers: PeerServer<M>,
     log: parking_lot::Mutex<Option<LogHandle>>,
@@ -141,7 +141,7 @@ pub struct Node<M: Machine> {
     /// Whether more than [`BEHIND_MAX`] entries wait to be applied.
     behind: AtomicBool,
     instruments: Arc<Instruments>,
-    /// What keeps this node from having a cluster.
+    /// Why this founder cannot initialize the cluster yet.
     obstacle: parking_lot::Mutex<Option<String>>,
     barred: AtomicBool,
     stop: CancellationToken,
@@ -164,7 +164,7 @@ impl<M: Machine> Node<M> {
         Self::start_on(config, machine, Arc::new(RealDisk)).await
     }
 
-    /// The same with log and snapshots on another disk, such as one that fails.
+    /// Starts a member with its log and snapshots on `disk`, such as one that injects faults.
     ///
     /// # Errors
     /// As [`Node::start`].
@@ -190,8 +190,8 @@ impl<M: Machine> Node<M> {
         };
         let snapshots =
             SnapshotStore::open(disk.clone(), config.dir.join("snap")).map_err(StartError::Snapshot)?;
-        // Read and flushed on another thread while the state is loaded here. Not the other way round: the main thread
-        // gets memory from the system in larger pieces than others do.
+        // Another thread reads and flushes the log while this one loads the state. The state stays here because the
+        // main thread gets memory from the system in larger pieces than other threads do.
         let log = tokio::task::spawn_blocking(|| LogStore::open(disk, log_config));
         let replica = Replica::open(machine.clone(), snapshots.clone(), instruments.clone());
         let (mut log, log_handle) =
@@ -205,8 +205,8 @@ impl<M: Machine> Node<M> {
         let (forced, snapshot) = (config.force_new_cluster, replica.last_applied());
         new_cluster::make_if(forced, &mut log, snapshot, &identity, &config.url).await?;
         if log.vote().is_some_and(|vote| vote.committed && vote.leader_id.node_id != identity.node()) {
-            // This node may have promised that leader just now to let nobody else lead for the time of its lease,
-            // on which reads rest. Raft does not remember that, so it takes no part until the time is over.
+            // Just before the restart, this node may have granted that leader a lease, on which reads depend. Raft does
+            // not persist leases, so wait until it has expired.
             tokio::time::sleep(lease.saturating_sub(began.elapsed())).await;
         }
         let log_state = log.get_log_state().await.map_err(|error| StartError::Raft(error.to_string()))?;
@@ -244,7 +244,7 @@ impl<M: Machine> Node<M> {
             identity,
             reads,
             network: network.clone(),
-            forwards: network.apart(),
+            forwards: network.with_own_connections(),
             liveness,
             peers,
             log: parking_lot::Mutex::new(Some(log_handle)),
@@ -262,11 +262,11 @@ impl<M: Machine> Node<M> {
             tasks: parking_lot::Mutex::new(Vec::new()),
         });
         node.prepare_greeting(began_at).await;
-        status::show(&node, &config.registry);
+        status::register_gauges(&node, &config.registry);
         let watchdog = watchdog::run(Arc::downgrade(&node), config.registry, fatal_out);
-        let acquaintance = member_names::run(Arc::downgrade(&node), network);
+        let name_lookup = member_names::run(Arc::downgrade(&node), network);
         let introduction = exclusion::introduce(Arc::downgrade(&node));
-        let spawned = [tokio::spawn(introduction), tokio::spawn(watchdog), tokio::spawn(acquaintance)];
+        let spawned = [tokio::spawn(introduction), tokio::spawn(watchdog), tokio::spawn(name_lookup)];
         let spawned = spawned.map(AbortOnDropHandle::new);
         node.tasks.lock().extend(spawned.into_iter().chain([read_task]));
         if let Membership::Founder(urls) = &config.membership
@@ -281,7 +281,7 @@ impl<M: Machine> Node<M> {
     /// Founds the cluster with the others, in the background, unless this node already belongs to it.
     async fn found(self: &Arc<Self>, url: &str, urls: &[String]) -> Result<(), StartError> {
         if self.raft.is_initialized().await.map_err(|error| StartError::Raft(error.to_string()))? {
-            return self.recognise(url, urls).await;
+            return self.check_founders(url, urls).await;
         }
         let members: BTreeMap<_, _> =
             urls.iter().map(|url| (founder_id(url), Peer { url: url.clone() })).collect();
@@ -300,7 +300,7 @@ impl<M: Machine> Node<M> {
         Ok(())
     }
 
-    /// Numbers and public URLs of all members, as the log has them.
+    /// Ids and public URLs of all members, according to the log.
     async fn known_members(&self) -> Vec<(NodeId, String)> {
         let members = self.raft.with_raft_state(|state| {
             let members = state.membership_state.effective().membership().nodes();
@@ -310,9 +310,9 @@ impl<M: Machine> Node<M> {
         members.await.unwrap_or_default()
     }
 
-    /// Refuses to go on with other peers than those that the cluster was founded with. Once its members were
-    /// changed the cluster alone knows who they are.
-    async fn recognise(&self, url: &str, founders: &[String]) -> Result<(), StartError> {
+    /// Refuses to start with other peers than the cluster was founded with. After a membership change the check is
+    /// skipped, because only the cluster knows its members.
+    async fn check_founders(&self, url: &str, founders: &[String]) -> Result<(), StartError> {
         let node = self.identity.node();
         let known = self.raft.with_raft_state(move |state| {
             let known = state.membership_state.effective();
@@ -337,22 +337,22 @@ impl<M: Machine> Node<M> {
         &self.machine
     }
 
-    /// What this node measures of itself.
+    /// This node's metrics.
     pub fn instruments(&self) -> &Instruments {
         &self.instruments
     }
 
-    /// Who this is.
+    /// This node's identity.
     pub fn identity(&self) -> &Arc<Identity> {
         &self.identity
     }
 
-    /// Tells once this node has failed and why; the process should then end.
+    /// A watch that receives the reason once this node has failed. The process should then exit.
     pub fn fatal(&self) -> watch::Receiver<Option<String>> {
         self.fatal.clone()
     }
 
-    /// Serves a peer's upgraded connection to its end; `application` does the writes that the peer was asked for.
+    /// Serves a peer's upgraded connection until it closes. `application` executes the writes that the peer forwards.
     pub async fn serve_peer(
         &self,
         io: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
@@ -361,15 +361,15 @@ impl<M: Machine> Node<M> {
         self.peers.clone().serve(Connection::new(io), application).await;
     }
 
-    /// Replicates a command and answers what applying it answered.
+    /// Replicates a command and returns the state machine's reply.
     ///
     /// # Errors
-    /// See [`WriteError`]; only [`WriteError::Unknown`] leaves it open whether it was done.
+    /// See [`WriteError`]; only [`WriteError::Unknown`] leaves open whether it was applied.
     pub async fn write(&self, command: Bytes) -> Result<Bytes, WriteError> {
         self.write_at(command).await.map(|(_, reply)| reply)
     }
 
-    /// The same, with the command's index in the log.
+    /// Replicates a command and returns its log index with the reply.
     ///
     /// # Errors
     /// As [`Node::write`].
@@ -378,20 +378,20 @@ impl<M: Machine> Node<M> {
         self.replicate(command).await
     }
 
-    /// Whether there is room for one more write.
+    /// Admits one more write, unless this node is overloaded or stopped.
     fn admit(&self) -> Result<SemaphorePermit<'_>, WriteError> {
         let permit = self.writes.try_acquire().map_err(|_| WriteError::Busy)?;
         if self.stop.is_cancelled() {
             return Err(WriteError::Stopped("it was told to".into()));
         }
-        // Others send the client to the leader, however far they are.
+        // A follower redirects the client to the leader, however far behind it is.
         if self.behind.load(Ordering::Relaxed) && self.leads() {
             return Err(WriteError::Busy);
         }
         Ok(permit)
     }
 
-    /// The same for what keeps the application working, such as dropping old history: never too many.
+    /// Replicates a command without admission control. Meant for maintenance, such as compacting history.
     ///
     /// # Errors
     /// As [`Node::write`], but never [`WriteError::Busy`].
@@ -399,7 +399,7 @@ impl<M: Machine> Node<M> {
         let write = async {
             loop {
                 let written = self.raft.client_write(Command(command.clone())).await;
-                if !is_early(&written) || !self.is_followed().await {
+                if !lacks_quorum(&written) || !self.is_followed().await {
                     return written;
                 }
             }
@@ -408,15 +408,15 @@ impl<M: Machine> Node<M> {
             Err(_) => Err(WriteError::Unknown("it was not committed in time".into())),
             Ok(Ok(done)) => Ok((done.log_id.index, done.data.0)),
             Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to)))) => {
-                Err(WriteError::NotLeader(self.elsewhere(to)))
+                Err(WriteError::NotLeader(self.redirect_target(to)))
             }
-            // A core that ends with the write under way may have sent it to the others before.
+            // The core may have replicated the write before it stopped.
             Ok(Err(error)) => Err(WriteError::Unknown(error.to_string())),
         }
     }
 
-    /// Whether Raft is about to take a write that it refused for want of a majority's answers: a leader that was just
-    /// elected waits for the first ones, which takes a moment. One that lost its followers does not.
+    /// Whether to retry a write that Raft refused for lack of quorum acknowledgements. A newly elected leader waits
+    /// briefly for its first ones. A leader that has lost its followers does not wait.
     async fn is_followed(&self) -> bool {
         let (term, members) = {
             let metrics = self.raft.metrics();
@@ -427,9 +427,9 @@ impl<M: Machine> Node<M> {
         let (own, members) = (self.identity.node(), members.membership());
         let within = |time| followed.by_majority(own, term, members, Since::Within(time));
         let is_new = within(Duration::MAX).now_or_never().is_none();
-        let patience = if is_new { self.election_timeout } else { Duration::ZERO };
-        let is_followed = tokio::time::timeout(patience, within(self.election_timeout / 2)).await.is_ok();
-        // Raft hears of the same answers a little later.
+        let timeout = if is_new { self.election_timeout } else { Duration::ZERO };
+        let is_followed = tokio::time::timeout(timeout, within(self.election_timeout / 2)).await.is_ok();
+        // Raft processes the same responses slightly later.
         tokio::time::sleep(Duration::from_millis(1)).await;
         is_followed
     }
@@ -439,8 +439,8 @@ impl<M: Machine> Node<M> {
         self.write_timeout
     }
 
-    /// Reads the state under the leader's lease, which trusts clocks to run at the same rate; where this node
-    /// does not lead, or has ceased to meanwhile, as after [`Node::read_barrier`] with a majority's word.
+    /// Reads the state under the leader's lease, which assumes that clocks run at the same rate. If this node is not
+    /// the leader, or loses leadership meanwhile, it falls back to a quorum check as in [`Node::read_barrier`].
     ///
     /// # Errors
     /// When no leader confirms in time.
@@ -471,7 +471,7 @@ impl<M: Machine> Node<M> {
         status
     }
 
-    /// Numbers and public URLs of all members.
+    /// Ids and public URLs of all members.
     fn members(&self) -> Vec<(NodeId, String)> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -485,28 +485,28 @@ impl<M: Machine> Node<M> {
         leader.filter(|_| !self.is_cut_off())
     }
 
-    /// Whom Raft says to ask instead, unless it has been silent for too long.
-    fn elsewhere(&self, to: ForwardToLeader<Types>) -> Option<Leader> {
+    /// The leader that Raft redirects to, unless it has been silent for too long.
+    fn redirect_target(&self, to: ForwardToLeader<Types>) -> Option<Leader> {
         let leader = to.leader_id.zip(to.leader_node).filter(|_| !self.is_cut_off());
         leader.map(|(node, peer)| Leader { node, url: peer.url })
     }
 
-    /// Whether the leader that Raft names may be none any more: for four election timeouts nothing was heard of it
-    /// or, where this node leads, no majority has answered.
+    /// Whether the leader that Raft names may be stale. That is so after four election timeouts without a message from
+    /// it or, on the leader, without a response from a majority.
     fn is_cut_off(&self) -> bool {
-        let patience = self.election_timeout * 4;
+        let timeout = self.election_timeout * 4;
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         if metrics.state != ServerState::Leader {
-            return self.liveness.silence().is_none_or(|silence| silence > patience);
+            return self.liveness.silence().is_none_or(|silence| silence > timeout);
         }
         let alone = metrics.membership_config.membership().voter_ids().count() <= 1;
         let answered = metrics.last_quorum_acked.as_ref().map(|at| at.elapsed());
-        !alone && answered.is_some_and(|ago| ago > patience)
+        !alone && answered.is_some_and(|ago| ago > timeout)
     }
 
-    /// Why this member can take no part in its cluster: its peers refuse its data directory, or it theirs, and those
-    /// that are left are no majority. Its state may then be old, or that of others.
+    /// Why this member cannot take part in its cluster: it and some peers refuse each other's data directories, and the
+    /// remaining members are no majority. Its state may then be stale, or belong to another cluster.
     pub fn refusal(&self) -> Option<String> {
         if let Some(excluded) = self.identity.standing.excluded() {
             return Some(excluded);
@@ -523,12 +523,12 @@ impl<M: Machine> Node<M> {
         (!takes_part).then(|| reason.clone())
     }
 
-    /// What keeps this founder from beginning a cluster with the others.
+    /// Why this founder cannot initialize the cluster yet.
     pub fn obstacle(&self) -> Option<String> {
         self.obstacle.lock().clone()
     }
 
-    /// Number of the member with this name, number or URL.
+    /// Id of the member with this name, id or URL.
     pub fn find_member(&self, text: &str) -> Option<NodeId> {
         let members = self.status().members;
         members.iter().find(|m| m.name == text || m.url == text || m.node.to_string() == text).map(|m| m.node)
@@ -561,7 +561,7 @@ impl<M: Machine> Node<M> {
         if let Some(handle) = handle {
             let closed =
                 tokio::time::timeout_at(deadline, tokio::task::spawn_blocking(|| handle.close())).await;
-            // Connections of peers may outlive this; they write nothing any more.
+            // Peer connections may outlive this call, but they write nothing more.
             if core.is_ok() && closed.is_ok() {
                 self.identity.release();
             }
@@ -569,8 +569,8 @@ impl<M: Machine> Node<M> {
     }
 }
 
-/// Whether a leader refused a write because no majority has followed it lately.
-fn is_early<T>(written: &Result<T, RaftError<Types, ClientWriteError<Types>>>) -> bool {
+/// Whether a leader refused a write because no majority has acknowledged it recently.
+fn lacks_quorum<T>(written: &Result<T, RaftError<Types, ClientWriteError<Types>>>) -> bool {
     let Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to))) = written else { return false };
     to.reason == ForwardReason::LeaseExpired
 }

@@ -1,4 +1,4 @@
-//! A node as a program: its log, its runtime and its exit code, the same for all that run on Raft.
+//! Runs a node as a process: logging, runtime and exit code, shared by all programs built on Raft.
 
 use std::error::Error;
 use std::future::Future;
@@ -13,20 +13,19 @@ use queuebench_service::telemetry::throttle;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 use tracing_subscriber::util::SubscriberInitExt as _;
 
-/// How long what still runs when the node has ended may take: a hook or a disk that hangs must not keep the
-/// process.
+/// How long remaining tasks may run after the node has stopped. A hung hook or disk must not keep the process alive.
 const ABANDON_AFTER: Duration = Duration::from_millis(100);
 
-/// Threads that serve if nobody says otherwise: half the cores, because several nodes, or a node and its clients,
-/// often share a machine.
+/// Default number of runtime threads: half the cores, because several nodes, or a node and its clients, often share a
+/// machine.
 #[must_use]
 pub fn threads() -> NonZeroUsize {
     let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
     NonZeroUsize::new(cores / 2).unwrap_or(NonZeroUsize::MIN)
 }
 
-/// Runs `serve` to its end on a runtime of its own with so many threads. Logs to standard error by `filter` (as in `RUST_LOG`;
-/// `info` where it cannot be read); a program that has a log already keeps it.
+/// Runs `serve` to completion on a new runtime with `threads` threads. Logs to standard error according to `filter`
+/// (`RUST_LOG` syntax; `info` if it does not parse), unless the program has already set up logging.
 pub fn run(
     filter: &str,
     threads: NonZeroUsize,
@@ -46,7 +45,7 @@ pub fn run(
     open_files::raise_limit();
     queuebench_service::heap::trim_periodically();
     let mut runtime = match threads.get() {
-        // Without a second thread nothing has to be handed over, and no thread woken for it.
+        // A single-threaded runtime avoids hand-overs and wake-ups between threads.
         1 => tokio::runtime::Builder::new_current_thread(),
         threads => {
             let mut runtime = tokio::runtime::Builder::new_multi_thread();
@@ -72,7 +71,7 @@ pub fn run(
     }
 }
 
-/// openraft warns of a peer that it cannot reach with every heartbeat. Each of its warnings passes once a minute.
+/// Limits each openraft warning to once a minute, since it warns of an unreachable peer at every heartbeat.
 struct QuietRetries;
 
 impl<S: tracing::Subscriber> Layer<S> for QuietRetries {
@@ -84,7 +83,7 @@ impl<S: tracing::Subscriber> Layer<S> for QuietRetries {
     }
 }
 
-/// An error with its causes, each said once: a full disk shows at the end only.
+/// Formats an error with its causes, without repeats. A full disk, for example, appears only in the last cause.
 pub fn reason(error: &dyn Error) -> String {
     let mut reason = error.to_string();
     let mut cause = error.source();

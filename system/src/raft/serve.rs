@@ -1,10 +1,10 @@
-//! Serves HTTP to many clients without running out of anything.
+//! An HTTP server with limits on connections and idle time.
 //!
-//! Bounds: connections of all ports that share [`Places`] (by default three quarters of the files that the process
-//! may have open, at most `CONNECTIONS_MAX`), time until the first request, and time without one. Beyond the bound
-//! a few more connections are taken, and marked as crowded: their service answers peers and probes, and tells
-//! all others that there is no room. What comes on top of these takes the place of the connection that has waited
-//! longest without a request, and is closed if all have had one.
+//! Bounds: the connections of all ports that share [`Places`] (by default three quarters of the open-file limit, at
+//! most `CONNECTIONS_MAX`), the time until the first request, and the idle time. Beyond the limit, a few more
+//! connections are accepted and marked as crowded. On those, the service answers peers and probes and refuses
+//! everything else. Any further connection evicts the oldest one that has sent no request, or is closed if there is
+//! none.
 
 use std::{
     collections::BTreeMap,
@@ -42,20 +42,20 @@ use crate::tls::{Remote, SecureListener, Stream};
 
 /// Connections of clients, where the process may have as many files open.
 const CONNECTIONS_MAX: usize = 10_000;
-/// Connections beyond the bound that are still heard.
+/// Connections that are accepted beyond the limit.
 const CROWDED_MAX: usize = 64;
-/// Peers that connect at once at a port of their own; once they have, they count no more.
+/// Concurrent handshakes on a dedicated peer port. Upgraded connections do not count.
 const PEERS_CONNECTING_MAX: usize = 256;
 
-/// How long connections may do nothing.
+/// Timeouts for inactive connections.
 #[derive(Clone, Copy, Debug)]
 pub struct Patience {
     /// Until the first request.
     pub first: Duration,
-    /// Without a request; up to twice as long. Clients keep unused connections for 90 s, and must be the first to
-    /// close one: else a request may meet the end of its connection.
+    /// Between requests; a connection may last up to twice as long. Clients keep idle connections for 90 s and must
+    /// close first, or a request may race with the close.
     pub idle: Duration,
-    /// The same beyond the bound.
+    /// Replaces both timeouts for connections beyond the limit.
     pub crowded: Duration,
 }
 
@@ -66,7 +66,7 @@ impl Default for Patience {
     }
 }
 
-/// Room for connections, shared by ports.
+/// Connection slots, shared by ports.
 #[derive(Clone, Debug)]
 pub struct Places {
     regular: Arc<Semaphore>,
@@ -74,7 +74,7 @@ pub struct Places {
     silent: Arc<Mutex<Silent>>,
 }
 
-/// A place, and whether it is one beyond the bound.
+/// A slot, and whether it is beyond the limit.
 type Place = (OwnedSemaphorePermit, bool);
 
 /// Connections without a request so far, the oldest first.
@@ -84,18 +84,18 @@ struct Silent {
     places: BTreeMap<u64, (Place, CancellationToken)>,
 }
 
-/// The place of one connection, until that ends.
+/// The slot of one connection, held until it closes.
 struct ConnectionSlot {
     number: u64,
     silent: Arc<Mutex<Silent>>,
-    /// Once there was a request.
+    /// Holds the slot from the first request on.
     kept: Mutex<Option<Place>>,
-    /// The place was given to another connection.
+    /// Cancelled when another connection takes the slot.
     lost: CancellationToken,
 }
 
 impl ConnectionSlot {
-    /// Nobody else gets the place from now on.
+    /// Protects the slot from eviction.
     fn keep(&self) {
         let own = self.silent.lock().places.remove(&self.number);
         if let Some((place, _)) = own {
@@ -116,19 +116,19 @@ impl Places {
         Self { regular: places(connections), crowded: places(CROWDED_MAX), silent: Arc::default() }
     }
 
-    /// As many as the process may have files open for, with some left for logs, snapshots and peers.
+    /// Sized by the open-file limit, with descriptors left for logs, snapshots and peers.
     pub fn for_this_process() -> Self {
         let files = getrlimit(Resource::Nofile).current;
         let files = files.and_then(|files| usize::try_from(files).ok()).unwrap_or(usize::MAX);
         Self::new((files / 4 * 3).min(CONNECTIONS_MAX))
     }
 
-    /// For a port that only peers use: clients must not take their places.
+    /// Separate slots for a peer-only port, so that clients cannot use them up.
     pub fn for_peers() -> Self {
         Self::new(PEERS_CONNECTING_MAX)
     }
 
-    /// A place, and whether it is one beyond the bound.
+    /// Takes a slot, and returns whether it is beyond the limit.
     fn take(&self) -> Option<(ConnectionSlot, bool)> {
         let regular = self.regular.clone().try_acquire_owned().map(|place| (place, false));
         let free = regular.or_else(|_| self.crowded.clone().try_acquire_owned().map(|place| (place, true)));
@@ -146,11 +146,11 @@ impl Places {
     }
 }
 
-/// Who asks.
+/// The sender of a request.
 #[derive(Clone, Copy, Debug)]
 pub struct Guest {
     pub remote: Remote,
-    /// Came when there was no room for clients any more.
+    /// Whether the connection arrived beyond the connection limit.
     pub crowded: bool,
 }
 
@@ -159,8 +159,8 @@ pub trait Service: Clone + Send + Sync + 'static {
     fn respond(&self, guest: Guest, request: Request) -> impl Future<Output = Response> + Send;
 }
 
-/// Serves `listener` until `stop`, then finishes what is under way. Connections end with the future, too, other than
-/// those that became something else.
+/// Serves `listener` until `stop`, then finishes the requests in flight. Dropping the future closes all connections
+/// except upgraded ones.
 pub async fn serve(
     mut listener: SecureListener,
     service: impl Service,
@@ -182,10 +182,10 @@ pub async fn serve(
         let (service, stop) = (service.clone(), stop.clone());
         connections.spawn(async move {
             let lost = slot.lost.clone();
-            let requests = Requests { slot, begun: AtomicU64::new(0), in_work: AtomicUsize::new(0) };
+            let requests = Requests { slot, begun: AtomicU64::new(0), in_flight: AtomicUsize::new(0) };
             tokio::select! {
                 () = lost.cancelled() => tracing::debug!(address = %remote.address, "a silent connection made room"),
-                () = converse(io, Guest { remote, crowded }, service, patience, requests.into(), stop) => {}
+                () = serve_connection(io, Guest { remote, crowded }, service, patience, requests.into(), stop) => {}
             }
         });
     }
@@ -198,28 +198,28 @@ pub async fn serve(
 struct Requests {
     slot: ConnectionSlot,
     begun: AtomicU64,
-    in_work: AtomicUsize,
+    in_flight: AtomicUsize,
 }
 
-struct InWork(Arc<Requests>);
+struct InFlight(Arc<Requests>);
 
-impl InWork {
+impl InFlight {
     fn new(requests: &Arc<Requests>) -> Self {
         if requests.begun.fetch_add(1, Ordering::Relaxed) == 0 {
             requests.slot.keep();
         }
-        requests.in_work.fetch_add(1, Ordering::Relaxed);
+        requests.in_flight.fetch_add(1, Ordering::Relaxed);
         Self(requests.clone())
     }
 }
 
-impl Drop for InWork {
+impl Drop for InFlight {
     fn drop(&mut self) {
-        self.0.in_work.fetch_sub(1, Ordering::Relaxed);
+        self.0.in_flight.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-async fn converse(
+async fn serve_connection(
     io: Box<dyn Stream>,
     guest: Guest,
     service: impl Service,
@@ -228,7 +228,7 @@ async fn converse(
     stop: CancellationToken,
 ) {
     let handler = service_fn(|request: http::Request<Incoming>| {
-        let (service, in_work) = (service.clone(), InWork::new(&requests));
+        let (service, in_flight) = (service.clone(), InFlight::new(&requests));
         async move {
             let version = request.version();
             let mut response = service.respond(guest, request.map(Body::new)).await;
@@ -239,10 +239,10 @@ async fn converse(
                 response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
             }
             if response.body().size_hint().exact().is_none() {
-                // A stream is in work until its end.
+                // A streaming response stays in flight until its end.
                 response = response.map(|body| {
                     Body::new(body.map_frame(move |frame| {
-                        let _in_work = &in_work;
+                        let _in_flight = &in_flight;
                         frame
                     }))
                 });
@@ -267,12 +267,12 @@ async fn converse(
                 connection.as_mut().graceful_shutdown();
                 leaving = true;
             }
-            // Looked at now and then, so that requests need no timer of their own.
+            // Check periodically, so that requests need no timer of their own.
             () = tokio::time::sleep(limit) => {
                 let begun = requests.begun.load(Ordering::Relaxed);
-                let idle = begun == seen && requests.in_work.load(Ordering::Relaxed) == 0;
+                let idle = begun == seen && requests.in_flight.load(Ordering::Relaxed) == 0;
                 if idle && leaving {
-                    // Not even its last answer was read.
+                    // The client has not even read its last response.
                     return;
                 }
                 if idle {
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn connections_that_say_nothing_keep_nobody_out() {
+    async fn silent_connections_are_evicted_for_new_ones() {
         let (address, _stop) = start(2, Patience::default()).await;
         let mut first = TcpStream::connect(address).await.unwrap();
         assert!(ask(&mut first).await.ends_with("welcome"));
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn connections_that_say_nothing_end() {
+    async fn silent_connections_time_out() {
         let short = Duration::from_millis(30);
         let patience = Patience { first: short, idle: short, crowded: short };
         let (address, _stop) = start(10, patience).await;
@@ -355,7 +355,7 @@ mod tests {
         for said in ["", "GET / HT", "GET / HTTP/1.1\r\nhost: a\r\n\r\n"] {
             let mut stream = TcpStream::connect(address).await.unwrap();
             stream.write_all(said.as_bytes()).await.unwrap();
-            // Ends, or fails when what was said is not read any more.
+            // Reaches the end, or fails if the server closed with unread data.
             let _ = stream.read_to_end(&mut Vec::new()).await;
         }
     }

@@ -1,10 +1,9 @@
 //! Snapshots as files: framed, checksummed, atomically installed.
 //!
-//! A file is a header (magic, then what it covers as JSON), chunks of at most 256 KiB each with
-//! their length and crc32c, and a closing mark that repeats how much there was. It is written under a
-//! temporary name, flushed, renamed and its directory flushed; only then does it count. One snapshot is kept
-//! beside the newest. A received snapshot is a partial file named after what it will be, so that a broken
-//! transfer goes on where it stopped; every chunk is checked before the state machine sees it.
+//! A file holds a header (magic, then metadata as JSON), chunks of at most 256 KiB with their length and crc32c, and a
+//! trailer with the total length. It counts only after it was written under a temporary name, flushed and renamed, and
+//! its directory flushed. The two newest snapshots are kept. An incoming snapshot goes to a partial file named after
+//! it, so that a broken transfer can resume. Every chunk is verified before the state machine sees it.
 
 use std::{
     io::{self, Read, Write},
@@ -29,9 +28,9 @@ pub(crate) use partial::PartialSnapshot;
 
 const MAGIC: &[u8; 8] = b"QBSNAP01";
 const CHUNK_BYTES: usize = 256 << 10;
-/// Written bytes after which a flush follows: the log shares the disk, and must not wait for a whole snapshot.
+/// Flush after this many bytes: the log shares the disk and must not wait for a whole snapshot.
 const FLUSH_BYTES: u64 = 8 << 20;
-/// Longest head that is believed: a membership of thousands of nodes fits.
+/// Longest header that is accepted; a membership of thousands of nodes fits.
 const HEAD_BYTES_MAX: usize = 4 << 20;
 const KEPT: usize = 2;
 
@@ -55,7 +54,7 @@ pub struct SnapshotFile {
 pub struct SnapshotStore {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    /// Whether the next snapshot is to be taken whether it is due or not.
+    /// Whether to take the next snapshot even if it is not due.
     wanted: Arc<AtomicBool>,
 }
 
@@ -68,10 +67,10 @@ fn name_of(last: Option<&LogId>) -> String {
 }
 
 impl SnapshotStore {
-    /// Opens the directory and removes what was not finished, received parts excepted.
+    /// Opens the directory and removes unfinished snapshots, except partly received ones.
     ///
     /// # Errors
-    /// Whatever the disk answers.
+    /// Any I/O error.
     pub fn open(disk: Arc<dyn Disk>, dir: PathBuf) -> io::Result<Self> {
         for name in disk.list(&dir)? {
             if name.ends_with(".tmp") {
@@ -81,12 +80,12 @@ impl SnapshotStore {
         Ok(Self { disk, dir, wanted: Arc::default() })
     }
 
-    /// Has the next snapshot taken whether it is due or not.
+    /// Forces the next snapshot, even if it is not due.
     pub(crate) fn want(&self) {
         self.wanted.store(true, Ordering::Relaxed);
     }
 
-    /// Whether [`Self::want`] was called since this was asked last.
+    /// Whether [`Self::want`] was called since the last check. Clears the flag.
     pub(crate) fn is_wanted(&self) -> bool {
         self.wanted.swap(false, Ordering::Relaxed)
     }
@@ -126,7 +125,7 @@ impl SnapshotStore {
         Ok(writer)
     }
 
-    /// Makes `file` the newest snapshot here, if it lies elsewhere.
+    /// Copies `file` into this store, unless it is already the newest snapshot here.
     pub(crate) fn import(&self, meta: &SnapshotMeta, file: &SnapshotFile) -> io::Result<SnapshotFile> {
         if let Some((head, newest)) = self.newest()?
             && head.meta == *meta
@@ -143,7 +142,7 @@ impl SnapshotStore {
         partial.finish()
     }
 
-    /// Where a transfer of the snapshot that ends at `last` is collected, and how much of it is there.
+    /// Opens or creates the partial file for receiving the snapshot that ends at `last`.
     pub(crate) fn partial(&self, last: Option<&LogId>, total_bytes: u64) -> io::Result<PartialSnapshot> {
         let name = name_of(last);
         let part = format!("{name}.{total_bytes}.part");
@@ -163,7 +162,8 @@ impl SnapshotStore {
 
     fn adopt(&self, temporary: &Path, path: &Path, file: Arc<dyn DiskFile>) -> io::Result<SnapshotFile> {
         if let Err(error) = file.sync() {
-            // It would read back whole, and the next flush would succeed without writing it.
+            // After a failed flush the file would read back intact, and the next flush would succeed without writing
+            // it.
             self.disk.remove(temporary)?;
             return Err(error);
         }
@@ -184,7 +184,7 @@ impl SnapshotStore {
     }
 }
 
-/// Takes a snapshot's content as an [`io::Write`].
+/// Writes a snapshot's content through [`io::Write`].
 #[derive(Debug)]
 pub(crate) struct SnapshotWriter {
     store: SnapshotStore,
@@ -254,7 +254,7 @@ impl Write for SnapshotWriter {
     }
 }
 
-/// Gives a snapshot's content as an [`io::Read`], each chunk checked, an early end an error.
+/// Reads a snapshot's content through [`io::Read`]. Verifies each chunk, and fails on a truncated file.
 #[derive(Debug)]
 pub(crate) struct SnapshotReader {
     file: SnapshotFile,
@@ -324,7 +324,7 @@ fn damaged(file: &SnapshotFile, offset: u64, what: &str) -> io::Error {
     )
 }
 
-/// Reads the frame at `at` into `bytes`, which is used again and again, and goes on to the next.
+/// Reads the frame at `at` into the reusable buffer `bytes`, and advances `at`.
 fn read_frame(file: &SnapshotFile, at: &mut u64, bytes_max: usize, bytes: &mut Vec<u8>) -> io::Result<()> {
     let mut head = [0; 8];
     file.file.read_at(&mut head, *at).map_err(|e| damaged(file, *at, &e.to_string()))?;

@@ -1,4 +1,4 @@
-//! What was decided about this member's part in its cluster, on disk beside its identity.
+//! Durable decisions about this member's participation in its cluster, stored beside its identity.
 
 use std::{
     collections::BTreeSet,
@@ -12,21 +12,21 @@ use serde::{Deserialize, Serialize};
 use super::{disk::replace, identity::IdentityError, types::NodeId};
 
 const FILE: &str = "standing";
-/// Of the file.
+/// Format version of the file.
 const FORMAT: u32 = 1;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Content {
     format: u32,
-    /// Why this member takes no part any more.
+    /// Why this member is excluded.
     excluded: Option<String>,
-    /// Peers that refuse this member, though a majority has gone on with it.
+    /// Peers that refuse this member, although a majority has continued with it.
     overruled: BTreeSet<NodeId>,
-    /// Whether it was made a cluster of its own at the last start, or at one before it that asked for that too.
+    /// Whether a single-node cluster was forced, and every start since has kept the setting.
     alone: bool,
 }
 
-/// The file and what it says.
+/// The file and its cached content.
 #[derive(Debug)]
 pub(crate) struct Standing {
     path: PathBuf,
@@ -52,16 +52,16 @@ impl Standing {
         self.content.lock().excluded.clone()
     }
 
-    /// Notes that what this peer remembers counts no more.
-    pub(crate) fn overrule(&self, judge: NodeId) -> Result<(), IdentityError> {
-        self.change(|content| _ = content.overruled.insert(judge))
+    /// Ignores this peer's reports of data loss from now on.
+    pub(crate) fn overrule(&self, reporter: NodeId) -> Result<(), IdentityError> {
+        self.change(|content| _ = content.overruled.insert(reporter))
     }
 
-    pub(crate) fn is_overruled(&self, judge: NodeId) -> bool {
-        self.content.lock().overruled.contains(&judge)
+    pub(crate) fn is_overruled(&self, reporter: NodeId) -> bool {
+        self.content.lock().overruled.contains(&reporter)
     }
 
-    /// Notes that this member is a cluster of its own now, or that nobody asks for that any more.
+    /// Records that a single-node cluster was forced, or that the setting is off again.
     pub(crate) fn set_alone(&self, alone: bool) -> Result<(), IdentityError> {
         self.change(|content| {
             content.alone = alone;

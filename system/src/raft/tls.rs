@@ -1,10 +1,10 @@
 //! TLS on the ports of a node and towards its peers.
 //!
-//! Without TLS options connections are plain. With them every connection is TLS 1.2 or 1.3, servers are
-//! checked against the cluster's certificate authority, and a client that shows a certificate must show one
-//! of that authority; what asks for one is the application's to say. Handshakes are bounded: at most
-//! [`HANDSHAKES_MAX`] at once on a port, [`HANDSHAKE_TIMEOUT`] each. Connections that send nothing take part in none:
-//! beyond as many again, the oldest of them is closed.
+//! Without TLS options, connections are plain. With them, every connection uses TLS 1.2 or 1.3, and servers are
+//! verified against the cluster's certificate authority. A client certificate must come from that authority too; the
+//! application decides which routes require one. A port runs at most [`HANDSHAKES_MAX`] handshakes at once, each for at
+//! most [`HANDSHAKE_TIMEOUT`]. A handshake starts only at the first byte. As many connections again may wait for their
+//! first byte; beyond that, the oldest is closed.
 
 use std::{
     collections::VecDeque,
@@ -31,23 +31,23 @@ use tokio_rustls::TlsAcceptor;
 #[doc(hidden)]
 pub mod connector;
 
-/// Handshakes under way on one port; further connections wait in the listener's backlog.
+/// Handshakes in flight on one port; further connections wait in the listener's backlog.
 pub const HANDSHAKES_MAX: usize = 256;
 
 /// A handshake that takes longer is broken off.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Where the certificates are, in PEM.
+/// Paths of the PEM files, and the policy for client certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsOptions {
-    /// This node's certificate and those that lead to the authority. It must name the addresses others reach
-    /// the node under, and be good for servers and clients.
+    /// This node's certificate chain. The certificate must name the addresses at which others reach the node, and be
+    /// valid for both server and client authentication.
     pub certificates: PathBuf,
     /// Its private key.
     pub key: PathBuf,
     /// The authority that signed the certificates of all members.
     pub authority: PathBuf,
-    /// Whether what is not for everybody asks for a certificate of the authority.
+    /// Whether non-public routes require a client certificate signed by the authority.
     pub require_client_certificates: bool,
 }
 
@@ -56,14 +56,14 @@ pub struct TlsOptions {
 #[error("{0}")]
 pub struct TlsError(String);
 
-/// What both sides of a connection need.
+/// TLS settings for both directions.
 #[derive(Clone)]
 pub struct Tls {
-    /// For who comes.
+    /// For incoming connections.
     pub acceptor: TlsAcceptor,
-    /// For whom this side goes to.
+    /// For outgoing connections.
     pub client: Arc<ClientConfig>,
-    /// The node's own, which both show. It is read again when its files change.
+    /// The node's certificate, used in both directions. It is reloaded when its files change.
     pub certificate: Arc<Certificate>,
 }
 
@@ -96,8 +96,7 @@ fn failed(error: impl fmt::Display) -> TlsError {
     TlsError(error.to_string())
 }
 
-/// What a client needs to reach nodes whose certificates `authority` signed, and to show its own certificate
-/// and key, if it has them.
+/// Builds a client configuration that trusts `authority` and presents the certificate and key in `own`, if given.
 ///
 /// # Errors
 /// When a file cannot be used.
@@ -126,8 +125,8 @@ impl Tls {
     /// Reads the files that the options name.
     ///
     /// # Errors
-    /// A file that cannot be read, a key that does not fit its certificate, or a certificate that has expired or is
-    /// another authority's.
+    /// When a file cannot be read, the key does not match its certificate, or the certificate has expired or was signed
+    /// by another authority.
     pub fn load(options: &TlsOptions) -> Result<Self, TlsError> {
         let roots = roots(&options.authority)?;
         let certificate = Certificate::signed_by(&options.certificates, &options.key, Some(roots.clone()))
@@ -142,7 +141,7 @@ impl Tls {
             .map_err(failed)?
             .with_client_cert_verifier(verifier)
             .with_cert_resolver(certificate.clone());
-        // gRPC clients insist on being told that they may speak HTTP/2.
+        // gRPC clients require HTTP/2 to be negotiated by ALPN.
         server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         let mut client = client(&options.authority, None)?;
         Arc::make_mut(&mut client).client_auth_cert_resolver = certificate.clone();
@@ -155,12 +154,12 @@ pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
-/// Who is at the other end.
+/// The remote end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Remote {
-    /// Where it speaks from.
+    /// Its address.
     pub address: SocketAddr,
-    /// Showed a certificate of the cluster's authority.
+    /// Whether it presented a certificate signed by the cluster's authority.
     pub certified: bool,
 }
 
@@ -171,7 +170,7 @@ pub struct SecureListener {
     tcp: TcpListener,
     acceptor: Option<TlsAcceptor>,
     handshakes: JoinSet<Option<Accepted>>,
-    /// Connections from which nothing has come, the oldest first.
+    /// Connections that have sent nothing yet; `oldest` lists them by age.
     silent: JoinSet<Option<(TcpStream, SocketAddr)>>,
     oldest: VecDeque<AbortHandle>,
 }
@@ -238,14 +237,14 @@ impl axum::serve::Listener for SecureListener {
                 accepted = self.tcp.accept(), if self.silent.len() <= 2 * HANDSHAKES_MAX => match accepted {
                     Ok(accepted) => accepted,
                     Err(error) => {
-                        // Out of descriptors, most likely: the connections that end give some back.
+                        // Most likely out of file descriptors; closing connections will free some.
                         tracing::warn!(%error, "a connection was not accepted");
                         tokio::time::sleep(Duration::from_millis(50)).await;
                         continue;
                     }
                 },
             };
-            // Small answers must not wait for a delayed acknowledgement; without it they are only slower.
+            // Small responses must not wait for a delayed ACK. A failure here only costs latency.
             let _ = tcp.set_nodelay(true);
             if self.acceptor.is_none() {
                 return (Box::new(tcp), Remote { address, certified: false });

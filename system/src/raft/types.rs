@@ -8,11 +8,11 @@ use bytes::Bytes;
 use openraft::{OptionalSend, RaftTypeConfig, TokioRuntime, type_config::alias};
 use serde::{Deserialize, Serialize};
 
-/// Number of a node, chosen once for its life and never given to another.
+/// Id of a node, chosen once for its lifetime and never reused.
 pub type NodeId = u64;
 
-/// What is replicated: an application's command in its own encoding. Its bytes share their memory with
-/// nothing else, so anything that keeps a part of them (the log's cache, the state) keeps no more than the command.
+/// A replicated command, in the application's own encoding. It has its own allocation, so the log's cache or the state
+/// retains no more than the command when it keeps a slice of it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Command(pub Bytes);
 
@@ -28,7 +28,7 @@ impl fmt::Display for Command {
     }
 }
 
-/// What applying a command answered, in the application's encoding; empty for entries without a command.
+/// The result of applying a command, in the application's encoding; empty for entries without a command.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reply(pub Bytes);
 

@@ -1,13 +1,12 @@
-//! A disk in memory that loses power.
+//! An in-memory disk that simulates power loss.
 //!
-//! Every operation has a number. At a chosen number the power goes: that operation and all later ones fail,
-//! and [`MemoryDisk::after_power_loss`] gives the disk a restarted machine would find: all that was synced,
-//! and of the rest any part, cut at sector bounds, in any order across sectors; names that were not synced
-//! may be there or not, but never in another order than they were made. Other faults (an I/O error, no
-//! space, a stall of one sync) strike the same way, by operation number.
+//! Operations are numbered. The power fails at a chosen number: that operation and all later ones fail.
+//! [`MemoryDisk::after_power_loss`] then returns the disk that a restarted machine would find. It holds all synced data
+//! and an arbitrary subset of the unsynced sectors. Unsynced directory changes may be lost, but are never reordered.
+//! The other faults (I/O error, no space, one stalled sync) are also injected by operation number.
 //!
-//! It is as unkind as Linux about a sync that fails: what should have been written reads back as if it had been, until
-//! the power goes, and later syncs succeed without writing it. Only what is written again counts again.
+//! A failed sync behaves as on Linux: the data reads back as if it were written until the power fails, and later syncs
+//! succeed without writing it. Only rewriting the data makes it dirty again.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,7 +23,7 @@ use super::{Disk, DiskFile};
 
 const SECTOR_BYTES: usize = 512;
 
-/// What goes wrong, and it stays wrong for all later operations except after a stall.
+/// A fault to inject. Every fault except a stall persists for all later operations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
     /// The machine is off.
@@ -45,13 +44,13 @@ struct Content {
     now: Vec<u8>,
     /// Sector numbers whose content differs (or may) from what is durable.
     dirty: BTreeSet<usize>,
-    /// Those that a sync failed to write: no later one tries again.
-    given_up: BTreeSet<usize>,
+    /// Sectors that a sync failed to write. Later syncs do not retry them.
+    failed_sectors: BTreeSet<usize>,
 }
 
 #[derive(Debug, Clone)]
 enum NameChange {
-    PeerLink(PathBuf, FileId),
+    Link(PathBuf, FileId),
     Unlink(PathBuf),
     Rename(PathBuf, PathBuf),
 }
@@ -121,7 +120,7 @@ impl Inner {
 
 fn apply(names: &mut BTreeMap<PathBuf, FileId>, change: &NameChange) {
     match change {
-        NameChange::PeerLink(path, id) => {
+        NameChange::Link(path, id) => {
             names.insert(path.clone(), *id);
         }
         NameChange::Unlink(path) => {
@@ -159,12 +158,12 @@ impl MemoryDisk {
         self.0.inner.lock().syncs
     }
 
-    /// Lets `fault` strike at operation number `at` (the first has number 1).
+    /// Injects `fault` at operation number `at` (the first has number 1).
     pub fn fail_at(&self, at: u64, fault: Fault) {
         self.0.inner.lock().fault = Some((at, fault));
     }
 
-    /// Lets `fault` strike from the next operation on.
+    /// Injects `fault` from the next operation on.
     pub fn fail_now(&self, fault: Fault) {
         let mut inner = self.0.inner.lock();
         inner.fault = Some((inner.operations + 1, fault));
@@ -184,7 +183,7 @@ impl MemoryDisk {
         self.0.resumed.notify_all();
     }
 
-    /// Changes bytes behind everyone's back, durably: what a failing medium does.
+    /// Overwrites one byte silently and durably, as a failing medium does.
     ///
     /// # Panics
     /// When there is no such file or it is shorter.
@@ -212,7 +211,7 @@ impl MemoryDisk {
         for id in names.values() {
             let Some(content) = old.files.get(id) else { continue };
             let mut kept = content.durable.clone();
-            for sector in content.dirty.union(&content.given_up) {
+            for sector in content.dirty.union(&content.failed_sectors) {
                 if choice(2) == 0 {
                     continue;
                 }
@@ -252,7 +251,7 @@ impl DiskFile for MemoryFile {
         if stepped.is_err() && !torn {
             return stepped;
         }
-        // A write that the power cut may have got partly to the medium: it is dirty, whatever was answered.
+        // A write cut off by the power loss may have partly reached the medium, so it is dirty despite the error.
         let from = usize::try_from(offset).map_err(io::Error::other)?;
         let content = inner.files.entry(self.id).or_default();
         if content.now.len() < from + bytes.len() {
@@ -261,7 +260,7 @@ impl DiskFile for MemoryFile {
         content.now[from..from + bytes.len()].copy_from_slice(bytes);
         if !bytes.is_empty() {
             for sector in from / SECTOR_BYTES..=(from + bytes.len() - 1) / SECTOR_BYTES {
-                content.given_up.remove(&sector);
+                content.failed_sectors.remove(&sector);
                 content.dirty.insert(sector);
             }
         }
@@ -282,7 +281,7 @@ impl DiskFile for MemoryFile {
         let mut inner = self.disk.0.inner.lock();
         if let Err(error) = inner.step(Kind::Sync) {
             let content = inner.files.entry(self.id).or_default();
-            content.given_up.append(&mut content.dirty);
+            content.failed_sectors.append(&mut content.dirty);
             return Err(error);
         }
         while inner.stalled {
@@ -290,7 +289,7 @@ impl DiskFile for MemoryFile {
         }
         if !inner.sync_time.is_zero() {
             let time = inner.sync_time;
-            // Else the system may wake this thread up to 50 µs late, to save power.
+            // Otherwise the kernel may wake this thread up to 50 µs late, to save power.
             let _ = rustix::thread::set_current_timer_slack(NonZeroU64::new(1));
             parking_lot::MutexGuard::unlocked(&mut inner, || std::thread::sleep(time));
         }
@@ -321,7 +320,7 @@ impl Disk for MemoryDisk {
         let id = inner.next_file;
         inner.files.insert(id, Content::default());
         inner.names.insert(path.into(), id);
-        inner.unsynced_names.push(NameChange::PeerLink(path.into(), id));
+        inner.unsynced_names.push(NameChange::Link(path.into(), id));
         drop(inner);
         Ok(self.file(id))
     }

@@ -1,7 +1,7 @@
-//! The starts of a data directory, by which peers recognise one that was set back to an older copy of itself.
+//! The start history of a data directory, which lets peers detect a rollback to an older copy.
 //!
-//! Each start has a random number. Peers remember the newest start that they met; a copy from before does not know it,
-//! and has forgotten votes and entries that it once confirmed.
+//! Each start gets a random number, and peers record the newest start they have seen. An older copy does not know that
+//! start, and has lost votes and entries that the member once acknowledged.
 
 use std::{fs, io, path::Path};
 
@@ -10,18 +10,18 @@ use serde::{Deserialize, Serialize};
 use crate::disk::replace;
 
 const FILE: &str = "starts";
-/// Starts whose numbers are kept. Of an older one only its place is compared, so a member that keeps ending is still
-/// recognised by a peer that was away meanwhile.
+/// How many starts keep their random numbers. For an older start only the ordinal is compared, so a peer that was away
+/// still accepts a member that restarted many times meanwhile.
 const KEPT: usize = 32;
 
-/// One start: how many there were with it, and its random number.
+/// One start: its ordinal and its random number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Start {
     place: u64,
     number: u64,
 }
 
-/// How often a directory was started, and the random numbers of the last times, the newest first.
+/// How often a directory was started, and the random numbers of the latest starts, newest first.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Starts {
     count: u64,
@@ -48,7 +48,7 @@ impl Starts {
         self.numbers.truncate(KEPT);
     }
 
-    /// The one that is under way.
+    /// The current start.
     pub(super) fn newest(&self) -> Option<Start> {
         self.numbers.first().map(|&number| Start { place: self.count, number })
     }

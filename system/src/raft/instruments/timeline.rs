@@ -1,7 +1,7 @@
 //! When recent entries were logged, durable here, committed and applied.
 //!
-//! Marks are by batch: one per stage and batch, the last 4096 of them kept, so a question about an older entry
-//! has no answer. Off, a mark costs one branch.
+//! Each stage keeps one mark per batch, for the last 4096 batches; older entries have no times. When the timeline is
+//! off, a mark costs one branch.
 
 use std::{collections::VecDeque, time::SystemTime};
 
@@ -9,16 +9,16 @@ use parking_lot::Mutex;
 
 const KEPT: usize = 4096;
 
-/// A point on an entry's way.
+/// A stage in the life of a log entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
     /// Queued for the log of this node.
     Logged = 0,
     /// Flushed here.
     Durable = 1,
-    /// Known to be on a majority, and taken up to be applied.
+    /// Known to be on a majority, and about to be applied.
     Committed = 2,
-    /// Part of the state.
+    /// Applied to the state machine.
     Applied = 3,
 }
 
@@ -26,7 +26,7 @@ pub enum Stage {
 struct Marks {
     /// Highest index of each batch and its time, in order.
     batches: VecDeque<(u64, SystemTime)>,
-    /// Entries up to here are forgotten.
+    /// Marks up to this index were evicted.
     forgotten: Option<u64>,
 }
 
@@ -47,7 +47,7 @@ impl Timeline {
         Self(Some(Default::default()))
     }
 
-    /// All entries up to `index` passed `stage` by now.
+    /// Records that all entries up to `index` have passed `stage`.
     pub fn mark(&self, stage: Stage, index: u64) {
         let Some(stages) = &self.0 else { return };
         let mut marks = stages[stage as usize].lock();
@@ -59,7 +59,7 @@ impl Timeline {
         marks.batches.push_back((index, SystemTime::now()));
     }
 
-    /// When an entry passed a stage; nothing if it did not yet, or too long ago.
+    /// When an entry passed a stage; `None` if it has not yet, or if its mark was evicted.
     #[must_use]
     pub fn of(&self, stage: Stage, index: u64) -> Option<SystemTime> {
         let marks = self.0.as_ref()?[stage as usize].lock();

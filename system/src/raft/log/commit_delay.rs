@@ -9,31 +9,32 @@ use parking_lot::{Condvar, MutexGuard};
 
 use super::State;
 
-/// The longest wait, as a part of the last flush's time. `PostgreSQL` recommends this half, too: as much as is at stake.
-const PATIENCE: u32 = 2;
-/// So many flushes go by at the most between two waits in vain.
-const LONGEST_BREAK: u32 = 256;
+/// The longest delay is the last flush time divided by this. `PostgreSQL` also recommends half, which is as much as the
+/// delay can gain.
+const DELAY_DIVISOR: u32 = 2;
+/// The most flushes skipped between two delays that brought too few entries.
+const BACKOFF_MAX: u32 = 256;
 
-/// Who may join the next flush.
+/// Decides how long the next flush waits for more entries.
 #[derive(Debug, Default)]
 pub(super) struct CommitDelay {
-    /// Entries of the last flush and of the queue behind it: as many writers are there.
+    /// Estimated number of writers: the entries of the last flush plus those queued behind it.
     expected: usize,
-    /// When these are no longer waited for.
+    /// Deadline of the delay.
     until: Option<Instant>,
-    /// Flushes until the next wait, and the length of the whole break.
+    /// Flushes left until the next delay, and the length of the current back-off.
     left: u32,
-    pause: u32,
+    backoff: u32,
 }
 
 impl CommitDelay {
     /// A flush has made `entries` durable.
     pub(super) fn flushed(&mut self, entries: usize, took: Duration) {
         self.expected = entries;
-        self.until = Instant::now().checked_add(took / PATIENCE);
+        self.until = Instant::now().checked_add(took / DELAY_DIVISOR);
     }
 
-    /// So many entries queued up during the flush.
+    /// Records how many entries queued up during the flush.
     pub(super) fn queued(&mut self, entries: usize) {
         self.expected += entries;
     }
@@ -51,7 +52,7 @@ impl CommitDelay {
         self.waited(before, state.queue.entries.len());
     }
 
-    /// How many entries the next flush should have and until when to wait for them; none if it begins at once.
+    /// How many entries the next flush should wait for, and until when; `None` to flush at once.
     fn worth_waiting_for(&mut self, queued: usize) -> Option<(usize, Instant)> {
         let until = self.until.take().filter(|until| queued < self.expected && Instant::now() < *until)?;
         if self.left > 0 {
@@ -61,14 +62,14 @@ impl CommitDelay {
         Some((self.expected, until))
     }
 
-    /// What the wait has brought. It paid if half of the missing came.
+    /// Updates the back-off. A delay paid off if at least half of the missing entries arrived.
     fn waited(&mut self, before: usize, after: usize) {
-        self.pause = if after - before >= (self.expected - before).div_ceil(2) {
+        self.backoff = if after - before >= (self.expected - before).div_ceil(2) {
             0
         } else {
-            (self.pause * 2).clamp(1, LONGEST_BREAK)
+            (self.backoff * 2).clamp(1, BACKOFF_MAX)
         };
-        self.left = self.pause;
+        self.left = self.backoff;
     }
 }
 
@@ -79,7 +80,7 @@ mod tests {
     const FLUSH: Duration = Duration::from_secs(60);
 
     #[test]
-    fn the_next_flush_waits_for_those_of_the_last_one_and_of_the_queue() {
+    fn a_flush_waits_for_the_last_batch_plus_the_queue() {
         let mut commit_delay = CommitDelay::default();
         assert_eq!(commit_delay.worth_waiting_for(1), None, "nothing is known yet");
         commit_delay.flushed(30, FLUSH);
@@ -93,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_alone_or_late() {
+    fn no_delay_for_a_single_writer_or_after_the_deadline() {
         let mut commit_delay = CommitDelay::default();
         commit_delay.flushed(1, FLUSH);
         commit_delay.queued(0);
@@ -104,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn waits_in_vain_become_rare_until_one_pays() {
+    fn useless_delays_back_off_until_one_pays_off() {
         let mut commit_delay = CommitDelay::default();
         let mut waits = |came: usize, flushes: u32| {
             (0..flushes)

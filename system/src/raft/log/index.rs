@@ -1,16 +1,15 @@
-//! What the log holds, in memory: the marks, every entry's id, the newest entries themselves and where the
-//! older ones lie. A plain data structure: it is changed by the store as calls arrive, and by recovery as
-//! records are replayed, with the same functions.
+//! The log's in-memory index: the marks, every entry's id, a cache of the newest entries and the file positions of
+//! older ones. It is a plain data structure. The store and recovery update it through the same functions.
 
 use std::{collections::VecDeque, sync::Arc};
 
-use super::record::Stretch;
+use super::record::Extent;
 use crate::{
     disk::DiskFile,
     types::{Entry, LeaderId, LogId, Vote},
 };
 
-/// The single values that the stream carries beside entries.
+/// The log's metadata: the latest vote, commit mark and purge mark.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Marks {
     pub(super) vote: Option<Vote>,
@@ -18,27 +17,27 @@ pub(super) struct Marks {
     pub(super) purged: Option<LogId>,
 }
 
-/// Where an entry can be had.
+/// Where to read an entry from.
 #[derive(Debug)]
 pub(super) enum Stored {
     Cached(Entry),
-    OnDisk(Stretch),
+    OnDisk(Extent),
 }
 
 /// Where an entry's record lies in its segment.
 #[derive(Debug, Clone, Copy)]
-struct Spot {
+struct RecordSpan {
     offset: u64,
     bytes: u32,
 }
 
-/// What holds for all entries from an index on until another value follows: kept once for all of them.
+/// A run-length encoded map from log index to value: each value holds from its index until the next run.
 #[derive(Debug)]
 struct Runs<T>(VecDeque<(u64, T)>);
 
 impl<T> Runs<T> {
     fn get(&self, index: u64) -> Option<&T> {
-        // It is nearly always the newest that is asked for.
+        // Nearly all lookups are for the newest run.
         let run = match self.0.back() {
             Some((from, _)) if *from <= index => self.0.back(),
             _ => self.0.get(self.0.partition_point(|(from, _)| *from <= index).checked_sub(1)?),
@@ -66,13 +65,13 @@ impl<T> Runs<T> {
     }
 }
 
-/// 16 bytes for every entry of the log, and the newest entries as they are.
+/// Keeps 16 bytes for every log entry, plus a cache of the newest entries.
 #[derive(Debug)]
 pub(super) struct Index {
     pub(super) marks: Marks,
-    /// Index of the first of `spots`.
+    /// Index of the first of `spans`.
     first: u64,
-    spots: VecDeque<Spot>,
+    spans: VecDeque<RecordSpan>,
     leaders: Runs<LeaderId>,
     files: Runs<Arc<dyn DiskFile>>,
     /// Entries below this index are written; those above have no offset yet.
@@ -88,7 +87,7 @@ impl Index {
         Self {
             marks: Marks::default(),
             first: 0,
-            spots: VecDeque::new(),
+            spans: VecDeque::new(),
             leaders: Runs(VecDeque::new()),
             files: Runs(VecDeque::new()),
             written: 0,
@@ -100,7 +99,7 @@ impl Index {
 
     /// One above the last entry.
     fn end(&self) -> u64 {
-        self.first + self.spots.len() as u64
+        self.first + self.spans.len() as u64
     }
 
     pub(super) fn last_log_id(&self) -> Option<LogId> {
@@ -109,17 +108,17 @@ impl Index {
 
     /// Index that the next entry must have, if the log is not empty.
     pub(super) fn next_index(&self) -> Option<u64> {
-        (!self.spots.is_empty()).then(|| self.end())
+        (!self.spans.is_empty()).then(|| self.end())
     }
 
     /// Index of the oldest entry kept.
     pub(super) fn first_index(&self) -> Option<u64> {
-        (!self.spots.is_empty()).then_some(self.first)
+        (!self.spans.is_empty()).then_some(self.first)
     }
 
     fn position(&self, index: u64) -> Option<usize> {
         let position = usize::try_from(index.checked_sub(self.first)?).ok()?;
-        (position < self.spots.len()).then_some(position)
+        (position < self.spans.len()).then_some(position)
     }
 
     /// Id of the entry at `index`, if it is kept.
@@ -128,39 +127,39 @@ impl Index {
         self.leaders.get(index).map(|&leader_id| LogId { leader_id, index })
     }
 
-    fn add(&mut self, log_id: LogId, spot: Spot) {
-        if self.spots.is_empty() {
+    fn add(&mut self, log_id: LogId, span: RecordSpan) {
+        if self.spans.is_empty() {
             self.first = log_id.index;
             self.written = log_id.index;
             self.leaders.0.clear();
             self.files.0.clear();
         }
         self.leaders.begin(log_id.index, &log_id.leader_id, PartialEq::eq);
-        self.spots.push_back(spot);
+        self.spans.push_back(span);
     }
 
     /// Adds an entry that is queued but not written.
     pub(super) fn push(&mut self, entry: Entry, bytes: u32) {
-        self.add(entry.log_id, Spot { offset: 0, bytes });
+        self.add(entry.log_id, RecordSpan { offset: 0, bytes });
         self.cached_bytes += bytes as usize;
         self.cached.push_back(entry);
     }
 
     /// Adds an entry found on disk. All of them come before the first that is pushed.
     pub(super) fn push_on_disk(&mut self, log_id: LogId, file: &Arc<dyn DiskFile>, offset: u64, bytes: u32) {
-        self.add(log_id, Spot { offset, bytes });
+        self.add(log_id, RecordSpan { offset, bytes });
         self.files.begin(log_id.index, file, Arc::ptr_eq);
         self.written = self.end();
     }
 
-    /// Notes where a queued entry was written. It may have been truncated or replaced meanwhile, and even have
-    /// come back: then either of its records will do.
+    /// Records where a queued entry was written. The entry may have been truncated or replaced meanwhile. If it was
+    /// then appended again, either of its records is valid.
     pub(super) fn placed(&mut self, log_id: LogId, file: &Arc<dyn DiskFile>, offset: u64) {
         if log_id.index == self.written
             && self.log_id(log_id.index) == Some(log_id)
             && let Some(position) = self.position(log_id.index)
         {
-            self.spots[position].offset = offset;
+            self.spans[position].offset = offset;
             self.files.begin(log_id.index, file, Arc::ptr_eq);
             self.written += 1;
         }
@@ -171,7 +170,7 @@ impl Index {
         while self.cached_bytes > self.cache_bytes_max
             && let Some(entry) = self.cached.pop_front_if(|entry| entry.log_id.index < self.written)
         {
-            let bytes = self.position(entry.log_id.index).map_or(0, |position| self.spots[position].bytes);
+            let bytes = self.position(entry.log_id.index).map_or(0, |position| self.spans[position].bytes);
             self.cached_bytes -= bytes as usize;
         }
     }
@@ -179,10 +178,10 @@ impl Index {
     pub(super) fn truncate_after(&mut self, last: Option<u64>) {
         let end = last.map_or(0, |last| last.saturating_add(1)).max(self.first);
         while self.end() > end
-            && let Some(spot) = self.spots.pop_back()
+            && let Some(span) = self.spans.pop_back()
         {
             if self.cached.pop_back().is_some() {
-                self.cached_bytes -= spot.bytes as usize;
+                self.cached_bytes -= span.bytes as usize;
             }
         }
         self.leaders.truncate(end);
@@ -192,12 +191,12 @@ impl Index {
 
     pub(super) fn purge(&mut self, upto: LogId) {
         while self.first <= upto.index
-            && let Some(spot) = self.spots.pop_front()
+            && let Some(span) = self.spans.pop_front()
         {
             self.first += 1;
-            if self.cached.len() > self.spots.len() {
+            if self.cached.len() > self.spans.len() {
                 self.cached.pop_front();
-                self.cached_bytes -= spot.bytes as usize;
+                self.cached_bytes -= span.bytes as usize;
             }
         }
         self.leaders.purge(self.first);
@@ -213,8 +212,8 @@ impl Index {
         let cached_from = self.end() - self.cached.len() as u64;
         let mut bytes = 0usize;
         let mut found = Vec::new();
-        for (index, spot) in (from..to).zip(self.spots.range(start..)) {
-            bytes = bytes.saturating_add(spot.bytes as usize);
+        for (index, span) in (from..to).zip(self.spans.range(start..)) {
+            bytes = bytes.saturating_add(span.bytes as usize);
             if bytes > limit_bytes && !found.is_empty() {
                 break;
             }
@@ -226,13 +225,13 @@ impl Index {
             let Some(file) = self.files.get(index) else {
                 unreachable!("an entry is cached until it is written")
             };
-            if let Some(Stored::OnDisk(stretch)) = found.last_mut()
-                && stretch.takes(file, spot.offset, spot.bytes)
+            if let Some(Stored::OnDisk(extent)) = found.last_mut()
+                && extent.try_extend(file, span.offset, span.bytes)
             {
                 continue;
             }
-            let records = vec![(spot.offset, spot.bytes)];
-            found.push(Stored::OnDisk(Stretch { file: file.clone(), records }));
+            let records = vec![(span.offset, span.bytes)];
+            found.push(Stored::OnDisk(Extent { file: file.clone(), records }));
         }
         found
     }

@@ -5,28 +5,28 @@
 
 use std::time::{Duration, Instant};
 
-/// So many flushes in a row without a sign of others show that a writer is alone.
+/// A writer counts as the only client after this many consecutive flushes with no sign of another.
 const ALONE_AFTER: u32 = 8;
 /// A write that arrives within this fraction of a flush time after the flush was already waiting.
 const AT_ONCE: u32 = 8;
-/// A longer flush gains nothing that would be worth the wait of somebody who comes after all.
+/// Longer flushes stay on the writer thread: the gain would not justify blocking a client that does arrive.
 const SHORT_FLUSH: Duration = Duration::from_millis(1);
 
-/// What the last flushes say about others.
+/// Tracks whether recent flushes saw other clients.
 #[derive(Debug, Default)]
 pub(super) struct SingleWriterDetector {
-    /// Flushes in a row without a sign of them.
+    /// Consecutive flushes with no sign of another client.
     flushes: u32,
-    /// Whether the last one took long.
+    /// Whether the last flush was slow.
     slow: bool,
     /// A write that arrives before this moment was already waiting.
     at_once: Option<Instant>,
-    /// Reads of the state so far, when it was last asked for.
+    /// The read counter at the last check.
     reads: u64,
 }
 
 impl SingleWriterDetector {
-    /// A flush has ended, and so many entries had queued up behind it.
+    /// Records a finished flush and the number of entries queued behind it.
     pub(super) fn flushed(&mut self, took: Duration, queued: usize) {
         self.flushes = if queued == 0 { self.flushes.saturating_add(1) } else { 0 };
         self.slow = took >= SHORT_FLUSH;
@@ -34,7 +34,7 @@ impl SingleWriterDetector {
     }
 
     /// Whether the current writer is most likely the only client. `reads` counts the reads of the state so far.
-    pub(super) fn is_likely(&mut self, reads: u64) -> bool {
+    pub(super) fn is_single(&mut self, reads: u64) -> bool {
         let read = std::mem::replace(&mut self.reads, reads) != reads;
         if read || self.at_once.is_some_and(|end| Instant::now() < end) {
             self.flushes = 0;
@@ -47,12 +47,12 @@ impl SingleWriterDetector {
 mod tests {
     use super::*;
 
-    /// Whether a writer counts as alone after so many more flushes with nobody near.
+    /// Whether a writer counts as the only client after `flushes` more flushes without others.
     fn after(single_writer: &mut SingleWriterDetector, flushes: u32) -> bool {
         for _ in 0..flushes {
             single_writer.flushed(Duration::ZERO, 0);
         }
-        single_writer.is_likely(single_writer.reads)
+        single_writer.is_single(single_writer.reads)
     }
 
     #[test]
@@ -66,14 +66,14 @@ mod tests {
     fn every_sign_of_others_counts() {
         type Sign = fn(&mut SingleWriterDetector) -> bool;
         let signs: [(&str, Sign); 3] = [
-            ("a read", |single_writer| single_writer.is_likely(1)),
+            ("a read", |single_writer| single_writer.is_single(1)),
             ("a writer during the flush", |single_writer| {
                 single_writer.flushed(Duration::ZERO, 1);
-                single_writer.is_likely(0)
+                single_writer.is_single(0)
             }),
             ("a writer right after it", |single_writer| {
                 single_writer.flushed(Duration::from_secs(60), 0);
-                single_writer.is_likely(0)
+                single_writer.is_single(0)
             }),
         ];
         for (sign, of_others) in signs {
@@ -91,7 +91,7 @@ mod tests {
         assert!(after(&mut single_writer, ALONE_AFTER));
         single_writer.flushed(SHORT_FLUSH, 0);
         single_writer.at_once = None;
-        assert!(!single_writer.is_likely(0));
+        assert!(!single_writer.is_single(0));
         assert!(after(&mut single_writer, 1));
     }
 }

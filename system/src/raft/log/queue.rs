@@ -1,4 +1,4 @@
-//! What waits for the writer thread: encoded records and the callbacks for their flush.
+//! The writer thread's queue: encoded records and the callbacks for their flush.
 
 use std::io;
 
@@ -7,14 +7,14 @@ use tokio::sync::oneshot;
 
 use crate::types::{LogId, Types};
 
-/// Told once everything queued with or before it is durable or has failed.
+/// Notified once everything queued with or before it is durable or has failed.
 pub(super) enum Waiter {
     Append(IOFlushed<Types>),
     Vote(oneshot::Sender<io::Result<()>>),
 }
 
 impl Waiter {
-    pub(super) fn tell(self, result: io::Result<()>) {
+    pub(super) fn notify(self, result: io::Result<()>) {
         match self {
             Self::Append(flushed) => flushed.io_completed(result),
             Self::Vote(done) => {

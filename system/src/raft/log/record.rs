@@ -1,10 +1,9 @@
 //! One record of the stream.
 //!
-//! `payload length u32 | crc32c u32 | sequence number u64 | durable below u64 | kind u8 | payload`, little-endian.
-//! The checksum covers all that follows it and starts from a secret of the data directory, so that nothing a
-//! client stores can look like a record. Sequence numbers count records without a gap; `durable below` says
-//! which records were known to be flushed when this one was made, which tells a torn tail (nothing valid
-//! after it vouches for it) from damage to what was once durable.
+//! `payload length u32 | crc32c u32 | sequence number u64 | durable below u64 | kind u8 | payload`, little-endian. The
+//! checksum covers everything after it. Its seed is a secret of the data directory, so client data cannot pass for a
+//! record. Sequence numbers have no gaps. `durable below` says which records were known to be flushed when this one was
+//! created. Recovery uses it to tell a torn tail (no later valid record marks it durable) from damage to durable data.
 
 use std::{io, sync::Arc};
 
@@ -14,10 +13,10 @@ use crate::{codec, disk::DiskFile, types::Entry};
 
 /// Bytes before the payload.
 pub(super) const HEADER_BYTES: usize = 25;
-/// Longest payload that is believed.
+/// Longest payload that is accepted.
 const PAYLOAD_BYTES_MAX: usize = 64 << 20;
 
-/// What a record says.
+/// The type of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Entry = 1,
@@ -42,7 +41,7 @@ pub(super) struct Record {
     pub(super) durable_below: u64,
     pub(super) kind: Kind,
     pub(super) payload: Bytes,
-    /// Bytes from the record's first to its last.
+    /// Length of the record, including its header.
     pub(super) bytes: usize,
 }
 
@@ -51,7 +50,7 @@ pub(super) fn seed(store: u64) -> u32 {
     crc32c::crc32c(&store.to_le_bytes())
 }
 
-/// Appends a record to `out`; answers where it begins there and how long it is.
+/// Appends a record to `out` and returns its offset there and its length.
 pub(super) fn put(
     out: &mut Vec<u8>,
     seed: u32,
@@ -61,7 +60,7 @@ pub(super) fn put(
     fill: impl FnOnce(&mut Vec<u8>),
 ) -> io::Result<(usize, u32)> {
     let at = out.len();
-    // In one piece: this is done for every entry.
+    // Build the header in one piece, because this runs for every entry.
     let mut header = [0; HEADER_BYTES];
     header[8..16].copy_from_slice(&seq.to_le_bytes());
     header[16..24].copy_from_slice(&durable_below.to_le_bytes());
@@ -80,10 +79,10 @@ pub(super) fn put(
     Ok((at, u32::try_from(out.len() - at).map_err(io::Error::other)?))
 }
 
-/// Sequence number and length of what may be a record at the front of `input`, or the beginning of one.
+/// Sequence number and length of a plausible record at the front of `input`. The record may be incomplete.
 pub(super) fn looks_like(input: &[u8]) -> Option<(u64, usize)> {
     let mut head = input.get(..HEADER_BYTES)?;
-    // First what most bytes fail by: recovery tries them all.
+    // Do the check that rejects most offsets first, because recovery tries every offset.
     Kind::of(head[HEADER_BYTES - 1])?;
     let payload = head.get_u32_le() as usize;
     head.advance(4);
@@ -109,13 +108,13 @@ pub(super) fn get(input: &Bytes, seed: u32) -> Option<Record> {
 
 /// Entries whose records lie near one another in one file, to be read with one call.
 #[derive(Debug)]
-pub(super) struct Stretch {
+pub(super) struct Extent {
     pub(super) file: Arc<dyn DiskFile>,
     /// Where each record begins and how long it is, in the order of the file.
     pub(super) records: Vec<(u64, u32)>,
 }
 
-impl Stretch {
+impl Extent {
     /// Longest stretch of more than one record.
     const BYTES: u64 = 1 << 20;
 
@@ -125,8 +124,8 @@ impl Stretch {
         (from, to)
     }
 
-    /// Takes the next entry's record along if it lies close enough behind the others.
-    pub(super) fn takes(&mut self, file: &Arc<dyn DiskFile>, offset: u64, bytes: u32) -> bool {
+    /// Adds the next entry's record if it follows closely in the same file. Returns whether it did.
+    pub(super) fn try_extend(&mut self, file: &Arc<dyn DiskFile>, offset: u64, bytes: u32) -> bool {
         let (from, to) = self.bounds();
         let close = offset >= to && offset + u64::from(bytes) - from <= Self::BYTES;
         let takes = close && Arc::ptr_eq(file, &self.file);

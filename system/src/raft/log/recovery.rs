@@ -1,14 +1,14 @@
 //! Reads the segments back at start.
 //!
-//! The stream ends at the first record that does not check or does not have the next number: a segment may end
-//! in older records of an earlier use. If a later record vouches that the missing one was once durable, or if
-//! another segment follows that begins with a higher number, something durable was damaged: the store refuses
-//! to open and says where. Else it is the torn end of a write: all that is left of it is zeroed, so that none
-//! of it can be taken for the continuation of what is written next, and the log goes on from there.
+//! The stream ends at the first record with a bad checksum or an unexpected sequence number; a reused segment may end
+//! in older records. Durable data was damaged if a later record marks the missing one as durable, or if another segment
+//! follows that starts at a higher number. The store then refuses to open and reports the position. Otherwise the end
+//! is a torn write. Recovery zeroes its remains, so that they cannot pass for the continuation of later writes, and the
+//! log continues from there.
 //!
-//! That a record reads back does not show that it is on the disk: Linux keeps what it failed to flush as if it had been
-//! flushed. So all that no later record vouches for, which is at most what the writer takes at once, is written again
-//! before it is believed.
+//! A record that reads back is not necessarily on disk: after a failed flush, Linux keeps the data in the page cache as
+//! if it had been flushed. So recovery rewrites every record that no later record marks as durable, which is at most
+//! one batch.
 
 use std::{collections::VecDeque, io, path::PathBuf};
 
@@ -33,13 +33,13 @@ pub enum OpenError {
     Io {
         /// What was being done.
         what: String,
-        /// The disk's answer.
+        /// The I/O error.
         source: io::Error,
     },
-    /// There was a log, and there is none.
+    /// The log existed before and is now missing.
     #[error("the log in {} is gone; restore the directory, or remove this member and add it again under a new id with an empty data directory", .0.display())]
     Missing(PathBuf),
-    /// Something that was durable cannot be read any more.
+    /// Durable data is unreadable.
     #[error("log segment {} is damaged at offset {offset}: {what}; restore the file, or remove this member and add it again under a new id", path.display())]
     Damaged {
         /// The segment.
@@ -87,7 +87,7 @@ pub(super) fn recover(disk: &dyn Disk, config: &LogConfig, seed: u32) -> Result<
             seed,
             last: position + 1 == numbers.len(),
             segment: Segment { number, path, file, last_index: None },
-            unproved: VecDeque::new(),
+            unconfirmed: VecDeque::new(),
         };
         let content = scan.read()?;
         let header = scan.header(&content)?;
@@ -147,9 +147,9 @@ struct Scan {
     seed: u32,
     last: bool,
     segment: Segment,
-    /// Number and offset of the last segment's records that no later one says to be durable. Whatever is in another
-    /// segment was flushed before the next one was begun.
-    unproved: VecDeque<(u64, usize)>,
+    /// Sequence numbers and offsets of the last segment's records that no later record marks as durable. Every other
+    /// segment was flushed before its successor was started.
+    unconfirmed: VecDeque<(u64, usize)>,
 }
 
 impl Scan {
@@ -183,8 +183,8 @@ impl Scan {
             }
             let bytes = record.bytes;
             if self.last {
-                self.unproved.push_back((record.seq, at));
-                while self.unproved.pop_front_if(|(seq, _)| *seq < record.durable_below).is_some() {}
+                self.unconfirmed.push_back((record.seq, at));
+                while self.unconfirmed.pop_front_if(|(seq, _)| *seq < record.durable_below).is_some() {}
             }
             self.apply(record, at as u64, index)?;
             *seq = seq.saturating_add(1);
@@ -193,7 +193,7 @@ impl Scan {
         if self.last {
             self.end_of_stream(&content.slice(at.min(content.len())..), *seq, at as u64)?;
         }
-        if let Some((_, from)) = self.unproved.front() {
+        if let Some((_, from)) = self.unconfirmed.front() {
             let what = || format!("writing the end of {} again", self.segment.path.display());
             self.segment.file.write_at(&content[*from..at], *from as u64).map_err(io_error(what()))?;
         }
@@ -203,7 +203,7 @@ impl Scan {
     /// Decides whether what follows the last good record is the torn end of a write, and zeroes it if so.
     fn end_of_stream(&self, rest: &Bytes, seq: u64, at: u64) -> Result<(), OpenError> {
         let mut torn = 0;
-        // A new segment is zeros for the most part, which need no closer look.
+        // A new segment is mostly zeros, which need no scan.
         let written = rest.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
         for later in 0..written {
             // Older records are left from an earlier use of the file.

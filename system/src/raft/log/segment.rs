@@ -1,9 +1,9 @@
-//! A segment file: a header block, then records, then zeros up to the pre-allocated size, or what an earlier
-//! segment left there: records with lower numbers than any in this one.
+//! A segment file: a header block, then records, then zeros up to the pre-allocated size. A reused file ends in stale
+//! records instead, with lower sequence numbers than any in this segment.
 //!
-//! The header repeats the marks as they were when the segment began, so that older segments can be removed
-//! whole. A segment gets its name only after its header and all that is behind it are durable; before that it
-//! is `next.tmp`, which recovery throws away.
+//! The header repeats the marks as of the segment's start, so that older segments can be removed whole. A segment gets
+//! its name only after its header and the space after it are durable. Until then it is `next.tmp`, which recovery
+//! discards.
 
 use std::{
     io,
@@ -27,12 +27,12 @@ use crate::{
 pub(super) const HEADER_BYTES: u64 = 256;
 pub(super) const MAGIC: &[u8; 8] = b"QBRLOG01";
 const SPARE: &str = "next.tmp";
-/// Of a file that is made at leisure.
+/// Chunk size for pre-allocating a file in the background.
 const PART_BYTES: u64 = 1 << 20;
-/// Between two parts: 64 MiB take some two seconds.
+/// Pause between two chunks: 64 MiB take about two seconds.
 const PAUSE: Duration = Duration::from_millis(25);
 
-/// A segment that is known by name.
+/// An open segment file.
 #[derive(Debug, Clone)]
 pub(super) struct Segment {
     pub(super) number: u64,
@@ -49,7 +49,7 @@ impl Segment {
     }
 }
 
-/// What the header block says.
+/// The contents of the header block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Header {
     pub(super) number: u64,
@@ -86,7 +86,7 @@ impl Header {
         out
     }
 
-    /// Reads a header block; nothing when it is damaged or of another data directory.
+    /// Decodes a header block; `None` when it is damaged or belongs to another data directory.
     pub(super) fn decode(block: &Bytes, seed: u32) -> Option<Self> {
         let mut crc = block.get(252..256)?;
         if block.get(..8)? != MAGIC || crc.get_u32_le() != crc32c::crc32c_append(seed, &block[..252]) {
@@ -104,14 +104,13 @@ impl Header {
     }
 }
 
-/// Makes a file full of zeros, durable except for its name. At leisure, as long as the other end of `leisure`
-/// exists, it does so in small parts with pauses, since the flushes of the log share the disk with it; a message
-/// from there makes it give up.
+/// Creates a file full of zeros, durable except for its name. While the sender of `throttle` exists, it writes small
+/// chunks with pauses, because the log's flushes share the disk. A message on `throttle` cancels it.
 pub(super) fn prepare(
     disk: &dyn Disk,
     dir: &Path,
     bytes: u64,
-    leisure: Option<&mpsc::Receiver<()>>,
+    throttle: Option<&mpsc::Receiver<()>>,
 ) -> io::Result<Arc<dyn DiskFile>> {
     let file = disk.create(&dir.join(SPARE))?;
     let mut at = 0;
@@ -119,10 +118,10 @@ pub(super) fn prepare(
         let end = bytes.min(at + PART_BYTES);
         write_zeros(&*file, at..end)?;
         at = end;
-        match leisure.map(|leisure| leisure.recv_timeout(PAUSE)) {
+        match throttle.map(|throttle| throttle.recv_timeout(PAUSE)) {
             Some(Ok(())) => return Err(io::ErrorKind::Interrupted.into()),
             Some(Err(RecvTimeoutError::Timeout)) => file.sync()?,
-            // In a hurry.
+            // The file is needed now.
             Some(Err(RecvTimeoutError::Disconnected)) | None => {}
         }
     }
@@ -130,8 +129,8 @@ pub(super) fn prepare(
     Ok(file)
 }
 
-/// Makes the next segment's file of one that is no longer needed. That it has lost its name is durable before its
-/// header is overwritten: a restart would take it for damaged.
+/// Recycles a purged segment as the file of the next one. The rename is durable before the header is overwritten;
+/// otherwise a restart would report the segment as damaged.
 pub(super) fn reuse(disk: &dyn Disk, dir: &Path, used: Segment) -> io::Result<Arc<dyn DiskFile>> {
     disk.rename(&used.path, &dir.join(SPARE))?;
     disk.sync_dir(dir)?;

@@ -1,10 +1,9 @@
-//! The writer takes everything queued, writes it with one call, flushes once, and tells all that wait.
+//! The log writer: takes the whole queue, writes it with one call, flushes once and notifies all waiters.
 //!
-//! It works on a thread of its own, or for one flush on that of somebody who appends alone. It ends when asked to, after
-//! writing what is queued, or at the first error, which it hands to everyone who waits and leaves in the shared state so
-//! that nothing is taken afterwards. The next segment is prepared on one more thread while the
-//! current one fills: from one whose entries are purged if there is one, else by writing zeros, which costs the disk as
-//! much again as the records that will replace them.
+//! It runs on its own thread, or inline on the thread of a single client. It stops on request, after writing the queue,
+//! or at the first error. It passes that error to all waiters and stores it in the shared state, so that later writes
+//! fail. Another thread prepares the next segment while the current one fills. That thread reuses a purged segment if
+//! it can. Otherwise it writes zeros, which doubles the bytes written to the disk.
 
 use std::{
     io,
@@ -31,9 +30,9 @@ use crate::{
 
 /// Segments up to this size are prepared when needed rather than ahead.
 const PREPARE_AHEAD_BYTES: u64 = 4 << 20;
-/// Segments whose entries are purged that are kept to be written to again.
+/// Purged segments kept for reuse.
 const SEGMENTS_KEPT: usize = 1;
-/// How long commit marks wait for entries to be written with.
+/// How long a commit mark waits to be written together with entries.
 const MARKS_WAIT: Duration = Duration::from_millis(50);
 
 pub(super) struct Writer {
@@ -43,7 +42,7 @@ pub(super) struct Writer {
     /// Oldest first; the last one is written to.
     segments: Vec<Segment>,
     end: u64,
-    /// Marks and record number as of what is written.
+    /// Marks and next sequence number as of the last written batch.
     written: (Marks, u64),
     unflushed: bool,
     spare: Option<Spare>,
@@ -51,21 +50,21 @@ pub(super) struct Writer {
     single_writer: SingleWriterDetector,
 }
 
-/// The next segment, being made.
+/// The next segment, while it is being prepared.
 struct Spare {
     thread: JoinHandle<io::Result<Arc<dyn DiskFile>>>,
-    /// Dropped when the segment is needed at once; told when it is not needed any more.
-    leisure: mpsc::Sender<()>,
+    /// Drop it to finish the segment at full speed; send on it to cancel.
+    throttle: mpsc::Sender<()>,
 }
 
 impl Spare {
     fn join(self) -> io::Result<Arc<dyn DiskFile>> {
-        drop(self.leisure);
+        drop(self.throttle);
         self.thread.join().map_err(|_| io::Error::other("preparing a segment panicked"))?
     }
 }
 
-/// Waits until something is queued that should be written now. False: nothing will be any more.
+/// Waits until the queue should be written. Returns false when the writer must stop.
 fn wait_for_work(shared: &Shared) -> bool {
     let mut state = shared.state.lock();
     // A mark follows most flushes. Waking for it alone would cost more than writing it.
@@ -106,7 +105,7 @@ impl Writer {
         }
     }
 
-    /// The thread's work, until the end.
+    /// The writer thread's main loop.
     pub(super) fn run(writer: &Mutex<Self>, shared: &Shared) {
         writer.lock().prepare_ahead();
         while wait_for_work(shared) {
@@ -114,18 +113,17 @@ impl Writer {
         }
         let spare = writer.lock().spare.take();
         if let Some(spare) = spare {
-            let _ = spare.leisure.send(());
+            let _ = spare.throttle.send(());
             let _ = spare.join();
         }
     }
 
-    /// Whether the thread that brought what is queued had better write it itself. `reads` counts the reads of the state
-    /// so far.
-    pub(super) fn is_for_caller(&mut self, queue: &Queue, reads: u64) -> bool {
-        // A new segment and the removal of old ones take longer.
+    /// Whether the appending thread should flush the queue inline. `reads` counts the reads of the state so far.
+    pub(super) fn should_flush_inline(&mut self, queue: &Queue, reads: u64) -> bool {
+        // Rotating and removing segments take too long to run inline.
         let is_plain =
             queue.purged.is_none() && self.end + queue.bytes.len() as u64 <= self.config.segment_bytes;
-        self.single_writer.is_likely(reads) && is_plain
+        self.single_writer.is_single(reads) && is_plain
     }
 
     /// Writes all that is queued, and flushes it if need be; with `delay`, lets other writers join first.
@@ -133,7 +131,7 @@ impl Writer {
         let (batch, after) = {
             let mut state = self.shared.state.lock();
             if state.queue.bytes.is_empty() || state.failed.is_some() {
-                // Someone else wrote it.
+                // Another thread wrote it.
                 return;
             }
             if delay {
@@ -153,7 +151,7 @@ impl Writer {
         }
     }
 
-    /// Refuses everything from now on, and tells all that wait.
+    /// Marks the log as failed and notifies all waiters.
     fn fail(&self, error: &io::Error, mut waiters: Vec<Waiter>) {
         let reason = format!("writing to {}: {error}", self.config.dir.display());
         let mut state = self.shared.state.lock();
@@ -162,7 +160,7 @@ impl Writer {
         waiters.append(&mut state.queue.waiters);
         drop(state);
         for waiter in waiters {
-            waiter.tell(Err(io::Error::new(error.kind(), reason.clone())));
+            waiter.notify(Err(io::Error::new(error.kind(), reason.clone())));
         }
         self.shared.room.notify_waiters();
         self.shared.wake.notify_all();
@@ -179,16 +177,17 @@ impl Writer {
             }
         };
         if batch.flush {
-            // Before anybody is answered: what they write next vouches for it, and did not queue behind it.
+            // Update before notifying the waiters: their next records must mark this batch as durable, and must not
+            // count as queued behind it.
             let mut state = self.shared.state.lock();
             state.durable_seq = after.1;
             let queued = state.queue.entries.len();
             self.commit_delay.queued(queued);
             self.single_writer.flushed(began.elapsed(), queued);
         }
-        // The newest first: it answers for all before it, which Raft then need not look at one by one.
+        // Newest first: its notification covers all earlier ones, so Raft need not process them one by one.
         for waiter in waiters.into_iter().rev() {
-            waiter.tell(Ok(()));
+            waiter.notify(Ok(()));
         }
         {
             let mut state = self.shared.state.lock();
@@ -196,7 +195,7 @@ impl Writer {
                 state.index.placed(entry.log_id, &file, offset + entry.at as u64);
             }
             state.index.shrink();
-            // The emptied buffers go back, so that a steady load allocates nothing here.
+            // Reuse the emptied buffers, so that a steady load allocates nothing here.
             if state.queue.bytes.capacity() == 0 {
                 batch.bytes.clear();
                 batch.bytes.shrink_to(1 << 20);
@@ -216,7 +215,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Answers which file the batch is in, and from which offset on.
+    /// Writes the batch and returns its file and offset.
     fn write(&mut self, batch: &Queue) -> io::Result<(Arc<dyn DiskFile>, u64)> {
         if self.end > HEADER_BYTES && self.end + batch.bytes.len() as u64 > self.config.segment_bytes {
             self.rotate()?;
@@ -254,7 +253,7 @@ impl Writer {
             self.unflushed = false;
         }
         let number = last.number + 1;
-        // What kept the spare one from being made may have passed: a full disk, too many open files.
+        // The error that prevented the spare may have passed, such as a full disk or too many open files.
         let spare = self.spare.take().map(Spare::join).transpose().unwrap_or_else(|error| {
             tracing::warn!(%error, "the next log segment could not be prepared ahead");
             None
@@ -275,36 +274,38 @@ impl Writer {
             return;
         }
         let make = self.make_next();
-        let (leisure, hurry) = mpsc::channel();
+        let (throttle, throttled) = mpsc::channel();
         // Without a second thread the segment is prepared when it is needed.
-        let thread =
-            std::thread::Builder::new().name("raft-log-next".into()).spawn(move || make(Some(&hurry))).ok();
-        self.spare = thread.map(|thread| Spare { thread, leisure });
+        let thread = std::thread::Builder::new()
+            .name("raft-log-next".into())
+            .spawn(move || make(Some(&throttled)))
+            .ok();
+        self.spare = thread.map(|thread| Spare { thread, throttle });
     }
 
-    /// What makes the file of the next segment.
+    /// Returns a closure that creates the next segment's file.
     fn make_next(
         &mut self,
     ) -> impl FnOnce(Option<&mpsc::Receiver<()>>) -> io::Result<Arc<dyn DiskFile>> + Send + use<> {
         let (disk, dir, bytes) = (self.disk.clone(), self.config.dir.clone(), self.config.segment_bytes);
         let used = self.take_purged();
-        move |leisure| match used {
+        move |throttle| match used {
             Some(used) => segment::reuse(&*disk, &dir, used),
-            None => segment::prepare(&*disk, &dir, bytes, leisure),
+            None => segment::prepare(&*disk, &dir, bytes, throttle),
         }
     }
 
-    /// The oldest segment, if nobody needs what is in it.
+    /// Takes the oldest segment if it is purged and can be reused.
     fn take_purged(&mut self) -> Option<Segment> {
         let purged = self.written.0.purged?.index;
         let oldest = self.segments.first().filter(|_| self.segments.len() > 1)?;
-        // Someone may still read entries that were purged meanwhile.
+        // A reader may still hold entries that were purged meanwhile.
         let free = oldest.is_purged(purged) && Arc::strong_count(&oldest.file) == 1;
         let fits = || oldest.file.bytes().is_ok_and(|bytes| bytes == self.config.segment_bytes);
         (free && fits()).then(|| self.segments.remove(0))
     }
 
-    /// Removes segments whose entries are all purged, but for the last of them. The purge itself is durable by now.
+    /// Removes all fully purged segments except the newest of them. The purge record is already durable.
     fn remove_upto(&mut self, index: u64) -> io::Result<()> {
         let others = self.segments.iter().take(self.segments.len() - 1);
         let count =

@@ -6,7 +6,7 @@ use crate::{
     types::{Command, Entry, LeaderId},
 };
 
-/// Answers nothing and is as large as it is told to be.
+/// A machine with empty replies and a configurable snapshot size.
 #[derive(Default)]
 struct Weight(AtomicUsize);
 

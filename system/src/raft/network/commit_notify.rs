@@ -1,7 +1,8 @@
 //! Decides when followers learn the commit index.
 //!
 //! The index normally travels with the next entries. The leader sends it alone only if no entries follow soon, or if a
-//! read at a follower waits for it. A message for each commit would cost more than the entry and delay the client's answer.
+//! read at a follower waits for it. A message for each commit would cost more than the entry and delay the client's
+//! response.
 
 use std::{
     pin::pin,
@@ -11,31 +12,32 @@ use std::{
 
 use tokio::sync::Notify;
 
-/// The longest time that a follower learns later what is committed.
-const PATIENCE: Duration = Duration::from_millis(1);
+/// The longest delay before the leader sends the commit index on its own.
+const DELAY_MAX: Duration = Duration::from_millis(1);
 
-/// What followers are asked for by reads, shared by the connections to all of them.
+/// The commit index that follower reads wait for, shared by the connections to all followers.
 #[derive(Debug, Default)]
 pub(super) struct CommitNotify {
     /// One above the highest index that a read waits for.
     wanted: AtomicU64,
-    bell: Notify,
+    changed: Notify,
 }
 
 impl CommitNotify {
     /// A read at a follower must see what is committed up to `index`.
     pub(super) fn want(&self, index: u64) {
         self.wanted.fetch_max(index + 1, Ordering::SeqCst);
-        self.bell.notify_waiters();
+        self.changed.notify_waiters();
     }
 
-    /// Returns when a follower that has been told of all below `told` should hear more.
-    pub(super) async fn due(&self, told: u64) {
-        let mut bell = pin!(self.bell.notified());
-        // Heard from now on, so that what is wanted after the look below rings.
-        bell.as_mut().enable();
-        if self.wanted.load(Ordering::SeqCst) <= told {
-            let _ = tokio::time::timeout(PATIENCE, bell).await;
+    /// Returns when a follower should be sent the commit index. It already knows that all entries below `notified` are
+    /// committed.
+    pub(super) async fn due(&self, notified: u64) {
+        let mut changed = pin!(self.changed.notified());
+        // Register before the check below, so that no notification is missed.
+        changed.as_mut().enable();
+        if self.wanted.load(Ordering::SeqCst) <= notified {
+            let _ = tokio::time::timeout(DELAY_MAX, changed).await;
         }
     }
 }
@@ -51,7 +53,7 @@ mod tests {
         let commit_notify = CommitNotify::default();
         let began = tokio::time::Instant::now();
         commit_notify.due(5).await;
-        assert!(began.elapsed() >= PATIENCE);
+        assert!(began.elapsed() >= DELAY_MAX);
 
         let mut due = pin!(commit_notify.due(5));
         assert_eq!(due.as_mut().now_or_never(), None);

@@ -1,7 +1,7 @@
-//! How a node reaches its peers: plain or with TLS, and with what it shows them of itself.
+//! Opens connections to peers, plain or with TLS, and presents this node's credentials.
 //!
-//! A peer's URL says which: `https://` needs TLS settings and is refused without them. The caller bounds the
-//! time a connection may take.
+//! The peer's URL selects the transport: `https://` is refused without TLS settings. The caller sets the connect
+//! timeout.
 
 use std::{fmt, io, sync::Arc};
 
@@ -11,7 +11,7 @@ use tokio_rustls::TlsConnector;
 
 use super::wire::{Connection, WireError};
 
-/// What connections to peers are opened with; by default plain, without a secret.
+/// Settings for connections to peers. The default is plain TCP without a secret.
 #[derive(Clone, Default)]
 pub struct Dial {
     tls: Option<TlsConnector>,
@@ -26,14 +26,14 @@ impl fmt::Debug for Dial {
 }
 
 impl Dial {
-    /// With TLS as configured, and a secret that is sent as a bearer token.
+    /// Uses the given TLS settings, and sends `secret` as a bearer token.
     #[must_use]
     pub fn new(tls: Option<Arc<ClientConfig>>, secret: Option<&str>) -> Self {
         let authorization = secret.map(|secret| format!("authorization: Bearer {secret}\r\n").into());
         Self { tls: tls.map(TlsConnector::from), authorization }
     }
 
-    /// Connects; a node with a port of its own for peers sends them there.
+    /// Connects, and follows one redirect to the node's peer port.
     pub(crate) async fn open(&self, url: &str) -> Result<Connection, WireError> {
         match self.open_at(url).await {
             Err(WireError::Moved(url)) => self.open_at(&url).await,

@@ -1,11 +1,11 @@
-//! When each peer was last known to follow this node: what linearizable reads rest on.
+//! Tracks when each peer last acknowledged this node as leader. Linearizable reads depend on it.
 //!
-//! An answer shows that its sender still followed this leader when the request reached it, which was after the request
-//! was sent. If a majority answers what was sent after a read began, nobody else had been elected before the read. So
-//! the time of the *request* counts, and each answer belongs to just one request.
+//! A response proves that the peer still followed this leader when the request arrived, which is after it was sent. If
+//! a majority answers requests sent after a read began, no other leader was elected before the read. So the send time
+//! of the *request* counts, and each response must be matched to exactly one request.
 //!
-//! openraft keeps such times, too, but (as of 0.10.0-alpha.37) finds the request by the log id at which it ended. A
-//! late answer then counts for a later request that ended there as well, and confirms reads that began after it.
+//! openraft also tracks these times, but (as of 0.10.0-alpha.37) matches a response to a request by its last log id. A
+//! late response then counts for a later request with the same last log id, and confirms reads that began after it.
 
 use std::{collections::BTreeMap, pin::pin, time::Duration};
 
@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 
 use crate::types::{Membership, NodeId};
 
-/// A time on a clock that also goes on while the machine is suspended: a lease does not outlive that.
+/// A time on a clock that keeps running while the machine is suspended, so that a lease expires during a suspend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Moment(Duration);
 
@@ -36,11 +36,11 @@ impl Moment {
 pub(crate) enum Since {
     /// This moment.
     Then(Moment),
-    /// So long before now, whenever that is.
+    /// This long before the time of the check.
     Within(Duration),
 }
 
-/// For each peer the term in which it followed, and when the newest request that it answered was sent.
+/// For each peer, the term and send time of the newest request that it acknowledged.
 #[derive(Debug, Default)]
 pub(crate) struct Followed {
     peers: Mutex<BTreeMap<NodeId, (u64, Moment)>>,
@@ -57,11 +57,11 @@ impl Followed {
         self.changed.notify_waiters();
     }
 
-    /// Returns once a majority of `members` has followed `own` in this term since then.
+    /// Returns once a majority of `members` has acknowledged `own` as leader of `term`, in requests sent since `since`.
     pub(crate) async fn by_majority(&self, own: NodeId, term: u64, members: &Membership, since: Since) {
         loop {
             let mut changed = pin!(self.changed.notified());
-            // Heard from now on, so that what comes after the look below is not missed.
+            // Register before the check below, so that no notification is missed.
             changed.as_mut().enable();
             if self.has_majority(own, term, members, since) {
                 return;

@@ -1,12 +1,11 @@
-//! One peer: opening connections to it, and a multiplexed one for short questions.
+//! The link to one peer: opens connections to it, and keeps a multiplexed one for short requests.
 //!
-//! At most 256 questions wait to be sent; more wait for their turn. A connection that fails answers all its
-//! questions with the failure; a question that runs out of time fails alone. A connection that failed, or from
-//! which nothing comes, is replaced at the next question.
+//! At most 256 requests are queued for sending; further callers wait. A connection failure fails all its requests,
+//! while a timeout fails only that request. The next request replaces a connection that has failed or gone silent.
 //!
-//! A late answer is no reason to replace it. A thousand clients that never pause let everything wait for some 100 ms
-//! at the leader, which is all the time that a heartbeat has; opening a connection takes longer still. When a late
-//! heartbeat cost the connection, the next ones were late too, for up to four seconds.
+//! A late response does not replace the connection. A thousand closed-loop clients delay everything at the leader by
+//! about 100 ms, which is a heartbeat's whole timeout, and reconnecting takes even longer. Reconnecting after a late
+//! heartbeat makes the following ones late too, for up to four seconds.
 
 use std::{
     collections::HashMap,
@@ -28,20 +27,20 @@ use super::dial::Dial;
 use super::wire::{Connection, FrameKind, Greeting, Hello, Receiver, Sender, Welcome, WireError};
 use crate::{identity::Identity, types::NodeId};
 
-const QUESTIONS_MAX: usize = 256;
+const REQUESTS_MAX: usize = 256;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// A connection that leaves a question unanswered is given up when nothing has come from it for this long.
-const SILENCE: Duration = Duration::from_millis(500);
+/// After a request times out, the connection is dropped if it has received nothing for this long.
+const SILENCE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// What a connection's reader and those who ask share.
-struct Asked {
+/// State shared by a connection's reader task and its callers.
+struct Pending {
     answers: HashMap<u64, oneshot::Sender<Result<Bytes, WireError>>>,
-    heard: Instant,
+    last_received: Instant,
 }
 
-type Waiting = Arc<Mutex<Asked>>;
+type Waiting = Arc<Mutex<Pending>>;
 
-struct Question {
+struct Request {
     kind: FrameKind,
     id: u64,
     payload: Bytes,
@@ -49,13 +48,13 @@ struct Question {
 
 struct Multiplexed {
     url: String,
-    questions: mpsc::Sender<Question>,
+    requests: mpsc::Sender<Request>,
     waiting: Waiting,
     reader: AbortOnDropHandle<()>,
     _writer: AbortOnDropHandle<()>,
 }
 
-/// A peer by number and address.
+/// A peer, identified by node id and URL.
 pub(crate) struct PeerLink {
     identity: Arc<Identity>,
     dial: Dial,
@@ -80,7 +79,7 @@ impl PeerLink {
         Self { identity, dial, target, url, multiplexed, next_id: AtomicU64::new(1) }
     }
 
-    /// Reaches the peer at this address from the next connection on, for every holder of the link.
+    /// Changes the peer's URL for new connections, for every holder of the link.
     pub(crate) fn move_to(&self, url: &str) {
         let mut current = self.url.lock();
         if *current != url {
@@ -88,7 +87,7 @@ impl PeerLink {
         }
     }
 
-    /// A new connection, past its greeting.
+    /// Opens a new connection and completes the handshake.
     pub(crate) async fn connect(&self) -> Result<Connection, WireError> {
         let url = self.url.lock().clone();
         self.connect_at(&url).await
@@ -103,7 +102,7 @@ impl PeerLink {
                 Err(_) => return greeted.map(|()| connection),
                 Ok(()) => None,
             };
-            self.identity.met(self.target, refusal);
+            self.identity.record_handshake(self.target, refusal);
             greeted.map(|()| connection)
         };
         let greeted = tokio::time::timeout(CONNECT_TIMEOUT, greet).await.map_err(|_| WireError::Silent)?;
@@ -128,13 +127,13 @@ impl PeerLink {
         connection.flush().await?;
         let answer = connection.next().await?.ok_or(WireError::Closed)?;
         if answer.kind == FrameKind::Lost {
-            self.identity.hear_of_loss(self.target, &answer.payload);
+            self.identity.record_loss(self.target, &answer.payload);
         }
         let welcome: Greeting<Welcome> = serde_json::from_slice(&answer.into_answer()?)?;
         let Greeting { who: Welcome { name, incarnation }, starts, place } = welcome;
         let who = Hello { cluster: hello.cluster, from: self.target, to: hello.from, name, incarnation };
         let greeting = Greeting { who, starts, place };
-        let met = self.identity.meet(&greeting);
+        let met = self.identity.check_peer(&greeting);
         if let Err(WireError::Refused(reason)) = &met
             && greeting.starts.is_some()
             && self.identity.has_lost(&greeting.who)
@@ -153,11 +152,12 @@ impl PeerLink {
         }
         let url = self.url.lock().clone();
         let (receiver, sender) = self.connect_at(&url).await?.split();
-        let waiting = Arc::new(Mutex::new(Asked { answers: HashMap::new(), heard: Instant::now() }));
-        let (questions, asked) = mpsc::channel(QUESTIONS_MAX);
+        let waiting =
+            Arc::new(Mutex::new(Pending { answers: HashMap::new(), last_received: Instant::now() }));
+        let (requests, asked) = mpsc::channel(REQUESTS_MAX);
         let opened = Arc::new(Multiplexed {
             url,
-            questions,
+            requests,
             waiting: waiting.clone(),
             reader: AbortOnDropHandle::new(tokio::spawn(read(receiver, waiting))),
             _writer: AbortOnDropHandle::new(tokio::spawn(write(sender, asked))),
@@ -166,62 +166,62 @@ impl PeerLink {
         Ok(opened)
     }
 
-    /// Makes sure of a connection for questions: what fails here was asked of nobody.
+    /// Opens the multiplexed connection if needed. An error here means that no request was sent.
     pub(crate) async fn open(&self) -> Result<(), WireError> {
-        // Others may wait for one too, and try one after the other.
+        // Other callers may be waiting for a connection too, and they try one at a time.
         let opened = tokio::time::timeout(CONNECT_TIMEOUT, self.multiplexed()).await;
         opened.unwrap_or(Err(WireError::Silent)).map(drop)
     }
 
-    /// Asks, and waits for the answer at most `patience`.
+    /// Sends a request and waits at most `timeout` for the response.
     pub(crate) async fn call(
         &self,
         kind: FrameKind,
         payload: Bytes,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Bytes, WireError> {
         let ask = async {
             let open = self.multiplexed().await?;
             let id = self.next_id.fetch_add(1, Ordering::Relaxed);
             let (answer, answered) = oneshot::channel();
             open.waiting.lock().answers.insert(id, answer);
-            let _forget = Forget { waiting: open.waiting.clone(), id };
-            // The reader may have ended, and answered everyone, just before this question was noted.
+            let _guard = PendingGuard { waiting: open.waiting.clone(), id };
+            // The reader may have ended, and failed all pending requests, just before this one was registered.
             if open.reader.is_finished() {
                 return Err(WireError::Closed);
             }
-            let question = Question { kind, id, payload };
-            open.questions.send(question).await.map_err(|_| WireError::Closed)?;
+            let request = Request { kind, id, payload };
+            open.requests.send(request).await.map_err(|_| WireError::Closed)?;
             answered.await.unwrap_or(Err(WireError::Closed))
         };
-        if let Ok(answer) = tokio::time::timeout(patience, ask).await {
+        if let Ok(answer) = tokio::time::timeout(timeout, ask).await {
             return answer;
         }
-        // A network that dropped packets may be back long before this connection tries again: the next question
-        // opens another. Those that still wait on this one keep it. Locked means that one is being opened.
+        // After packet loss the network may recover long before TCP retransmits, so the next request opens a new
+        // connection. Pending requests keep the old one. A held lock means that a connection is being opened.
         if let Ok(mut open) = self.multiplexed.try_lock() {
-            open.take_if(|open| open.waiting.lock().heard.elapsed() >= SILENCE);
+            open.take_if(|open| open.waiting.lock().last_received.elapsed() >= SILENCE_TIMEOUT);
         }
         Err(WireError::Silent)
     }
 }
 
-struct Forget {
+struct PendingGuard {
     waiting: Waiting,
     id: u64,
 }
 
-impl Drop for Forget {
+impl Drop for PendingGuard {
     fn drop(&mut self) {
         self.waiting.lock().answers.remove(&self.id);
     }
 }
 
-async fn write(mut sender: Sender, mut asked: mpsc::Receiver<Question>) {
-    while let Some(question) = asked.recv().await {
-        let mut next = Some(question);
-        while let Some(question) = next {
-            if sender.send(question.kind, question.id, &question.payload).await.is_err() {
+async fn write(mut sender: Sender, mut asked: mpsc::Receiver<Request>) {
+    while let Some(request) = asked.recv().await {
+        let mut next = Some(request);
+        while let Some(request) = next {
+            if sender.send(request.kind, request.id, &request.payload).await.is_err() {
                 return;
             }
             next = asked.try_recv().ok();
@@ -234,16 +234,16 @@ async fn write(mut sender: Sender, mut asked: mpsc::Receiver<Question>) {
 
 async fn read(mut receiver: Receiver, waiting: Waiting) {
     while let Ok(Some(frame)) = receiver.next().await {
-        let asker = {
+        let caller = {
             let mut asked = waiting.lock();
-            asked.heard = Instant::now();
+            asked.last_received = Instant::now();
             asked.answers.remove(&frame.id)
         };
-        if let Some(asker) = asker {
-            let _ = asker.send(frame.into_answer());
+        if let Some(caller) = caller {
+            let _ = caller.send(frame.into_answer());
         }
     }
-    // Dropping the senders tells all who wait.
+    // Dropping the senders wakes all waiting callers.
     waiting.lock().answers.clear();
 }
 
@@ -257,7 +257,7 @@ mod tests {
     use super::*;
     use crate::identity::{Membership, founder_id};
 
-    /// Answers each question after as many milliseconds as its first byte says, and one without bytes never.
+    /// Answers each request after as many milliseconds as its first byte says. Never answers an empty request.
     async fn converse(mut stream: TcpStream) -> Result<(), WireError> {
         let mut head = Vec::new();
         while !head.ends_with(b"\r\n\r\n") {
@@ -269,10 +269,10 @@ mod tests {
         let welcome = serde_json::to_vec(&Welcome { name: "peer".into(), incarnation: 1 })?;
         connection.send(FrameKind::Answer, 0, &welcome).await?;
         connection.flush().await?;
-        while let Some(question) = connection.next().await? {
-            if let Some(delay) = question.payload.first() {
+        while let Some(request) = connection.next().await? {
+            if let Some(delay) = request.payload.first() {
                 tokio::time::sleep(Duration::from_millis((*delay).into())).await;
-                connection.send(FrameKind::Answer, question.id, &question.payload).await?;
+                connection.send(FrameKind::Answer, request.id, &request.payload).await?;
                 connection.flush().await?;
             }
         }

@@ -1,8 +1,8 @@
 //! The receiving side of peer connections.
 //!
-//! One task per connection. Appends are handed to the core in order and answered in order, up to 64 under
-//! way; questions are answered as they come, at most 256 under way per connection. Writes that a peer was asked
-//! for go to the application. A connection that breaks a rule is closed.
+//! Each connection has one task. Appends go to the Raft core and are answered in order, with up to 64 in flight. Other
+//! requests are answered in any order, with up to 256 in flight per connection. Forwarded writes go to the application.
+//! A protocol violation closes the connection.
 
 use std::{sync::Arc, time::Duration};
 
@@ -34,15 +34,15 @@ use crate::{
     types::Types,
 };
 
-/// How long a peer may take to say who it is.
+/// Timeout for a peer's handshake.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(5);
 const APPENDS_MAX: usize = 64;
-const QUESTIONS_MAX: usize = 256;
+const REQUESTS_MAX: usize = 256;
 const ANSWERS_MAX: usize = 1024;
 
 type Answers = mpsc::Sender<(FrameKind, u64, Bytes)>;
 
-/// What peers talk to.
+/// Serves requests from peers.
 pub(crate) struct PeerServer<M: Machine> {
     pub(crate) raft: Raft<Types, Replica<M>>,
     pub(crate) identity: Arc<Identity>,
@@ -73,14 +73,14 @@ impl<M: Machine> PeerServer<M> {
         let stop = self.stop.clone();
         let served = tokio::select! {
             () = stop.cancelled() => return,
-            served = self.converse(connection, application) => served,
+            served = self.serve_connection(connection, application) => served,
         };
         if let Err(error) = served {
             tracing::debug!(%error, "a peer connection ended");
         }
     }
 
-    async fn converse(
+    async fn serve_connection(
         self,
         mut connection: Connection,
         application: Arc<dyn Forwarded>,
@@ -108,12 +108,12 @@ impl<M: Machine> PeerServer<M> {
         let mut writer = AbortOnDropHandle::new(tokio::spawn(write_answers(sender, queued)));
         let (identity, peer) = (self.identity.clone(), greeting.who.from);
         let mut is_new = true;
-        let mut conversation = Conversation {
+        let mut session = Session {
             server: self,
             application,
             answers,
             appends: None,
-            questions: Arc::new(Semaphore::new(QUESTIONS_MAX)),
+            permits: Arc::new(Semaphore::new(REQUESTS_MAX)),
             snapshot: None,
         };
         let result = loop {
@@ -121,23 +121,23 @@ impl<M: Machine> PeerServer<M> {
                 ended = &mut writer => break ended.map_err(|e| WireError::Io(std::io::Error::other(e)))?,
                 frame = receiver.next() => match frame {
                     Ok(Some(frame)) if frame.kind == FrameKind::Lost => {
-                        identity.hear_of_loss(peer, &frame.payload);
+                        identity.record_loss(peer, &frame.payload);
                         break Ok(());
                     }
                     Ok(Some(frame)) => {
                         // The peer has accepted the welcome.
                         if std::mem::take(&mut is_new) {
-                            identity.met(peer, None);
+                            identity.record_handshake(peer, None);
                         }
-                        if let Err(error) = conversation.take(frame).await { break Err(error) }
+                        if let Err(error) = session.take(frame).await { break Err(error) }
                     }
                     Ok(None) => break Ok(()),
                     Err(error) => break Err(error),
                 },
             }
         };
-        // The core still owes answers to what it took; they go out before the connection closes.
-        conversation.finish().await;
+        // Send the responses to the appends that the core has accepted before the connection closes.
+        session.finish().await;
         if !writer.is_finished() {
             let _ = writer.await;
         }
@@ -165,16 +165,16 @@ struct Appends {
     task: AbortOnDropHandle<()>,
 }
 
-struct Conversation<M: Machine> {
+struct Session<M: Machine> {
     server: PeerServer<M>,
     application: Arc<dyn Forwarded>,
     answers: Answers,
     appends: Option<Appends>,
-    questions: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     snapshot: Option<(SnapshotOffer, PartialSnapshot)>,
 }
 
-impl<M: Machine> Conversation<M> {
+impl<M: Machine> Session<M> {
     async fn take(&mut self, frame: Frame) -> Result<(), WireError> {
         match frame.kind {
             FrameKind::Append => self.append(frame.payload).await,
@@ -182,12 +182,12 @@ impl<M: Machine> Conversation<M> {
                 self.snapshot(frame).await
             }
             _ => {
-                let Ok(permit) = self.questions.clone().acquire_owned().await else {
+                let Ok(permit) = self.permits.clone().acquire_owned().await else {
                     return Err(WireError::Closed);
                 };
                 let (server, answers) = (self.server.clone(), self.answers.clone());
                 let application = self.application.clone();
-                // Bounded by the permits; ends with its answer, which every branch gives in bounded time.
+                // The permits bound these tasks, and every kind of request is answered in bounded time.
                 tokio::spawn(async move {
                     let _permit = permit;
                     let answer = match server.answer(&frame, &*application).await {

@@ -1,7 +1,7 @@
 //! Sends a snapshot to a peer, over a connection of its own.
 //!
-//! The peer tells after each part how much it has. So only a little is under way at any time, and a transfer is given up
-//! only when nothing arrives any more, however slow the way is. The next one goes on where it broke off.
+//! The peer reports its progress after each chunk. This bounds the bytes in flight, and lets a transfer time out only
+//! when it makes no progress, however slow the link is. The next transfer resumes where this one stopped.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,12 +18,12 @@ use crate::{
 
 /// Bytes sent at once.
 const PART_BYTES: u64 = 64 << 10;
-/// Most bytes under way, which a peer that is reached anew may get twice.
-const UNDER_WAY_BYTES: u64 = 1 << 20;
-/// A transfer is dead when nothing arrives for this long.
-const SILENCE: Duration = Duration::from_secs(10);
-/// The same for a peer of the first release, which reports nothing: how long the system may take to send what it has.
-const UNREPORTED_SILENCE: Duration = Duration::from_secs(60);
+/// Most bytes in flight. A peer may receive these twice after a reconnect.
+const IN_FLIGHT_BYTES: u64 = 1 << 20;
+/// A transfer fails after this long without progress.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(10);
+/// The same for a peer of the first release, which reports no progress: time for the kernel to drain its buffer.
+const UNREPORTED_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long checking and installing a received snapshot may take.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -35,22 +35,22 @@ pub(crate) struct SnapshotOffer {
     #[serde(with = "forms")]
     pub(crate) meta: SnapshotMeta,
     pub(crate) bytes: u64,
-    /// Whether the sender wants to hear of each part.
+    /// Whether the sender wants a progress report after each chunk.
     #[serde(default)]
     pub(crate) reports: bool,
 }
 
-/// How much of it the receiver has.
+/// How many bytes of the snapshot the receiver has.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct SnapshotHave {
     pub(crate) bytes: u64,
-    /// Whether it will tell after each part.
+    /// Whether the receiver will report after each chunk.
     #[serde(default)]
     pub(crate) reports: bool,
 }
 
 async fn have(connection: &mut Connection) -> Result<SnapshotHave, WireError> {
-    Ok(serde_json::from_slice(&connection.answer(SILENCE).await?)?)
+    Ok(serde_json::from_slice(&connection.answer(PROGRESS_TIMEOUT).await?)?)
 }
 
 async fn read(file: &Arc<dyn DiskFile>, at: u64, bytes: u64) -> Result<Vec<u8>, WireError> {
@@ -72,7 +72,7 @@ pub(super) async fn send(
     connection.send(FrameKind::SnapshotBegin, 0, &serde_json::to_vec(&offer)?).await?;
     connection.flush().await?;
     let SnapshotHave { bytes: mut arrived, reports } = have(&mut connection).await?;
-    let patience = if reports { SILENCE } else { UNREPORTED_SILENCE };
+    let timeout = if reports { PROGRESS_TIMEOUT } else { UNREPORTED_TIMEOUT };
     let mut at = arrived;
     while at < file.bytes {
         let part = read(&file.file, at, PART_BYTES.min(file.bytes - at)).await?;
@@ -80,9 +80,9 @@ pub(super) async fn send(
             connection.send(FrameKind::SnapshotChunk, at, &part).await?;
             connection.flush().await
         };
-        tokio::time::timeout(patience, sent).await.map_err(|_| WireError::Silent)??;
+        tokio::time::timeout(timeout, sent).await.map_err(|_| WireError::Silent)??;
         at += part.len() as u64;
-        while reports && (at - arrived >= UNDER_WAY_BYTES || (at == file.bytes && arrived < at)) {
+        while reports && (at - arrived >= IN_FLIGHT_BYTES || (at == file.bytes && arrived < at)) {
             arrived = have(&mut connection).await?.bytes;
         }
     }
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
     use crate::{disk::RealDisk, snapshot::SnapshotHead, snapshot::SnapshotStore, types::LeaderId};
 
-    /// Hands on 8 KiB a second.
+    /// Relays 8 KiB a second.
     async fn crawl(mut from: impl AsyncReadExt + Unpin, mut to: impl AsyncWriteExt + Unpin) {
         let mut bytes = [0; 8 << 10];
         while let Ok(read @ 1..) = from.read(&mut bytes).await {
@@ -113,7 +113,7 @@ mod tests {
         let _ = to.shutdown().await;
     }
 
-    /// Takes a snapshot, and nothing more after `most` bytes. Answers how much arrived.
+    /// Receives a snapshot, but stalls after `most` bytes. Returns how many bytes arrived.
     async fn receive(stream: DuplexStream, most: u64, vote: Vote) -> u64 {
         let mut connection = Connection::new(stream);
         let mut bytes = 0;

@@ -1,7 +1,7 @@
-//! Frames on a byte stream, and how a connection begins.
+//! Framing on a byte stream, and the connection handshake.
 //!
-//! `payload length u32 | kind u8 | id u64 | payload`, little-endian; a payload is at most 80 MiB. TCP's
-//! checksum is weak, but entries carry their own from the log's writer on; a frame is not checked again.
+//! `payload length u32 | kind u8 | id u64 | payload`, little-endian; a payload is at most 80 MiB. Frames have no
+//! checksum beyond TCP's weak one. An entry gets its own checksum when a member appends it to its log.
 
 use std::io;
 
@@ -22,7 +22,7 @@ const BUFFER_BYTES: usize = 64 << 10;
 /// Protocol name in the upgrade.
 pub const PROTOCOL: &str = "queuebench-raft/1";
 
-/// Why a peer could not be asked.
+/// Why a request to a peer failed.
 #[derive(Debug, thiserror::Error)]
 pub enum WireError {
     /// The connection failed.
@@ -40,7 +40,7 @@ pub enum WireError {
     /// The peer refused.
     #[error("a peer refused: {0}")]
     Refused(String),
-    /// The peer takes its peers elsewhere.
+    /// The peer redirects to a separate port for peer connections.
     #[error("the peer is reached at {0}")]
     Moved(String),
     /// The URL of a peer is not usable.
@@ -48,7 +48,7 @@ pub enum WireError {
     Url(String),
 }
 
-/// What a frame is about.
+/// The type of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum FrameKind {
@@ -65,7 +65,7 @@ pub(crate) enum FrameKind {
     Answer = 11,
     Refusal = 12,
     Write = 13,
-    /// To a peer that has lost what it once acknowledged: why it is refused.
+    /// Refuses a peer that has lost data it once acknowledged. The payload is the reason.
     Lost = 14,
 }
 
@@ -116,11 +116,12 @@ pub struct Hello {
     pub name: String,
     /// Random number of its data directory.
     pub incarnation: u64,
-    /// Whom it means to talk to.
+    /// The intended receiver.
     pub to: NodeId,
 }
 
-/// [`Hello`] or [`Welcome`] as sent: with the starts of the sender's data directory, if its release counts them.
+/// [`Hello`] or [`Welcome`] on the wire, with the start history of the sender's data directory if its release keeps
+/// one.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Greeting<T> {
     #[serde(flatten)]
@@ -149,7 +150,7 @@ pub(crate) struct Receiver {
     buffer: BytesMut,
 }
 
-/// Both.
+/// Both halves of a connection.
 pub(crate) struct Connection {
     sender: Sender,
     receiver: Receiver,
@@ -179,7 +180,7 @@ impl Sender {
 }
 
 impl Receiver {
-    /// The next frame; nothing at an orderly end. Safe to drop and call again.
+    /// The next frame, or `None` after a clean close. Cancel safe.
     pub(crate) async fn next(&mut self) -> Result<Option<Frame>, WireError> {
         loop {
             if let Some(mut head) = self.buffer.get(..HEADER_BYTES) {

@@ -1,4 +1,4 @@
-//! How a node is set up, and what openraft makes of it.
+//! A node's settings, and their translation into openraft's.
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
@@ -15,14 +15,14 @@ pub struct NodeConfig {
     pub name: String,
     /// Own public URL, without a trailing slash.
     pub url: String,
-    /// How it gets into its cluster the first time.
+    /// How the node joins its cluster the first time.
     pub membership: Membership,
     /// Data directory.
     pub dir: PathBuf,
     /// Time between heartbeats.
     pub heartbeat: Duration,
-    /// Least time without a leader before an election; the most is a third longer. A vote counts if it is flushed
-    /// and answered within a third of it: with a slower disk nobody is elected.
+    /// Minimum time without a leader before an election; the maximum is a third longer. A vote must be flushed and
+    /// answered within a third of this time, so a slower disk prevents any election.
     pub election_timeout: Duration,
     /// Entries after which a snapshot is taken.
     pub snapshot_entries: u64,
@@ -30,20 +30,19 @@ pub struct NodeConfig {
     pub segment_bytes: u64,
     /// How peers are reached.
     pub dial: Dial,
-    /// Other URLs at which some peers are reached from here, by their public ones: through a proxy, say.
+    /// URLs through which this node reaches some peers, such as a proxy, keyed by their public URLs.
     pub detours: BTreeMap<String, String>,
-    /// Where the node's metrics are shown.
+    /// Registry for the node's metrics.
     pub registry: Arc<Registry>,
-    /// Whether to note when entries pass the stages of their way, for traces.
+    /// Whether to record when entries pass each stage, for traces.
     pub timeline: bool,
-    /// Whether a write that nobody else waits beside is flushed on the runtime's own thread: see
+    /// Whether a single client's write is flushed inline on the runtime's thread: see
     /// [`LogConfig::in_place`](crate::log::LogConfig::in_place).
     pub flush_in_place: bool,
-    /// Makes a cluster of this node alone from what is in its data directory: for after the others were lost for good.
-    /// Done once; it does no harm if it stays set until the next start, when it should not be any more.
+    /// Turns this node's data directory into a single-node cluster, after the other members are permanently lost. It
+    /// acts only once, so leaving it set for the next start is harmless, but it should be unset by then.
     pub force_new_cluster: bool,
-    /// Whether another member may have this one's name: where a new machine takes over the part of an old one, both have it
-    /// for a while.
+    /// Whether another member may have this node's name. While a new machine replaces an old one, both have it.
     pub namesakes: bool,
 }
 
@@ -72,8 +71,8 @@ impl NodeConfig {
 
     pub(super) fn raft(&self) -> Result<Config, StartError> {
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        // A follower waits for the leader's lease, which is as long as the upper bound here, and then for a time
-        // between the bounds: a third and two thirds make it one to four thirds of what was asked for.
+        // A follower waits for the leader's lease, which equals the upper bound, and then for a time between the
+        // bounds. Bounds of one third and two thirds thus give one to four thirds of the configured timeout.
         let lower = (millis(self.election_timeout) / 3).max(millis(self.heartbeat) + 1);
         let config = Config {
             cluster_name: "queuebench".into(),
@@ -88,10 +87,10 @@ impl NodeConfig {
             replication_lag_threshold: self.snapshot_entries.saturating_mul(2).max(5000),
             purge_batch_size: 256,
             enable_pre_vote: Some(true),
-            // Not before the others were asked whether this node has lost something.
+            // Elections are enabled once the other members were asked whether this node has lost data.
             enable_elect: false,
-            // A commit may rest on the followers alone: after a power loss the leader may lack what it acknowledged,
-            // and only an election finds that out.
+            // The followers alone can form the majority for a commit. After a power loss the leader may then lack
+            // entries that it acknowledged, and only an election detects that.
             enable_leader_restore: Some(false),
             ..Config::default()
         };

@@ -1,8 +1,8 @@
-//! A member that has lost what it once acknowledged takes no part: it neither votes nor serves, and says why.
+//! Excludes a member that has lost data it once acknowledged: it neither votes nor serves, and reports why.
 //!
-//! Peers tell it when they greet one another. A node that starts asks all members before it votes. What it is told holds
-//! for good, unless it follows a leader: then a majority has gone on with it, clients rely on that, and the peer that
-//! remembers something else is the odd one. See decision 46.
+//! Peers report the loss in the handshake, and a starting node contacts all members before it votes. A report excludes
+//! the node permanently, unless the node follows a leader. In that case a majority has continued with it and clients
+//! rely on that, so the reporting peer is overruled. See decision 46.
 
 use std::{
     sync::{Weak, atomic::Ordering},
@@ -14,16 +14,15 @@ use futures_util::future::join_all;
 use super::Node;
 use crate::{identity::Place, machine::Machine, types::NodeId};
 
-/// What a peer says that this node has lost.
+/// A peer's report that this node has lost data.
 #[derive(Debug, Clone)]
 pub(crate) struct Loss {
-    pub(crate) judge: NodeId,
+    pub(crate) reporter: NodeId,
     pub(crate) reason: String,
-    pub(crate) told: Instant,
+    pub(crate) reported_at: Instant,
 }
 
-/// Has this node take part, once all members were asked whether it lost something. A member that does not answer is not waited
-/// for.
+/// Asks all members whether this node has lost data, then lets it take part. Skips members that do not answer.
 pub(super) async fn introduce<M: Machine>(node: Weak<Node<M>>) {
     let members: Vec<_> = match node.upgrade() {
         Some(node) => {
@@ -46,7 +45,7 @@ pub(super) async fn introduce<M: Machine>(node: Weak<Node<M>>) {
 }
 
 impl<M: Machine> Node<M> {
-    /// Prepares what peers are told of this node, before any can greet it.
+    /// Prepares this node's handshake data, before any peer can connect.
     pub(super) async fn prepare_greeting(&self, began_at: u64) {
         let founded = !self.known_members().await.is_empty();
         *self.identity.place.lock() = Place { founded, began_at: Some(began_at) };
@@ -58,10 +57,10 @@ impl<M: Machine> Node<M> {
             let metrics = openraft::rt::WatchReceiver::borrow_watched(&metrics);
             metrics.replication.as_ref()?.get(&peer)?.as_ref().map(|last| last.index)
         };
-        self.identity.know_acknowledged(acknowledged, has_members);
+        self.identity.set_callbacks(acknowledged, has_members);
     }
 
-    /// Lets this node vote, lead and serve, unless it has lost something.
+    /// Lets this node vote, lead and serve, unless it has lost data.
     fn take_part(&self) {
         if self.identity.may_vote().is_ok() {
             self.raft.runtime_config().elect(true);
@@ -69,21 +68,21 @@ impl<M: Machine> Node<M> {
         }
     }
 
-    /// Whether this node must answer nobody; [`Node::refusal`] says why.
+    /// Whether this node must refuse clients; [`Node::refusal`] says why.
     pub fn is_barred(&self) -> bool {
         self.barred.load(Ordering::Acquire)
     }
 
-    /// Decides on what peers say that this node has lost.
-    pub(super) fn judge_losses(&self) {
+    /// Acts on a peer's report of data loss: overrules the peer, or excludes this node.
+    pub(super) fn handle_loss_report(&self) {
         let led = self.leader().is_some();
         let loss = self.identity.loss.lock().clone();
         let decided = match loss {
             Some(loss) if led => {
                 tracing::warn!(loss.reason, "a peer refuses this node, which follows a leader all the same");
-                self.identity.standing.overrule(loss.judge)
+                self.identity.standing.overrule(loss.reporter)
             }
-            Some(loss) if loss.told.elapsed() > self.election_timeout * 4 => {
+            Some(loss) if loss.reported_at.elapsed() > self.election_timeout * 4 => {
                 tracing::error!(loss.reason, "this node takes no part any more");
                 self.identity.standing.exclude(&loss.reason)
             }
@@ -97,7 +96,7 @@ impl<M: Machine> Node<M> {
                 *self.identity.loss.lock() = None;
                 self.take_part();
             }
-            // It holds as long as this process runs.
+            // The report stays in force for as long as this process runs.
             Err(error) => {
                 tracing::error!(%error, "what was decided about this node could not be written down")
             }

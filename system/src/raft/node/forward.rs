@@ -1,9 +1,9 @@
-//! Writes that reach a member which does not lead.
+//! Forwards writes from a follower to the leader.
 //!
-//! The member asks the leader, once, over a connection that carries nothing else, and answers what the leader
-//! answered. The leader does with such a write what it does with one that reached it, and never asks on: where
-//! it leads no more it says so. What fails before there is a connection has certainly not been done; of what
-//! fails later nobody knows. A connection has at most 256 writes under way, more wait for their turn.
+//! The follower sends the write once, over a dedicated connection, and relays the leader's response. The leader treats
+//! it like a local write and never forwards it again; if it has lost leadership, it says so. A write that fails before
+//! the connection is open was not applied. After that, a failure leaves the outcome unknown. A connection has at most
+//! 256 writes in flight; further ones wait.
 
 use std::{io, time::Duration};
 
@@ -19,19 +19,19 @@ use crate::{
 const DONE: u8 = 0;
 const FAILED: u8 = 1;
 
-/// An application's way to write as the leader, for other members of its cluster.
+/// Executes, on the leader, the writes that other members forward.
 pub trait Forwarded: Send + Sync + 'static {
-    /// Does here, or not at all, what a client asked another member for. Request and answer are in the
-    /// application's own encoding.
+    /// Executes a forwarded write on this node, and never forwards it again. Request and response use the application's
+    /// own encoding.
     fn write_here(&self, request: Bytes) -> BoxFuture<'_, Result<Bytes, WriteError>>;
 }
 
 impl<M: Machine> Node<M> {
-    /// Asks the leader to do a write, and answers what its application answered ([`Forwarded::write_here`]).
+    /// Forwards a write to the leader and returns the response of its application ([`Forwarded::write_here`]).
     ///
     /// # Errors
-    /// See [`WriteError`]; only [`WriteError::Unknown`] leaves it open whether it was done.
-    pub async fn forward(&self, request: Bytes, patience: Duration) -> Result<Bytes, WriteError> {
+    /// See [`WriteError`]; only [`WriteError::Unknown`] leaves open whether it was applied.
+    pub async fn forward(&self, request: Bytes, timeout: Duration) -> Result<Bytes, WriteError> {
         let Ok(_permit) = self.writes.try_acquire() else { return Err(WriteError::Busy) };
         let Some(leader) = self.leader().filter(|leader| leader.node != self.identity.node()) else {
             return Err(WriteError::NotLeader(None));
@@ -41,9 +41,9 @@ impl<M: Machine> Node<M> {
             tracing::debug!(%error, leader = leader.url, "the leader cannot be asked to write");
             return Err(WriteError::NotLeader(Some(leader)));
         }
-        let answer = link.call(FrameKind::Write, request, patience).await;
+        let answer = link.call(FrameKind::Write, request, timeout).await;
         match answer.and_then(|answer| decode(&answer)) {
-            // The leader stopped before it began.
+            // The leader stopped before it began the write.
             Ok(Err(WriteError::Stopped(_))) => Err(WriteError::NotLeader(None)),
             Ok(answer) => answer,
             Err(error) => Err(WriteError::Unknown(format!("the leader was asked: {error}"))),
@@ -51,7 +51,7 @@ impl<M: Machine> Node<M> {
     }
 }
 
-/// What a leader's application answered, as a peer's message.
+/// Encodes the response to a forwarded write as a frame payload.
 pub(crate) fn encode(answer: &Result<Bytes, WriteError>) -> Result<Bytes, WireError> {
     let mut out = Vec::new();
     match answer {
@@ -82,7 +82,7 @@ mod tests {
     use crate::node::Leader;
 
     #[test]
-    fn answers_survive_their_way() {
+    fn responses_survive_a_round_trip() {
         let there_and_back = |answer| decode(&encode(&answer).unwrap()).unwrap();
         assert_eq!(there_and_back(Ok(Bytes::from_static(b"reply"))).unwrap(), "reply");
         assert_eq!(there_and_back(Ok(Bytes::new())).unwrap(), "");

@@ -1,8 +1,8 @@
-//! How founders begin their cluster: all of them, or nobody.
+//! Initializes a new cluster, once all its founders are present.
 //!
-//! A member whose disk was replaced by an empty one looks like a new founder. If a majority of such could begin alone,
-//! they would write past the data that the others still have. So every founder waits until all of them have answered and
-//! none has a cluster: one that is away may be the one with the data.
+//! A member whose disk was replaced by an empty one looks like a new founder. If a majority of such members could
+//! initialize a cluster, they would diverge from the data that the others still have. So every founder waits until all
+//! founders have answered and none has a cluster: an absent one may hold the data.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,7 +21,7 @@ use crate::{
 
 const PERIOD: Duration = Duration::from_millis(100);
 
-/// Asks the others again and again, until this node belongs to a cluster.
+/// Polls the other founders until this node belongs to a cluster.
 pub(super) async fn run<M: Machine>(node: Weak<Node<M>>, members: BTreeMap<NodeId, Peer>) {
     let mut ticks = tokio::time::interval(PERIOD);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -46,7 +46,7 @@ pub(super) async fn run<M: Machine>(node: Weak<Node<M>>, members: BTreeMap<NodeI
     }
 }
 
-/// Makes the founders members. All of them propose the very same, so it does not matter who comes first.
+/// Initializes Raft with the founders as members. All founders propose the same membership, so any may go first.
 pub(super) async fn begin<M: Machine>(node: &Node<M>, members: BTreeMap<NodeId, Peer>) -> Result<(), String> {
     match node.raft.initialize(members).await {
         // A peer was faster: its first entries arrived meanwhile.
@@ -55,7 +55,7 @@ pub(super) async fn begin<M: Machine>(node: &Node<M>, members: BTreeMap<NodeId, 
     }
 }
 
-/// What keeps the founders from beginning.
+/// Why the founders cannot initialize the cluster yet.
 async fn obstacle<M: Machine>(node: &Node<M>, members: &BTreeMap<NodeId, Peer>) -> Option<String> {
     let identity = &node.identity;
     let others = members.iter().filter(|(member, _)| **member != identity.node());

@@ -1,5 +1,5 @@
-//! When this node last heard its leader. Raft itself goes on naming one that is gone until there is another,
-//! which may be never.
+//! Tracks when this node last heard from its leader. Raft itself keeps naming a dead leader until another is elected,
+//! which may never happen.
 
 use std::{
     sync::Arc,
@@ -8,17 +8,17 @@ use std::{
 
 use parking_lot::Mutex;
 
-/// Shared by those who hear the leader and those who want to know of it.
+/// Time of the last message from the leader, shared between the peer server and the node.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct LeaderLiveness(Arc<Mutex<Option<Instant>>>);
 
 impl LeaderLiveness {
-    /// The leader has said something that this node accepts.
+    /// Records that this node accepted a message from the leader.
     pub(crate) fn beat(&self) {
         *self.0.lock() = Some(Instant::now());
     }
 
-    /// For how long it has been silent, if it was ever heard.
+    /// Time since the last message from the leader, if there was one.
     pub(super) fn silence(&self) -> Option<Duration> {
         self.0.lock().map(|heard| heard.elapsed())
     }

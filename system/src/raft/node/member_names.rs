@@ -1,4 +1,4 @@
-//! Learns the names of members that this node had no reason to talk to: followers do not meet each other.
+//! Learns the names of members that this node has never connected to, since followers do not talk to each other.
 
 use std::{sync::Weak, time::Duration};
 
@@ -12,14 +12,14 @@ pub(super) async fn run<M: Machine>(node: Weak<Node<M>>, network: Network) {
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let strangers: Vec<_> = {
+        let unnamed: Vec<_> = {
             let Some(node) = node.upgrade() else { return };
             let identity = node.identity();
             let members = node.members().into_iter();
             members.filter(|(member, _)| identity.name_of(*member).is_none()).collect()
         };
-        for (member, url) in strangers {
-            // The greeting is all that is wanted; a peer that does not answer is asked again.
+        for (member, url) in unnamed {
+            // Only the handshake is needed. A peer that does not answer is retried at the next tick.
             let _ = network.link(member, &url).connect().await;
         }
     }

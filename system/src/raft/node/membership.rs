@@ -1,8 +1,8 @@
-//! Changes of who belongs to the cluster and who leads it: one at a time, by the leader.
+//! Membership changes and leadership transfer. The leader makes one change at a time.
 //!
-//! A change goes on to its end when nobody waits for it any more: most take two entries in the log, and between
-//! them everything needs the majority of the old members and of the new ones. One that a leader left there when
-//! it died is ended by the next.
+//! A change runs to completion even if its caller goes away. Most changes take two log entries, and between them every
+//! decision needs a majority of both the old and the new members (joint consensus). If a leader dies between the two,
+//! the next leader completes the change.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,16 +29,16 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Why a membership change was not made.
 #[derive(Debug, thiserror::Error)]
 pub enum MembershipError {
-    /// Another node leads, if any.
+    /// This node is not the leader. Holds the leader, if known.
     #[error("this node does not lead")]
     NotLeader(Option<Leader>),
-    /// One change at a time.
+    /// Another change is in progress.
     #[error("another membership change is under way")]
     InProgress,
     /// There is no such member.
     #[error("there is no member '{0}'")]
     NotFound(String),
-    /// It makes no sense.
+    /// The change is invalid.
     #[error("{0}")]
     Invalid(String),
     /// The node to add cannot be reached, or does not take the log. It was given no vote.
@@ -52,8 +52,8 @@ pub enum MembershipError {
 type Change = Result<(), MembershipError>;
 
 impl<M: Machine> Node<M> {
-    /// Adds a node as learner and, if asked, makes it a voter once it caught up. A member that is reached at
-    /// another URL than before is talked to there from then on.
+    /// Adds a node as a learner and, if `voter` is set, promotes it once it has caught up. For an existing member,
+    /// updates its URL.
     ///
     /// # Errors
     /// See [`MembershipError`].
@@ -70,7 +70,7 @@ impl<M: Machine> Node<M> {
         ended(self.begin(|this| async move { this.remove(node).await })?).await
     }
 
-    /// Ends a change that was left between its two steps, if there is one.
+    /// Completes a change that was left in joint consensus, if there is one.
     pub(super) fn finish_change(self: &Arc<Self>) {
         let halfway = {
             let metrics = self.raft.metrics();
@@ -84,13 +84,13 @@ impl<M: Machine> Node<M> {
                 tracing::info!(?finished, "a membership change was left halfway");
                 finished
             };
-            // Whoever makes one now ends it too.
+            // A change that is already running completes it too.
             let _ = self.begin(finish);
         }
     }
 
-    /// Begins a change, unless one is under way. Ends with it, which every step does in bounded time, or when
-    /// the node stops.
+    /// Spawns a change, unless one is in progress. The task ends when the node stops or the change ends; every step is
+    /// bounded in time.
     fn begin<F>(
         self: &Arc<Self>,
         change: impl FnOnce(Arc<Self>) -> F,
@@ -115,7 +115,7 @@ impl<M: Machine> Node<M> {
         let (known, votes) = (before.is_some(), before.as_ref().is_some_and(|member| member.voter));
         let other = node != self.identity.node();
         if other && before.is_none_or(|member| member.url != url) {
-            // One that cannot be reached must not become part of any majority.
+            // An unreachable node must not become part of any majority.
             self.find(node, &url).await?;
         }
         let nodes = BTreeMap::from([(node, Peer { url })]);
@@ -124,7 +124,7 @@ impl<M: Machine> Node<M> {
         if voter && !votes {
             if other && let Err(error) = self.caught_up(node, entry).await {
                 if !known {
-                    // Else it would be sent the log for ever. What fails here has lost its leader.
+                    // Otherwise the leader would replicate to it forever. This fails only if leadership was lost.
                     let _ = self.change(ChangeMembers::RemoveNodes(BTreeSet::from([node]))).await;
                 }
                 return Err(error);
@@ -174,14 +174,14 @@ impl<M: Machine> Node<M> {
             self.change(ChangeMembers::RemoveNodes(BTreeSet::from([node]))).await?;
         }
         if node == self.identity.node() {
-            // Until this shows, the next change would still be tried.
+            // Wait until the metrics show the removal, or the next change would still be attempted.
             let gone = self.raft.wait(Some(self.election_timeout));
             let _ = gone.metrics(|metrics| !contains(metrics, node), "this node is out").await;
         }
         Ok(())
     }
 
-    /// A leader that has removed itself leads on for a moment, but changes the membership no more.
+    /// A leader that has removed itself still leads for a moment, but must not change the membership.
     fn must_lead(&self) -> Change {
         if !self.leads() {
             return Err(MembershipError::NotLeader(self.leader()));
@@ -190,7 +190,7 @@ impl<M: Machine> Node<M> {
         if member { Ok(()) } else { Err(MembershipError::NotLeader(None)) }
     }
 
-    /// Makes one change and answers the index of its last entry.
+    /// Makes one change and returns the index of its last entry.
     async fn change(&self, change: ChangeMembers<NodeId, Peer>) -> Result<u64, MembershipError> {
         let change = self.raft.change_membership(change, false);
         let Ok(changed) = tokio::time::timeout(self.write_timeout, change).await else {
@@ -199,7 +199,7 @@ impl<M: Machine> Node<M> {
         match changed {
             Ok(done) => Ok(done.log_id.index),
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to))) => {
-                Err(MembershipError::NotLeader(self.elsewhere(to)))
+                Err(MembershipError::NotLeader(self.redirect_target(to)))
             }
             Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error))) => Err(match error {
                 ChangeMembershipError::InProgress(_) => MembershipError::InProgress,
@@ -219,23 +219,23 @@ impl<M: Machine> Node<M> {
         if status.role != Role::Leader {
             return Err(MembershipError::NotLeader(self.leader()));
         }
-        let Some(heir) = status.members.iter().find(|member| member.node == to) else {
+        let Some(target) = status.members.iter().find(|member| member.node == to) else {
             return Err(MembershipError::NotFound(to.to_string()));
         };
-        if !heir.voter {
-            let message = format!("'{}' is a learner and cannot lead; give it a vote first", heir.name);
+        if !target.voter {
+            let message = format!("'{}' is a learner and cannot lead; give it a vote first", target.name);
             return Err(MembershipError::Invalid(message));
         }
         if to == status.node {
             return Ok(());
         }
-        // This node stops writing for the next leader, and one that is gone would let it wait for an election.
-        self.find(to, &heir.url).await?;
+        // A transfer stops writes here, so a dead target would block them until the next election.
+        self.find(to, &target.url).await?;
         let unknown = |error: &dyn std::fmt::Display| MembershipError::Unknown(error.to_string());
         self.raft.trigger().transfer_leader(to).await.map_err(|e| unknown(&e))?;
         let wait = self.raft.wait(Some(self.election_timeout * 4));
         wait.current_leader(to, "leadership transfer").await.map_err(|e| unknown(&e))?;
-        // Known from its first entry, which this node may still be writing down.
+        // The new leader is known from its first entry, which this node may still be writing.
         self.liveness.beat();
         Ok(())
     }

@@ -1,11 +1,12 @@
-//! Members that are reached elsewhere than the cluster knows.
+//! Reaches members that have moved before the membership lists their new URLs.
 
 use super::Node;
 use crate::{machine::Machine, types::NodeId};
 
 impl<M: Machine> Node<M> {
-    /// Reaches a member at this URL for as long as the cluster knows it at the one that it knows now: without a leader
-    /// nobody can tell the cluster. The node that answers there still has to be that member. Answers whether it is one.
+    /// Connects to a member at `url` for as long as the membership lists its current URL, which cannot be updated
+    /// without a leader. The node at `url` must still identify as that member. Returns whether `node` is another member
+    /// of the cluster.
     pub fn reach_at(&self, node: NodeId, url: &str) -> bool {
         let known = self.members().into_iter().find(|(member, _)| *member == node);
         let Some((_, known)) = known.filter(|_| node != self.identity.node()) else { return false };

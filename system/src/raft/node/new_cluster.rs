@@ -1,8 +1,8 @@
-//! A cluster of one from a disk that is left, after the others are lost for good.
+//! Forces a single-node cluster from a surviving disk, after the other members are permanently lost.
 //!
-//! Whatever the log has stays, also what this node does not know to be committed: a majority may have had it, and somebody
-//! its acknowledgement. Behind it comes a membership of this node alone, which is all that Raft needs to go on. The
-//! cluster gets a new number, so that members of the old one which come back are refused.
+//! The whole log is kept, including entries that this node does not know to be committed: a majority may have stored
+//! them, and a client may have the acknowledgement. A membership of this node alone is appended, which is all that Raft
+//! needs to continue. The cluster gets a new id, so that returning members of the old cluster are refused.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,14 +18,15 @@ use crate::{
     types::{Entry, LeaderId, LogId, Membership, NodeId, Payload, Peer, Types, Vote},
 };
 
-/// The membership of one.
+/// A membership with this node as its only voter.
 pub(crate) fn alone(node: NodeId, url: &str) -> Result<Membership, StartError> {
     let members = BTreeMap::from([(node, Peer { url: url.to_owned() })]);
     let membership = Membership::new(vec![BTreeSet::from([node])], members);
     membership.map_err(|error| StartError::Raft(error.to_string()))
 }
 
-/// Does it once, as long as it is asked for: an operator who forgets to take the setting back must not lose the members that join.
+/// Forces the new cluster only once while the setting stays on, so that an operator who forgets to unset it does not
+/// lose the members that joined since.
 pub(super) async fn make_if(
     wanted: bool,
     log: &mut LogStore,

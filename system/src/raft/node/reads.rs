@@ -1,10 +1,9 @@
 //! Linearizable reads by read index, batched.
 //!
-//! A round asks the leader for the index a read must see, and the leader confirms with a majority that it
-//! still leads. One round is under way at a time; reads that arrive meanwhile wait for the next one and share
-//! it, so that rounds per second do not grow with reads per second. A round that fails is never reused: every
-//! retry begins after it. At a follower the question goes to the leader, and the read is served here.
-//! Bounds: 65,536 waiting reads, more are refused; a round ends within its timeout.
+//! A round gets the read index from the leader, which confirms with a majority that it still leads. One round runs at a
+//! time. Reads that arrive meanwhile share the next round, so the rate of rounds does not grow with the rate of reads.
+//! A failed round is never reused: every retry starts after it. A follower gets the index from the leader and serves
+//! the read locally. Bounds: 65,536 waiting reads, more are refused; a round ends within its timeout.
 
 use std::{sync::Arc, time::Duration};
 
@@ -60,23 +59,23 @@ pub enum ReadError {
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct ReadIndex {
     index: u64,
-    /// Of this node's leadership, if it was this node that confirmed it.
+    /// The term, if this node confirmed the index as leader.
     #[serde(skip)]
     term: Option<u64>,
-    /// Whether nothing but the lease confirmed it.
+    /// Whether only the lease confirmed it.
     #[serde(skip)]
     leased: bool,
 }
 
 #[derive(Debug)]
 struct Waiting {
-    /// Must the round be run on this node as leader?
+    /// Whether the round must run on this node as leader.
     here: bool,
     policy: ReadPolicy,
     answer: oneshot::Sender<Result<ReadIndex, ReadError>>,
 }
 
-/// Where reads get their index.
+/// Handle for requesting read indexes.
 #[derive(Clone, Debug)]
 pub struct ReadIndexes {
     waiting: mpsc::Sender<Waiting>,
@@ -112,7 +111,7 @@ impl ReadIndexes {
         answered.await.unwrap_or_else(|_| Err(ReadError::NoLeader("this node stops".into())))
     }
 
-    /// For a follower that asks: a round here, or nothing.
+    /// Gets a read index for a follower. Fails unless this node is the leader.
     pub async fn on_leader(&self) -> Result<ReadIndex, ReadError> {
         self.ask(true, ReadPolicy::ReadIndex).await
     }
@@ -122,15 +121,15 @@ impl ReadIndexes {
         self.caught_up(policy).await.map(drop)
     }
 
-    /// Reads under the lease of this node, or with a majority's word where it has none.
+    /// Reads under this node's lease, or after a quorum check if it holds none.
     pub async fn leased<T>(&self, read: impl Fn() -> T) -> Result<T, ReadError> {
         let before = self.caught_up(ReadPolicy::Lease).await?;
         let found = read();
         if !before.leased {
             return Ok(found);
         }
-        // The process may have been suspended before it read, and others may have written under another leader.
-        // Only this node in the same term can tell that nobody has.
+        // The process may have been suspended before the read, while clients wrote under another leader. Only a lease
+        // in the same term rules that out.
         match self.ask(true, ReadPolicy::Lease).await {
             Ok(after) if after.term == before.term => Ok(found),
             _ => {
@@ -157,7 +156,7 @@ struct Rounds<M: Machine> {
     network: Network,
     instruments: Arc<Instruments>,
     timeout: Duration,
-    /// How long followers let nobody else lead after they heard their leader.
+    /// How long followers refuse to elect another leader after they hear from theirs.
     lease: Duration,
 }
 
@@ -165,7 +164,7 @@ impl<M: Machine> Rounds<M> {
     async fn run(self, mut queued: mpsc::Receiver<Waiting>) {
         let mut batch = Vec::new();
         while queued.recv_many(&mut batch, ROUND_MAX).await > 0 {
-            // The round begins after every read in it: that is what makes it count for them.
+            // The round starts after every read in the batch arrived, which makes it valid for all of them.
             let lease = batch.iter().all(|read| read.policy == ReadPolicy::Lease);
             let local = tokio::time::timeout(self.timeout, self.local(lease)).await;
             let local =
@@ -201,7 +200,7 @@ impl<M: Machine> Rounds<M> {
         let (read, _) = confirmed.map_err(|error| ReadError::NoLeader(error.to_string()))?;
         // A leader's read index is never older than the first entry of its term.
         let (index, term) = (read.log_id().index, read.log_id().leader_id.term);
-        // Raft may have taken an old answer for a new one.
+        // openraft may have counted a late response for a newer request, so check the quorum again.
         let members = self.raft.metrics().borrow_watched().membership_config.clone();
         let followed = self.network.followed();
         followed.by_majority(*self.raft.node_id(), term, members.membership(), since).await;

@@ -1,4 +1,4 @@
-//! What a node tells about itself and its cluster.
+//! A node's status report and gauges.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ pub enum Role {
     Learner,
     /// Follows a leader.
     Follower,
-    /// Wants to lead.
+    /// Stands for election.
     Candidate,
     /// Leads.
     Leader,
@@ -30,7 +30,7 @@ pub enum Role {
 }
 
 impl Role {
-    /// Its name in metrics and answers.
+    /// The role's name in metrics and responses.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -46,16 +46,16 @@ impl Role {
 /// A member of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Member {
-    /// Its name, or its number until it was met.
+    /// Its name, or its node id until the first handshake.
     #[serde(rename = "id")]
     pub name: String,
-    /// Its number.
+    /// Its node id.
     pub node: NodeId,
     /// Its public URL.
     pub url: String,
     /// Whether it votes.
     pub voter: bool,
-    /// Entries it has, as the leader knows; only there.
+    /// Highest index replicated to it. Only the leader reports this.
     pub matched_index: Option<u64>,
 }
 
@@ -65,9 +65,9 @@ pub struct Status {
     /// Name of the node.
     #[serde(rename = "id")]
     pub name: String,
-    /// Number of the node.
+    /// Id of the node.
     pub node: NodeId,
-    /// What it does.
+    /// Its role.
     pub role: Role,
     /// Its term.
     pub term: u64,
@@ -97,14 +97,14 @@ pub struct Status {
     pub members: Vec<Member>,
 }
 
-/// Scripts compare these numbers: no entry is shown as 0.
+/// Serializes a missing index as 0, because scripts compare these numbers.
 fn or_zero<S: Serializer>(index: &Option<u64>, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_u64(index.unwrap_or(0))
 }
 
-/// Shows the node's state as gauges that are read when somebody looks.
+/// Registers gauges that read the node's state at each scrape.
 #[expect(clippy::cast_precision_loss, reason = "Prometheus numbers are floats")]
-pub(super) fn show<M: Machine>(node: &Arc<Node<M>>, registry: &Registry) {
+pub(super) fn register_gauges<M: Machine>(node: &Arc<Node<M>>, registry: &Registry) {
     let gauge = |name, help, labels: &[_], value: fn(&Status) -> u64| {
         let node = Arc::downgrade(node);
         registry.gauge_fn(name, help, labels, move || Some(value(&node.upgrade()?.status()) as f64));
@@ -167,7 +167,7 @@ pub(super) fn of(metrics: &RaftMetrics<Types>, identity: &Identity) -> Status {
         commit_index: metrics.local_committed.map(|id| id.index),
         last_applied: metrics.last_applied.map(|id| id.index),
         last_log_index: metrics.last_log_index,
-        // Raft does not tell: the log does.
+        // Raft's metrics lack this, so the caller takes it from the log.
         last_log_term: None,
         snapshot_index: metrics.snapshot.map(|id| id.index),
         purged_index: metrics.purged.map(|id| id.index),

@@ -1,4 +1,4 @@
-//! Writes that count in one term only.
+//! Writes that are valid in only one term.
 
 use bytes::Bytes;
 use openraft::{errors::ClientWriteError, impls::OneshotResponder};
@@ -10,7 +10,7 @@ use crate::{
 };
 
 impl<M: Machine> Node<M> {
-    /// As [`Node::write`], but only if this node still leads in this term: what the command says may rest on that.
+    /// As [`Node::write`], but only if this node still leads in `term`. For commands that depend on that leadership.
     ///
     /// # Errors
     /// As [`Node::write`].
@@ -24,10 +24,10 @@ impl<M: Machine> Node<M> {
             match answer.await {
                 Ok(Ok(done)) => Ok(done.data.0),
                 Ok(Err(ClientWriteError::ForwardToLeader(to))) => {
-                    Err(WriteError::NotLeader(self.elsewhere(to)))
+                    Err(WriteError::NotLeader(self.redirect_target(to)))
                 }
                 Ok(Err(error)) => Err(WriteError::Unknown(error.to_string())),
-                // A core that ends with the write under way may have sent it to the others before.
+                // The core may have replicated the write before it stopped.
                 Err(error) => Err(WriteError::Unknown(error.to_string())),
             }
         };

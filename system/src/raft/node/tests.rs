@@ -1,4 +1,4 @@
-//! Members that start on what an earlier process left.
+//! Tests of members that start on the data directory of an earlier process.
 
 use std::{
     io::{self, Read, Write},
@@ -29,7 +29,7 @@ mod late_answers;
 mod released;
 mod set_back;
 
-/// Answers with the command and keeps it, but not while it is held up.
+/// Echoes each command and keeps the last one. Blocks while it is held.
 #[derive(Default)]
 struct Echo {
     last: parking_lot::Mutex<Bytes>,
@@ -158,7 +158,7 @@ async fn writes_are_refused_while_too_many_wait_to_be_applied() {
         waiting.spawn(async move { node.write(Bytes::from_static(b"w")).await });
     }
     let began = Instant::now();
-    // One that is taken waits with the others.
+    // An admitted write waits with the others.
     while !matches!(write().now_or_never(), Some(Err(WriteError::Busy))) {
         assert!(
             began.elapsed() < Duration::from_secs(60),
@@ -193,13 +193,13 @@ async fn a_disk_that_hangs_with_the_runtime_is_noticed_from_outside() {
     disk.fail_now(Fault::Stall);
     let writer = node.clone();
     let written = tokio::spawn(async move { writer.write(Bytes::from_static(b"w")).await });
-    // This thread is none of the runtime's.
+    // This thread is outside the runtime.
     while !disk.stalls() {
         std::thread::yield_now();
     }
     let (tell, told) = std::sync::mpsc::channel();
     watchdog::watch_from_outside(&node, move |reason| tell.send(reason).unwrap()).unwrap();
-    // Holds the runtime's only thread until the flush has ended, as one in place would.
+    // Blocks the runtime's only thread until the flush ends, as an inline flush would.
     let (hanging, flushing) = (disk.clone(), node.clone());
     let held = tokio::spawn(async move {
         let reason = told.recv().unwrap();
@@ -215,8 +215,7 @@ async fn a_disk_that_hangs_with_the_runtime_is_noticed_from_outside() {
     stop(node).await;
 }
 
-/// As a process leaves it that ends after it has received a snapshot and before it drops what the snapshot
-/// contradicts.
+/// Simulates a crash after a snapshot was received and before the conflicting log entries were removed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_log_that_contradicts_the_newest_snapshot_follows_it() {
     let dir = tempfile::tempdir().unwrap();
@@ -253,7 +252,7 @@ async fn a_log_that_contradicts_the_newest_snapshot_follows_it() {
 
     let began = Instant::now();
     let node = start(dir.path(), membership).await.unwrap();
-    // The other may have had this node's promise just before.
+    // This node may have granted the other a lease just before.
     assert!(began.elapsed() >= Duration::from_millis(300), "it votes within the lease of another leader");
     let status = node.status();
     assert_eq!((status.last_log_index, status.last_log_term), (Some(5), Some(2)));
@@ -269,7 +268,7 @@ impl Forwarded for NoApplication {
     }
 }
 
-/// Another member's connection to `node`, greeted, and the node's side of it.
+/// Connects to `node` as another member and completes the handshake. Also returns the task that serves the connection.
 async fn dial(node: &Arc<Node<Echo>>) -> (Connection, tokio::task::JoinHandle<()>) {
     let (here, there) = tokio::io::duplex(1 << 16);
     let served = node.clone();
@@ -286,7 +285,7 @@ async fn answer(connection: &mut Connection) -> Result<Bytes, WireError> {
     connection.next().await?.ok_or(WireError::Closed)?.into_answer()
 }
 
-/// Offers a snapshot; answers how much of it the node has.
+/// Offers a snapshot and returns how many of its bytes the node has.
 async fn offer(connection: &mut Connection, meta: &SnapshotMeta, file: &SnapshotFile) -> u64 {
     let vote = Vote { leader_id: LeaderId { term: 1, node_id: 9 }, committed: true };
     let offer = SnapshotOffer { vote, meta: meta.clone(), bytes: file.bytes, reports: false };

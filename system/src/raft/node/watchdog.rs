@@ -1,9 +1,9 @@
 //! Watches for what Raft itself does not notice.
 //!
-//! A disk that hangs does not stop heartbeats, so nobody would elect another leader: when a flush takes
-//! longer than four election timeouts, a leader hands leadership over; after twenty the node counts as failed.
-//! A log or core that failed makes the node fail at once. A leader ends membership changes that another left
-//! halfway. Also notes how far peers and the state are behind.
+//! A hung disk does not stop heartbeats, so the followers would never elect another leader. A leader therefore
+//! transfers leadership when a flush takes longer than four election timeouts, and after twenty the node fails. A
+//! failed log or core fails the node at once. The watchdog also completes membership changes that an earlier leader
+//! left halfway, and records the lag of peers and of the state machine.
 
 use std::{
     collections::BTreeSet,
@@ -58,17 +58,17 @@ pub(super) async fn run<M: Machine>(
             hand_over(&node, age).await;
         }
         node.finish_change();
-        node.judge_losses();
+        node.handle_loss_report();
         publish(&node, &mut last_leader);
-        show_lags(&node, &registry, &mut shown);
+        register_lag_gauges(&node, &registry, &mut shown);
     }
 }
 
 fn failure<M: Machine>(node: &Node<M>) -> Option<String> {
-    // The core fails after its log, and says less about it.
+    // Check the log first: the core fails after it, with a less specific error.
     let log = node.log.lock().as_ref().and_then(LogHandle::failure).map(|reason| format!("log: {reason}"));
     let core = || node.raft.metrics().borrow_watched().running_state.as_ref().err().map(ToString::to_string);
-    // A core that panicked has not said so in its metrics; it has only dropped their sender.
+    // A core that panicked reports nothing in its metrics; it only drops their sender.
     let panic = || {
         let mut metrics = node.raft.metrics();
         (0..2)
@@ -83,8 +83,8 @@ fn hang<M: Machine>(node: &Node<M>) -> Option<String> {
     (age > node.election_timeout * FAIL_AFTER).then(|| format!("a flush of the log hangs since {age:?}"))
 }
 
-/// Looks after the disk from a thread of its own, which ends with the node: a log that is flushed in place stops the
-/// runtime when the disk hangs, and the watchdog with it. `then` hears the reason, once.
+/// Watches the disk from a separate thread, which ends with the node. A hung inline flush blocks the runtime, and the
+/// watchdog task with it. Calls `then` once, with the reason.
 pub fn watch_from_outside<M: Machine>(
     node: &Arc<Node<M>>,
     then: impl FnOnce(String) + Send + 'static,
@@ -92,7 +92,7 @@ pub fn watch_from_outside<M: Machine>(
     let period = node.election_timeout;
     let node = Arc::downgrade(node);
     thread::Builder::new().name("watchdog".into()).spawn(move || {
-        // Only what two looks find: the whole process may have been paused during a flush.
+        // Require two consecutive checks: the whole process may have been paused during a flush.
         let mut hung = false;
         while let Some(found) = node.upgrade().map(|node| hang(&node)) {
             match found {
@@ -116,7 +116,7 @@ async fn hand_over<M: Machine>(node: &Node<M>, age: Duration) {
     let _ = node.raft.trigger().transfer_leader(best.node).await;
 }
 
-/// What only a look at regular times can tell.
+/// Updates the values that need polling: the apply lag and the count of leader changes.
 fn publish<M: Machine>(node: &Node<M>, last_leader: &mut Option<NodeId>) {
     let metrics = node.raft.metrics();
     let metrics = metrics.borrow_watched();
@@ -132,8 +132,8 @@ fn publish<M: Machine>(node: &Node<M>, last_leader: &mut Option<NodeId>) {
     }
 }
 
-/// Shows how far peers are behind, while this node leads them.
-fn show_lags<M: Machine>(node: &Arc<Node<M>>, registry: &Registry, shown: &mut BTreeSet<String>) {
+/// Registers a lag gauge for each peer, while this node leads.
+fn register_lag_gauges<M: Machine>(node: &Arc<Node<M>>, registry: &Registry, shown: &mut BTreeSet<String>) {
     if !node.leads() {
         return;
     }

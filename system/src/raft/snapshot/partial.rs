@@ -27,7 +27,8 @@ impl PartialSnapshot {
         Ok(())
     }
 
-    /// Checks the whole and makes it the newest snapshot. A damaged one is thrown away, to be sent again.
+    /// Verifies the file and makes it the newest snapshot. A damaged file is removed, so that the leader sends it
+    /// again.
     pub(crate) fn finish(self) -> io::Result<SnapshotFile> {
         let file = SnapshotFile { path: self.temporary.clone(), file: self.file.clone(), bytes: self.have };
         let checked =

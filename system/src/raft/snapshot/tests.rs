@@ -68,7 +68,7 @@ fn a_transfer_that_a_power_loss_broke_ends_with_the_whole_snapshot_or_begins_aga
         let store = store(&disk);
         let (head, _) = store.newest().unwrap().unwrap();
         assert_eq!(head.meta.last_log_id, Some(last(5)), "a part of a snapshot does not count");
-        // What was not flushed may be there in parts only. The end finds out, and all is sent again.
+        // Unflushed data may survive only in part. `finish` detects that, and the whole snapshot is sent again.
         let received = (0..2).find_map(|_| {
             let mut partial = store.partial(Some(&last(9)), sent.len() as u64).unwrap();
             let have = usize::try_from(partial.have()).unwrap();

@@ -22,7 +22,7 @@ use tower::Service;
 
 use super::Stream;
 
-/// For connecting, the handshake included.
+/// Timeout for connecting, including the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone)]

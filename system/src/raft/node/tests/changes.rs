@@ -80,7 +80,7 @@ async fn a_change_that_a_dead_leader_left_halfway_is_ended_by_the_next() {
         assert!(began.elapsed() < Duration::from_secs(60), "the leader takes no write");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    // It takes the first step and is kept from the second.
+    // Let the leader take the first step of the change, and block the second.
     let _changing = old.changing.clone().try_lock_owned().unwrap();
     let change = ChangeMembers::RemoveVoters(BTreeSet::from([gone]));
     assert!(old.raft.change_membership(change, false).now_or_never().is_none());

@@ -1,4 +1,4 @@
-//! Answers of peers that are late on their way, while each direction of a link heals at its own time.
+//! Late responses from peers, while each direction of a link heals separately.
 
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
@@ -11,14 +11,14 @@ use super::{
     *,
 };
 
-/// The way from one member to another. What is held up arrives later, in order, on the same connection.
-struct PeerLink {
+/// A proxy from one member to another. Held data arrives later, in order, on the same connection.
+struct Proxy {
     url: String,
     there: watch::Sender<bool>,
     back: watch::Sender<bool>,
 }
 
-impl PeerLink {
+impl Proxy {
     async fn open(target: &str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
@@ -53,7 +53,7 @@ async fn pass(
 }
 
 /// Three founders with a link for each way between two of them: `links[from][to]`.
-async fn found(dir: &Path) -> (Vec<Arc<Node<Echo>>>, Vec<Vec<PeerLink>>) {
+async fn found(dir: &Path) -> (Vec<Arc<Node<Echo>>>, Vec<Vec<Proxy>>) {
     let (mut listeners, mut urls) = (Vec::new(), Vec::new());
     for _ in 0..3 {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -64,7 +64,7 @@ async fn found(dir: &Path) -> (Vec<Arc<Node<Echo>>>, Vec<Vec<PeerLink>>) {
     for (index, listener) in listeners.into_iter().enumerate() {
         let mut ways = Vec::new();
         for url in &urls {
-            ways.push(PeerLink::open(url).await);
+            ways.push(Proxy::open(url).await);
         }
         let (url, membership) = (&urls[index], Membership::Founder(urls.clone()));
         let config = NodeConfig {
@@ -80,7 +80,7 @@ async fn found(dir: &Path) -> (Vec<Arc<Node<Echo>>>, Vec<Vec<PeerLink>>) {
     (nodes, links)
 }
 
-/// Writes at whoever of `members` leads, and answers who that is.
+/// Writes at whichever of `members` leads, and returns that member.
 pub(super) async fn write(nodes: &[Arc<Node<Echo>>], members: &[usize], value: &'static str) -> usize {
     let began = Instant::now();
     loop {
@@ -107,7 +107,7 @@ async fn late_answers_confirm_no_read_that_began_after_them() {
             .await;
     }
 
-    // An entry arrives everywhere, and the answers are on their way for long. Then the leader is cut off.
+    // An entry reaches all followers, but their responses are delayed. Then the leader is cut off.
     for other in others {
         links[old][other].back.send_replace(true);
     }
@@ -132,7 +132,7 @@ async fn late_answers_confirm_no_read_that_began_after_them() {
     while leader.instruments.read_rounds.get() == rounds {
         tokio::task::yield_now().await;
     }
-    // Raft has taken the read when it answers this.
+    // Raft has received the read once it answers this call.
     leader.raft.with_raft_state(|_| ()).await.unwrap();
     links[old][others[0]].back.send_replace(false);
     until(leader, "the entry is committed", |metrics| metrics.local_committed.map(|id| id.index) > committed)
@@ -162,7 +162,7 @@ async fn a_new_leader_takes_a_write_at_once() {
             tokio::task::yield_now().await;
             let Some(leader) = nodes.iter().find(|node| node.leads()) else { continue };
             let Err(error) = leader.write("first".into()).await else { return };
-            // Founders compete. A leader may refuse only if another deposed it, and then that one has to take the write.
+            // Founders compete. A leader may refuse only if another deposed it; that one must then take the write.
             let deposed = async {
                 while leader.leads() {
                     tokio::task::yield_now().await;

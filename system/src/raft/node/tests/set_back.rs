@@ -1,4 +1,4 @@
-//! Data directories that are older copies of themselves, or empty again.
+//! Data directories that were rolled back to an older copy, or wiped.
 
 use std::{fs, process::Command};
 
@@ -66,7 +66,7 @@ impl Members {
         self.nodes[member].as_ref().unwrap()
     }
 
-    /// Writes at whoever leads, and answers the index.
+    /// Writes at the current leader and returns the index.
     async fn write(&self) -> u64 {
         let began = Instant::now();
         loop {
@@ -118,7 +118,7 @@ async fn a_member_that_lost_what_it_confirmed_takes_no_part() {
         members.stop(0).await;
     }
 
-    // Two empty ones do not begin another cluster beside the third.
+    // Two wiped members do not found a new cluster beside the third.
     members.stop(1).await;
     for member in [0, 1] {
         fs::remove_dir_all(members.path(member)).unwrap();
