@@ -1,7 +1,7 @@
 //! `clusternode`: one node of a coordination cluster, set up by environment variables or flags.
 //!
-//! Ends with 0 when asked to (interrupt, termination), 1 when it cannot start or its disk fails, 2 on bad usage.
-//! A second interrupt ends it at once.
+//! Exits with 0 on SIGINT or SIGTERM, 1 when it cannot start or its disk fails, and 2 on bad usage. A second SIGINT
+//! ends it at once.
 
 use std::process::ExitCode;
 

@@ -1,7 +1,7 @@
 //! `kvctl`: put, get and delete keys of a cluster; finds the leader by itself.
 //!
-//! Ends with 0 when done, 1 when the key was not found or the store refused, 2 on bad usage, 3 when no leader
-//! could be reached, or none that answered: it then says whether a write may have been done all the same.
+//! Exits with 0 on success, 1 when the key was not found or the store refused, 2 on bad usage, and 3 when no leader was
+//! reachable or answered in time. With 3, the message says whether a write may still have been applied.
 
 use std::{
     io::{self, Read as _, Write, stderr, stdout},
@@ -26,7 +26,7 @@ use serde_json::json;
 #[derive(Debug, Parser)]
 #[command(name = "kvctl", version)]
 struct Args {
-    /// URLs of some nodes, comma separated; one that lives is enough
+    /// URLs of some nodes, comma separated; one live node is enough
     #[arg(
         long,
         env = "KV_SEEDS",
@@ -35,19 +35,19 @@ struct Args {
         default_value = "http://localhost:8081,http://localhost:8082,http://localhost:8083"
     )]
     seeds: Vec<String>,
-    /// How long to go on trying: seconds, or as in 500ms
+    /// How long to keep retrying: seconds, or with a unit as in 500ms
     #[arg(long, env = "KV_TIMEOUT", global = true, default_value = "5s", value_parser = duration)]
     timeout: Duration,
-    /// Form of the output
+    /// Output format
     #[arg(long, global = true, value_enum, default_value_t = Output::Text)]
     output: Output,
-    /// For `get`: read any node's state, which may be old
+    /// For `get`: read any node's local state, which may be stale
     #[arg(long, global = true)]
     serializable: bool,
     /// The authority (PEM) that signed the nodes' certificates, for https URLs
     #[arg(long, env = "KV_TLS_AUTHORITY", global = true)]
     tls_authority: Option<PathBuf>,
-    /// An own certificate (PEM), if the nodes ask for one
+    /// Client certificate (PEM), if the nodes require one
     #[arg(long, env = "KV_TLS_CERT", global = true)]
     tls_cert: Option<PathBuf>,
     /// Its private key (PEM)
@@ -69,7 +69,7 @@ enum Action {
     Put {
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         key: String,
-        /// The value; - for what comes from standard input
+        /// The value, or - to read it from standard input
         #[arg(allow_hyphen_values = true)]
         value: String,
     },
@@ -86,12 +86,12 @@ enum Action {
         #[arg(long)]
         count: bool,
     },
-    /// Writes all that the store has to FILE
+    /// Writes a backup of the whole store to FILE
     Backup { file: PathBuf },
-    /// Makes a data directory from a backup, for a node that is to begin a new cluster with it
+    /// Creates a data directory from a backup, for the first node of a new cluster
     Restore {
         file: PathBuf,
-        /// The directory; it must be empty, or not there yet
+        /// The data directory; it must be empty or absent
         #[arg(long, env = "KV_DATA")]
         data: PathBuf,
         /// Name of the node, as it will be given to kvnode
@@ -134,21 +134,21 @@ fn main() -> ExitCode {
     let client = match client(&args) {
         Ok(client) => client,
         Err(error) => {
-            complain(&error);
+            print_error(&error);
             return ExitCode::from(2);
         }
     };
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
-            complain(&error.to_string());
+            print_error(&error.to_string());
             return ExitCode::FAILURE;
         }
     };
     match runtime.block_on(run(&args, client)) {
         Ok(code) => code,
         Err(error) => {
-            complain(&error.to_string());
+            print_error(&error.to_string());
             ExitCode::from(match error {
                 KvClientError::NoLeader(_) | KvClientError::Unknown(_) => 3,
                 KvClientError::Refused { .. } => 1,
@@ -157,8 +157,8 @@ fn main() -> ExitCode {
     }
 }
 
-fn complain(message: &str) {
-    // Nobody is left to tell when stderr is closed.
+fn print_error(message: &str) {
+    // There is nowhere to report a failed write to stderr.
     let _ = writeln!(stderr(), "kvctl: {message}");
 }
 
@@ -175,7 +175,7 @@ async fn run(args: &Args, client: HttpClient) -> Result<ExitCode, KvClientError>
             let value = match value_of(value) {
                 Ok(value) => value,
                 Err(error) => {
-                    complain(&format!("standard input: {error}"));
+                    print_error(&format!("standard input: {error}"));
                     return Ok(ExitCode::from(2));
                 }
             };
@@ -184,7 +184,7 @@ async fn run(args: &Args, client: HttpClient) -> Result<ExitCode, KvClientError>
         }
         Action::Get { key } => {
             let Some(answer) = client.get(key.as_bytes(), args.serializable).await? else {
-                complain(&format!("key '{key}' not found"));
+                print_error(&format!("key '{key}' not found"));
                 return Ok(ExitCode::FAILURE);
             };
             if json { print(describe(key, &answer).to_string().as_bytes()) } else { print(&answer.body) }
@@ -203,7 +203,7 @@ async fn run(args: &Args, client: HttpClient) -> Result<ExitCode, KvClientError>
         }
         Action::Restore { file, data, id, advertise } => {
             if let Err(error) = backup::restore(file, data, id, advertise).await {
-                complain(&error.to_string());
+                print_error(&error.to_string());
                 return Ok(ExitCode::FAILURE);
             }
             print(b"OK");
@@ -212,7 +212,7 @@ async fn run(args: &Args, client: HttpClient) -> Result<ExitCode, KvClientError>
     Ok(ExitCode::SUCCESS)
 }
 
-/// What is to be stored: any bytes, if they come from standard input. The store refuses too many.
+/// The value to store: the argument, or any bytes from standard input for `-`. The store refuses an oversized value.
 fn value_of(argument: &str) -> io::Result<Vec<u8>> {
     if argument != "-" {
         return Ok(argument.into());

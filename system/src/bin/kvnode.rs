@@ -1,6 +1,6 @@
 //! `kvnode`: one member of a key-value cluster.
 //!
-//! Ends with 0 when asked to (interrupt, termination), 1 when it cannot start or has failed, 2 on bad usage.
+//! Exits with 0 on SIGINT or SIGTERM, 1 when it cannot start or has failed, and 2 on bad usage.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! Who may do what at a node, over HTTP and gRPC alike.
+//! Access control, shared by the HTTP and gRPC APIs.
 
 use std::fmt;
 
@@ -11,9 +11,9 @@ use crate::service::Kv;
 /// What requests have to carry as `Authorization: Bearer …`.
 #[derive(Clone, Default)]
 pub struct Secrets {
-    /// Members show it to each other to replicate.
+    /// Members present it to each other to replicate.
     pub cluster: Option<String>,
-    /// Opens changes of members, transfers of leadership and the clearing of alarms.
+    /// Authorizes membership changes, leadership transfers and clearing alarms.
     pub admin: Option<String>,
 }
 
@@ -23,7 +23,7 @@ impl fmt::Debug for Secrets {
     }
 }
 
-/// Whom a route is for.
+/// The kind of caller that a route serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Caller {
     Probe,
@@ -50,7 +50,7 @@ impl Access {
         }
     }
 
-    /// The error says what is missing.
+    /// Checks the caller's credentials. The error says which one is missing.
     pub(crate) fn admit(
         &self,
         caller: Caller,
@@ -69,7 +69,7 @@ impl Access {
         }
     }
 
-    /// What strangers may do, each with the setting that closes it.
+    /// What unauthenticated callers may do, each with the setting that prevents it.
     pub(crate) fn open_to_all(&self) -> Vec<&'static str> {
         let all = [
             (

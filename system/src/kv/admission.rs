@@ -1,4 +1,4 @@
-//! Bounds of requests that arrive: room for their bytes, and time.
+//! Admission control: limits on the bytes of requests in flight, and on the time to receive one.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,23 +12,23 @@ use queuebench_service::arriving::Account;
 
 /// How long a client may take to send a request.
 pub(super) const BODY_TIMEOUT: Duration = Duration::from_secs(30);
-/// Bytes of requests under way at one node; more are refused.
+/// Bytes of requests in flight at one node; more are refused.
 const BYTES: usize = 256 << 20;
-/// What they are counted in.
+/// Bytes per semaphore permit.
 const UNIT: usize = 1 << 10;
 
-/// What all requests under way share.
+/// The byte budget that all requests in flight share.
 #[derive(Debug, Clone)]
-pub(super) struct Room(Arc<Semaphore>);
+pub(super) struct ByteBudget(Arc<Semaphore>);
 
-impl Default for Room {
+impl Default for ByteBudget {
     fn default() -> Self {
         Self(Arc::new(Semaphore::new(BYTES / UNIT)))
     }
 }
 
-impl Room {
-    /// For so many bytes, to be held until the request is answered.
+impl ByteBudget {
+    /// Reserves `bytes`. Hold the permit until the request is answered.
     pub(super) fn take(&self, bytes: u64) -> Result<OwnedSemaphorePermit, KvError> {
         let units = usize::try_from(bytes).unwrap_or(usize::MAX).min(REQUEST_BYTES_MAX).div_ceil(UNIT);
         let taken = self.0.clone().try_acquire_many_owned(u32::try_from(units).unwrap_or(u32::MAX));
@@ -36,22 +36,22 @@ impl Room {
     }
 }
 
-/// The room of one gRPC call, to be held until it is answered.
+/// The bytes reserved by one gRPC call, held until it is answered.
 #[derive(Debug, Clone)]
-pub(super) struct Taken {
-    room: Room,
+pub(super) struct Reservation {
+    budget: ByteBudget,
     permits: Arc<Mutex<Vec<OwnedSemaphorePermit>>>,
 }
 
-impl Taken {
-    pub(super) fn of(room: Room) -> Self {
-        Self { room, permits: Arc::default() }
+impl Reservation {
+    pub(super) fn of(budget: ByteBudget) -> Self {
+        Self { budget, permits: Arc::default() }
     }
 }
 
-impl Account for Taken {
+impl Account for Reservation {
     fn charge(&mut self, bytes: usize) -> Result<(), Status> {
-        let permit = self.room.take(bytes as u64);
+        let permit = self.budget.take(bytes as u64);
         let permit = permit.map_err(|error| Status::resource_exhausted(error.to_string()))?;
         self.permits.lock().push(permit);
         Ok(())

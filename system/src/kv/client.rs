@@ -1,9 +1,9 @@
 //! A client of the HTTP API that finds the leader by itself.
 //!
-//! It asks each seed who leads, goes there, and starts over on redirects, elections and broken connections
-//! until its deadline. Every write carries an id of its own, so that repeating one whose answer was lost
-//! applies it once, and asks members that do not lead to pass it on: one seed that is reached is enough, whatever
-//! addresses the members have among themselves.
+//! The client asks the seeds for the leader and sends its request there. It retries after redirects, elections and
+//! broken connections until its deadline. Every write carries a unique id, so a retry after a lost response is applied
+//! only once. Writes also ask followers to forward them, so one reachable seed is enough, whatever addresses the
+//! members use among themselves.
 
 use std::{
     error::Error as _,
@@ -25,11 +25,11 @@ use super::http::BACKUP;
 use queuebench_raft::{backup, tls::connector::Connector};
 
 const TRY_TIMEOUT: Duration = Duration::from_secs(2);
-/// For a member to write down its state, and for each part of it to arrive.
+/// Timeout for a member to write its snapshot, and for each chunk of it to arrive.
 const BACKUP_TIMEOUT: Duration = Duration::from_secs(600);
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Header of a write that a member which does not lead passes on to the leader, instead of sending the client there.
+/// Request header that asks a follower to forward a write to the leader instead of redirecting the client.
 pub const FORWARD: &str = "x-kv-forward";
 
 /// An HTTP client with a deadline per request.
@@ -38,7 +38,7 @@ pub struct HttpClient {
     client: Client<Connector, Full<Bytes>>,
 }
 
-/// An answer, whole.
+/// A complete HTTP response.
 #[derive(Debug, Clone)]
 pub struct HttpAnswer {
     /// Status.
@@ -49,16 +49,16 @@ pub struct HttpAnswer {
     pub body: Bytes,
 }
 
-/// Why there is no answer.
+/// Why a request got no response.
 #[derive(Debug, thiserror::Error)]
 pub enum HttpError {
-    /// The request cannot be made.
+    /// The request is invalid.
     #[error("bad request: {0}")]
     Request(#[from] http::Error),
     /// There is no connection: nothing was sent.
     #[error("connection failed: {0}")]
     Unreachable(String),
-    /// The connection broke, perhaps after the request was taken.
+    /// The connection broke, perhaps after the server received the request.
     #[error("connection broke: {0}")]
     Connection(String),
     /// No answer in time.
@@ -79,7 +79,7 @@ impl HttpClient {
         Self::with_tls(None)
     }
 
-    /// The same for `https` URLs too, if there are settings for them (see [`queuebench_raft::tls::client`]).
+    /// A client that also supports `https` URLs, if `tls` is given (see [`queuebench_raft::tls::client`]).
     #[must_use]
     pub fn with_tls(tls: Option<Arc<ClientConfig>>) -> Self {
         Self { client: Client::builder(TokioExecutor::new()).build(Connector::new(tls)) }
@@ -105,7 +105,7 @@ impl HttpClient {
         let exchange = async {
             let response = self.client.request(request).await;
             let response = response.map_err(|error| {
-                // The client says where it failed, what is below says why.
+                // The client's error says where it failed; its source says why.
                 let reason = error.source().map_or_else(|| error.to_string(), ToString::to_string);
                 if error.is_connect() {
                     HttpError::Unreachable(reason)
@@ -121,24 +121,23 @@ impl HttpClient {
         tokio::time::timeout(timeout, exchange).await.unwrap_or(Err(HttpError::Timeout))
     }
 
-    /// Writes what a GET answers to `out`, however much it is. `patience` is for the answer to begin and for each part.
+    /// Streams the body of a GET, of any size, to `out`. `timeout` applies to the start of the response and to each
+    /// chunk.
     ///
     /// # Errors
-    /// See [`HttpError`]; what the disk says is a broken connection, too.
+    /// See [`HttpError`]. A failed write to `out` is also reported as a broken connection.
     pub async fn download(
         &self,
         url: &str,
         out: &mut (impl std::io::Write + Send),
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<StatusCode, HttpError> {
         let broken = |error: &dyn std::fmt::Display| HttpError::Connection(error.to_string());
         let request = Request::get(url).body(Full::new(Bytes::new()))?;
         let late = |_| HttpError::Timeout;
-        let answer = tokio::time::timeout(patience, self.client.request(request)).await.map_err(late)?;
+        let answer = tokio::time::timeout(timeout, self.client.request(request)).await.map_err(late)?;
         let mut answer = answer.map_err(|error| broken(&error))?;
-        while let Some(part) =
-            tokio::time::timeout(patience, answer.body_mut().frame()).await.map_err(late)?
-        {
+        while let Some(part) = tokio::time::timeout(timeout, answer.body_mut().frame()).await.map_err(late)? {
             if let Ok(part) = part.map_err(|error| broken(&error))?.into_data() {
                 out.write_all(&part).map_err(|error| broken(&error))?;
             }
@@ -161,7 +160,7 @@ pub enum KvClientError {
     /// No leader was reached before the deadline.
     #[error("no leader is reachable: {0}")]
     NoLeader(String),
-    /// A write was sent and not answered before the deadline: it may have been done, or still be done.
+    /// A write got no response before the deadline: it may have been applied, or may still be.
     #[error("the outcome is unknown, the write may have been done: {0}")]
     Unknown(String),
     /// The store refused.
@@ -169,7 +168,7 @@ pub enum KvClientError {
     Refused {
         /// HTTP status.
         status: StatusCode,
-        /// What it said.
+        /// The store's error message.
         message: String,
     },
 }
@@ -207,7 +206,7 @@ impl KvClient {
         Self { http: HttpClient::new(), seeds: seeds.iter().map(url).collect(), timeout }
     }
 
-    /// The same over another HTTP client, one with certificates for instance.
+    /// Replaces the HTTP client, for example with one that has certificates.
     #[must_use]
     pub fn over(self, http: HttpClient) -> Self {
         Self { http, ..self }
@@ -222,14 +221,14 @@ impl KvClient {
         if answer.status.is_success() { Ok(answer) } else { Err(refused(&answer)) }
     }
 
-    /// Reads a key; nothing when there is none.
+    /// Reads a key; `None` if it does not exist.
     ///
     /// # Errors
     /// See [`KvClientError`].
     pub async fn get(&self, key: &[u8], serializable: bool) -> Result<Option<HttpAnswer>, KvClientError> {
         let query = if serializable { "?consistency=serializable" } else { "" };
         let path = format!("/kv/{}{query}", encode_key(key));
-        let answer = self.anywhere(Method::GET, &path, &[], &Bytes::new(), serializable).await?;
+        let answer = self.send_with_retries(Method::GET, &path, &[], &Bytes::new(), serializable).await?;
         match answer.status {
             StatusCode::NOT_FOUND => Ok(None),
             status if status.is_success() => Ok(Some(answer)),
@@ -237,7 +236,7 @@ impl KvClient {
         }
     }
 
-    /// Deletes a key; answers how many there were.
+    /// Deletes a key and returns how many keys were deleted.
     ///
     /// # Errors
     /// See [`KvClientError`].
@@ -250,8 +249,8 @@ impl KvClient {
         Ok(body["deleted"].as_u64().unwrap_or(0))
     }
 
-    /// Writes a backup of the whole store to `path`, from the first seed that can give one. There is a file only once it
-    /// is whole.
+    /// Writes a backup of the whole store to `path`, from the first seed that can provide one. The file appears only
+    /// once it is complete.
     ///
     /// # Errors
     /// See [`KvClientError`].
@@ -302,16 +301,16 @@ impl KvClient {
         let id = uuid::Uuid::new_v4().to_string();
         let path = format!("/kv/{}", encode_key(key));
         let headers = [("idempotency-key", &*id), (FORWARD, "1")];
-        self.anywhere(method, &path, &headers, &body, false).await
+        self.send_with_retries(method, &path, &headers, &body, false).await
     }
 
-    /// The leader, as the first seed says that knows one within `patience`.
-    async fn leader(&self, patience: Duration) -> Result<String, String> {
+    /// The leader's URL, from the first seed that names one within `timeout`.
+    async fn leader(&self, timeout: Duration) -> Result<String, String> {
         let ask = |seed: &String| {
             let seed = seed.clone();
             async move {
                 let url = format!("{seed}/raft/leader");
-                let answer = self.http.send(Method::GET, &url, &[], Bytes::new(), patience).await;
+                let answer = self.http.send(Method::GET, &url, &[], Bytes::new(), timeout).await;
                 let answer = answer.map_err(|error| format!("{seed}: {error}"))?;
                 let body: serde_json::Value = serde_json::from_slice(&answer.body).unwrap_or_default();
                 let url = body["url"].as_str().map(str::to_owned);
@@ -329,9 +328,9 @@ impl KvClient {
         reason
     }
 
-    /// Tries the leader, then the seeds themselves, since the leader may not be reached under its address from here,
-    /// until one answers for good.
-    async fn anywhere(
+    /// Tries the leader and then the seeds, until one gives a final response. The leader's advertised URL may be
+    /// unreachable from here.
+    async fn send_with_retries(
         &self,
         method: Method,
         path: &str,
@@ -342,10 +341,10 @@ impl KvClient {
         let deadline = Instant::now() + self.timeout;
         let mut unanswered = None;
         loop {
-            let patience = deadline.saturating_duration_since(Instant::now()).min(TRY_TIMEOUT);
-            let leader = if any_node { Ok(None) } else { self.leader(patience).await.map(Some) };
+            let timeout = deadline.saturating_duration_since(Instant::now()).min(TRY_TIMEOUT);
+            let leader = if any_node { Ok(None) } else { self.leader(timeout).await.map(Some) };
             let mut reason = leader.as_ref().err().cloned().unwrap_or_default();
-            // Where nobody knows a leader there is none to be found among the seeds either.
+            // If no seed knows a leader, none of the seeds is the leader either.
             let targets = leader.map(|leader| leader.into_iter().chain(self.seeds.iter().cloned()));
             let targets: Vec<_> = targets.into_iter().flatten().collect();
             for (tried, url) in targets.iter().enumerate() {
@@ -353,7 +352,7 @@ impl KvClient {
                 if left.is_zero() {
                     break;
                 }
-                // A target that swallows everything must leave time for the next.
+                // A target that never responds must leave time for the next.
                 let share = left / u32::try_from(targets.len() - tried).unwrap_or(u32::MAX).min(2);
                 let target = format!("{url}{path}");
                 let sent =
@@ -385,7 +384,7 @@ impl KvClient {
     }
 }
 
-/// Whether trying again could not change it.
+/// Whether a retry could not change the response.
 fn final_answer(answer: &HttpAnswer) -> bool {
     !matches!(
         answer.status,

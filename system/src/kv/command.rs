@@ -1,4 +1,4 @@
-//! What is replicated: commands, and what applying them answers, as protobuf messages.
+//! The replicated commands and their results, as protobuf messages.
 //!
 //! Fields are only ever added, because old logs and snapshots keep old messages. Every write is a
 //! [`Txn`]: compares, then one of two lists of operations, all at one revision.
@@ -16,7 +16,7 @@ mod known;
 mod lease;
 mod range;
 
-/// What a stored version costs beside key and value, estimated.
+/// Estimated overhead of a stored version, beyond its key and value.
 pub(super) const VERSION_BYTES: u64 = 256;
 /// What a lease costs, estimated.
 pub(super) const LEASE_BYTES: u64 = 64;
@@ -32,19 +32,19 @@ pub struct Command {
     pub action: Option<Action>,
 }
 
-/// What follows a command with an id in the log: a checksum over the command. Made by the member that proposes it
-/// and not where it is applied, so that states stay the same whatever version of this program applies it.
+/// A checksum that follows a command with an id in the log. The proposer computes it, so that the state does not depend
+/// on which version of this program applies the command.
 #[derive(Clone, PartialEq, Message)]
-struct Seal {
+struct ChecksumTrailer {
     #[prost(fixed32, tag = "15")]
     checksum: u32,
 }
 
-const SEAL_BYTES: usize = 5;
+const TRAILER_BYTES: usize = 5;
 
-/// The checksum in the bytes of a command with an id; 0 for none, as in logs from before there was one.
+/// Extracts the checksum from an encoded command with an id. Returns 0 if it has none, as in older logs.
 pub(super) fn checksum(command: Bytes) -> u32 {
-    Seal::decode(command).map_or(0, |seal| seal.checksum)
+    ChecksumTrailer::decode(command).map_or(0, |trailer| trailer.checksum)
 }
 
 /// What a command does.
@@ -94,13 +94,13 @@ pub struct Compare {
     /// Which of its fields.
     #[prost(enumeration = "Target", tag = "2")]
     pub target: i32,
-    /// How the stored side (left) must relate to the given one (right).
+    /// How the stored value (left) must relate to the given one (right).
     #[prost(enumeration = "Relation", tag = "3")]
     pub relation: i32,
-    /// The given side for numbers.
+    /// The number to compare with.
     #[prost(int64, tag = "4")]
     pub number: i64,
-    /// The given side for values.
+    /// The value to compare with.
     #[prost(bytes = "bytes", tag = "5")]
     pub value: Bytes,
     /// Not empty for all keys in `[key, end)`; see [`Delete::end`].
@@ -155,10 +155,10 @@ pub enum Step {
     /// Removes keys.
     #[prost(message, tag = "2")]
     Delete(Delete),
-    /// Reads keys as the steps before it left them. Its proposer sees to it that the answer is not too large.
+    /// Reads keys as the earlier steps left them. The proposer must ensure that the result is not too large.
     #[prost(message, tag = "3")]
     Range(Range),
-    /// Does one of two lists in its turn. All compares are judged before anything is done.
+    /// A nested transaction. All compares are evaluated before any step runs.
     #[prost(message, tag = "4")]
     Txn(Txn),
 }
@@ -172,10 +172,10 @@ pub struct Put {
     /// Any bytes.
     #[prost(bytes = "bytes", tag = "2")]
     pub value: Bytes,
-    /// The lease that the key ends with from now on; 0 for none.
+    /// The lease to attach the key to; 0 for none.
     #[prost(int64, tag = "3")]
     pub lease: i64,
-    /// Whether to answer what was there before.
+    /// Whether to return the previous key-value pair.
     #[prost(bool, tag = "4")]
     pub prev_kv: bool,
     /// Keeps the value that is there; the key must exist.
@@ -192,10 +192,10 @@ pub struct Delete {
     /// First key.
     #[prost(bytes = "bytes", tag = "1")]
     pub key: Bytes,
-    /// First key that stays; empty for one key only, a zero byte for all that follow.
+    /// Exclusive end of the range; empty for a single key, a zero byte for no upper bound.
     #[prost(bytes = "bytes", tag = "2")]
     pub end: Bytes,
-    /// Whether to answer what was removed.
+    /// Whether to return the deleted pairs.
     #[prost(bool, tag = "3")]
     pub prev_kv: bool,
 }
@@ -206,7 +206,7 @@ pub struct Compact {
     /// Lowest revision that stays readable.
     #[prost(int64, tag = "1")]
     pub revision: i64,
-    /// Keeps what happened at `revision` itself, deletions too, for who watches from there.
+    /// Keeps the events at `revision` itself, including deletions, for watchers that start there.
     #[prost(bool, tag = "2")]
     pub watchable: bool,
 }
@@ -214,12 +214,12 @@ pub struct Compact {
 /// The alarm that stops writes when the quota is used up.
 #[derive(Clone, PartialEq, Message)]
 pub struct Alarm {
-    /// Raised; if not, this alarm is cleared and the one about states that differ, too.
+    /// True raises the quota alarm. False clears it and the corruption alarm.
     #[prost(bool, tag = "1")]
     pub no_space: bool,
 }
 
-/// What a command answered.
+/// The result of a command.
 #[derive(Clone, PartialEq, Message)]
 pub struct Answer {
     /// Revision of the store after the command.
@@ -228,13 +228,13 @@ pub struct Answer {
     /// Whether the compares held.
     #[prost(bool, tag = "2")]
     pub succeeded: bool,
-    /// Why nothing was done, if nothing was.
+    /// Why the command was refused, if it was.
     #[prost(enumeration = "Refusal", tag = "3")]
     pub refusal: i32,
-    /// One per operation of the list that was done.
+    /// One per operation of the branch that ran.
     #[prost(message, repeated, tag = "4")]
     pub outcomes: Vec<Outcome>,
-    /// Checksum of the command, by which another one with the same id is told; 0 where it had none.
+    /// Checksum of the command, to detect a different command with the same id; 0 if it had none.
     #[prost(fixed32, tag = "5")]
     pub command_checksum: u32,
 }
@@ -262,7 +262,7 @@ pub struct Outcome {
     pub branch: Option<Branch>,
 }
 
-/// The list of a nested transaction that was done.
+/// The result of a nested transaction.
 #[derive(Clone, PartialEq, Message)]
 pub struct Branch {
     /// Whether its compares held.
@@ -277,7 +277,7 @@ pub struct Branch {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub enum Refusal {
-    /// It did.
+    /// The command was not refused.
     None = 0,
     /// The quota alarm is raised.
     NoSpace = 1,
@@ -289,7 +289,7 @@ pub enum Refusal {
     Malformed = 4,
     /// Another command had the same id.
     IdReused = 5,
-    /// A put that keeps value or lease has no key to keep them of.
+    /// A put with `ignore_value` or `ignore_lease` names a key that does not exist.
     KeyNotFound = 6,
     /// There is no such lease.
     LeaseNotFound = 7,
@@ -334,7 +334,7 @@ impl Command {
         Self::txn(Txn { success: vec![Operation { step: Some(delete) }], ..Txn::default() })
     }
 
-    /// The same, done only if all of `compares` hold.
+    /// Makes the transaction conditional on all of `compares`.
     #[must_use]
     pub fn only_if(mut self, compares: Vec<Compare>) -> Self {
         if let Some(Action::Txn(txn)) = &mut self.action {
@@ -343,7 +343,7 @@ impl Command {
         self
     }
 
-    /// The same with an id that makes it apply once.
+    /// Sets the request id, so that the command is applied at most once.
     #[must_use]
     pub fn with_request_id(mut self, id: impl Into<Bytes>) -> Self {
         self.request_id = id.into();
@@ -356,11 +356,11 @@ impl Command {
         if self.request_id.is_empty() {
             return self.encode_to_vec().into();
         }
-        let mut bytes = Vec::with_capacity(self.encoded_len() + SEAL_BYTES);
-        // A vector takes everything.
+        let mut bytes = Vec::with_capacity(self.encoded_len() + TRAILER_BYTES);
+        // Encoding into a `Vec` cannot fail.
         let _ = self.encode(&mut bytes);
-        let seal = Seal { checksum: crc32c::crc32c(&bytes) };
-        let _ = seal.encode(&mut bytes);
+        let trailer = ChecksumTrailer { checksum: crc32c::crc32c(&bytes) };
+        let _ = trailer.encode(&mut bytes);
         bytes.into()
     }
 
@@ -376,7 +376,7 @@ impl Command {
 }
 
 impl Txn {
-    /// That of the dearer list.
+    /// The cost of the more expensive branch.
     fn cost_bytes(&self) -> u64 {
         let cost = |steps: &[Operation]| -> u64 {
             let steps = steps.iter().map(|operation| match &operation.step {

@@ -1,7 +1,8 @@
-//! Compares the states of all members now and then, as they were at the same entry of the log.
+//! Periodically compares the states of all members at the same log entry.
 //!
-//! The leader begins ([`Check`]); every member, the leader too, hashes the state that it kept then and answers
-//! through the log. So all learn of a difference at the same entry, and nobody reads or writes from there on.
+//! The leader starts a [`Check`]. Every member, including the leader, hashes its state as of that entry and reports the
+//! hash through the log. All members thus learn of a mismatch at the same entry, and refuse reads and writes from there
+//! on.
 
 use std::{sync::Weak, time::Duration};
 
@@ -11,9 +12,9 @@ use super::{
     snapshot,
 };
 
-/// Between two comparisons. Each costs every member as much as writing a snapshot, without the disk.
+/// Time between checks. A check costs every member as much as a snapshot, without the disk writes.
 const PERIOD: Duration = Duration::from_secs(600);
-/// How soon a member notices that it is asked.
+/// How often a member looks for a pending check.
 const TICK: Duration = Duration::from_secs(1);
 
 impl Kv {
@@ -25,13 +26,13 @@ impl Kv {
         self.write_anywhere(&command(Check::default()), None).await
     }
 
-    /// Answers the last comparison, if that is still to be done; returns the hash.
+    /// Reports this member's hash for the pending check, if there is one, and returns the hash.
     async fn answer_check(&self) -> Option<u32> {
         let frozen = self.node().machine().take_checked()?;
         let number = frozen.checked.number;
         let hash = tokio::task::spawn_blocking(move || snapshot::hash(&frozen)).await.ok()?;
         let check = command(Check { number, format: snapshot::FORMAT, hash });
-        // A member that cannot answer now is compared the next time.
+        // A member that cannot report now takes part in the next check.
         if let Err(error) = self.write_anywhere(&check, None).await {
             tracing::debug!(%error, number, "the hash of this member's state was not told");
         }
@@ -43,24 +44,24 @@ fn command(check: Check) -> Command {
     Command { action: Some(Action::Check(check)), ..Command::default() }
 }
 
-/// Does this member's part until the store is dropped.
+/// Starts and answers checks until the store is dropped.
 pub(super) async fn run(kv: Weak<Kv>) {
     let mut ticks = tokio::time::interval(TICK);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let (mut began, mut told, mut own) = (tokio::time::Instant::now(), false, None);
+    let (mut began, mut logged, mut own) = (tokio::time::Instant::now(), false, None);
     loop {
         ticks.tick().await;
         let Some(kv) = kv.upgrade() else { return };
         own = kv.answer_check().await.or(own);
         let corrupt = kv.node().machine().read(super::store::Store::is_corrupt);
-        if corrupt && !told {
+        if corrupt && !logged {
             tracing::error!(hash = ?own, "members have different states; reads and writes stop until the alarm is cleared");
         }
-        told = corrupt;
+        logged = corrupt;
         if began.elapsed() >= PERIOD {
             began = tokio::time::Instant::now();
             if kv.node().leads() {
-                // What fails now is tried again after the next period.
+                // A failed check is retried after the next period.
                 let _ = kv.compare_states().await;
             }
         }

@@ -1,6 +1,6 @@
-//! Writes at a member that does not lead: it asks the leader, which checks its own limits and never asks on.
+//! Forwards writes from a follower to the leader, which applies its own limits and never forwards them again.
 //!
-//! The HTTP API comes here only where the client asks for it, and sends all others to the leader instead.
+//! The HTTP API forwards only when the client asks for it, and otherwise redirects to the leader.
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -40,8 +40,10 @@ impl Forwarded for Kv {
         Box::pin(async move {
             let (bytes, seal) = (request.len(), checksum(request.clone()));
             let done = match Command::decode(request) {
-                // What a newer member asks for must not be written without what is new in it.
-                Ok(command) if command.must_be_known(bytes, seal).is_ok() => self.checked(&command).await,
+                // Refuse a command from a newer member: re-encoding it would drop its unknown fields.
+                Ok(command) if command.must_be_known(bytes, seal).is_ok() => {
+                    self.write_checked(&command).await
+                }
                 _ => Err(KvError::Refused(Refusal::Malformed)),
             };
             let refusal = match done {
@@ -50,7 +52,7 @@ impl Forwarded for Kv {
                 Err(KvError::NoSpace) => Refusal::NoSpace,
                 Err(KvError::IdReused) => Refusal::IdReused,
                 Err(KvError::Refused(refusal)) => refusal,
-                // The member that was asked refuses it by name before it asks.
+                // The forwarding member already refuses oversized commands with the specific error.
                 Err(KvError::TooLarge(_)) => Refusal::Malformed,
             };
             Ok(Answer { refusal: refusal.into(), ..Answer::default() }.encode_to_vec().into())

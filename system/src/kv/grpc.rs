@@ -1,7 +1,6 @@
 //! The gRPC API: `queuebench.kv.v1`, with reflection and the standard health service.
 //!
-//! Another form of what [`super::service`] does, with the same limits and promises as the HTTP API. A client that must
-//! show a certificate there must do so here.
+//! It exposes [`super::service`] with the same limits, guarantees and client certificate rules as the HTTP API.
 
 use std::{sync::Arc, time::Instant};
 
@@ -18,7 +17,7 @@ use tower::ServiceExt as _;
 
 use super::{
     access::{Access, Caller, audit},
-    admission::{BODY_TIMEOUT, Taken},
+    admission::{BODY_TIMEOUT, Reservation},
     http::Api,
     service::{Kv, REQUEST_BYTES_MAX},
 };
@@ -47,16 +46,17 @@ pub mod proto {
     )]
     include!("generated/queuebench.kv.v1.rs");
 
-    /// What the reflection service tells.
+    /// The descriptors that the reflection service serves.
     pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!("generated/queuebench.kv.v1.bin");
 }
 
 use proto::{cluster_server::ClusterServer, key_value_server::KeyValueServer};
 
-/// Room for what surrounds the largest value, so that it is refused by name and not by the transport.
+/// Leaves headroom above the largest value, so that the service refuses an oversized one with a specific error before
+/// the transport does.
 const MESSAGE_BYTES_MAX: usize = REQUEST_BYTES_MAX + (512 << 10);
 
-/// Methods, as they are counted.
+/// Method labels for the request metrics.
 const METHODS: [&str; 9] = [
     "/queuebench.kv.v1.KeyValue/Get",
     "/queuebench.kv.v1.KeyValue/Put",
@@ -98,17 +98,18 @@ fn router(api: &Api, requests: Arc<RequestMetrics>) -> Result<Router, StartError
         .build_v1()
         .map_err(|error| StartError::Config(format!("gRPC reflection: {error}")))?
         .max_decoding_message_size(REFLECTION_BYTES_MAX);
-    // A node that runs is healthy; whether it knows a leader is told by the status of the cluster.
+    // A running node is healthy. The cluster status says whether it knows a leader.
     let (_, health) = tonic_health::server::health_reporter();
     let keys = KeyValueServer::new(keys::Keys(api.kv.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let cluster = ClusterServer::new(cluster::Members { kv: api.kv.clone(), client: api.client.clone() });
     let routes = Routes::new(keys).add_service(cluster).add_service(health).add_service(reflection);
-    let around = middleware::from_fn_with_state((api.access.clone(), requests, api.kv.clone()), around);
-    Ok(routes.prepare().into_axum_router().layer(around))
+    let admit_and_record =
+        middleware::from_fn_with_state((api.access.clone(), requests, api.kv.clone()), admit_and_record);
+    Ok(routes.prepare().into_axum_router().layer(admit_and_record))
 }
 
-/// Admits, bounds and counts.
-async fn around(
+/// Middleware: checks access, limits the request body and records metrics.
+async fn admit_and_record(
     State((access, requests, kv)): State<(Arc<Access>, Arc<RequestMetrics>, Arc<Kv>)>,
     ConnectInfo(remote): ConnectInfo<Remote>,
     request: Request,
@@ -125,11 +126,11 @@ async fn around(
         return Status::unauthenticated(missing).into_http::<Body>().into_response();
     }
     let _audit = is_admin.then(|| audit(&kv, route.to_owned(), remote));
-    let (taken, many) = (Taken::of(kv.room().clone()), path.starts_with(REFLECTION));
-    let request = request.map(|body| Body::new(Bounded::new(body, taken.clone(), BODY_TIMEOUT, many)));
+    let (reservation, many) = (Reservation::of(kv.budget().clone()), path.starts_with(REFLECTION));
+    let request = request.map(|body| Body::new(Bounded::new(body, reservation.clone(), BODY_TIMEOUT, many)));
     let response = next.run(request).await;
-    drop(taken);
-    // Refusals carry their code in the head; the transport's own status is always 200.
+    drop(reservation);
+    // Errors carry their gRPC code in the headers; the HTTP status is always 200.
     let code =
         Status::from_header_map(response.headers()).map_or(StatusCode::OK, |s| status::as_http(s.code()));
     requests.record(&method, route, code, began.elapsed());

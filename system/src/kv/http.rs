@@ -1,11 +1,10 @@
 //! The HTTP API: `/kv/…` for keys, `/raft/…` for the cluster, probes and metrics.
 //!
-//! Writes are done by the leader; others answer 307 with the leader's address and keep method and body, or pass
-//! the write on where the client asks for it. Linearizable reads are served by any node. An answer of 200 to a
-//! write means committed and applied; 504 with `"outcome":"unknown"` means that it may or may not be. Errors are
-//! `{"error":"<code>","message":"…"}`. With TLS, peers show a member's certificate; clients only if the node
-//! was told to ask for one, and probes never. When there are too many connections, peers and probes still get their
-//! answers.
+//! The leader executes writes. Other members answer 307 with the leader's address, which keeps method and body, or
+//! forward the write if the client asks for that. Any node serves linearizable reads. For a write, 200 means committed
+//! and applied, and 504 with `"outcome":"unknown"` means that it may or may not be. Errors are
+//! `{"error":"<code>","message":"…"}`. With TLS, peers must present a member's certificate. Clients need one only if
+//! the node is configured so, and probes never do. Peers and probes are still served beyond the connection limit.
 
 use std::{sync::Arc, time::Instant};
 
@@ -50,12 +49,12 @@ pub(crate) struct Api {
     pub(super) peers: TaskTracker,
 }
 
-/// Whom a port is for.
+/// Which callers a port serves.
 #[derive(Debug, Clone)]
 pub(super) enum Serves {
     /// Clients and peers.
     All,
-    /// Clients; peers are sent elsewhere.
+    /// Clients; peers are redirected to this URL.
     Clients(Arc<str>),
     /// Peers.
     Peers,
@@ -65,10 +64,10 @@ const HEALTH: &str = "/healthz";
 const READY: &str = "/readyz";
 const METRICS: &str = "/metrics";
 const MEMBERS: &str = "/raft/members";
-/// Of the whole state, as a file.
+/// Route that downloads the whole state as a file.
 pub(super) const BACKUP: &str = "/raft/backup";
 
-/// Routes other than keys, as they are counted.
+/// Route labels for the request metrics, apart from the key routes.
 const ROUTES: [&str; 12] = [
     "/raft/leader",
     "/raft/state",
@@ -110,7 +109,7 @@ struct Shared {
     router: Router,
 }
 
-/// One for all connections of a port.
+/// The HTTP service of one port, shared by its connections.
 #[derive(Clone)]
 pub(super) struct Front(Arc<Shared>);
 
@@ -126,7 +125,7 @@ impl Service for Front {
     }
 }
 
-/// Keys go the short way, past the router: they are what is measured.
+/// Key requests bypass the router, because they are the path that benchmarks measure.
 async fn respond(front: &Shared, guest: Guest, request: Request) -> Response {
     let Shared { api, router } = front;
     let began = Instant::now();
@@ -166,7 +165,7 @@ async fn prometheus(State(api): State<Api>) -> Response {
     ([(http::header::CONTENT_TYPE, kind)], api.registry.render()).into_response()
 }
 
-/// A peer wants a stream of its own.
+/// Upgrades a peer's connection to the Raft protocol.
 async fn peer(State(api): State<Api>, mut request: Request) -> Response {
     if let Serves::Clients(url) = &api.serves {
         let location = [(http::header::LOCATION, url.to_string())];

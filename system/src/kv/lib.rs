@@ -1,11 +1,10 @@
 //! A durable, linearizable key-value store on [`queuebench_raft`].
 //!
-//! Keys have revisions as in etcd: one counter for the whole store, a creation and a modification revision
-//! and a version per key, and history until it is compacted. Read in this order: [`command`] (what is
-//! replicated), [`store`] (what it does to the state, a plain data structure), [`machine`],
-//! `snapshot` (its form on disk), [`service`] (writes and reads with their limits), `consistency_check` (whether all
-//! members have the same state), `forward` (writes at a member that does not lead), `http` and [`grpc`] (the
-//! APIs), [`server`], [`client`].
+//! Keys have revisions as in etcd: one counter for the whole store; a creation revision, a modification revision and a
+//! version per key; and history until it is compacted. Read in this order: [`command`] (the replicated commands),
+//! [`store`] (the state, a plain data structure), [`machine`], `snapshot` (the state's format on disk), [`service`]
+//! (writes and reads with their limits), `consistency_check` (compares the members' states), `forward` (forwards writes
+//! to the leader), `http` and [`grpc`] (the APIs), [`server`], [`client`].
 //!
 //! A store of one member, and a client:
 //!

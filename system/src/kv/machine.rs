@@ -11,13 +11,13 @@ use parking_lot::{Mutex, RwLock};
 use super::{snapshot, store::Store};
 use queuebench_raft::machine::Machine;
 
-/// The store behind a lock; readers share it, the log's commands take it for themselves one at a time.
+/// The store behind a read-write lock. Readers share it, and each command locks it exclusively.
 #[derive(Debug, Default)]
 pub struct KvMachine {
     store: RwLock<Store>,
-    /// The state as it was when the last comparison of members began, until it is hashed.
+    /// The state at the start of the last consistency check, kept until it is hashed.
     checked: Mutex<Option<Store>>,
-    /// Why this member cannot go on.
+    /// Why this member must stop.
     failure: OnceLock<String>,
 }
 
@@ -27,13 +27,13 @@ impl KvMachine {
         read(&self.store.read())
     }
 
-    /// The state that is to be hashed for a comparison of members, if there is one.
+    /// Takes the state to hash for a pending consistency check, if there is one.
     pub(super) fn take_checked(&self) -> Option<Store> {
         self.checked.lock().take()
     }
 
-    /// Revision and a checksum over the state with its history, but without remembered answers: equal on all members
-    /// that applied the same commands.
+    /// The revision, and a checksum of the state with its history but without cached responses. Both are equal on all
+    /// members that applied the same commands.
     #[must_use]
     pub fn hash(&self) -> (i64, u32) {
         let frozen = self.freeze();
@@ -55,7 +55,7 @@ impl Machine for KvMachine {
             }
         };
         if store.checked.number != checks {
-            // Not counted: a version that knows no comparisons may have passed over some.
+            // Use the log index, not a counter: a version without consistency checks may have skipped some.
             store.checked.number = i64::try_from(index).unwrap_or(i64::MAX);
             *self.checked.lock() = Some(store.clone());
         }
@@ -76,7 +76,7 @@ impl Machine for KvMachine {
 
     fn restore(&self, input: &mut dyn Read) -> io::Result<()> {
         let store = snapshot::read(input)?;
-        // What was there is dropped when readers can go on: that takes long with many keys.
+        // Drop the old state after releasing the lock, because that is slow with many keys.
         let _before = std::mem::replace(&mut *self.store.write(), store);
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Membership changes as clients ask for them: by the names of members.
+//! Membership changes for clients, which identify members by name.
 
 use std::time::{Duration, Instant};
 
@@ -10,10 +10,10 @@ use queuebench_raft::{
     types::NodeId,
 };
 
-/// How long members that find each other again may take to elect a leader.
+/// How long to wait for an election after moved members reconnect.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Who a node is, asked by the leader before it adds it.
+/// A node's identity, which the leader fetches before it adds the node.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Whoami {
     id: String,
@@ -34,7 +34,7 @@ pub(super) struct NewMember {
 /// Why a change was not made.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ChangeError {
-    /// The request makes no sense, or the node to add is not what it says.
+    /// The request is invalid, or the node to add does not match it.
     #[error("{0}")]
     Request(String),
     #[error(transparent)]
@@ -56,7 +56,7 @@ impl Kv {
         self.node().find_member(name).ok_or_else(|| MembershipError::NotFound(name.into()))
     }
 
-    /// Who answers at the URL of a member that is to be added or has moved.
+    /// Fetches and checks the identity of the node at the URL of a new or moved member.
     async fn ask(&self, member: &NewMember, client: &HttpClient) -> Result<Whoami, ChangeError> {
         let url = member.url.trim_end_matches('/');
         let bad = |message: String| ChangeError::Request(message);
@@ -73,7 +73,7 @@ impl Kv {
         Ok(whoami)
     }
 
-    /// Adds a node that waits for it, gives a learner its vote, or notes where a member is now.
+    /// Adds a joining node, promotes a learner, or updates a member's URL.
     pub(super) async fn add(
         &self,
         member: &NewMember,
@@ -84,7 +84,8 @@ impl Kv {
         }
         let whoami = self.ask(member, client).await?;
         let url = member.url.trim_end_matches('/');
-        // When all members have moved, there is no leader to tell. The member that is asked reaches them first, and leads then.
+        // If all members have moved, there is no leader to update their URLs. This member connects to the new URLs
+        // first, and can then win an election.
         if self.node().leader().is_none() && self.node().reach_at(whoami.node, url) {
             let began = Instant::now();
             while self.node().leader().is_none() && began.elapsed() < ELECTION_TIMEOUT {

@@ -1,6 +1,6 @@
-//! A node as a program: its flags, its life, its exit codes. `kvnode` is a thin shell around it.
+//! The `kvnode` program: flags, start, shutdown and exit codes.
 //!
-//! Ends with 0 when asked to (interrupt, termination), 1 when it cannot start or has failed.
+//! Exits with 0 on SIGINT or SIGTERM, and 1 when it cannot start or has failed.
 
 use std::{
     error::Error,
@@ -43,7 +43,7 @@ pub struct Args {
     /// URLs of the other founding members, comma separated; none for a cluster of one
     #[arg(long, env = "KV_PEERS", default_value = "", hide_default_value = true, value_parser = urls)]
     peers: Urls,
-    /// Another address for peers alone; those who ask at --addr are sent there
+    /// Separate address for peer connections; peers that connect to --addr are redirected there
     #[arg(long, env = "KV_RAFT_ADDR")]
     raft_addr: Option<String>,
     /// Address of the gRPC API; off if not given
@@ -55,27 +55,26 @@ pub struct Args {
     /// Start empty and wait to be added to a cluster
     #[arg(long, env = "KV_JOIN", value_parser = FalseyValueParser::new())]
     join: bool,
-    /// Make a cluster of this node alone from its data directory, after the others were lost for good; done once, so
-    /// the next start needs no --force-new-cluster
+    /// Turn this node's data directory into a single-node cluster, after the other members are permanently lost; acts
+    /// once, so the next start needs no --force-new-cluster
     #[arg(long, env = "KV_FORCE_NEW_CLUSTER", value_parser = FalseyValueParser::new())]
     force_new_cluster: bool,
     /// Log entries after which a snapshot is taken
     #[arg(long, env = "KV_SNAPSHOT_ENTRIES", default_value_t = 50_000, value_parser = clap::value_parser!(u64).range(10..))]
     snapshot_entries: u64,
-    /// Estimated bytes of data at which writes stop; 0 for the usual 2 GiB, negative for no limit
+    /// Estimated bytes of data at which writes stop; 0 for the default of 2 GiB, negative for no limit
     #[arg(long, env = "KV_QUOTA_BYTES", default_value_t = 0, allow_negative_numbers = true)]
     quota_bytes: i64,
-    /// Revisions of history that are kept, older ones are compacted all the time; 0 for all
+    /// Revisions of history to keep; older ones are compacted continuously; 0 keeps all
     #[arg(long, env = "KV_HISTORY_REVISIONS", default_value_t = Limits::default().history_revisions)]
     history_revisions: u64,
-    /// Connections of clients at once, more are refused; if not given, 10,000, or fewer where the system allows the
-    /// process fewer open files
+    /// Maximum number of client connections; by default 10,000, or fewer under a lower open-file limit
     #[arg(long, env = "KV_CONNECTIONS")]
     connections: Option<NonZeroUsize>,
     /// Milliseconds between heartbeats
     #[arg(long, env = "KV_HEARTBEAT_MS", default_value_t = 100, value_parser = clap::value_parser!(u64).range(10..))]
     heartbeat_ms: u64,
-    /// Least milliseconds without a leader before an election; a disk must flush within a third of it
+    /// Minimum milliseconds without a leader before an election; a disk flush must take at most a third of it
     #[arg(long, env = "KV_ELECTION_MS", default_value_t = 500, value_parser = clap::value_parser!(u64).range(50..))]
     election_ms: u64,
     /// Pre-allocated bytes of a log segment
@@ -85,8 +84,8 @@ pub struct Args {
     /// repeated or comma separated
     #[arg(long, env = "KV_DETOURS", value_delimiter = ',', value_name = "URL=URL", value_parser = detour)]
     detour: Vec<(String, String)>,
-    /// This node's certificate (PEM), good for servers and clients: all its ports then speak TLS only, and its
-    /// own URL and those of its peers begin with https
+    /// This node's certificate (PEM), valid for server and client authentication; all ports then accept only TLS, and
+    /// the URLs of this node and its peers must begin with https
     #[arg(long, env = "KV_TLS_CERT", requires_all = ["tls_key", "tls_authority"])]
     tls_cert: Option<PathBuf>,
     /// Its private key (PEM)
@@ -95,10 +94,10 @@ pub struct Args {
     /// The authority of all members' certificates (PEM)
     #[arg(long, env = "KV_TLS_AUTHORITY", requires = "tls_cert")]
     tls_authority: Option<PathBuf>,
-    /// Ask clients for a certificate of that authority too, not only peers
+    /// Require a certificate of that authority from clients too, not only from peers
     #[arg(long, env = "KV_TLS_CLIENT_CERTIFICATES", value_parser = FalseyValueParser::new(), requires = "tls_cert")]
     tls_client_certificates: bool,
-    /// What members must show each other to replicate; the same on all of them
+    /// Secret that members present to each other to replicate; the same on all members
     #[arg(long, env = "KV_CLUSTER_SECRET", hide_env_values = true)]
     cluster_secret: Option<String>,
     /// Bearer token for changing members, transferring leadership and clearing alarms
@@ -107,7 +106,7 @@ pub struct Args {
     /// Where to export traces by OTLP (gRPC), as in http://localhost:4317; off if not given
     #[arg(long, env = "OTEL_EXPORTER_OTLP_ENDPOINT")]
     otlp_endpoint: Option<String>,
-    /// Threads that serve; one does best where several nodes share few cores
+    /// Runtime threads; one is fastest when several nodes share few cores
     #[arg(long, env = "KV_THREADS", default_value_t = program::threads())]
     threads: NonZeroUsize,
     /// What to log, as in RUST_LOG
@@ -115,17 +114,17 @@ pub struct Args {
     log: String,
 }
 
-/// A quota above this is taken, with a warning: restarts and snapshots take long.
+/// A larger quota is accepted with a warning, because restarts and snapshots become slow.
 const QUOTA_BYTES_WARNED: u64 = 8 << 30;
 
 /// URLs without their closing slash.
 #[derive(Debug, Clone)]
 struct Urls(Vec<String>);
 
-/// Reads the URL of a node: scheme, host and port.
+/// Parses the URL of a node: scheme, host and port.
 ///
 /// # Errors
-/// What is wrong with it.
+/// A message that says what is wrong with the URL.
 pub fn url(text: &str) -> Result<String, String> {
     let url = text.trim().trim_end_matches('/');
     let host = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
@@ -209,7 +208,7 @@ impl Args {
         Limits { quota_bytes, history_revisions: self.history_revisions }
     }
 
-    /// The member, once it is known where it listens.
+    /// Builds the node's configuration from the flags and the bound address.
     fn node(&self, address: SocketAddr) -> Result<NodeConfig, String> {
         let scheme = if self.tls_cert.is_some() { "https" } else { "http" };
         let own = self.advertise.clone();
@@ -235,7 +234,7 @@ impl Args {
             snapshot_entries: self.snapshot_entries,
             segment_bytes: self.segment_bytes,
             detours: self.detour.iter().cloned().collect(),
-            // With more threads a flush in place would keep one from work that the others could not take over.
+            // With several threads, an inline flush would hold up tasks that the other threads cannot steal.
             flush_in_place: self.threads.get() == 1,
             force_new_cluster: self.force_new_cluster,
             ..NodeConfig::new(&self.id, &own, membership, &self.data)
@@ -266,7 +265,7 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     tracing::info!(id = args.id, address = %server.address(), url, "serving");
     let ended = until_asked_to_end(server).await;
     if let Some(traces) = traces {
-        // Sends what is left, and waits for that.
+        // Exports the remaining spans and waits for that.
         let sent = tokio::task::spawn_blocking(move || traces.shutdown()).await?;
         if let Err(error) = sent {
             tracing::warn!(%error, "traces were not all exported");
@@ -283,7 +282,7 @@ async fn until_asked_to_end(server: KvServer) -> Result<(), Box<dyn Error>> {
         _ = terminate.recv() => {}
         failed = fatal.wait_for(Option::is_some) => {
             let reason = failed.ok().and_then(|reason| reason.clone());
-            // What is acknowledged is on disk; nothing orderly can be done with a failed one.
+            // Acknowledged writes are on disk, and a failed node cannot shut down cleanly.
             return Err(reason.unwrap_or_else(|| "this node has failed".into()).into());
         }
     }

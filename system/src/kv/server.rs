@@ -1,4 +1,4 @@
-//! A whole store as one object: member, service and listeners, from start to an orderly end.
+//! A complete store, with its Raft member, service and listeners, from start to graceful shutdown.
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -24,9 +24,9 @@ use queuebench_raft::{
 };
 use queuebench_service::telemetry::{process, requests::RequestMetrics};
 
-/// How long requests under way get to finish.
+/// How long requests in flight get to finish.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(4);
-/// How long Raft and the log get after them.
+/// Timeout for stopping Raft and the log afterwards.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Where a store is served.
@@ -36,7 +36,7 @@ pub struct Listeners {
     pub http: TcpListener,
     /// The gRPC API, if wanted.
     pub grpc: Option<TcpListener>,
-    /// Peers alone, if wanted; a peer that asks at the other port is sent here.
+    /// A separate port for peers, if wanted. Peers that connect to the HTTP port are redirected here.
     pub peers: Option<TcpListener>,
 }
 
@@ -49,7 +49,7 @@ impl From<TcpListener> for Listeners {
 /// How a store is set up.
 #[derive(Debug)]
 pub struct KvConfig {
-    /// The member. Its dial is made from `tls`.
+    /// The member's settings. The server replaces their `dial`, using `tls`.
     pub node: NodeConfig,
     /// Limits of the state.
     pub limits: Limits,
@@ -57,7 +57,7 @@ pub struct KvConfig {
     pub tls: Option<TlsOptions>,
     /// Where the spans of requests go, if anywhere.
     pub tracer: Option<SdkTracer>,
-    /// Connections of clients at once; as many as the process may have files open for, up to 10,000, if not given.
+    /// Maximum number of client connections. The default follows the open-file limit, up to 10,000.
     pub connections: Option<usize>,
 }
 
@@ -76,7 +76,7 @@ pub struct KvServer {
     listeners: JoinSet<io::Result<()>>,
 }
 
-/// Where a node with this public URL is reached at another port.
+/// The peer endpoint on another port of the host in `url`.
 fn at_port(url: &str, port: u16) -> String {
     let host = url.rfind(':').map_or(url, |colon| &url[..colon]);
     format!("{host}:{port}{}", network::PATH)
@@ -91,7 +91,7 @@ impl KvServer {
         Self::start_on(listeners, config, Arc::new(RealDisk)).await
     }
 
-    /// The same with log and snapshots on another disk.
+    /// Starts and serves a member with its log and snapshots on `disk`.
     ///
     /// # Errors
     /// As [`KvServer::start`].
@@ -185,11 +185,11 @@ impl KvServer {
         self.address
     }
 
-    /// Takes no more, finishes what is under way and closes the log, within ten seconds.
+    /// Stops accepting requests, finishes those in flight and closes the log, within ten seconds.
     pub async fn shutdown(mut self) {
         self.stop.cancel();
         let ended = async { while self.listeners.join_next().await.is_some() {} };
-        // What is left is ended with the set.
+        // Dropping the set aborts the remaining tasks.
         let _ = tokio::time::timeout(DRAIN_TIMEOUT, ended).await;
         self.kv.node().shutdown(SHUTDOWN_TIMEOUT).await;
     }

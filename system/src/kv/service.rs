@@ -1,8 +1,9 @@
 //! Writes and reads of the store, with their limits, whatever protocol they come by.
 //!
-//! Checks before proposing: size, and the quota. The first write over the quota raises an alarm that is
-//! replicated and stays until it is cleared; while it is raised puts are refused and deletes work. Only a write with
-//! an id still goes through the log, which knows whether it was done before. The leader compacts history beyond what is kept (`compaction`).
+//! A write is checked for size and quota before it is proposed. The first write over the quota raises a replicated
+//! alarm, which stays until it is cleared. While it is raised, puts are refused and deletes work. A put with an id
+//! still goes through the log, because it may be the retry of one that succeeded. The leader compacts old history
+//! (`compaction`).
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use prost::Message;
 use tokio::task::JoinSet;
 
 use super::{
-    admission::Room,
+    admission::ByteBudget,
     command::{Action, Alarm, Answer, Command, Refusal},
     consistency_check,
     machine::KvMachine,
@@ -29,14 +30,14 @@ mod compaction;
 
 /// Largest body of a request, and so the largest value.
 pub const REQUEST_BYTES_MAX: usize = 1_572_864;
-/// Largest command: such a value with its key, which a URL may have 64 KiB of, and two conditions that repeat it.
+/// Largest command: the largest value, a key of up to 64 KiB from the URL, and two conditions that repeat the key.
 const COMMAND_BYTES_MAX: usize = REQUEST_BYTES_MAX + (256 << 10);
 /// Longest id of a request.
 pub const REQUEST_ID_MAX: usize = 256;
 /// Most pairs in one answer.
 pub const PAIRS_MAX: usize = 1000;
-/// Bytes of keys and values after which a list goes on in another answer. With the largest value on top it still is
-/// below the 4 MiB that gRPC clients take.
+/// A page of a list ends after this many bytes of keys and values. With the largest value on top, it stays below the 4
+/// MiB that gRPC clients accept.
 const LIST_BYTES: usize = 2 << 20;
 
 /// Limits of a store.
@@ -44,7 +45,7 @@ const LIST_BYTES: usize = 2 << 20;
 pub struct Limits {
     /// Estimated bytes of keys, values and history at which writes stop; 0 for no limit.
     pub quota_bytes: u64,
-    /// Revisions of history that are kept while half the quota is free, and fewer later; 0 for all, always.
+    /// Revisions of history to keep while half the quota is free; fewer are kept after that. 0 always keeps all.
     pub history_revisions: u64,
 }
 
@@ -60,13 +61,13 @@ pub enum Consistency {
     /// Shows everything acknowledged before it began.
     #[default]
     Linearizable,
-    /// The same, trusting the leader's lease and so the rate of clocks.
+    /// Linearizable through the leader's lease, which assumes that clocks run at the same rate.
     Lease,
-    /// This node's state, which may be old.
+    /// This node's local state, which may be stale.
     Serializable,
 }
 
-/// Why a command was not done, or may not have been.
+/// Why a command failed, or may have failed.
 #[derive(Debug, thiserror::Error)]
 pub enum KvError {
     /// Over the size limit.
@@ -75,7 +76,7 @@ pub enum KvError {
     /// The quota is used up.
     #[error("database space exceeded")]
     NoSpace,
-    /// Another write had its id; this one was not done.
+    /// A different write used the same id; this one was not applied.
     #[error("another write had the same idempotency key; use a new one for each write")]
     IdReused,
     /// The state refused the command.
@@ -91,17 +92,17 @@ pub enum KvError {
 pub struct Kv {
     node: Arc<Node<KvMachine>>,
     limits: Limits,
-    room: Room,
+    budget: ByteBudget,
     traces: Option<Traces>,
     committed: Counter,
     rejected: Counter,
     unknown: Counter,
-    /// Tasks that end with this.
-    duties: parking_lot::Mutex<JoinSet<()>>,
+    /// Background tasks, aborted on drop.
+    tasks: parking_lot::Mutex<JoinSet<()>>,
 }
 
 impl Kv {
-    /// Serves the state of `node`; shows its metrics in `registry`, and exports traces if there is a tracer.
+    /// Serves the state of `node`. Registers its metrics in `registry`, and exports traces if there is a tracer.
     #[must_use]
     pub fn new(
         node: Arc<Node<KvMachine>>,
@@ -109,7 +110,7 @@ impl Kv {
         registry: &Registry,
         tracer: Option<SdkTracer>,
     ) -> Arc<Self> {
-        show(&node, registry);
+        register_gauges(&node, registry);
         let proposals = |outcome| {
             registry.counter(
                 "kv_proposals_total",
@@ -120,46 +121,46 @@ impl Kv {
         let kv = Arc::new(Self {
             node,
             limits,
-            room: Room::default(),
+            budget: ByteBudget::default(),
             traces: tracer.map(Traces::new),
             committed: proposals("committed"),
             rejected: proposals("rejected"),
             unknown: proposals("unknown"),
-            duties: parking_lot::Mutex::default(),
+            tasks: parking_lot::Mutex::default(),
         });
-        kv.duties.lock().spawn(consistency_check::run(Arc::downgrade(&kv)));
+        kv.tasks.lock().spawn(consistency_check::run(Arc::downgrade(&kv)));
         if limits.history_revisions > 0 {
-            kv.duties.lock().spawn(compaction::run(Arc::downgrade(&kv)));
+            kv.tasks.lock().spawn(compaction::run(Arc::downgrade(&kv)));
         }
         kv
     }
 
-    /// The member underneath.
+    /// The underlying Raft member.
     #[must_use]
     pub fn node(&self) -> &Arc<Node<KvMachine>> {
         &self.node
     }
 
-    /// The trace that a request says it belongs to, if traces are exported.
+    /// Parses a request's trace context, if traces are exported.
     pub(super) fn trace<'a>(&self, traceparent: impl FnOnce() -> Option<&'a [u8]>) -> Option<TraceContext> {
         self.traces.as_ref()?;
         TraceContext::parse(traceparent()?)
     }
 
-    /// Room for the requests that arrive here.
-    pub(super) fn room(&self) -> &Room {
-        &self.room
+    /// The byte budget for incoming requests.
+    pub(super) fn budget(&self) -> &ByteBudget {
+        &self.budget
     }
 
     /// Replicates a command as the leader, as part of a trace if the client has one.
     ///
     /// # Errors
-    /// See [`KvError`]; only [`WriteError::Unknown`] leaves open whether it was done.
+    /// See [`KvError`]; only [`WriteError::Unknown`] leaves open whether it was applied.
     pub async fn write(&self, command: &Command, trace: Option<TraceContext>) -> Result<Answer, KvError> {
-        self.traced_write(trace, self.checked(command)).await
+        self.traced_write(trace, self.write_checked(command)).await
     }
 
-    /// Waits for a write and records its span; its stages too, if its entry in this node's log is told.
+    /// Awaits a write and records its span. Also records its stages if `write` returns a local log index.
     pub(super) async fn traced_write(
         &self,
         trace: Option<TraceContext>,
@@ -174,8 +175,8 @@ impl Kv {
         result.map(|(_, answer)| answer)
     }
 
-    /// Writes here, within the limits.
-    pub(super) async fn checked(&self, command: &Command) -> Result<(Option<u64>, Answer), KvError> {
+    /// Checks size and quota, then proposes the write on this node.
+    pub(super) async fn write_checked(&self, command: &Command) -> Result<(Option<u64>, Answer), KvError> {
         let bytes = encoded(command)?;
         let cost = command.cost_bytes();
         if cost > 0 && self.limits.quota_bytes > 0 {
@@ -184,7 +185,7 @@ impl Kv {
                 .machine()
                 .read(|store| (store.bytes(), store.no_space(), store.remembers(&command.request_id)));
             if repeated {
-                // It was done before and needs no space now.
+                // A retry of an applied write needs no space.
                 return self.propose(bytes).await.map(|(index, answer)| (Some(index), answer));
             }
             let over = used + cost > self.limits.quota_bytes;
@@ -200,7 +201,7 @@ impl Kv {
                 if command.request_id.is_empty() {
                     return Err(KvError::NoSpace);
                 }
-                // An earlier try may be in the log and not applied yet: what this one hears is decided behind it.
+                // An earlier attempt may be in the log but not yet applied, so the state machine must decide.
             }
         }
         let (index, answer) = self.propose(bytes).await?;
@@ -219,7 +220,7 @@ impl Kv {
         Ok((index, decoded(reply)?))
     }
 
-    /// Raises the quota alarm, or clears it and the one about states that differ.
+    /// Raises the quota alarm, or clears it and the corruption alarm.
     ///
     /// # Errors
     /// See [`Kv::write`].
@@ -229,10 +230,10 @@ impl Kv {
         Ok(done.1)
     }
 
-    /// Reads the state as fresh as asked for.
+    /// Reads the state with the requested consistency.
     ///
     /// # Errors
-    /// When no leader confirms, never so for serializable reads; and when members have different states.
+    /// When no leader confirms the read (serializable reads need no leader), or when members have different states.
     pub async fn read<T>(
         &self,
         consistency: Consistency,
@@ -252,7 +253,7 @@ impl Kv {
         self.node.machine().read(read)
     }
 
-    /// The same as part of a trace, if the client has one.
+    /// Reads the state and records a span, as part of the client's trace if it has one.
     ///
     /// # Errors
     /// As [`Kv::read`].
@@ -296,7 +297,7 @@ impl Kv {
     }
 }
 
-/// The bytes of a command, unless they are too many.
+/// Encodes a command. Refuses one that is too large or has unknown enum values.
 pub(super) fn encoded(command: &Command) -> Result<Bytes, KvError> {
     if !command.has_known_values() {
         // In the log it would stop every member.
@@ -306,7 +307,7 @@ pub(super) fn encoded(command: &Command) -> Result<Bytes, KvError> {
     if bytes.len() > COMMAND_BYTES_MAX { Err(KvError::TooLarge(bytes.len())) } else { Ok(bytes) }
 }
 
-/// What a command answered, if it did something.
+/// Decodes a command's reply, and turns a refusal into an error.
 pub(super) fn decoded(reply: Bytes) -> Result<Answer, KvError> {
     let answer = Answer::decode(reply)
         .map_err(|error| WriteError::Unknown(format!("the answer does not decode: {error}")))?;
@@ -318,12 +319,12 @@ pub(super) fn decoded(reply: Bytes) -> Result<Answer, KvError> {
     }
 }
 
-/// Which keys are wanted.
+/// A request for a page of keys.
 #[derive(Debug, Clone, Default)]
 pub struct List {
     /// First key.
     pub from: Bytes,
-    /// First key that is left out; a zero byte for none.
+    /// Exclusive end of the range; a zero byte for no upper bound.
     pub end: Bytes,
     /// Pairs in one answer, at most [`PAIRS_MAX`].
     pub limit: usize,
@@ -333,7 +334,7 @@ pub struct List {
     pub consistency: Consistency,
 }
 
-/// What was found of a [`List`].
+/// The result of a [`List`].
 #[derive(Debug, Clone)]
 pub struct Page {
     /// In the order of their keys.
@@ -345,7 +346,7 @@ pub struct Page {
 }
 
 #[expect(clippy::cast_precision_loss, reason = "Prometheus numbers are floats")]
-fn show(node: &Arc<Node<KvMachine>>, registry: &Registry) {
+fn register_gauges(node: &Arc<Node<KvMachine>>, registry: &Registry) {
     let gauge = |name, help, value: fn(&Store) -> f64| {
         let node = Arc::downgrade(node);
         registry.gauge_fn(name, help, &[], move || Some(node.upgrade()?.machine().read(value)));

@@ -1,9 +1,8 @@
 //! The store's form in snapshots.
 //!
-//! Numbers are little-endian and fixed in width, strings of bytes begin with their length. First the format's
-//! number, then the single values, the last comparison of members, the leases, every key with its versions in key
-//! order, the changes that are not compacted, the answers that are remembered. Format 1, which is still read, had
-//! neither comparisons nor leases.
+//! Numbers are little-endian and fixed in width; byte strings are prefixed with their length. The order is: format
+//! number, scalar fields, the last consistency check, leases, every key with its versions in key order, uncompacted
+//! changes, cached responses. Format 1, which is still read, has neither checks nor leases.
 
 use std::{
     io::{self, Read, Write},
@@ -18,9 +17,9 @@ use super::store::{Checked, History, Lease, Store, Version};
 pub(super) const FORMAT: u64 = 2;
 /// The oldest format that is read.
 const FORMAT_MIN: u64 = 1;
-/// Longest field that is believed when a snapshot is read.
+/// Longest field that is accepted when a snapshot is read.
 const FIELD_BYTES_MAX: usize = 64 << 20;
-/// What is asked for at once: much more than a field, so that most are taken from the buffer.
+/// Size of one read. It is much larger than a typical field, so that most fields come from the buffer.
 const BUFFER_BYTES: usize = 256 << 10;
 
 /// Writes a store.
@@ -37,7 +36,7 @@ pub(super) fn write(store: &Store, out: &mut dyn Write) -> io::Result<()> {
     Ok(())
 }
 
-/// Writes all but the answers. The same state gives the same bytes on every member.
+/// Writes everything except the cached responses. The same state gives the same bytes on every member.
 fn write_keys(store: &Store, out: &mut dyn Write) -> io::Result<()> {
     let mut buffer = Vec::new();
     buffer.put_u64_le(FORMAT);
@@ -52,7 +51,7 @@ fn write_keys(store: &Store, out: &mut dyn Write) -> io::Result<()> {
     buffer.put_u64_le(store.checked.differs.into());
     buffer.put_u64_le(store.leases.len() as u64);
     for (id, lease) in &store.leases {
-        // Its keys say themselves that they belong to it.
+        // A lease's keys are not written here, because each key records its lease.
         buffer.put_i64_le(*id);
         buffer.put_i64_le(lease.ttl);
     }
@@ -89,8 +88,8 @@ fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.put_slice(bytes);
 }
 
-/// A checksum over the state without the answers that are remembered: those keep the form that the version had which
-/// gave them, so members that were upgraded one after the other have different ones for a while.
+/// A checksum of the state without the cached responses. Those keep the encoding of the version that produced them, so
+/// they differ between members for a while after a rolling upgrade.
 pub(super) fn hash(store: &Store) -> u32 {
     struct Hash(u32);
     impl Write for Hash {
@@ -173,7 +172,7 @@ fn invalid(what: String) -> io::Error {
 struct Input<'a> {
     input: &'a mut dyn Read,
     buffer: Vec<u8>,
-    /// Bytes of the buffer that are taken.
+    /// Bytes of the buffer that are consumed.
     at: usize,
     format: u64,
 }
@@ -190,14 +189,14 @@ impl Input<'_> {
         Ok(&self.buffer[from..self.at])
     }
 
-    /// Reads until the buffer has `length` bytes that are not taken.
+    /// Reads until the buffer holds `length` unconsumed bytes.
     #[cold]
     fn fill(&mut self, length: usize) -> io::Result<()> {
         self.buffer.drain(..self.at);
         self.at = 0;
         while self.buffer.len() < length {
             let have = self.buffer.len();
-            // Piece by piece, so that a length that lies costs no memory.
+            // Grow piece by piece, so that a corrupt length allocates no memory.
             self.buffer.resize(have + BUFFER_BYTES, 0);
             let read = self.input.read(&mut self.buffer[have..]);
             self.buffer.truncate(have + *read.as_ref().unwrap_or(&0));

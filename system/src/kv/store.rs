@@ -1,9 +1,9 @@
 //! The state: keys with their history, as a plain data structure that does no I/O.
 //!
-//! An empty store is at revision 1; every transaction that changes at least one key adds exactly one. All
-//! maps are persistent trees: [`Store::clone`] is a handful of pointer copies and stays as it is while the
-//! original goes on, which is how snapshots are taken. Bounds: history grows until it is compacted, and the
-//! quota alarm stops writes; the answers of the last [`REMEMBERED`] commands with an id are kept, 64 MiB of them.
+//! An empty store is at revision 1; every transaction that changes at least one key adds exactly one. All maps are
+//! persistent trees, so [`Store::clone`] copies a few pointers and the clone is unaffected by later changes. Snapshots
+//! rely on that. Bounds: history grows until it is compacted, and the quota alarm stops writes. The responses to the
+//! last [`REMEMBERED`] commands with an id are cached, up to 64 MiB.
 
 use std::sync::Arc;
 
@@ -26,10 +26,10 @@ mod history;
 mod range;
 mod txn;
 
-/// Commands with an id that are remembered, to be answered again instead of applied again: those of five
-/// seconds, for which clients repeat them, at 50,000 a second.
+/// How many responses to commands with an id are cached, so that a retry is answered instead of applied again. This
+/// covers five seconds of client retries at 50,000 commands a second.
 pub const REMEMBERED: usize = 262_144;
-/// Bytes of their answers above which fewer are remembered: those of ranges can be large.
+/// Limit on the bytes of cached responses, since range results can be large.
 const REMEMBERED_BYTES: usize = 64 << 20;
 
 /// Why a revision cannot be read.
@@ -43,17 +43,17 @@ pub enum RevisionError {
     Future(i64),
 }
 
-/// A lease, without its time, which only the leader counts.
+/// A lease. Only the leader tracks its remaining time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Lease {
     /// Seconds that it lasts after each renewal.
     pub ttl: i64,
-    /// Keys that end with it.
+    /// Keys attached to the lease.
     pub(super) keys: OrdSet<Bytes>,
 }
 
 impl Lease {
-    /// Keys that end with it, in order.
+    /// Keys attached to the lease, in order.
     pub fn keys(&self) -> impl Iterator<Item = &Bytes> {
         self.keys.iter()
     }
@@ -66,7 +66,7 @@ pub struct Store {
     pub(super) compacted: i64,
     pub(super) no_space: bool,
     pub(super) keys: OrdMap<Bytes, Arc<History>>,
-    /// Every change in order, since the last compaction: what compaction must look at.
+    /// Every change since the last compaction, in order. Compaction visits only these keys.
     pub(super) changes: Vector<(i64, Bytes)>,
     pub(super) leases: OrdMap<i64, Lease>,
     pub(super) answers: OrdMap<Bytes, Bytes>,
@@ -113,7 +113,7 @@ impl Store {
         self.bytes
     }
 
-    /// Whether the command with this id is answered again rather than applied.
+    /// Whether a response is cached for this request id.
     #[must_use]
     pub fn remembers(&self, request_id: &Bytes) -> bool {
         self.answers.contains_key(request_id)
@@ -156,8 +156,8 @@ impl Store {
     /// Applies one command, unless a newer version of this program made it.
     ///
     /// # Errors
-    /// When it says something that this version does not know: a member that applies it all the same has another state than
-    /// those who know it.
+    /// When the command contains something that this version does not know. Applying it anyway would make this member
+    /// diverge from newer ones.
     pub fn try_apply(&mut self, command: Bytes) -> Result<Bytes, UnknownCommand> {
         let encoded = command.clone();
         let Ok(command) = Command::decode(command) else {
@@ -165,11 +165,11 @@ impl Store {
         };
         let checksum = if command.request_id.is_empty() { 0 } else { checksum(encoded.clone()) };
         command.must_be_known(encoded.len(), checksum)?;
-        Ok(self.carry(&command, checksum))
+        Ok(self.execute(&command, checksum))
     }
 
-    fn carry(&mut self, command: &Command, checksum: u32) -> Bytes {
-        if self.stops(command.action.as_ref()) {
+    fn execute(&mut self, command: &Command, checksum: u32) -> Bytes {
+        if self.is_blocked(command.action.as_ref()) {
             return self.refused(Refusal::Corrupt).encode_to_vec().into();
         }
         let id = &command.request_id;
@@ -221,7 +221,7 @@ impl Store {
         Answer { revision: self.revision, refusal: refusal.into(), ..Answer::default() }
     }
 
-    /// Adds a version to a key, which may be new, and has the key follow its lease.
+    /// Adds a version to a new or existing key, and attaches the key to that version's lease.
     fn push(&mut self, key: &Bytes, version: Version) {
         self.bytes += version.cost_bytes(key);
         let (revision, lease) = (version.mod_revision, version.lease);
@@ -247,7 +247,7 @@ impl Store {
         self.changes.push_back((revision, key));
     }
 
-    /// Marks keys as deleted; answers how many.
+    /// Marks keys as deleted and returns how many.
     fn remove(&mut self, keys: &[Bytes], revision: i64) -> i64 {
         for key in keys {
             let deletion =

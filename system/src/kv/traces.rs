@@ -1,6 +1,6 @@
-//! Spans of requests, written down when they are answered: one for the request and, below a write's, one for
-//! each stage of its way: `propose` until it is in the log's queue, `fsync` until it is durable here,
-//! `replicate` until a majority has it, `apply` until the state shows it.
+//! Request spans, recorded when the request is answered. A write's span has a child for each stage: `propose` until the
+//! entry is in the log's queue, `fsync` until it is durable here, `replicate` until a majority has it, and `apply`
+//! until it is applied.
 
 use std::time::SystemTime;
 
@@ -22,7 +22,7 @@ pub(super) struct Traces(SdkTracer);
 
 /// A request that is being served.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Began {
+pub(super) struct RequestStart {
     name: &'static str,
     at: SystemTime,
     parent: Option<TraceContext>,
@@ -34,12 +34,12 @@ impl Traces {
     }
 
     /// Notes that a request began, as part of its client's trace if it has one.
-    pub(super) fn begin(&self, name: &'static str, parent: Option<TraceContext>) -> Began {
-        Began { name, at: SystemTime::now(), parent }
+    pub(super) fn begin(&self, name: &'static str, parent: Option<TraceContext>) -> RequestStart {
+        RequestStart { name, at: SystemTime::now(), parent }
     }
 
     /// Records the span of a request that ended now, and of the stages of the log's entry `index`.
-    pub(super) fn end(&self, began: Began, error: Option<String>, entry: Option<(&Timeline, u64)>) {
+    pub(super) fn end(&self, began: RequestStart, error: Option<String>, entry: Option<(&Timeline, u64)>) {
         let ended = SystemTime::now();
         let parent = began.parent.map_or_else(Context::new, |parent| {
             let flags = if parent.sampled { TraceFlags::SAMPLED } else { TraceFlags::default() };

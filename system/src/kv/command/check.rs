@@ -1,15 +1,15 @@
-//! The comparison of all members' states.
+//! The command for consistency checks between members.
 
 use prost::Message;
 
-/// Begins a comparison of the states of all members, or answers one. All keep the state as it is when the beginning
-/// is applied, and each answers with a hash of it. Two answers that differ raise the alarm.
+/// Starts a consistency check, or reports one member's hash. Every member freezes its state when it applies the start,
+/// and reports a hash of that state. Two different hashes raise the corruption alarm.
 #[derive(Clone, PartialEq, Message)]
 pub struct Check {
-    /// The comparison that is answered, by the index of the entry that began it; 0 begins one.
+    /// The check being answered, as the log index of its start; 0 starts a new check.
     #[prost(int64, tag = "1")]
     pub number: i64,
-    /// The format that was hashed: versions of this program that know different ones cannot be compared.
+    /// The snapshot format that was hashed. Hashes of different formats are not comparable.
     #[prost(uint64, tag = "2")]
     pub format: u64,
     /// The hash.

@@ -1,11 +1,11 @@
-//! Whether this version of the program knows all that a command says.
+//! Detects commands that this version of the program does not fully understand.
 //!
-//! Protobuf passes over fields that it does not know, and takes unknown values of an enumeration for the first one. For
-//! a replicated command that would be another state than the one of newer members.
+//! Protobuf skips unknown fields and maps unknown enum values to the first one. Applying such a command would make this
+//! member's state diverge from that of newer members.
 
 use prost::Message as _;
 
-use super::{Action, Command, Order, Range, Relation, SEAL_BYTES, SortBy, Step, Target, Txn};
+use super::{Action, Command, Order, Range, Relation, SortBy, Step, TRAILER_BYTES, Target, Txn};
 
 /// A command that only newer versions know.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -13,15 +13,15 @@ use super::{Action, Command, Order, Range, Relation, SEAL_BYTES, SortBy, Step, T
 pub struct UnknownCommand;
 
 impl Command {
-    /// Checks a command that was decoded from so many bytes, the one with its checksum in them.
+    /// Checks a decoded command against its encoded length `bytes`, which includes the checksum.
     pub(crate) fn must_be_known(&self, bytes: usize, checksum: u32) -> Result<(), UnknownCommand> {
-        // What was passed over is missing when it is encoded again.
-        let seal = if checksum == 0 { 0 } else { SEAL_BYTES };
-        let whole = self.encoded_len() + seal == bytes;
+        // Skipped fields make the re-encoded command shorter.
+        let trailer = if checksum == 0 { 0 } else { TRAILER_BYTES };
+        let whole = self.encoded_len() + trailer == bytes;
         if whole && self.has_known_values() { Ok(()) } else { Err(UnknownCommand) }
     }
 
-    /// Whether every value of an enumeration in it means something.
+    /// Whether every enum value in the command is known.
     pub(crate) fn has_known_values(&self) -> bool {
         match &self.action {
             Some(Action::Txn(txn)) => txn.is_known(),

@@ -1,8 +1,8 @@
-//! Leases, as they are replicated: without their time.
+//! Lease commands. The remaining time of a lease is not replicated.
 
 use prost::Message;
 
-/// Makes the lease `id`. Its time runs at the leader only, which revokes it in the end.
+/// Creates the lease `id`. Only the leader tracks its expiry, and revokes it then.
 #[derive(Clone, PartialEq, Message)]
 pub struct Grant {
     /// Not 0.
@@ -13,10 +13,10 @@ pub struct Grant {
     pub ttl: i64,
 }
 
-/// Ends the lease `id`; its keys go at one revision.
+/// Revokes the lease `id` and deletes its keys in one revision.
 #[derive(Clone, PartialEq, Message)]
 pub struct Revoke {
-    /// Which.
+    /// The lease to revoke.
     #[prost(int64, tag = "1")]
     pub id: i64,
 }

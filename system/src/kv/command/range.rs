@@ -1,9 +1,9 @@
-//! A read of several keys, with what etcd's clients may ask of one.
+//! Range reads, with the options that etcd offers.
 
 use bytes::Bytes;
 use prost::Message;
 
-/// Reads `key`, or all in `[key, end)`: those that pass the filters, in order, as many as the limit says.
+/// Reads `key`, or the keys in `[key, end)`: filters them, sorts them, then applies the limit.
 #[derive(Clone, PartialEq, Message)]
 pub struct Range {
     /// First key; not empty.
@@ -18,7 +18,7 @@ pub struct Range {
     /// An older revision to read at; 0 for the newest.
     #[prost(int64, tag = "4")]
     pub revision: i64,
-    /// Ascending where it says nothing.
+    /// Sort order; ascending by default.
     #[prost(enumeration = "Order", tag = "5")]
     pub order: i32,
     /// What they are sorted by.
@@ -48,7 +48,7 @@ pub struct Range {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub enum Order {
-    /// As it comes: ascending.
+    /// The default: ascending.
     None = 0,
     /// Smallest first.
     Ascend = 1,
@@ -90,7 +90,7 @@ pub struct KeyValue {
     /// The value.
     #[prost(bytes = "bytes", tag = "5")]
     pub value: Bytes,
-    /// The lease that it ends with; 0 for none.
+    /// The lease that the key is attached to; 0 for none.
     #[prost(int64, tag = "6")]
     pub lease: i64,
 }

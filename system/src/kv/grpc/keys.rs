@@ -64,13 +64,13 @@ impl Keys {
     }
 }
 
-/// Keys are refused before anything is replicated.
-fn named(key: &Bytes) -> Result<(), Status> {
+/// Refuses an empty key before anything is replicated.
+fn check_key(key: &Bytes) -> Result<(), Status> {
     if key.is_empty() { Err(Status::invalid_argument("key is empty")) } else { Ok(()) }
 }
 
-/// The same for values.
-fn fits(value: &Bytes) -> Result<(), Status> {
+/// Refuses an oversized value before anything is replicated.
+fn check_value(value: &Bytes) -> Result<(), Status> {
     if value.len() <= REQUEST_BYTES_MAX {
         return Ok(());
     }
@@ -83,7 +83,7 @@ impl KeyValue for Keys {
     async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
         let trace = self.trace(request.metadata());
         let GetRequest { key, consistency: wanted } = request.into_inner();
-        named(&key)?;
+        check_key(&key)?;
         let read = |store: &store::Store| (store.revision(), store.get(&key));
         let found = self.0.read_traced(consistency(wanted)?, trace, read).await;
         let (revision, found) = found.map_err(|error| of_read(&self.0, &error))?;
@@ -92,8 +92,8 @@ impl KeyValue for Keys {
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
         let (metadata, _, PutRequest { key, value, request_id }) = request.into_parts();
-        named(&key)?;
-        fits(&value)?;
+        check_key(&key)?;
+        check_value(&value)?;
         let answer = self.write(&metadata, request_id, Command::put(key, value)).await?;
         Ok(Response::new(PutResponse { revision: answer.revision, version: version(&answer) }))
     }
@@ -103,8 +103,8 @@ impl KeyValue for Keys {
         request: Request<CompareAndSetRequest>,
     ) -> Result<Response<CompareAndSetResponse>, Status> {
         let (metadata, _, request) = request.into_parts();
-        named(&request.key)?;
-        fits(&request.value)?;
+        check_key(&request.key)?;
+        check_value(&request.value)?;
         let compare = Compare::mod_revision(request.key.clone(), request.expected_mod_revision);
         let command = Command::put(request.key, request.value).only_if(vec![compare]);
         let answer = self.write(&metadata, request.request_id, command).await?;
@@ -117,7 +117,7 @@ impl KeyValue for Keys {
 
     async fn delete(&self, request: Request<DeleteRequest>) -> Result<Response<DeleteResponse>, Status> {
         let (metadata, _, DeleteRequest { key, request_id }) = request.into_parts();
-        named(&key)?;
+        check_key(&key)?;
         let answer = self.write(&metadata, request_id, Command::delete(key)).await?;
         let deleted = answer.outcomes.first().map_or(0, |outcome| outcome.deleted);
         Ok(Response::new(DeleteResponse { deleted, revision: answer.revision }))

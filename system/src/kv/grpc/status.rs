@@ -11,7 +11,7 @@ use crate::{
 };
 use queuebench_raft::node::{Leader, MembershipError, WriteError, reads::ReadError};
 
-/// The HTTP status that says the same, so that both APIs are counted alike.
+/// The equivalent HTTP status, so that both APIs use the same metric labels.
 pub(super) fn as_http(code: Code) -> StatusCode {
     match code {
         Code::Ok => StatusCode::OK,
@@ -27,8 +27,8 @@ pub(super) fn as_http(code: Code) -> StatusCode {
     }
 }
 
-/// Names the leader, for a client that can go there.
-fn elsewhere(kv: &Kv, leader: Option<&Leader>) -> Status {
+/// An `UNAVAILABLE` status that names the leader, so that the client can retry there.
+fn not_leader(kv: &Kv, leader: Option<&Leader>) -> Status {
     let Some(leader) = leader else { return Status::unavailable("there is no leader at the moment") };
     let mut status = Status::unavailable(format!("this node does not lead, {} does", leader.url));
     let name = kv.node().identity().name_of(leader.node).unwrap_or_else(|| leader.node.to_string());
@@ -46,7 +46,7 @@ pub(super) fn of_write(kv: &Kv, error: &KvError) -> Status {
         KvError::Refused(Refusal::Corrupt) => Status::data_loss(ReadError::Corrupt.to_string()),
         KvError::TooLarge(_) | KvError::IdReused | KvError::Refused(_) => Status::invalid_argument(text),
         KvError::NoSpace | KvError::Write(WriteError::Busy) => Status::resource_exhausted(text),
-        KvError::Write(WriteError::NotLeader(leader)) => elsewhere(kv, leader.as_ref()),
+        KvError::Write(WriteError::NotLeader(leader)) => not_leader(kv, leader.as_ref()),
         KvError::Write(WriteError::Unknown(_)) => Status::deadline_exceeded(text),
         KvError::Write(WriteError::Stopped(_)) => Status::unavailable(text),
     }
@@ -57,8 +57,8 @@ pub(super) fn of_read(kv: &Kv, error: &ReadError) -> Status {
     match error {
         ReadError::Busy => Status::resource_exhausted(error.to_string()),
         ReadError::Corrupt => Status::data_loss(error.to_string()),
-        // Asking the leader failed from here; the client may reach it.
-        ReadError::NoLeader(_) if other.is_some() => elsewhere(kv, other.as_ref()),
+        // This node could not reach the leader, but the client might.
+        ReadError::NoLeader(_) if other.is_some() => not_leader(kv, other.as_ref()),
         ReadError::Behind | ReadError::NoLeader(_) => Status::unavailable(error.to_string()),
     }
 }
@@ -71,7 +71,7 @@ pub(super) fn of_change(kv: &Kv, error: &ChangeError) -> Status {
     let text = error.to_string();
     match error {
         ChangeError::Request(_) => Status::invalid_argument(text),
-        ChangeError::Membership(MembershipError::NotLeader(leader)) => elsewhere(kv, leader.as_ref()),
+        ChangeError::Membership(MembershipError::NotLeader(leader)) => not_leader(kv, leader.as_ref()),
         ChangeError::Membership(MembershipError::NotFound(_)) => Status::not_found(text),
         ChangeError::Membership(MembershipError::Unknown(_)) => Status::deadline_exceeded(text),
         ChangeError::Membership(_) => Status::failed_precondition(text),

@@ -11,7 +11,7 @@ use super::Api;
 use crate::{command::Refusal, members::ChangeError, service::KvError};
 use queuebench_raft::node::{Leader, MembershipError, WriteError, reads::ReadError};
 
-/// An answer that is not a success.
+/// An error response.
 #[derive(Debug)]
 pub(super) struct Failure {
     status: StatusCode,
@@ -119,7 +119,7 @@ impl Failure {
             ReadError::Behind => Self::no_leader(error),
             ReadError::Corrupt => Self::new(StatusCode::INTERNAL_SERVER_ERROR, "corrupt", error),
             ReadError::NoLeader(_) => match api.kv.node().leader() {
-                // Asking the leader failed from here; the client may reach it.
+                // This node could not reach the leader, but the client might.
                 Some(leader) if leader.node != api.kv.node().identity().node() => {
                     Self::redirect(api, &leader, uri)
                 }

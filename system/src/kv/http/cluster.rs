@@ -66,7 +66,7 @@ pub(super) async fn members(State(api): State<Api>) -> Response {
 }
 
 pub(super) async fn add(State(api): State<Api>, uri: Uri, headers: HeaderMap, body: Body) -> Answer {
-    let (body, _room) = receive(&api, &headers, &uri, body).await?;
+    let (body, _permit) = receive(&api, &headers, &uri, body).await?;
     let added = api.kv.add(&parse(&body)?, &api.client).await;
     added.map(|members| show(&members)).map_err(|error| Failure::of_change(&api, &error, &uri))
 }
@@ -88,7 +88,7 @@ struct Transfer {
 }
 
 pub(super) async fn transfer(State(api): State<Api>, uri: Uri, headers: HeaderMap, body: Body) -> Answer {
-    let (body, _room) = receive(&api, &headers, &uri, body).await?;
+    let (body, _permit) = receive(&api, &headers, &uri, body).await?;
     let Transfer { to } = parse(&body)?;
     let transferred = api.kv.transfer(&to).await;
     transferred.map(|members| show(&members)).map_err(|error| Failure::of_change(&api, &error, &uri))

@@ -28,8 +28,8 @@ use queuebench_service::telemetry::trace_context::TRACEPARENT;
 
 /// Pairs in one answer unless the client wants another number.
 const LIMIT: usize = 100;
-/// A body that is too large is read on up to here, because many clients look at the answer only when they
-/// have sent everything; after that the connection ends.
+/// An oversized body is drained up to this size, because many clients read the response only after sending everything.
+/// Beyond it the connection is closed.
 const DISCARDED_MAX: usize = 16 << 20;
 
 const REVISION: HeaderName = HeaderName::from_static("x-kv-revision");
@@ -64,7 +64,7 @@ fn decode_key(text: &str) -> Result<Bytes, Failure> {
             out.push(byte);
             continue;
         }
-        // A sign would be taken for a digit.
+        // `from_str_radix` would also accept a sign.
         let digits = rest.get(..2).filter(|digits| digits.iter().all(u8::is_ascii_hexdigit));
         let digits = digits.and_then(|digits| std::str::from_utf8(digits).ok());
         let value = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
@@ -198,7 +198,7 @@ fn conditions(headers: &HeaderMap, key: &Bytes) -> Result<Vec<Compare>, Failure>
                 revision.ok_or_else(|| Failure::bad_request("if-match must be \"<mod_revision>\" or *"))?;
             compares.push(Compare::mod_revision(key.clone(), revision));
             if revision <= 0 {
-                // No key has such a tag, also none that is absent.
+                // No key has such an ETag, not even an absent one, so make the condition fail.
                 compares.push(Compare::exists(key.clone()));
             }
         }
@@ -212,7 +212,7 @@ fn conditions(headers: &HeaderMap, key: &Bytes) -> Result<Vec<Compare>, Failure>
     Ok(compares)
 }
 
-/// Does `command` on `key` as the headers want it.
+/// Executes `command` on `key`, with the conditions, idempotency key and forwarding that the headers ask for.
 async fn write(
     api: &Api,
     command: Command,
@@ -245,8 +245,8 @@ async fn write(
     ))
 }
 
-/// The whole body, or why not. One that is not to be kept is read all the same, as one that is too large.
-async fn whole(headers: &HeaderMap, mut body: Body, keep: bool) -> Result<Bytes, Failure> {
+/// Reads the whole body. Without `keep` it drains and discards the body, as it does an oversized one.
+async fn read_body(headers: &HeaderMap, mut body: Body, keep: bool) -> Result<Bytes, Failure> {
     let too_large = || {
         let message = format!("the body is larger than {REQUEST_BYTES_MAX} bytes");
         Failure::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", message)
@@ -254,7 +254,7 @@ async fn whole(headers: &HeaderMap, mut body: Body, keep: bool) -> Result<Bytes,
     let cut_off = |error: axum::Error| Failure::bad_request(format!("the body was cut off: {error}"));
     let most = if keep { REQUEST_BYTES_MAX } else { 0 };
     if headers.contains_key(header::EXPECT) && body.size_hint().lower() > most as u64 {
-        // The client waits for leave to send it.
+        // The client waits for `100 Continue` before it sends the body.
         return Err(too_large());
     }
     let mut first = Bytes::new();
@@ -291,26 +291,26 @@ struct Written<'a> {
     created: bool,
 }
 
-/// The body of a request, and the room that it takes until it is answered.
+/// Reads a request's body and reserves its bytes. Hold the permit until the request is answered.
 pub(super) async fn receive(
     api: &Api,
     headers: &HeaderMap,
     uri: &Uri,
     body: Body,
 ) -> Result<(Bytes, OwnedSemaphorePermit), Failure> {
-    // What is announced counts from the start: it is held in memory until it is answered.
-    let room = api.kv.room().take(body.size_hint().upper().unwrap_or(u64::MAX));
+    // Reserve the announced length up front, because the body stays in memory until the response.
+    let permit = api.kv.budget().take(body.size_hint().upper().unwrap_or(u64::MAX));
     let whole =
-        tokio::time::timeout(BODY_TIMEOUT, whole(headers, body, room.is_ok())).await.map_err(|_| {
+        tokio::time::timeout(BODY_TIMEOUT, read_body(headers, body, permit.is_ok())).await.map_err(|_| {
             let message = format!("the body did not arrive within {BODY_TIMEOUT:?}");
             Failure::new(StatusCode::REQUEST_TIMEOUT, "too_slow", message)
         })?;
-    let room = room.map_err(|error| Failure::of_write(api, &error, uri))?;
-    Ok((whole?, room))
+    let permit = permit.map_err(|error| Failure::of_write(api, &error, uri))?;
+    Ok((whole?, permit))
 }
 
 async fn put(api: &Api, key: Bytes, headers: &HeaderMap, uri: &Uri, body: Body) -> Result<Response, Failure> {
-    let (value, _room) = receive(api, headers, uri, body).await?;
+    let (value, _permit) = receive(api, headers, uri, body).await?;
     let command = Command::put(key.clone(), value);
     let answer = write(api, command, &key, headers, uri).await?;
     let version = answer.outcomes.first().map_or(0, |outcome| outcome.version);

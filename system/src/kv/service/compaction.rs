@@ -1,4 +1,4 @@
-//! Drops history beyond what is kept, on the leader.
+//! Compacts old history, on the leader.
 
 use std::{sync::Weak, time::Duration};
 
@@ -12,7 +12,7 @@ const PERIOD: Duration = Duration::from_millis(100);
 /// Revisions that one command compacts at least: a fraction of a millisecond's work.
 const STEP: i64 = 256;
 
-/// Compacts as long as there is a store.
+/// Compacts periodically until the store is dropped.
 pub(super) async fn run(kv: Weak<Kv>) {
     let mut ticks = tokio::time::interval(PERIOD);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -27,8 +27,8 @@ pub(super) async fn run(kv: Weak<Kv>) {
 }
 
 impl Limits {
-    /// Revisions of history that stay while the store takes so many bytes: from half the quota on ever fewer, from
-    /// three quarters on none. Else large values would use it up, and deletes would make no room.
+    /// Revisions of history to keep when the store uses `bytes`. The number falls from half the quota on, to none at
+    /// three quarters. Otherwise large values would use up the quota, and deletes would free no space.
     fn kept(&self, bytes: u64) -> i64 {
         let quarter = self.quota_bytes / 4;
         let kept = if quarter == 0 {
@@ -42,16 +42,16 @@ impl Limits {
 }
 
 impl Kv {
-    /// Compacts until no more history is left than is kept. While one step is on its way through the log, as
-    /// many revisions arrive as there are writers, up to thousands. So each step takes on twice what arrived
-    /// during the one before: that catches up at any rate, and costs no more than applying those writes did.
+    /// Compacts until the history is within its limit. While one step passes through the log, each writer adds a
+    /// revision, up to thousands in all. So each step covers twice the revisions that arrived during the previous one.
+    /// That catches up at any rate, and costs no more than applying those writes did.
     async fn compact_to_limit(&self) {
         let reached = || {
             let read = |store: &Store| (store.revision(), store.compacted(), self.limits.kept(store.bytes()));
             self.node.machine().read(read)
         };
         let (mut before, _, keep) = reached();
-        // Where little is kept, the few revisions that a whole step lacks matter, too.
+        // With a short history, an excess of less than a full step matters too.
         let mut least = keep.clamp(1, STEP);
         loop {
             let (revision, compacted, keep) = reached();
@@ -65,8 +65,8 @@ impl Kv {
                 revision: compacted + step.min(excess),
                 ..Compact::default()
             }));
-            // Not counted among the writes under way: when there are too many, nothing is needed more. What
-            // fails now is tried again at the next tick, by the leader at that time.
+            // Bypasses admission control, because compaction is needed most under overload. After a failure, the
+            // current leader retries at the next tick.
             let done = self.node.replicate(Command { action, ..Command::default() }.encode_bytes()).await;
             if done.map_err(KvError::from).and_then(|(_, reply)| decoded(reply)).is_err() {
                 return;

@@ -52,7 +52,7 @@ fn what_older_versions_wrote_is_read_and_applied() {
     assert!(answer.succeeded);
     assert_eq!((answer.revision, answer.outcomes[0].version, answer.outcomes[1].deleted), (6, 1, 1));
     assert_eq!(at(&store, 0), ["c3"]);
-    // Its own format from here on, with all that it had.
+    // From here on it is written in the current format, without loss.
     assert_eq!(written(&copy(&store)), written(&store));
     let compact = Action::Compact(Compact { revision: 6, ..Compact::default() });
     let compact = Command { request_id: Bytes::new(), action: Some(compact) };

@@ -1,15 +1,15 @@
-//! What the state knows of the comparison of all members' states.
+//! The replicated state of consistency checks.
 
 use super::Store;
 use crate::command::{Action, Answer, Check};
 
-/// The last comparison.
+/// The last consistency check.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Checked {
     pub(crate) number: i64,
     /// Members that have answered.
     pub(crate) answers: u64,
-    /// Format and hash of the member that answered first; format 0 for nobody.
+    /// Format and hash of the first member that answered; format 0 until then.
     pub(crate) format: u64,
     pub(crate) hash: u32,
     /// Whether two members' states were not the same.
@@ -17,20 +17,20 @@ pub(crate) struct Checked {
 }
 
 impl Store {
-    /// The last comparison, by the index of the entry that began it, and how many members have answered it.
+    /// The last consistency check, as the log index of its start, and how many members have answered it.
     #[must_use]
     pub fn checks(&self) -> (i64, u64) {
         (self.checked.number, self.checked.answers)
     }
 
-    /// Whether members were found to have different states: nothing is read or written until that is cleared by hand.
+    /// Whether a check found members with different states. Reads and writes fail until an operator clears the alarm.
     #[must_use]
     pub fn is_corrupt(&self) -> bool {
         self.checked.differs
     }
 
-    /// Whether the alarm stands against this.
-    pub(super) fn stops(&self, action: Option<&Action>) -> bool {
+    /// Whether the corruption alarm blocks this action.
+    pub(super) fn is_blocked(&self, action: Option<&Action>) -> bool {
         self.checked.differs && !matches!(action, Some(Action::Alarm(_) | Action::Check(_)))
     }
 

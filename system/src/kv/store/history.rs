@@ -13,7 +13,7 @@ pub struct Version {
     pub create_revision: i64,
     /// Changes since creation, this one included; 0 for a deletion.
     pub version: i64,
-    /// The lease that the key ends with; 0 for none.
+    /// The lease that the key is attached to; 0 for none.
     pub lease: i64,
     /// The value; none for a deletion.
     pub value: Option<Bytes>,
@@ -38,8 +38,8 @@ impl Version {
     }
 }
 
-/// Versions of one key, oldest first; never empty. The newest lies apart, because most keys have no other: a
-/// million of them load with a million allocations less.
+/// Versions of one key, oldest first; never empty. The newest is stored inline, because most keys have only one
+/// version: that saves an allocation per key on load.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct History {
     older: Vec<Version>,
@@ -90,7 +90,7 @@ impl History {
     pub(super) fn drop_oldest(&mut self, count: usize) {
         self.older.drain(..count.min(self.older.len()));
         if self.older.is_empty() {
-            // Room for four versions is as much as a small value.
+            // Free the allocation: capacity for four versions takes as much memory as a small value.
             self.older = Vec::new();
         }
     }

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use super::{RevisionError, Store, Version};
 use crate::command::{KeyValue, Order, Range, SortBy};
 
-/// The keys that `key` and `end` mean together, as in etcd: no end is one key, a zero byte is no end. Nothing when
-/// there can be none.
+/// The bounds for `key` and `end`, as in etcd: an empty `end` means one key, and a zero byte means no upper bound.
+/// `None` if the range is empty.
 pub(super) fn bounds(key: &Bytes, end: &Bytes) -> Option<(Bound<Bytes>, Bound<Bytes>)> {
     let from = Bound::Included(key.clone());
     match &end[..] {
@@ -35,7 +35,7 @@ pub fn prefix_end(prefix: &[u8]) -> Bytes {
 /// What a [`Range`] found.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Found {
-    /// As asked for.
+    /// The matching pairs, sorted and limited as requested.
     pub pairs: Vec<KeyValue>,
     /// Whether the limit cut something off.
     pub more: bool,
@@ -86,7 +86,7 @@ impl Store {
         Ok(found.filter_map(|(key, version)| version.pair(key)).take(limit).collect())
     }
 
-    /// The same with filters and order. Looks at every key in the range, to count them.
+    /// Reads a range with filters and sort order. Visits every key in the range, to count them.
     ///
     /// # Errors
     /// As [`Store::range`].

@@ -1,4 +1,4 @@
-//! What etcd's interface promises of revisions, transactions, leases and compaction, on the state alone.
+//! Tests of etcd's semantics for revisions, transactions, leases and compaction, on the state alone.
 
 use super::*;
 use crate::command::{
@@ -176,7 +176,7 @@ fn a_lease_takes_its_keys_along_at_one_revision() {
 }
 
 #[test]
-fn a_deletion_at_the_compacted_revision_stays_for_who_watches_from_there() {
+fn a_deletion_at_the_compacted_revision_is_kept_for_watchers() {
     let mut store = filled();
     let compact = |revision| Action::Compact(Compact { revision, watchable: true });
     apply(&mut store, compact(7));
@@ -190,11 +190,11 @@ fn a_deletion_at_the_compacted_revision_stays_for_who_watches_from_there() {
 }
 
 #[test]
-fn members_that_answer_alike_are_the_same_and_others_stop_everything() {
+fn only_a_hash_mismatch_raises_the_corruption_alarm() {
     let mut store = filled();
     let check = |number, format, hash| Action::Check(Check { number, format, hash });
     apply(&mut store, check(0, 0, 0));
-    // Another format proves nothing, an answer that is late neither.
+    // Neither a hash of another format nor a late answer raises the alarm.
     for answer in
         [check(1, 2, 7), check(1, 2, 7), check(1, 3, 8), check(0, 0, 0), check(1, 2, 9), check(2, 2, 5)]
     {

@@ -51,7 +51,7 @@ fn a_command_with_a_known_id_is_answered_and_not_applied() {
     assert_eq!(store.get(&"a".into()).unwrap().value, "2");
     let other = apply(&mut store, &Command::put("b", "1").with_request_id("x"));
     assert_eq!((other.refusal(), store.get(&"b".into())), (Refusal::IdReused, None));
-    // As snapshots from before there were checksums remember it.
+    // A cached response from an older snapshot has no checksum.
     let old = Answer { command_checksum: 0, ..first };
     store.answers.insert("x".into(), old.encode_to_vec().into());
     assert_eq!(apply(&mut store, &put), old);

@@ -1,4 +1,4 @@
-//! Transactions: first everything is judged against the state before, then all of it is done, or nothing.
+//! Transactions: everything is validated against the prior state, then all steps run or none does.
 
 use std::cmp::Ordering;
 
@@ -12,21 +12,21 @@ use crate::command::{
 impl Store {
     pub(super) fn txn(&mut self, txn: &Txn) -> Answer {
         let mut nested = Vec::new();
-        let succeeded = match self.judge(txn, &mut nested) {
+        let succeeded = match self.evaluate(txn, &mut nested) {
             Ok(succeeded) => succeeded,
             Err(refusal) => return self.refused(refusal),
         };
         let revision = self.revision + 1;
-        let outcomes = self.carry_out(txn, succeeded, &mut nested.into_iter(), revision);
+        let outcomes = self.execute_branch(txn, succeeded, &mut nested.into_iter(), revision);
         if outcomes.iter().any(changed) {
             self.revision = revision;
         }
         Answer { revision: self.revision, succeeded, outcomes, ..Answer::default() }
     }
 
-    /// Whether the compares hold, and whether the list that is done then may be done. What nested transactions
-    /// found goes to `nested`, in the order in which they are met.
-    fn judge(&self, txn: &Txn, nested: &mut Vec<bool>) -> Result<bool, Refusal> {
+    /// Evaluates the compares and validates the chosen branch. Appends the results of nested transactions' compares to
+    /// `nested`, in the order in which they run.
+    fn evaluate(&self, txn: &Txn, nested: &mut Vec<bool>) -> Result<bool, Refusal> {
         let succeeded = txn.compares.iter().all(|compare| self.holds(compare));
         for operation in steps(txn, succeeded) {
             match &operation.step {
@@ -41,7 +41,7 @@ impl Store {
                 Some(Step::Txn(txn)) => {
                     let place = nested.len();
                     nested.push(false);
-                    nested[place] = self.judge(txn, nested)?;
+                    nested[place] = self.evaluate(txn, nested)?;
                 }
                 _ => return Err(Refusal::Malformed),
             }
@@ -77,7 +77,7 @@ impl Store {
         found.all(|(_, version)| relates(compare, Some(version)))
     }
 
-    fn carry_out(
+    fn execute_branch(
         &mut self,
         txn: &Txn,
         succeeded: bool,
@@ -91,7 +91,7 @@ impl Store {
             Some(Step::Range(range)) => self.read(range),
             Some(Step::Txn(txn)) => {
                 let succeeded = nested.next().unwrap_or_default();
-                let outcomes = self.carry_out(txn, succeeded, nested, revision);
+                let outcomes = self.execute_branch(txn, succeeded, nested, revision);
                 Outcome { branch: Some(Branch { succeeded, outcomes }), ..Outcome::default() }
             }
             None => Outcome::default(),
@@ -100,7 +100,7 @@ impl Store {
     }
 
     fn read(&self, range: &Range) -> Outcome {
-        // Its revision was found readable before.
+        // `evaluate` has checked that the revision is readable.
         let found = self.find(range).unwrap_or_default();
         Outcome { pairs: found.pairs, more: found.more, count: found.count, ..Outcome::default() }
     }
@@ -138,7 +138,7 @@ fn changed(outcome: &Outcome) -> bool {
     outcome.version > 0 || outcome.deleted > 0 || outcome.branch.as_ref().is_some_and(within)
 }
 
-/// Whether what is stored relates to what is given as the compare says.
+/// Whether the stored version satisfies the compare.
 fn relates(compare: &Compare, stored: Option<&Version>) -> bool {
     let number = |field: fn(&Version) -> i64| stored.map_or(0, field).cmp(&compare.number);
     let ordering = match compare.target() {
