@@ -8,14 +8,59 @@ use queuebench_queue::{
     Acknowledge, Delivery, Durability, Outcome, Producer, Queue, QueueError, SubscribeOptions, Subscriber,
 };
 use serde_json::json;
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
 
-use crate::common::{Queues, open, server, speaks_tls};
+use crate::common::{PATIENCE, Queues, open, server, speaks_tls};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn redis_conforms_and_keeps_what_it_acknowledged_when_it_is_killed() {
     let Some(server) = server("redis", Durability::ProcessCrash).await else { return };
     Queues::<Redis>::new(server.address(), json!({ "ack_wait_ms": 2_000 })).conform(&server).await;
     speaks_tls::<Redis>(&server, false).await;
+}
+
+/// Sends an inline command on a new connection, and returns the first line of the reply.
+async fn command(address: &str, line: &str) -> String {
+    let mut stream = BufReader::new(TcpStream::connect(address).await.unwrap());
+    stream.write_all(format!("{line}\r\n").as_bytes()).await.unwrap();
+    let mut reply = String::new();
+    stream.read_line(&mut reply).await.unwrap();
+    reply
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_wait_while_a_restarted_server_loads_its_data() {
+    let Some(server) = server("redis", Durability::ProcessCrash).await else { return };
+    let queue = open::<Redis>(server.address(), &json!({ "answer_timeout_ms": 30_000 })).await.unwrap();
+    let options = SubscribeOptions { group: "g".to_owned(), prefetch: 1, acknowledge: Acknowledge::Explicit };
+    let mut subscriber = queue.subscriber(options).await.unwrap();
+    let producer = Producer::open(&queue, 1).await.unwrap();
+    // The server replays these writes for about a second, which spans several attempts of each client.
+    assert_eq!(command(server.address(), "CONFIG SET auto-aof-rewrite-percentage 0").await, "+OK\r\n");
+    for _ in 0..20 {
+        let writes = r#"EVAL "for i = 1, 50000 do redis.call('INCR', 'n') end return 1" 0"#;
+        assert_eq!(command(server.address(), writes).await, ":1\r\n");
+    }
+    server.kill().await.unwrap();
+
+    let publish = async {
+        // Only a message that meets the dead connection has no clear outcome.
+        loop {
+            match producer.publish(Message::new("after")).await.unwrap().await {
+                Outcome::Unknown(_) => {}
+                outcome => return outcome,
+            }
+        }
+    };
+    let all = async { tokio::join!(server.restart(), publish, subscriber.recv()) };
+    let (restarted, outcome, delivery) = timeout(PATIENCE, all).await.unwrap();
+
+    restarted.unwrap();
+    assert_eq!(outcome, Outcome::Acknowledged);
+    assert_eq!(delivery.unwrap().message().payload, "after");
+    server.stop(Duration::from_secs(20)).await.unwrap();
 }
 
 /// The durability class is a setting of the server, and its own word is the proof.
@@ -68,6 +113,6 @@ async fn what_all_groups_have_processed_does_not_fill_the_server() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(20), trimmed).await.expect("the stream is trimmed");
+    timeout(Duration::from_secs(20), trimmed).await.expect("the stream is trimmed");
     server.stop(Duration::from_secs(20)).await.unwrap();
 }

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::connection::{Connection, Failure};
+use super::connection::{Connection, Failure, within};
 use super::entry::{self, EntryId};
 use super::{RedisConfig, resp};
 use crate::delivery::{Answer, DeliveryContext};
@@ -55,17 +55,27 @@ impl Acknowledger {
                 }
             }
             // Each step may be repeated.
-            while let Err(error) = self.tell(&mut connection, &answers).await {
+            while let Err(error) =
+                within(self.config.answer_timeout(), self.tell(&mut connection, &answers)).await
+            {
                 tracing::debug!(group = self.group, %error, "answers are not told yet");
                 if is_ending || self.stop.is_cancelled() {
                     return;
                 }
-                sleep(MAX_CHECK_INTERVAL / 10).await;
-                if let Ok(anew) = Connection::connect(&self.config).await {
-                    connection = anew;
-                }
+                // A late reply on the old connection would be taken for the reply to the next command.
+                let Some(new) = self.stop.run_until_cancelled(self.reconnect()).await else { return };
+                connection = new;
             }
             answers.clear();
+        }
+    }
+
+    async fn reconnect(&self) -> Connection {
+        loop {
+            sleep(MAX_CHECK_INTERVAL / 10).await;
+            if let Ok(connection) = Connection::connect(&self.config).await {
+                return connection;
+            }
         }
     }
 

@@ -21,15 +21,38 @@ pub(super) enum Failure {
     /// The connection can be used no more.
     #[error("{0}")]
     Broken(#[from] io::Error),
-    /// The server's own words.
+    /// The server cannot serve for now, and the same command may succeed later.
+    #[error("{0}")]
+    NotReady(String),
+    /// The server refused the command for good.
     #[error("{0}")]
     Refused(String),
+}
+
+impl Failure {
+    /// Classifies an error reply by its code, which is its first word.
+    fn from_reply(text: &[u8]) -> Self {
+        let text = String::from_utf8_lossy(text).into_owned();
+        // The server loads its data, runs a script, has lost its primary, or changed its role during a blocking read.
+        match text.split(' ').next() {
+            Some("LOADING" | "BUSY" | "MASTERDOWN" | "TRYAGAIN" | "UNBLOCKED") => Self::NotReady(text),
+            _ => Self::Refused(text),
+        }
+    }
 }
 
 impl From<resp::Malformed> for Failure {
     fn from(malformed: resp::Malformed) -> Self {
         Self::Broken(io::Error::new(io::ErrorKind::InvalidData, malformed))
     }
+}
+
+/// Treats a request that takes longer than `limit` as a broken connection.
+pub(super) async fn within<T>(
+    limit: Duration,
+    request: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    timeout(limit, request).await.unwrap_or_else(|_| Err(Failure::Broken(io::ErrorKind::TimedOut.into())))
 }
 
 /// Every method can be given up and called again: what was read or is to be written stays here.
@@ -56,7 +79,7 @@ impl Connection {
             let left = deadline.saturating_duration_since(Instant::now());
             let reason = match timeout(left, Self::connect(config)).await {
                 Ok(Ok(connection)) => return Ok(connection),
-                Ok(Err(Failure::Refused(reason))) if !reason.starts_with("LOADING") => {
+                Ok(Err(Failure::Refused(reason))) => {
                     return Err(failed(&match reason.split(' ').next() {
                         Some("WRONGPASS" | "NOAUTH") => "the server refused the log-in".to_owned(),
                         _ => reason,
@@ -80,8 +103,12 @@ impl Connection {
         }
     }
 
-    /// Connects once and logs in.
+    /// Makes one attempt to connect and log in, within the answer timeout. Fails while the server is not ready.
     pub(super) async fn connect(config: &RedisConfig) -> Result<Self, Failure> {
+        within(config.answer_timeout(), Self::handshake(config)).await
+    }
+
+    async fn handshake(config: &RedisConfig) -> Result<Self, Failure> {
         let stream = wire::connect(&config.address).await?;
         let stream = match &config.tls {
             Some(tls) => tls.secure(stream, &config.address).await?,
@@ -100,7 +127,11 @@ impl Connection {
         }
         // Without a log-in where one is wanted, this is what is refused.
         connection.ask(&[b"SELECT", config.database.to_string().as_bytes()]).await?;
-        Ok(connection)
+        // A server that loads its data accepts `AUTH` and `SELECT`, but not `PING`. An ACL may forbid `PING`.
+        match connection.ask(&[b"PING"]).await {
+            Ok(_) | Err(Failure::Refused(_)) => Ok(connection),
+            Err(failure) => Err(failure),
+        }
     }
 
     /// Asks one thing and waits for the answer.
@@ -120,7 +151,7 @@ impl Connection {
                 self.last_length = frame.len();
                 let reply = Reply::new(frame);
                 if let Item::Error(words) = reply.clone().next()? {
-                    return Err(Failure::Refused(String::from_utf8_lossy(&words).into_owned()));
+                    return Err(Failure::from_reply(&words));
                 }
                 return Ok(reply);
             }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::sync::Mutex;
 
 use super::config::setting;
-use super::connection::{Connection, Failure};
+use super::connection::{Connection, Failure, within};
 use super::entry::EntryId;
 use super::resp::{Item, Malformed, Reply};
 use super::{BACKEND, RedisConfig, failed};
@@ -58,12 +58,11 @@ impl Control {
             Some(connection) => connection,
             None => Connection::connect(&self.config).await?,
         };
-        let asking = tokio::time::timeout(self.config.answer_timeout(), connection.ask(words));
-        let mut answer =
-            asking.await.unwrap_or_else(|_| Err(Failure::Broken(std::io::ErrorKind::TimedOut.into())));
+        let limit = self.config.answer_timeout();
+        let mut answer = within(limit, connection.ask(words)).await;
         if matches!(answer, Err(Failure::Broken(_))) {
             connection = Connection::connect(&self.config).await?;
-            answer = connection.ask(words).await;
+            answer = within(limit, connection.ask(words)).await;
         }
         if !matches!(answer, Err(Failure::Broken(_))) {
             *place = Some(connection);

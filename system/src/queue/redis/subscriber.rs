@@ -64,9 +64,7 @@ impl RedisSubscriber {
                     (self.connection, self.has_request, self.heard) =
                         (Some(connection), false, Instant::now())
                 }
-                Err(Failure::Refused(reason)) if !reason.starts_with("LOADING") => {
-                    return Err(broken(&reason));
-                }
+                Err(Failure::Refused(reason)) => return Err(broken(&reason)),
                 Err(error) => {
                     tracing::debug!(group = self.group, %error, "no connection to receive over");
                     self.check.tick().await;
@@ -113,10 +111,13 @@ impl RedisSubscriber {
             Ok(()) => Ok(()),
             // The group went with the stream, and others may have made that anew.
             Err(Failure::Refused(reason)) => Err(broken(&reason)),
-            Err(Failure::Broken(error)) => {
+            Err(error @ (Failure::Broken(_) | Failure::NotReady(_))) => {
                 tracing::debug!(group = self.group, %error, "receiving connection broke");
                 context.counters.reconnects.fetch_add(1, Ordering::Relaxed);
                 self.connection = None;
+                if matches!(error, Failure::NotReady(_)) {
+                    self.check.tick().await;
+                }
                 Ok(())
             }
         }
