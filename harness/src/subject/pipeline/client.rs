@@ -17,7 +17,7 @@ use crossbeam_queue::ArrayQueue;
 use parking_lot::Mutex;
 use queuebench_system::message::Message;
 use queuebench_system::queue::{
-    Completions, Outcome, PublishError, Publisher, Submitted, Token, UnknownReason,
+    Completions, Outcome, PublishError, Publisher, RejectReason, Submitted, Token, UnknownReason,
 };
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -245,6 +245,14 @@ async fn serve(shared: Arc<Shared>, number: u32, mut stream: OwnedReadHalf) {
             match open(&shared.address).await {
                 Ok(stream) => break stream.into_split(),
                 Err(_) => tokio::time::sleep(RECONNECT_PAUSE).await,
+            }
+            let overdue = {
+                let mut state = connection.state.lock();
+                let is_overdue = std::mem::take(&mut state.overdue);
+                state.waiting.take_if(|_| is_overdue)
+            };
+            if let Some(waiting) = overdue {
+                shared.settle(number, &waiting, Outcome::Rejected(RejectReason::NotSent));
             }
         };
         connection.state.lock().stream = Some(writer);

@@ -55,8 +55,16 @@ async fn client(
     answers: &'static [&'static [u8]],
 ) -> (Pipeline, PipelinePublisher, Arc<OutcomeSink>, Outcomes) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
+    let address = listener.local_addr().unwrap();
     tokio::spawn(gateway(listener, answers));
+    client_of(&address, timeout_ms).await
+}
+
+async fn client_of(
+    address: &std::net::SocketAddr,
+    timeout_ms: u64,
+) -> (Pipeline, PipelinePublisher, Arc<OutcomeSink>, Outcomes) {
+    let address = address.to_string();
     let pipeline = Pipeline::open(PipelineConfig {
         connections: 1,
         timeout_ms,
@@ -120,6 +128,19 @@ async fn what_is_sent_while_a_connection_ends_goes_out_on_the_next() {
     let _ = publisher.publish(Message::new("last"), Token(0)).await.unwrap();
     assert_eq!(heard.recv().await, Some((0, Outcome::Acknowledged)));
     assert_eq!(heard.recv().await, Some((1, Outcome::Acknowledged)));
+}
+
+#[tokio::test]
+async fn a_request_times_out_while_the_gateway_is_down() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (pipeline, publisher, _sink, mut heard) = client_of(&listener.local_addr().unwrap(), 100).await;
+    drop(listener);
+    while pipeline.statistics().reconnects == 0 {
+        tokio::task::yield_now().await;
+    }
+    let _ = publisher.publish(Message::new("unsent"), Token(7)).await.unwrap();
+    let outcome = tokio::time::timeout(Duration::from_secs(20), heard.recv()).await;
+    assert_eq!(outcome, Ok(Some((7, Outcome::Rejected(RejectReason::NotSent)))));
 }
 
 #[tokio::test]
