@@ -12,7 +12,7 @@ mod csv;
 mod dashboard;
 mod hgrm;
 mod json;
-mod markdown;
+pub(crate) mod markdown;
 mod omb;
 mod openmetrics;
 

@@ -241,7 +241,7 @@ fn headline(folder: &Path) -> Option<String> {
     let mut line = String::new();
     let bound = u64::try_from(HEADLINE_BYTES_MAX).ok()?;
     BufReader::new(std::io::Read::take(summary, bound)).read_line(&mut line).ok()?;
-    Some(line.trim().trim_start_matches("# ").to_owned())
+    Some(crate::export::markdown::unescape(line.trim().trim_start_matches("# ")))
 }
 
 #[cfg(test)]
@@ -264,6 +264,13 @@ mod tests {
             folder.finish().unwrap();
         }
         root
+    }
+
+    #[test]
+    fn a_headline_is_listed_without_the_escapes_of_markdown() {
+        let folder = tempfile::TempDir::new().unwrap();
+        fs::write(folder.path().join("summary.md"), r"# my\_nats\\1 holds p99 &lt; 5ms.").unwrap();
+        assert_eq!(headline(folder.path()).unwrap(), r"my_nats\1 holds p99 < 5ms.");
     }
 
     #[test]
