@@ -63,8 +63,7 @@ const GROWTH: f64 = 1.1;
 /// Every backend of the run that was measured with at least two counts of processors.
 pub(crate) fn scalings(run: &Run) -> Vec<Scaling> {
     let Some(phase) = answer::throughput_phase(run) else { return Vec::new() };
-    let mut backends: Vec<&str> = run.subjects.iter().map(|subject| subject.backend.as_str()).collect();
-    backends.dedup();
+    let backends: indexmap::IndexSet<&str> = run.subjects.iter().map(|subject| &*subject.backend).collect();
     let disturbing = [WarningCode::MachineBusy, WarningCode::CpuStolen].map(WarningCode::as_str);
     let disturbed = run.warnings.iter().any(|warning| disturbing.contains(&warning.code.as_str()));
     backends
@@ -296,6 +295,17 @@ mod tests {
         let found = Law::fit(&flat).unwrap();
         assert!((found.contention - 1.0).abs() < 1e-6 && found.coherency < 1e-6, "{found:?}");
         assert_eq!(Law::fit(&[(1, 1.0), (2, 2.0)]), None);
+    }
+
+    #[test]
+    fn a_backend_has_one_curve_wherever_its_subjects_stand() {
+        let (mut run, _) = crate::sample::run();
+        for (subject, (backend, processors)) in run.subjects.iter_mut().zip([("a", 1), ("b", 1), ("a", 2)]) {
+            subject.backend = backend.to_owned();
+            subject.settings.insert("processors".to_owned(), processors.into());
+        }
+        let backends: Vec<String> = scalings(&run).into_iter().map(|scaling| scaling.backend).collect();
+        assert_eq!(backends, ["a"]);
     }
 
     #[test]
