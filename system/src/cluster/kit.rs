@@ -177,7 +177,7 @@ impl ClusterKit {
         } else {
             Membership::Joiner
         };
-        let owed = Owed::take(&directory).unwrap_or_else(|error| {
+        let owed = Owed::read(&directory).unwrap_or_else(|error| {
             warn!(%error, "what hooks were not told before the last stop is lost");
             None
         });
@@ -225,6 +225,9 @@ impl ClusterKit {
             raft,
         });
         inner.wait_for_replay().await?;
+        if let Err(error) = Owed::remove(&directory) {
+            warn!(%error, "hooks will get the events of the last stop again after the next start");
+        }
         let kit = Self(inner, CHANGE_TIMEOUT);
         drives.into_iter().for_each(|drive| drop(kit.0.tasks.spawn(drive)));
         kit.0.tasks.spawn(group);

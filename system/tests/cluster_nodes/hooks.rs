@@ -166,6 +166,11 @@ async fn a_stop_costs_no_event() {
     assert!(began.elapsed() < Duration::from_secs(10), "a hook that hangs is not waited for");
     drop((kit, hold));
 
+    // A start that fails keeps the undelivered events for the next one.
+    let mut foreign = alone(directory.path());
+    foreign.node_id = "another-node".to_owned();
+    assert!(Builder::from(foreign).start().await.is_err());
+
     let (kit, heard, hold) = hear_ends(directory.path()).await;
     drop(hold);
     end_leases(&kit, &["g"]).await;

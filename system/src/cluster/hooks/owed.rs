@@ -33,14 +33,19 @@ impl Owed {
         replace(&directory.join(FILE), &serde_json::to_vec(&self)?)
     }
 
-    /// Reads and deletes the record of the last stop, if there is one.
-    pub(crate) fn take(directory: &Path) -> io::Result<Option<Self>> {
-        let path = directory.join(FILE);
-        let bytes = match std::fs::read(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            read => read?,
-        };
-        std::fs::remove_file(&path)?;
-        Ok(Some(serde_json::from_slice(&bytes)?))
+    /// Reads the record of the last stop, if there is one.
+    pub(crate) fn read(directory: &Path) -> io::Result<Option<Self>> {
+        match std::fs::read(directory.join(FILE)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            bytes => Ok(Some(serde_json::from_slice(&bytes?)?)),
+        }
+    }
+
+    /// Deletes the record. Call it only when the start has succeeded: the next start needs it otherwise.
+    pub(crate) fn remove(directory: &Path) -> io::Result<()> {
+        match std::fs::remove_file(directory.join(FILE)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        }
     }
 }
