@@ -198,6 +198,11 @@ async fn run(args: &Args, client: HttpClient) -> Result<ExitCode, KvClientError>
             }
         }
         Action::Backup { file } => {
+            let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty());
+            if file.is_dir() || folder.is_some_and(|folder| !folder.is_dir()) {
+                print_error(&format!("{}: name a file in a directory that exists", file.display()));
+                return Ok(ExitCode::FAILURE);
+            }
             client.backup(file).await?;
             print(b"OK");
         }

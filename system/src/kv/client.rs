@@ -8,6 +8,7 @@
 use std::{
     error::Error as _,
     fs::File,
+    os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -288,7 +289,9 @@ impl KvClient {
 
     async fn backup_of(&self, seed: &str, path: &Path) -> Result<(), String> {
         let named = |error: std::io::Error| format!("{}: {error}", path.display());
-        let mut file = File::create(path).map_err(named)?;
+        // A backup holds all values, so it is as private as a data directory.
+        let mut file =
+            File::options().write(true).create(true).truncate(true).mode(0o600).open(path).map_err(named)?;
         let url = format!("{seed}{BACKUP}");
         let status = self.http.download(&url, &mut file, BACKUP_TIMEOUT).await.map_err(|e| e.to_string())?;
         if !status.is_success() {

@@ -113,6 +113,8 @@ pub async fn restore(backup: &Path, dir: &Path, name: &str, url: &str) -> Result
     let source = open(backup).map_err(|error| named(backup, error))?;
     let mut reader = SnapshotReader::new(&source).map_err(|error| named(backup, error))?;
     // Build it under a temporary name: a node that found a partial directory would start empty.
+    // Without a trailing slash, which would put the temporary directory inside `dir`.
+    let dir = dir.components().as_path();
     let mut unfinished = dir.as_os_str().to_owned();
     unfinished.push(".unfinished");
     let unfinished = PathBuf::from(unfinished);

@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    os::unix::fs::PermissionsExt as _,
     path::Path,
     process::{Command, Output},
 };
@@ -204,11 +205,16 @@ async fn a_backup_of_a_serving_member_comes_back_as_a_cluster() {
     let file = file.to_str().unwrap();
     let saved = kvctl(&["--seeds", &url, "backup", file]);
     assert!(saved.status.success(), "{saved:?}");
+    assert_eq!(fs::metadata(file).unwrap().permissions().mode() & 0o777, 0o600);
+    let nowhere = kvctl(&["--seeds", &url, "backup", &format!("{file}.d/backup")]);
+    assert_eq!(nowhere.status.code(), Some(1), "a wrong path is not a missing leader: {nowhere:?}");
     cluster.write(Method::PUT, "/kv/later", "v").await;
     cluster.stop(0).await;
 
     let data = cluster.data_dir(0);
-    let restore = ["restore", file, "--id", "kv1", "--advertise", &url, "--data", data.to_str().unwrap()];
+    // With the slash that a shell's completion adds.
+    let typed = format!("{}/", data.display());
+    let restore = ["restore", file, "--id", "kv1", "--advertise", &url, "--data", &typed];
     let refused = kvctl(&restore);
     assert_eq!(refused.status.code(), Some(1), "it wrote over data");
     fs::remove_dir_all(&data).unwrap();
