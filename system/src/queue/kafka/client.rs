@@ -59,12 +59,27 @@ impl Client for Kafka {
             });
         }
         let is_encrypted = credentials.security_protocol.as_deref().is_some_and(|name| name.contains("SSL"));
-        if is_encrypted || credentials.tls_ca.is_some() {
+        if is_encrypted || credentials.tls_ca.is_some() || credentials.tls_certificate.is_some() {
             settings["tls"] = json!({
                 "ca": credentials.tls_ca,
                 "certificate": credentials.tls_certificate,
                 "key": credentials.tls_key,
             });
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_certificate_alone_turns_encryption_on() {
+        let mut settings = json!({});
+        Kafka::admit(
+            &mut settings,
+            &Credentials { tls_certificate: Some("me.pem".into()), ..Credentials::default() },
+        );
+        assert_eq!(settings["tls"]["certificate"], "me.pem");
     }
 }

@@ -52,6 +52,7 @@ pub(super) fn start(
             let Some(route) = Route::new(&consumer).map(Arc::new) else { return };
             *shared.route.lock() = Some(Arc::clone(&route));
             let mut poller = Poller {
+                unroute: Unroute(Arc::clone(&shared)),
                 queue: FetchQueue::new(route, BATCH),
                 shared: Arc::clone(&shared),
                 consumer,
@@ -80,6 +81,16 @@ fn member(
     config.consumer(&shared.group, assignors).create_with_context(GroupEvents(Arc::clone(shared)))
 }
 
+/// Takes the route out of the shared state when dropped, also after an error or a panic. The route must not outlive
+/// the consumer.
+struct Unroute(Arc<Membership>);
+
+impl Drop for Unroute {
+    fn drop(&mut self) {
+        *self.0.route.lock() = None;
+    }
+}
+
 struct End(Arc<Membership>);
 
 impl Drop for End {
@@ -97,7 +108,8 @@ struct Joining {
 }
 
 struct Poller {
-    // Declared before the consumer, so that it is dropped first.
+    // These two are declared before the consumer, so that they are dropped first.
+    unroute: Unroute,
     queue: FetchQueue,
     shared: Arc<Membership>,
     consumer: BaseConsumer<GroupEvents>,
@@ -316,7 +328,7 @@ impl Poller {
 
     /// Commits the processed offsets and leaves the group. Later acks fail.
     fn leave(self) {
-        let Self { queue, shared, consumer, .. } = self;
+        let Self { unroute, queue, shared, consumer, .. } = self;
         if !shared.on_receive
             && let Some(positions) = shared.moved_positions()
             && let Err(error) = consumer.store_offsets(&positions)
@@ -329,8 +341,7 @@ impl Poller {
         {
             tracing::warn!(%error, group = shared.group, "processed messages may be delivered again");
         }
-        *shared.route.lock() = None;
-        drop(queue);
+        drop((unroute, queue));
         // Revokes all partitions, so that late acks are refused, and leaves the group.
         drop(consumer);
     }
@@ -355,6 +366,7 @@ mod tests {
         let fetched =
             |partition| Fetched { partition, offset: 4, record: Ok(Message::new(format!("{partition}"))) };
         let mut poller = Poller {
+            unroute: Unroute(Arc::clone(&shared)),
             queue: FetchQueue::new(route, BATCH),
             shared: Arc::clone(&shared),
             consumer,
