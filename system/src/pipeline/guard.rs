@@ -4,7 +4,6 @@ use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use http::HeaderMap;
-use http::header::{AUTHORIZATION, HeaderValue};
 use parking_lot::Mutex;
 
 use super::config::GuardConfig;
@@ -42,12 +41,7 @@ impl Guard {
     /// Whether a request carries the token, if one is configured.
     pub(crate) fn is_authorized(&self, headers: &HeaderMap) -> bool {
         let Some(tokens) = &self.tokens else { return true };
-        let given = headers.get(AUTHORIZATION).map(HeaderValue::as_bytes).unwrap_or_default();
-        let token = match given.split_at_checked(7) {
-            Some((scheme, token)) if scheme.eq_ignore_ascii_case(b"bearer ") => token,
-            _ => &[],
-        };
-        tokens.contain(token)
+        tokens.contain(queuebench_service::bearer::token(headers))
     }
 
     /// The client address of a request from `peer`: the peer itself, or the address that a trusted proxy reports.

@@ -2,11 +2,17 @@
 
 use http::{HeaderMap, header};
 
+/// The request's token; empty if it has none. The scheme's case does not matter (RFC 9110, section 11.1).
+pub fn token(headers: &HeaderMap) -> &[u8] {
+    match headers.get(header::AUTHORIZATION).and_then(|value| value.as_bytes().split_at_checked(7)) {
+        Some((scheme, token)) if scheme.eq_ignore_ascii_case(b"bearer ") => token,
+        _ => &[],
+    }
+}
+
 /// Whether the request carries `secret`.
 pub fn carries(headers: &HeaderMap, secret: &str) -> bool {
-    let given =
-        headers.get(header::AUTHORIZATION).and_then(|value| value.as_bytes().strip_prefix(b"Bearer "));
-    given.is_some_and(|given| same(given, secret.as_bytes()))
+    same(token(headers), secret.as_bytes())
 }
 
 /// Compares in constant time. Nothing matches an empty secret.
@@ -26,4 +32,19 @@ pub fn read(setting: &str, text: &str) -> Result<String, String> {
         return Err(format!("{setting}: use one or more printable ASCII characters without spaces"));
     }
     Ok(secret.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_scheme_ignores_case() {
+        for (value, is_accepted) in
+            [("Bearer s3", true), ("bEARER s3", true), ("Bearer S3", false), ("Basic s3", false), ("", false)]
+        {
+            let headers = HeaderMap::from_iter([(header::AUTHORIZATION, value.parse().unwrap())]);
+            assert_eq!(carries(&headers, "s3"), is_accepted, "{value}");
+        }
+    }
 }
