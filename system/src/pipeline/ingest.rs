@@ -27,7 +27,6 @@ use super::http::{cannot_listen, service_metrics};
 use super::span::TraceSpan;
 use super::stream;
 use super::stream::frame::RequestFrame;
-use super::stream::lane::LaneError;
 use super::stream::server::{Answers, StreamLimits, StreamService};
 use super::upstream::{CallError, SharedPermit, Upstream};
 use super::validation;
@@ -351,7 +350,7 @@ impl StreamService for Inner {
                     Ok(stream::frame::AnswerFrame { status, retry_after_s, .. }) => {
                         Reply::of_processor(status, retry_after_s, &id)
                     }
-                    Err(error) => Reply::failed(u16::from(error == LaneError::Busy)),
+                    Err(error) => Reply::failed(u16::from(CallError::from(error).is_unsent())),
                 };
                 inner.counters.record_message(response.outcome == RequestStatus::Success);
                 inner.count(&Method::POST, &response, started.elapsed());

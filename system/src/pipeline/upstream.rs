@@ -75,6 +75,7 @@ impl From<LaneError> for CallError {
         match error {
             LaneError::TimedOut => Self::TimedOut,
             LaneError::Lost => Self::Lost(error.to_string()),
+            LaneError::Closed => Self::Unreachable(error.to_string()),
             LaneError::Busy => Self::Busy,
         }
     }

@@ -33,6 +33,8 @@ pub(crate) enum LaneError {
     TimedOut,
     #[error("connection lost")]
     Lost,
+    #[error("the connection closed before the request was sent")]
+    Closed,
     #[error("too many calls without an answer")]
     Busy,
 }
@@ -80,7 +82,7 @@ impl Lane {
         let sent =
             self.is_open() && self.outbox.push(|into| frame::write_request(into, number, context, body));
         if !sent && let Some(reply) = self.take(number) {
-            reply(Err(LaneError::Lost));
+            reply(Err(LaneError::Closed));
         }
     }
 
@@ -175,4 +177,20 @@ pub(crate) async fn call(
     // The closure drops the body once it is copied into the outbox, so a pending call holds no second copy.
     lane.call(context, move |into| into.extend_from_slice(&body), reply);
     receiver.await.unwrap_or(Err(LaneError::Lost))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::upstream::CallError;
+
+    #[tokio::test]
+    async fn a_call_that_finds_the_connection_closed_may_be_retried() {
+        let lane = Lane::new(Duration::from_secs(1));
+        lane.closed.cancel();
+        let (sender, outcome) = tokio::sync::oneshot::channel();
+        let context = RequestContext::of_headers(&http::HeaderMap::new());
+        lane.call(&context, |_| {}, Box::new(|result| sender.send(result.err()).unwrap()));
+        assert!(CallError::from(outcome.await.unwrap().unwrap()).is_unsent());
+    }
 }
