@@ -210,6 +210,22 @@ async fn a_message_that_has_become_too_large_gets_its_outcome() {
     assert_eq!(outcomes[&1], Outcome::Rejected(RejectReason::TooLarge));
 }
 
+#[tokio::test]
+async fn a_resend_that_has_become_too_large_is_unknown() {
+    let Some(mut server) = Server::start("max_payload: 4000") else { return };
+    let queue = Nats::open(quick(&server, "RESENT")).await.unwrap();
+    let sink = Sink::new();
+    let publisher = queue.publisher(sink.clone()).await.unwrap();
+    server.signal("-STOP");
+    let _pending = publisher.publish(Message::new(vec![0; 3_000]).with_id("large"), Token(0)).await.unwrap();
+    server.kill();
+    server.reconfigure("max_payload: 4000", "max_payload: 1000");
+    server.run();
+    assert_eq!(publisher.flush(Duration::from_secs(10)).await, 0);
+    let outcome = sink.all()[&0];
+    assert!(matches!(outcome, Outcome::Unknown(_)), "the first attempt may have been stored: {outcome:?}");
+}
+
 /// The runtime that owned the connection goes away: its messages are settled, and another one takes over.
 #[test]
 fn a_runtime_that_ends_settles_its_messages() {

@@ -133,14 +133,7 @@ impl PublishConnection {
             }
             PublishResponse::Rejected(reason) => {
                 if let Some(entry) = self.slots.take(slot) {
-                    // An earlier copy may have been stored before this one was refused.
-                    let certain = entry.tries == 1;
-                    let outcome = if certain {
-                        Outcome::Rejected(reason)
-                    } else {
-                        Outcome::Unknown(UnknownReason::Disconnected)
-                    };
-                    self.settle(slot, &entry, outcome);
+                    self.settle(slot, &entry, refusal(&entry, reason));
                 }
             }
             PublishResponse::Unavailable => {
@@ -223,7 +216,7 @@ impl PublishConnection {
                 let Err(error) = session.send(slot, payload, header_map).await else { continue };
                 if is_oversize(error.kind()) {
                     if let Some(entry) = self.slots.take(slot) {
-                        self.settle(slot, &entry, Outcome::Rejected(RejectReason::TooLarge));
+                        self.settle(slot, &entry, refusal(&entry, RejectReason::TooLarge));
                     }
                 } else {
                     self.after_break(UnknownReason::Disconnected);
@@ -232,6 +225,11 @@ impl PublishConnection {
             }
         }
     }
+}
+
+/// The outcome of a refused attempt. After a resend it is unknown, since the server may have stored an earlier copy.
+fn refusal(entry: &super::Entry, reason: RejectReason) -> Outcome {
+    if entry.tries == 1 { Outcome::Rejected(reason) } else { Outcome::Unknown(UnknownReason::Disconnected) }
 }
 
 /// Settles the remaining messages when the task ends, so that every token gets an outcome. This also works if the
