@@ -3,8 +3,9 @@
 #[path = "liars/common.rs"]
 mod common;
 #[path = "liars/liar.rs"]
-#[expect(dead_code, reason = "the lie about time has a test program of its own")]
 mod liar;
+
+use std::time::Duration;
 
 use common::trial;
 use liar::Lie;
@@ -44,6 +45,14 @@ fn an_honest_queue_has_zeros() {
     assert_eq!((delivery.acknowledged, delivery.received), (20_000, 20_000));
     assert_eq!(delivery.verdict, DeliveryVerdict::Kept);
     assert!(!delivery.drain_deadline_passed);
+}
+
+#[test]
+fn a_phase_ends_although_the_queue_frees_no_slot() {
+    // The phase gives up 2 s after its planned end, while the queue is still silent.
+    let stall = Lie::Stall { period: Duration::from_secs(600), length: Duration::from_secs(6) };
+    let profile = PROFILE.replace("\"1s\"", "\"100ms\"") + "in_flight = 4";
+    assert_eq!(trial(stall, &profile).0.trial.delivery.attempted, 4);
 }
 
 #[test]

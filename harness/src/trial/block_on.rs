@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
+use std::time::Duration;
 
 struct Unpark(Thread);
 
@@ -27,12 +28,25 @@ impl Parker {
         Self(Waker::from(Arc::new(Unpark(std::thread::current()))))
     }
 
-    /// Polls `future` to its end, parked in between.
-    pub(super) fn block_on<F: Future>(&self, future: F) -> F::Output {
-        self.wait_for(future).0
+    /// Polls `future` to its end, unless `give_up` becomes true first. That is checked at least every `interval`.
+    pub(super) fn block_on<F: Future>(
+        &self,
+        future: F,
+        interval: Duration,
+        give_up: impl Fn() -> bool,
+    ) -> Option<F::Output> {
+        let mut future = pin!(future);
+        let mut context = Context::from_waker(&self.0);
+        loop {
+            match future.as_mut().poll(&mut context) {
+                Poll::Ready(output) => return Some(output),
+                Poll::Pending if give_up() => return None,
+                Poll::Pending => std::thread::park_timeout(interval),
+            }
+        }
     }
 
-    /// Like `block_on`; also returns whether it had to wait.
+    /// Polls `future` to its end, and also returns whether it had to wait.
     pub(super) fn wait_for<F: Future>(&self, future: F) -> (F::Output, bool) {
         let mut future = pin!(future);
         let mut context = Context::from_waker(&self.0);

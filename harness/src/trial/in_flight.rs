@@ -159,7 +159,7 @@ mod tests {
             let slots: Vec<u32> = (0..bound).map(|_| table.try_take().unwrap()).collect();
             let other = std::sync::Arc::clone(&table);
             let waiter =
-                std::thread::spawn(move || super::super::block_on::Parker::new().block_on(other.take()));
+                std::thread::spawn(move || super::super::block_on::Parker::new().wait_for(other.take()).0);
             slots[..freed].iter().for_each(|slot| table.free(*slot));
             assert!(slots[..freed].contains(&waiter.join().unwrap()));
         }

@@ -18,6 +18,9 @@ use crate::ledger::ProducerLedger;
 use crate::plan::Plan;
 use crate::recorder::{AckRecorder, Progress, SendRecorder, WindowClock, Windows};
 
+/// How soon a producer that waits for a stalled queue notices the end of its phase or a halt.
+const STALL_CHECK: Duration = Duration::from_millis(100);
+
 /// A producer's results.
 #[derive(Debug)]
 pub(crate) struct ProducerResult {
@@ -137,7 +140,11 @@ async fn closed_phase<P: Publisher>(
 ) -> Result<(), TrialError> {
     let settlement = Arc::clone(&sender.settlement);
     // Use one timer for the whole phase: a timer for each wait would cost too much.
-    let mut over = pin!(tokio::time::sleep(Duration::from_nanos(order.end.saturating_sub(clock::now()))));
+    let mut over = pin!(async {
+        while let Some(left) = order.end.checked_sub(clock::now()).filter(|_| !order.halt.is_triggered()) {
+            tokio::time::sleep(Duration::from_nanos(left).min(STALL_CHECK)).await;
+        }
+    });
     let mut slot = u64::from(spec.index);
     let mut since_pause = 0_u32;
     // If a message's outcome is known at once, the next message reuses its in-flight slot.
@@ -222,7 +229,13 @@ fn pace<P: Publisher>(sender: &mut Sender<P>, plan: &Plan, order: &PhaseOrder) -
         }
         let (place, was_full) = match settlement.in_flight.try_take() {
             Some(place) => (place, false),
-            None => (parker.block_on(settlement.in_flight.take()), true),
+            None => {
+                let is_over = || stopped() || clock::now() >= order.end;
+                let Some(place) = parker.block_on(settlement.in_flight.take(), STALL_CHECK, is_over) else {
+                    return Ok(());
+                };
+                (place, true)
+            }
         };
         let due = Due { phase: order.index, slot, at: Some(due), place };
         // A client applies back-pressure while its connections or its server's queue are full.

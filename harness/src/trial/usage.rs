@@ -42,7 +42,7 @@ impl OwnUsage {
             cpu_s,
             cpu_us_per_message,
             rss_peak_bytes: self.rss_peak_bytes,
-            disk_written_bytes: self.disk_written_bytes - before.disk_written_bytes,
+            disk_written_bytes: self.disk_written_bytes.saturating_sub(before.disk_written_bytes),
             network_bytes: self
                 .network_bytes
                 .zip(before.network_bytes)
