@@ -3,7 +3,7 @@
 use clap::Args;
 use queuebench_reports::gate::Slo;
 
-use super::{RunOptions, Usage, compare, load_profile, quoted};
+use super::{RunOptions, Usage, compare, load_profile, quoted, trials_word};
 use crate::capacity::Bounds;
 use crate::exit::Exit;
 use crate::profile::Profile;
@@ -115,7 +115,7 @@ impl Capacity {
             self.limit
         ));
         if let Some(trials) = self.options.trials {
-            command.push_str(&format!(" --trials {trials}"));
+            command.push_str(&format!(" --trials {}", trials_word(trials)));
         }
         command
     }

@@ -143,13 +143,18 @@ impl Up {
                 }
             }
         }
-        if failure.is_none() {
+        let is_interrupted = stop.is_cancelled();
+        if failure.is_none() && !is_interrupted {
             say("running; Ctrl-C stops");
             stop.cancelled().await;
         }
         for server in running.iter().filter(|s| s.provisioner() != Provisioner::External) {
             server.stop(STOP_DEADLINE).await?;
         }
-        Ok(if failure.is_some() { Exit::Missing } else { Exit::Done })
+        Ok(match failure {
+            _ if is_interrupted => Exit::Interrupted,
+            Some(_) => Exit::Missing,
+            None => Exit::Done,
+        })
     }
 }

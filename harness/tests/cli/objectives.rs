@@ -100,6 +100,15 @@ const CAPACITY: [&str; 12] = [
 ];
 
 #[test]
+fn the_command_of_a_search_keeps_trials_auto() {
+    let dir = scene(QUICK);
+    let words = CAPACITY.map(|word| if word == "1" { "auto" } else { word });
+    let search = queuebench(dir.path(), &[&words[..], &["response_p99_us < 1ns", "--limit", "1s"]].concat());
+    let record = std::fs::read_to_string(dir.path().join("reports/runs/latest/result.json"));
+    assert!(record.unwrap().contains("--trials auto"), "{}", text(&search.stderr));
+}
+
+#[test]
 fn an_objective_that_holds_at_no_rate_is_3_and_a_wrong_one_2() {
     let dir = scene(QUICK);
     let none = queuebench(dir.path(), &[&CAPACITY[..], &["response_p99_us < 1ns", "--limit", "4s"]].concat());
