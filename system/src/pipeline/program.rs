@@ -4,6 +4,7 @@
 //! 130 a second signal cut the shutdown short.
 
 use std::ffi::OsString;
+use std::fmt::Display;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -13,7 +14,7 @@ use std::time::{Duration, Instant};
 use clap::{Arg, CommandFactory as _, FromArgMatches as _, Parser};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::config::{Env, GatewayConfig, GrpcConfig, IngestConfig, Part, ProcessorConfig, Settings};
+use super::config::{Env, Part, Settings};
 use super::processor::{self, Processor};
 use super::{gateway, grpc, ingest};
 use queuebench_service::telemetry::logging;
@@ -151,9 +152,7 @@ pub fn gateway(program: Program) -> ExitCode {
 
 /// `api-gateway`, for a multi-call binary. The first argument is the program name.
 pub fn gateway_with(program: Program, arguments: impl Iterator<Item = OsString>) -> ExitCode {
-    run(program, arguments, async |config: GatewayConfig| {
-        gateway::start(config).await.map_err(|error| error.to_string())
-    })
+    run_service(ServiceKind::Gateway, program, arguments.collect())
 }
 
 /// `ingest`, with the arguments of this process.
@@ -163,9 +162,7 @@ pub fn ingest(program: Program) -> ExitCode {
 
 /// `ingest`, for a multi-call binary. The first argument is the program name.
 pub fn ingest_with(program: Program, arguments: impl Iterator<Item = OsString>) -> ExitCode {
-    run(program, arguments, async |config: IngestConfig| {
-        ingest::start(config).await.map_err(|error| error.to_string())
-    })
+    run_service(ServiceKind::Ingest, program, arguments.collect())
 }
 
 /// `processor`, with the arguments of this process.
@@ -175,22 +172,36 @@ pub fn processor(program: Program) -> ExitCode {
 
 /// `processor`, for a multi-call binary. The first argument is the program name.
 pub fn processor_with(program: Program, arguments: impl Iterator<Item = OsString>) -> ExitCode {
-    run(program, arguments, async |config: ProcessorConfig| {
-        processor::start(config).await.map_err(|error| error.to_string())
-    })
+    run_service(ServiceKind::Processor, program, arguments.collect())
 }
 
 /// `grpc-server`, with the arguments of this process.
 pub fn grpc_server(program: Program) -> ExitCode {
-    run(program, std::env::args_os(), async |config: GrpcConfig| {
-        grpc::start(config).await.map_err(|error| error.to_string())
-    })
+    run_service(ServiceKind::Grpc, program, std::env::args_os().collect())
 }
 
-fn run<C: Part, R: Running>(
+#[derive(Clone, Copy)]
+enum ServiceKind {
+    Gateway,
+    Ingest,
+    Processor,
+    Grpc,
+}
+
+/// Not generic, so that this crate compiles the services and their callers do not compile them again.
+fn run_service(kind: ServiceKind, program: Program, arguments: Vec<OsString>) -> ExitCode {
+    match kind {
+        ServiceKind::Gateway => run(program, arguments, gateway::start),
+        ServiceKind::Ingest => run(program, arguments, ingest::start),
+        ServiceKind::Processor => run(program, arguments, processor::start),
+        ServiceKind::Grpc => run(program, arguments, grpc::start),
+    }
+}
+
+fn run<C: Part, R: Running, E: Display>(
     program: Program,
-    arguments: impl Iterator<Item = OsString>,
-    start: impl AsyncFnOnce(C) -> Result<R, String>,
+    arguments: Vec<OsString>,
+    start: impl AsyncFnOnce(C) -> Result<R, E>,
 ) -> ExitCode {
     // An empty variable counts as unset, here as in the settings.
     let is_empty = |arg: &Arg| arg.get_env().and_then(std::env::var_os).is_some_and(|value| value.is_empty());
@@ -224,10 +235,10 @@ fn run<C: Part, R: Running>(
     code
 }
 
-async fn serve<C: Part, R: Running>(
+async fn serve<C: Part, R: Running, E: Display>(
     program: Program,
     arguments: &Arguments,
-    start: impl AsyncFnOnce(C) -> Result<R, String>,
+    start: impl AsyncFnOnce(C) -> Result<R, E>,
 ) -> ExitCode {
     let guard = match logging::install(program.name) {
         Ok(guard) => guard,
@@ -253,7 +264,7 @@ async fn serve<C: Part, R: Running>(
     };
     let running = match started {
         Ok(running) => running,
-        Err(error) => return fail(program, &error),
+        Err(error) => return fail(program, &error.to_string()),
     };
     if let Some(exposure) = running.exposure() {
         exposure.log();
