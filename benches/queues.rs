@@ -56,7 +56,7 @@ impl Subject {
         };
         let place = Place::new("bench", server.as_ref().map_or("", Running::address));
         let place = Place { in_flight: BATCH, durability: Durability::ProcessCrash, ..place };
-        let queue = Box::pin(QueueConfig::fresh(backend, &place).ok_or("no such backend")?.open()).await?;
+        let queue = QueueConfig::fresh(backend, &place).ok_or("no such backend")?.open().await?;
         let options = SubscribeOptions {
             group: "bench".to_owned(),
             prefetch: PREFETCH,

@@ -73,7 +73,7 @@ impl Victim {
         let mut config =
             SubjectConfig::deserialize(&self.config)?.queue().context("the subject is no queue")?;
         config.among(0);
-        let queue = Box::pin(config.open()).await?;
+        let queue = config.open().await?;
         if kind == FaultKind::KillConsumer {
             let mut subscriber = queue.subscriber(crate::trial::subscription(self.trial_id, 0, 0)).await?;
             let _unacknowledged = subscriber.recv().await?;

@@ -166,13 +166,15 @@ impl QueueConfig {
     ///
     /// # Errors
     /// An invalid setting, or the backend's error if it cannot open the queue.
-    pub async fn open(self) -> Result<AnyQueue, QueueError> {
-        self.validate()?;
-        match self {
-            Self::Composite(config) => {
-                Composite::open(config, Self::open_single).await.map(AnyQueue::Composite)
+    pub fn open(self) -> impl Future<Output = Result<AnyQueue, QueueError>> + Send {
+        crate::compiled_here(async move {
+            self.validate()?;
+            match self {
+                Self::Composite(config) => {
+                    Composite::open(config, Self::open_single).await.map(AnyQueue::Composite)
+                }
+                single => single.open_single().await.map(AnyQueue::Single),
             }
-            single => single.open_single().await.map(AnyQueue::Single),
-        }
+        })
     }
 }

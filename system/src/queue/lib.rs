@@ -106,6 +106,14 @@ pub use statistics::{Depth, Statistics, Storage};
 
 use crate::message::Message;
 
+/// Boxes a future off the measured path. Without the box, every crate that awaits it compiles its whole body again,
+/// with the tasks that it spawns.
+fn compiled_here<'a, T>(
+    future: impl Future<Output = T> + Send + 'a,
+) -> futures_util::future::BoxFuture<'a, T> {
+    Box::pin(future)
+}
+
 /// One queue (a stream, a topic, a buffer) of one backend, with its settings applied and verified.
 pub trait Queue: Send + Sync + 'static {
     /// The sending side.

@@ -57,7 +57,7 @@ pub use subscriber::NatsSubscriber;
 
 use super::{
     Acknowledge, Completions, DeliveryPromise, Depth, Promise, Queue, QueueError, Statistics,
-    SubscribeOptions,
+    SubscribeOptions, compiled_here,
 };
 use crate::counters::Counters;
 use connect::{OnEvent, chain, failed};
@@ -239,122 +239,139 @@ impl Queue for Nats {
         }
     }
 
-    async fn publisher(&self, completions: Arc<dyn Completions>) -> Result<NatsPublisher, QueueError> {
-        self.inner.refuse_when_closed()?;
-        let link = self.inner.link().await?;
-        Ok(NatsPublisher::new(Arc::clone(&self.inner), link, completions))
-    }
-
-    async fn subscriber(&self, options: SubscribeOptions) -> Result<NatsSubscriber, QueueError> {
-        let inner = &self.inner;
-        inner.refuse_when_closed()?;
-        let group = inner.config.consumer.clone().unwrap_or(options.group);
-        if group.is_empty() || group.contains(|c: char| c.is_whitespace() || ".*>/\\".contains(c)) {
-            return Err(config::setting(
-                "group",
-                &format!("`{group}` must be a name without white space and without . * > / \\"),
-            ));
-        }
-        if options.prefetch == 0 {
-            return Err(config::setting("prefetch", "must be at least 1"));
-        }
-        let (created, consumer) =
-            stream::ensure_consumer(&inner.js, &inner.config, &group, options.acknowledge).await?;
-        let ack_policy = stream::ack_policy(&inner.config, options.acknowledge);
-        let history = {
-            let mut groups = inner.groups.lock();
-            let known = groups.entry(group.clone()).or_default();
-            known.created |= created;
-            Arc::clone(&known.history)
-        };
-
-        let (client, mut connects) = inner.consuming().await?;
-        connects.mark_unchanged();
-        let inbox_subject = Subject::from(client.new_inbox());
-        let inbox = client
-            .subscribe(inbox_subject.clone())
-            .await
-            .map_err(|error| failed(&format!("listening for messages: {}", chain(&error))))?;
-        let gone = CancellationToken::new();
-        // The server delivers at most `max_ack_pending` unacknowledged messages.
-        let most = match usize::try_from(consumer.max_ack_pending) {
-            Ok(pending) if pending > 0 => options.prefetch.min(pending),
-            _ => options.prefetch,
-        };
-        let context = Arc::new(DeliveryContext {
-            client,
-            counters: Arc::clone(&inner.counters),
-            held: AtomicUsize::new(0),
-            answered: Notify::new(),
-            confirm: inner.config.confirm_acks,
-            server_wants_acks: ack_policy == AckPolicy::Explicit,
-            history,
-            highest: AtomicU64::new(0),
-            in_progress: InProgress::new(most),
-            _in_use: gone.clone().drop_guard(),
-        });
-        let inbox = Arc::new(Mutex::new(Inbox::new(inbox)));
-        if context.server_wants_acks {
-            let ack_wait = consumer.ack_wait;
-            let (context, inbox) = (Arc::downgrade(&context), Arc::downgrade(&inbox));
-            tokio::spawn(progress::report(context, inbox, ack_wait, gone));
-        }
-        Ok(NatsSubscriber {
-            next_subject: Subject::from(format!("$JS.API.CONSUMER.MSG.NEXT.{}.{group}", inner.config.stream)),
-            config: Arc::clone(&inner.config),
-            js: inner.js.clone(),
-            group,
-            context,
-            inbox,
-            ending: None,
-            inbox_subject,
-            requested: 0,
-            prefetch: options.prefetch,
-            allowed: PullLimits::by(&consumer),
-            refusals: 0,
-            refusal: String::new(),
-            on_receipt: options.acknowledge == Acknowledge::OnReceive,
-            received: None,
-            consumer_may_be_gone: false,
-            last_heard: Instant::now(),
-            flowing: false,
-            check: subscriber::checks(),
-            connects,
-            closed: inner.closed.clone(),
-            tasks: inner.tasks.clone(),
-            runtime: tokio::runtime::Handle::current(),
-            finished: false,
+    fn publisher(
+        &self,
+        completions: Arc<dyn Completions>,
+    ) -> impl Future<Output = Result<NatsPublisher, QueueError>> + Send {
+        compiled_here(async move {
+            self.inner.refuse_when_closed()?;
+            let link = self.inner.link().await?;
+            Ok(NatsPublisher::new(Arc::clone(&self.inner), link, completions))
         })
     }
 
-    async fn depth(&self) -> Result<Depth, QueueError> {
-        let inner = &self.inner;
-        let groups: Vec<String> = inner.groups.lock().keys().cloned().collect();
-        let mut deepest: Option<Depth> = None;
-        for group in groups {
-            if let Some(info) = stream::consumer_info(&inner.js, &inner.config, &group).await? {
-                let depth = Depth {
-                    ready: Some(info.num_pending),
-                    unacknowledged: u64::try_from(info.num_ack_pending).ok(),
-                };
-                deepest = deepest.max_by_total(depth);
+    fn subscriber(
+        &self,
+        options: SubscribeOptions,
+    ) -> impl Future<Output = Result<NatsSubscriber, QueueError>> + Send {
+        compiled_here(async move {
+            let inner = &self.inner;
+            inner.refuse_when_closed()?;
+            let group = inner.config.consumer.clone().unwrap_or(options.group);
+            if group.is_empty() || group.contains(|c: char| c.is_whitespace() || ".*>/\\".contains(c)) {
+                return Err(config::setting(
+                    "group",
+                    &format!("`{group}` must be a name without white space and without . * > / \\"),
+                ));
             }
-        }
-        match deepest {
-            Some(depth) => Ok(depth),
-            None => {
-                let info = stream::stream_info(&inner.js, &inner.config.stream).await?;
-                Ok(Depth { ready: Some(info.state.messages), unacknowledged: Some(0) })
+            if options.prefetch == 0 {
+                return Err(config::setting("prefetch", "must be at least 1"));
             }
-        }
+            let (created, consumer) =
+                stream::ensure_consumer(&inner.js, &inner.config, &group, options.acknowledge).await?;
+            let ack_policy = stream::ack_policy(&inner.config, options.acknowledge);
+            let history = {
+                let mut groups = inner.groups.lock();
+                let known = groups.entry(group.clone()).or_default();
+                known.created |= created;
+                Arc::clone(&known.history)
+            };
+
+            let (client, mut connects) = inner.consuming().await?;
+            connects.mark_unchanged();
+            let inbox_subject = Subject::from(client.new_inbox());
+            let inbox = client
+                .subscribe(inbox_subject.clone())
+                .await
+                .map_err(|error| failed(&format!("listening for messages: {}", chain(&error))))?;
+            let gone = CancellationToken::new();
+            // The server delivers at most `max_ack_pending` unacknowledged messages.
+            let most = match usize::try_from(consumer.max_ack_pending) {
+                Ok(pending) if pending > 0 => options.prefetch.min(pending),
+                _ => options.prefetch,
+            };
+            let context = Arc::new(DeliveryContext {
+                client,
+                counters: Arc::clone(&inner.counters),
+                held: AtomicUsize::new(0),
+                answered: Notify::new(),
+                confirm: inner.config.confirm_acks,
+                server_wants_acks: ack_policy == AckPolicy::Explicit,
+                history,
+                highest: AtomicU64::new(0),
+                in_progress: InProgress::new(most),
+                _in_use: gone.clone().drop_guard(),
+            });
+            let inbox = Arc::new(Mutex::new(Inbox::new(inbox)));
+            if context.server_wants_acks {
+                let ack_wait = consumer.ack_wait;
+                let (context, inbox) = (Arc::downgrade(&context), Arc::downgrade(&inbox));
+                tokio::spawn(progress::report(context, inbox, ack_wait, gone));
+            }
+            Ok(NatsSubscriber {
+                next_subject: Subject::from(format!(
+                    "$JS.API.CONSUMER.MSG.NEXT.{}.{group}",
+                    inner.config.stream
+                )),
+                config: Arc::clone(&inner.config),
+                js: inner.js.clone(),
+                group,
+                context,
+                inbox,
+                ending: None,
+                inbox_subject,
+                requested: 0,
+                prefetch: options.prefetch,
+                allowed: PullLimits::by(&consumer),
+                refusals: 0,
+                refusal: String::new(),
+                on_receipt: options.acknowledge == Acknowledge::OnReceive,
+                received: None,
+                consumer_may_be_gone: false,
+                last_heard: Instant::now(),
+                flowing: false,
+                check: subscriber::checks(),
+                connects,
+                closed: inner.closed.clone(),
+                tasks: inner.tasks.clone(),
+                runtime: tokio::runtime::Handle::current(),
+                finished: false,
+            })
+        })
+    }
+
+    fn depth(&self) -> impl Future<Output = Result<Depth, QueueError>> + Send {
+        compiled_here(async move {
+            let inner = &self.inner;
+            let groups: Vec<String> = inner.groups.lock().keys().cloned().collect();
+            let mut deepest: Option<Depth> = None;
+            for group in groups {
+                if let Some(info) = stream::consumer_info(&inner.js, &inner.config, &group).await? {
+                    let depth = Depth {
+                        ready: Some(info.num_pending),
+                        unacknowledged: u64::try_from(info.num_ack_pending).ok(),
+                    };
+                    deepest = deepest.max_by_total(depth);
+                }
+            }
+            match deepest {
+                Some(depth) => Ok(depth),
+                None => {
+                    let info = stream::stream_info(&inner.js, &inner.config.stream).await?;
+                    Ok(Depth { ready: Some(info.state.messages), unacknowledged: Some(0) })
+                }
+            }
+        })
     }
 
     fn statistics(&self) -> Statistics {
         self.inner.counters.read(self.inner.config.max_messages)
     }
 
-    async fn effective_settings(&self) -> Result<BTreeMap<String, String>, QueueError> {
-        settings::effective(&self.inner.js, &self.inner.config).await
+    fn effective_settings(
+        &self,
+    ) -> impl Future<Output = Result<BTreeMap<String, String>, QueueError>> + Send {
+        compiled_here(async move { settings::effective(&self.inner.js, &self.inner.config).await })
     }
 
     async fn close(&self, deadline: Duration) -> Result<(), QueueError> {
@@ -387,32 +404,34 @@ impl Queue for Nats {
         }
     }
 
-    async fn remove(&self) -> Result<(), QueueError> {
-        let inner = &self.inner;
-        let stream = &inner.config.stream;
-        if inner.stream_created {
-            inner
-                .js
-                .delete_stream(stream)
-                .await
-                .map_err(|error| failed(&format!("deleting stream `{stream}`: {}", chain(&error))))?;
-            return Ok(());
-        }
-        let ours: Vec<String> = inner
-            .groups
-            .lock()
-            .iter()
-            .filter(|(_, group)| group.created)
-            .map(|(name, _)| name.clone())
-            .collect();
-        for group in ours {
-            inner
-                .js
-                .delete_consumer_from_stream(&group, stream)
-                .await
-                .map_err(|error| failed(&format!("deleting consumer `{group}`: {}", chain(&error))))?;
-        }
-        Ok(())
+    fn remove(&self) -> impl Future<Output = Result<(), QueueError>> + Send {
+        compiled_here(async move {
+            let inner = &self.inner;
+            let stream = &inner.config.stream;
+            if inner.stream_created {
+                inner
+                    .js
+                    .delete_stream(stream)
+                    .await
+                    .map_err(|error| failed(&format!("deleting stream `{stream}`: {}", chain(&error))))?;
+                return Ok(());
+            }
+            let ours: Vec<String> = inner
+                .groups
+                .lock()
+                .iter()
+                .filter(|(_, group)| group.created)
+                .map(|(name, _)| name.clone())
+                .collect();
+            for group in ours {
+                inner
+                    .js
+                    .delete_consumer_from_stream(&group, stream)
+                    .await
+                    .map_err(|error| failed(&format!("deleting consumer `{group}`: {}", chain(&error))))?;
+            }
+            Ok(())
+        })
     }
 }
 

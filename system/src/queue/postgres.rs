@@ -44,7 +44,7 @@ use crate::delivery::{DeliveryContext, PrefetchSubscriber, TrackedDelivery};
 use crate::outbox::OutboxPublisher;
 use crate::{
     Acknowledge, Completions, DeliveryPromise, Depth, Durability, Promise, Queue, QueueError, Statistics,
-    Storage, SubscribeOptions,
+    Storage, SubscribeOptions, compiled_here,
 };
 use consumer::Consumer;
 use publisher::Sender;
@@ -180,47 +180,59 @@ impl Queue for Postgres {
         }
     }
 
-    async fn publisher(&self, completions: Arc<dyn Completions>) -> Result<OutboxPublisher, QueueError> {
-        self.connections.check_open()?;
-        let client = connection::open(&self.config, None).await?;
-        let config = Arc::clone(&self.config);
-        self.connections.publisher(
-            config.max_in_flight,
-            config::LONGEST_PAYLOAD,
-            completions,
-            |outbox, stop| Sender { config, outbox, stop }.run(client),
-        )
+    fn publisher(
+        &self,
+        completions: Arc<dyn Completions>,
+    ) -> impl Future<Output = Result<OutboxPublisher, QueueError>> + Send {
+        compiled_here(async move {
+            self.connections.check_open()?;
+            let client = connection::open(&self.config, None).await?;
+            let config = Arc::clone(&self.config);
+            self.connections.publisher(
+                config.max_in_flight,
+                config::LONGEST_PAYLOAD,
+                completions,
+                |outbox, stop| Sender { config, outbox, stop }.run(client),
+            )
+        })
     }
 
-    async fn subscriber(&self, options: SubscribeOptions) -> Result<PostgresSubscriber, QueueError> {
-        self.connections.check_open()?;
-        let SubscribeOptions { group, prefetch, acknowledge } = options;
-        if prefetch == 0 {
-            return Err(config::setting("prefetch", "must be at least 1"));
-        }
-        {
-            let mut only = self.group.lock();
-            let only = only.get_or_insert_with(|| group.clone());
-            if *only != group {
-                let reason = format!("the consumers of a table share its rows: there is `{only}` already");
-                return Err(config::setting("group", &reason));
+    fn subscriber(
+        &self,
+        options: SubscribeOptions,
+    ) -> impl Future<Output = Result<PostgresSubscriber, QueueError>> + Send {
+        compiled_here(async move {
+            self.connections.check_open()?;
+            let SubscribeOptions { group, prefetch, acknowledge } = options;
+            if prefetch == 0 {
+                return Err(config::setting("prefetch", "must be at least 1"));
             }
-        }
-        let heard = Arc::new(Notify::new());
-        let client = connection::open(&self.config, Some(Arc::clone(&heard))).await?;
-        let (context, answers) = DeliveryContext::new(BACKEND, true, Arc::clone(&self.connections.counters));
-        let consumer = Consumer {
-            config: Arc::clone(&self.config),
-            context: Arc::downgrade(&context),
-            answers,
-            prefetch,
-            is_on_receipt: acknowledge == Acknowledge::OnReceive,
-            heard,
-            closed: self.connections.closed.clone(),
-            stop: self.connections.stop.clone(),
-        };
-        self.connections.tasks.spawn(consumer.run(client));
-        Ok(PrefetchSubscriber { context, closed: self.connections.closed.clone(), is_shared: false })
+            {
+                let mut only = self.group.lock();
+                let only = only.get_or_insert_with(|| group.clone());
+                if *only != group {
+                    let reason =
+                        format!("the consumers of a table share its rows: there is `{only}` already");
+                    return Err(config::setting("group", &reason));
+                }
+            }
+            let heard = Arc::new(Notify::new());
+            let client = connection::open(&self.config, Some(Arc::clone(&heard))).await?;
+            let (context, answers) =
+                DeliveryContext::new(BACKEND, true, Arc::clone(&self.connections.counters));
+            let consumer = Consumer {
+                config: Arc::clone(&self.config),
+                context: Arc::downgrade(&context),
+                answers,
+                prefetch,
+                is_on_receipt: acknowledge == Acknowledge::OnReceive,
+                heard,
+                closed: self.connections.closed.clone(),
+                stop: self.connections.stop.clone(),
+            };
+            self.connections.tasks.spawn(consumer.run(client));
+            Ok(PrefetchSubscriber { context, closed: self.connections.closed.clone(), is_shared: false })
+        })
     }
 
     async fn depth(&self) -> Result<Depth, QueueError> {

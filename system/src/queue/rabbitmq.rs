@@ -38,7 +38,7 @@ use crate::connections::Connections;
 use crate::delivery::{DeliveryContext, PrefetchSubscriber};
 use crate::{
     Acknowledge, Completions, DeliveryPromise, Depth, OutboxPublisher, Promise, Queue, QueueError,
-    Statistics, SubscribeOptions,
+    Statistics, SubscribeOptions, compiled_here,
 };
 use connection::{Connection, Failure};
 use consumer::Consumer;
@@ -162,39 +162,49 @@ impl Queue for Rabbitmq {
         }
     }
 
-    async fn publisher(&self, completions: Arc<dyn Completions>) -> Result<OutboxPublisher, QueueError> {
-        self.connections.check_open()?;
-        let newest = self.queues.lock().created.values().max().copied();
-        if let Some(created) = newest {
-            sleep_until(created + REGISTERED_AFTER).await;
-        }
-        let mut connection = Connection::open(&self.config).await?;
-        connection.select_confirms().await?;
-        let config = Arc::clone(&self.config);
-        self.connections.publisher(
-            config.max_in_flight,
-            config.max_payload_bytes,
-            completions,
-            |outbox, stop| publisher::run(config, connection, outbox, stop),
-        )
+    fn publisher(
+        &self,
+        completions: Arc<dyn Completions>,
+    ) -> impl Future<Output = Result<OutboxPublisher, QueueError>> + Send {
+        compiled_here(async move {
+            self.connections.check_open()?;
+            let newest = self.queues.lock().created.values().max().copied();
+            if let Some(created) = newest {
+                sleep_until(created + REGISTERED_AFTER).await;
+            }
+            let mut connection = Connection::open(&self.config).await?;
+            connection.select_confirms().await?;
+            let config = Arc::clone(&self.config);
+            self.connections.publisher(
+                config.max_in_flight,
+                config.max_payload_bytes,
+                completions,
+                |outbox, stop| publisher::run(config, connection, outbox, stop),
+            )
+        })
     }
 
-    async fn subscriber(&self, options: SubscribeOptions) -> Result<RabbitmqSubscriber, QueueError> {
-        self.connections.check_open()?;
-        if options.prefetch == 0 {
-            return Err(config::setting("prefetch", "must be at least 1"));
-        }
-        let is_shared = self.config.kind == RabbitmqKind::Stream;
-        // The lock also keeps two subscribers from declaring one queue at once.
-        let mut readers = self.readers.lock().await;
-        let context = match readers.get(&options.group) {
-            Some(context) => Arc::clone(context),
-            None => self.consume(&options).await?,
-        };
-        if is_shared {
-            readers.insert(options.group, Arc::clone(&context));
-        }
-        Ok(PrefetchSubscriber { context, closed: self.connections.closed.clone(), is_shared })
+    fn subscriber(
+        &self,
+        options: SubscribeOptions,
+    ) -> impl Future<Output = Result<RabbitmqSubscriber, QueueError>> + Send {
+        compiled_here(async move {
+            self.connections.check_open()?;
+            if options.prefetch == 0 {
+                return Err(config::setting("prefetch", "must be at least 1"));
+            }
+            let is_shared = self.config.kind == RabbitmqKind::Stream;
+            // The lock also keeps two subscribers from declaring one queue at once.
+            let mut readers = self.readers.lock().await;
+            let context = match readers.get(&options.group) {
+                Some(context) => Arc::clone(context),
+                None => self.consume(&options).await?,
+            };
+            if is_shared {
+                readers.insert(options.group, Arc::clone(&context));
+            }
+            Ok(PrefetchSubscriber { context, closed: self.connections.closed.clone(), is_shared })
+        })
     }
 
     async fn declare_group(&self, group: &str) -> Result<(), QueueError> {

@@ -50,7 +50,7 @@ use crate::delivery::{DeliveryContext, TrackedDelivery};
 use crate::outbox::OutboxPublisher;
 use crate::{
     Acknowledge, Completions, DeliveryPromise, Depth, Promise, Queue, QueueError, Statistics,
-    SubscribeOptions,
+    SubscribeOptions, compiled_here,
 };
 use acknowledger::Acknowledger;
 use connection::Connection;
@@ -138,60 +138,70 @@ impl Queue for Redis {
         }
     }
 
-    async fn publisher(&self, completions: Arc<dyn Completions>) -> Result<OutboxPublisher, QueueError> {
-        self.connections.check_open()?;
-        let connection = Connection::open(&self.config).await?;
-        let config = Arc::clone(&self.config);
-        self.connections.publisher(
-            config.max_in_flight,
-            config::LONGEST_PAYLOAD,
-            completions,
-            |outbox, stop| Sender { config, outbox, stop }.run(connection),
-        )
+    fn publisher(
+        &self,
+        completions: Arc<dyn Completions>,
+    ) -> impl Future<Output = Result<OutboxPublisher, QueueError>> + Send {
+        compiled_here(async move {
+            self.connections.check_open()?;
+            let connection = Connection::open(&self.config).await?;
+            let config = Arc::clone(&self.config);
+            self.connections.publisher(
+                config.max_in_flight,
+                config::LONGEST_PAYLOAD,
+                completions,
+                |outbox, stop| Sender { config, outbox, stop }.run(connection),
+            )
+        })
     }
 
-    async fn subscriber(&self, options: SubscribeOptions) -> Result<RedisSubscriber, QueueError> {
-        self.connections.check_open()?;
-        let SubscribeOptions { group, prefetch, acknowledge } = options;
-        if group.is_empty() {
-            return Err(config::setting("group", "must be a name"));
-        }
-        if prefetch == 0 {
-            return Err(config::setting("prefetch", "must be at least 1"));
-        }
-        self.control.ensure_group(&group).await?;
-        self.groups.lock().insert(group.clone());
-        let number = self.subscribers.fetch_add(1, Ordering::Relaxed);
-        let consumer = format!("queuebench-{}-{number}", uuid::Uuid::new_v4().simple());
-        let (connection, telling) =
-            tokio::try_join!(Connection::open(&self.config), Connection::open(&self.config))?;
-        let needs_acks = acknowledge == Acknowledge::Explicit;
-        let (context, answers) =
-            DeliveryContext::new(BACKEND, needs_acks, Arc::clone(&self.connections.counters));
-        let acknowledger = Acknowledger {
-            config: Arc::clone(&self.config),
-            group: group.clone(),
-            consumer: consumer.clone(),
-            context: Arc::downgrade(&context),
-            answers,
-            prefetch,
-            stop: self.connections.stop.clone(),
-        };
-        self.connections.tasks.spawn(acknowledger.run(telling));
-        let mut check = interval(Duration::from_millis(250));
-        check.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Ok(RedisSubscriber {
-            config: Arc::clone(&self.config),
-            group,
-            consumer,
-            context,
-            connection: Some(connection),
-            has_request: false,
-            fetched: VecDeque::new(),
-            prefetch,
-            heard: Instant::now(),
-            check,
-            closed: self.connections.closed.clone(),
+    fn subscriber(
+        &self,
+        options: SubscribeOptions,
+    ) -> impl Future<Output = Result<RedisSubscriber, QueueError>> + Send {
+        compiled_here(async move {
+            self.connections.check_open()?;
+            let SubscribeOptions { group, prefetch, acknowledge } = options;
+            if group.is_empty() {
+                return Err(config::setting("group", "must be a name"));
+            }
+            if prefetch == 0 {
+                return Err(config::setting("prefetch", "must be at least 1"));
+            }
+            self.control.ensure_group(&group).await?;
+            self.groups.lock().insert(group.clone());
+            let number = self.subscribers.fetch_add(1, Ordering::Relaxed);
+            let consumer = format!("queuebench-{}-{number}", uuid::Uuid::new_v4().simple());
+            let (connection, telling) =
+                tokio::try_join!(Connection::open(&self.config), Connection::open(&self.config))?;
+            let needs_acks = acknowledge == Acknowledge::Explicit;
+            let (context, answers) =
+                DeliveryContext::new(BACKEND, needs_acks, Arc::clone(&self.connections.counters));
+            let acknowledger = Acknowledger {
+                config: Arc::clone(&self.config),
+                group: group.clone(),
+                consumer: consumer.clone(),
+                context: Arc::downgrade(&context),
+                answers,
+                prefetch,
+                stop: self.connections.stop.clone(),
+            };
+            self.connections.tasks.spawn(acknowledger.run(telling));
+            let mut check = interval(Duration::from_millis(250));
+            check.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            Ok(RedisSubscriber {
+                config: Arc::clone(&self.config),
+                group,
+                consumer,
+                context,
+                connection: Some(connection),
+                has_request: false,
+                fetched: VecDeque::new(),
+                prefetch,
+                heard: Instant::now(),
+                check,
+                closed: self.connections.closed.clone(),
+            })
         })
     }
 

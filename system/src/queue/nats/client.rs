@@ -13,8 +13,8 @@ impl Client for Nats {
     const KNOWS_IDS: bool = true;
     type Config = NatsConfig;
 
-    async fn connect(config: NatsConfig) -> Result<Self, QueueError> {
-        Self::open(config).await
+    fn connect(config: NatsConfig) -> impl Future<Output = Result<Self, QueueError>> + Send {
+        crate::compiled_here(Self::open(config))
     }
 
     fn check(config: &NatsConfig) -> Result<(), QueueError> {

@@ -11,8 +11,8 @@ impl Client for Postgres {
     const NAME: &'static str = BACKEND;
     type Config = PostgresConfig;
 
-    async fn connect(config: PostgresConfig) -> Result<Self, QueueError> {
-        Self::open(config).await
+    fn connect(config: PostgresConfig) -> impl Future<Output = Result<Self, QueueError>> + Send {
+        crate::compiled_here(Self::open(config))
     }
 
     fn check(config: &PostgresConfig) -> Result<(), QueueError> {

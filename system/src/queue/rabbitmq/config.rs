@@ -156,8 +156,8 @@ impl Client for Rabbitmq {
     const NAME: &'static str = BACKEND;
     type Config = RabbitmqConfig;
 
-    async fn connect(config: RabbitmqConfig) -> Result<Self, QueueError> {
-        Self::open(config).await
+    fn connect(config: RabbitmqConfig) -> impl Future<Output = Result<Self, QueueError>> + Send {
+        crate::compiled_here(Self::open(config))
     }
 
     fn check(config: &RabbitmqConfig) -> Result<(), QueueError> {

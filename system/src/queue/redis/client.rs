@@ -11,8 +11,8 @@ impl Client for Redis {
     const NAME: &'static str = BACKEND;
     type Config = RedisConfig;
 
-    async fn connect(config: RedisConfig) -> Result<Self, QueueError> {
-        Self::open(config).await
+    fn connect(config: RedisConfig) -> impl Future<Output = Result<Self, QueueError>> + Send {
+        crate::compiled_here(Self::open(config))
     }
 
     fn check(config: &RedisConfig) -> Result<(), QueueError> {
