@@ -37,6 +37,7 @@ pub mod profile;
 mod program;
 pub mod recorder;
 pub mod run;
+mod runtime;
 pub mod shard;
 pub mod store;
 pub mod subject;

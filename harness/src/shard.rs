@@ -26,7 +26,7 @@ use crate::plan::{Plan, Shard};
 use crate::profile::{MessageIds, Profile};
 use crate::store::{self, StoreConfig, StoreResult};
 use crate::subject::{self, SubjectConfig, SubjectRequest, Task};
-use crate::trial::{self, ShardRecord, TrialError, TrialOutcome, TrialSpec};
+use crate::trial::{self, ShardRecord, Topic, TrialError, TrialOutcome, TrialSpec};
 
 /// All that a shard needs to know.
 #[derive(Debug, Serialize, Deserialize)]
@@ -270,9 +270,15 @@ impl Task for Pass<'_> {
     type Output = PassResult;
 
     fn run<Q: Queue>(self, topics: Vec<Arc<Q>>) -> Self::Output {
+        self.over(&trial::erase(&topics))
+    }
+}
+
+impl Pass<'_> {
+    fn over(self, topics: &[Arc<dyn Topic>]) -> PassResult {
         let mut tell = |event: Event| emit(&event);
-        let outcome = trial::run_topics(&topics, &self.plan, &self.spec, self.stop, self.orders, &mut tell);
-        let settings = self.runtime.block_on(async {
+        let outcome = trial::run_erased(topics, &self.plan, &self.spec, self.stop, self.orders, &mut tell);
+        let settings = crate::runtime::block_on(self.runtime, async {
             // The settings of all topics are the same but for their names.
             let settings = tokio::time::timeout(CLOSE_DEADLINE, topics[0].effective_settings()).await;
             for warning in join_all(topics.iter().map(end)).await.into_iter().flatten() {
@@ -294,7 +300,7 @@ impl Task for Pass<'_> {
 
 /// Closes a queue and removes what the trial created. The results are complete by now, so failures here are only
 /// returned as warnings.
-async fn end<Q: Queue>(queue: &Arc<Q>) -> Vec<String> {
+async fn end(queue: &Arc<dyn Topic>) -> Vec<String> {
     let mut failed = Vec::new();
     if let Err(error) = queue.close(CLOSE_DEADLINE).await {
         failed.push(format!("closing: {error}"));

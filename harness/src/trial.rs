@@ -29,6 +29,7 @@ mod outcome;
 mod phase;
 mod producer;
 mod sender;
+mod topic;
 mod usage;
 mod users;
 mod workers;
@@ -36,6 +37,7 @@ mod workers;
 pub(crate) use arrival::Arrival;
 pub(crate) use consumer::subscription;
 pub use outcome::{ShardRecord, TrialOutcome};
+pub(crate) use topic::{Topic, erase};
 
 /// What trials of operated subjects ([`operation`](crate::operation)) share with those of queues.
 pub(crate) mod parts {
@@ -145,6 +147,18 @@ pub fn run<Q: Queue>(
 /// When there are not as many queues as the profile has topics.
 pub fn run_topics<Q: Queue>(
     topics: &[Arc<Q>],
+    plan: &Arc<Plan>,
+    spec: &TrialSpec,
+    stop: &CancellationToken,
+    orders: Option<mpsc::Receiver<Order>>,
+    events: &mut dyn FnMut(Event),
+) -> Result<TrialOutcome, TrialError> {
+    run_erased(&erase(topics), plan, spec, stop, orders, events)
+}
+
+/// As [`run_topics`].
+pub(crate) fn run_erased(
+    topics: &[Arc<dyn Topic>],
     plan: &Arc<Plan>,
     spec: &TrialSpec,
     stop: &CancellationToken,

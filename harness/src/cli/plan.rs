@@ -63,7 +63,7 @@ impl Plan {
                 time_limit: RESPONSE_TIMEOUT,
                 ..StartOptions::from_env(server)
             };
-            match runtime()?.block_on(start(server, options)) {
+            match crate::runtime::block_on(&runtime()?, start(server, options)) {
                 Ok(running) => servers.push(running),
                 Err(error) => {
                     say(&format!("error: {error}"));

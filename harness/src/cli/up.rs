@@ -65,12 +65,12 @@ impl Up {
             Some(_) if self.port.is_some() => {
                 Err(Usage("--port is of one server; each member has a free one".to_owned()).into())
             }
-            Some(backend) => runtime()?.block_on(self.run_members(backend)),
+            Some(backend) => crate::runtime::block_on(&runtime()?, self.run_members(backend)),
             None if servers.is_empty() => {
                 print(&format!("{} needs no server", self.subject));
                 Ok(Exit::Done)
             }
-            None => runtime()?.block_on(self.run_servers()),
+            None => crate::runtime::block_on(&runtime()?, self.run_servers()),
         }
     }
 

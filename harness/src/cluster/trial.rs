@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use queuebench_reports::record::DeliveryVerdict;
-use tokio::task::LocalSet;
 use tokio_util::sync::CancellationToken;
 
 use super::check::{KeysOnNode, held};
@@ -13,6 +12,7 @@ use super::{ClusterConfig, ClusterOperation};
 use crate::event::Event;
 use crate::operation;
 use crate::plan::Plan;
+use crate::runtime::{block_on_local, on_this_thread};
 use crate::trial::{TrialOutcome, TrialSpec};
 
 /// The most lost keys that a violation names.
@@ -40,8 +40,8 @@ pub fn run(
     let (mut trial, leaves) = (outcome.trial, outcome.leaves);
 
     let written: Vec<Written> = leaves.iter().flat_map(|left| left.written.iter().cloned()).collect();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let found = LocalSet::new().block_on(&runtime, held(config, &written));
+    let runtime = on_this_thread()?;
+    let found = block_on_local(&runtime, held(config, &written));
     let mut lost = BTreeSet::new();
     for (endpoint, held) in config.endpoints.iter().zip(found) {
         match held {

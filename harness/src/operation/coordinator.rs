@@ -12,6 +12,7 @@ use crate::clock::{self, Nanos};
 use crate::event::{Event, Snapshot};
 use crate::plan::Plan;
 use crate::recorder::{Progress, WindowClock};
+use crate::runtime::{block_on, on_this_thread};
 use crate::trial::parts::{
     self, Collected, Halt, LEAD_NS, OwnUsage, PhaseMark, PhaseOrder, all_answered, with_progress,
 };
@@ -55,8 +56,7 @@ pub(super) fn run<O: Operate>(
     stop: &CancellationToken,
     events: &mut dyn FnMut(Event),
 ) -> Result<OperationOutcome<Leaves<O>>, TrialError> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(run_phases(subject, plan, spec, stop, events))
+    block_on(&on_this_thread()?, run_phases(subject, plan, spec, stop, events))
 }
 
 async fn run_phases<O: Operate>(

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
 
 use tokio::sync::mpsc;
-use tokio::task::{JoinSet, LocalSet};
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::lanes::Lanes;
@@ -17,6 +17,7 @@ use crate::clock::{self, Nanos};
 use crate::ledger::ProducerLedger;
 use crate::plan::Plan;
 use crate::recorder::{AckRecorder, Progress, SendRecorder, WindowClock, Windows};
+use crate::runtime::{block_on_local, on_this_thread, spawn_thread};
 use crate::trial::TrialError;
 use crate::trial::parts::{Inbox, Orders, PhaseOrder, ProducerResult, ReplySender};
 
@@ -64,11 +65,12 @@ pub(super) fn start<O: Operate>(
     let (orders, inbox) = mpsc::channel(1);
     let thread = {
         let live = Arc::clone(&live);
-        std::thread::Builder::new().name(format!("worker-{}", spec.id)).spawn(move || {
+        let name = format!("worker-{}", spec.id);
+        let body = move || {
             clock::sharpen_this_thread();
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            LocalSet::new().block_on(&runtime, work(subject, plan, spec, live, ack, inbox, ready))
-        })?
+            block_on_local(&on_this_thread()?, work(subject, plan, spec, live, ack, inbox, ready))
+        };
+        spawn_thread(name, Box::new(body))?
     };
     Ok(WorkerHandle { orders, live, thread })
 }

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use anyhow::{Context as _, anyhow};
 use queuebench_reports::record::DeliveryVerdict;
 use serde::{Deserialize, Serialize};
-use tokio::task::LocalSet;
 use tokio_util::sync::CancellationToken;
 
 use super::client::Client;
@@ -22,6 +21,7 @@ use crate::consistency::{self, STEPS_MAX, Verdict};
 use crate::event::Event;
 use crate::operation;
 use crate::plan::Plan;
+use crate::runtime::{block_on_local, on_this_thread};
 use crate::trial::{TrialOutcome, TrialSpec};
 
 /// The file name of a trial's history, which is written beside its record.
@@ -75,13 +75,12 @@ fn with_client<C: Client>(
         .collect::<Result<Vec<_>, _>>()
         .map_err(anyhow::Error::msg)?;
     let names = names(config, plan);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let aside = |work| LocalSet::new().block_on(&runtime, work);
+    let runtime = on_this_thread()?;
 
     let reads = operations.iter().any(|operation| *operation != StoreOperation::Put);
     // Only the first shard of the trial fills the keys.
     let filled = if reads && names.len() <= FILL_MAX && spec.shard.index == 0 {
-        aside(Box::pin(check::fill::<C>(config, &names)) as Pending<'_>)
+        block_on_local(&runtime, check::fill::<C>(config, &names))
             .map_err(|reason| anyhow!("filling the keys: {reason}"))?
     } else {
         Recorder::default()
@@ -99,14 +98,14 @@ fn with_client<C: Client>(
     let written: BTreeSet<u32> =
         leaves.iter().chain([&filled]).flat_map(|l| &l.records).map(|record| record.key).collect();
     let read: Vec<String> = written.iter().map(|&key| names[key as usize].clone()).collect();
-    let last = match aside(Box::pin(check::read_all::<C>(config, &read)) as Pending<'_>) {
+    let last = match block_on_local(&runtime, check::read_all::<C>(config, &read)) {
         Ok(last) => last,
         Err(reason) => {
             findings.push(format!("not every key could be read at the end: {reason}"));
             Recorder::default()
         }
     };
-    let equal = LocalSet::new().block_on(&runtime, check::equal_states::<C>(config));
+    let equal = block_on_local(&runtime, check::equal_states::<C>(config));
 
     let dropped: u64 = leaves.iter().map(|l| l.dropped).sum();
     let mut entries = history_entries(&[filled], &names, 1 << 32);
@@ -145,8 +144,6 @@ fn with_client<C: Client>(
     let result = StoreResult { consistency: verdict, operations: entries.len(), keys: judged.keys, findings };
     Ok((trial, result))
 }
-
-type Pending<'a> = std::pin::Pin<Box<dyn Future<Output = Result<Recorder, String>> + 'a>>;
 
 fn judge(trial: &mut TrialOutcome, verdict: Verdict, lost: u64, findings: &[String]) {
     let delivery = &mut trial.trial.delivery;

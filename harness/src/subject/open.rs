@@ -13,6 +13,8 @@ use queuebench_system::queue::{Queue, QueueConfig, QueueError};
 use super::null::Null;
 use super::pipeline::Pipeline;
 use super::{SettingsError, SubjectConfig};
+use crate::runtime::block_on;
+use crate::trial::{Topic, erase};
 
 /// Work that is generic over the queue type.
 pub trait Task {
@@ -44,7 +46,7 @@ pub fn with_queues<T: Task>(
         (_, Some(composite @ QueueConfig::Composite(_))) => opening.with(|topic| {
             let mut config = composite.clone();
             config.among(topic);
-            runtime.block_on(config.open())
+            block_on(runtime, config.open())
         }),
         (_, Some(queue)) => queue.visit(opening).expect("a composite is opened above"),
         (SubjectConfig::Pipeline(config), _) => opening.with(|_| Pipeline::open(config.clone())),
@@ -74,7 +76,7 @@ impl<T: Task> Visit for Opening<'_, T> {
         self.with(|topic| {
             let mut config = config.clone();
             C::among(&mut config, topic);
-            runtime.block_on(C::connect(config))
+            block_on(runtime, C::connect(config))
         })
     }
 }
@@ -89,16 +91,20 @@ fn open<Q: Queue>(
         match one(topic) {
             Ok(queue) => opened.push(Arc::new(queue)),
             Err(error) => {
-                for queue in opened {
-                    // Ignore cleanup errors and report the original one.
-                    runtime.block_on(async {
-                        let _ = queue.close(CLEANUP_DEADLINE).await;
-                        let _ = tokio::time::timeout(CLEANUP_DEADLINE, queue.remove()).await;
-                    });
-                }
+                discard(&erase(&opened), runtime);
                 return Err(error);
             }
         }
     }
     Ok(opened)
+}
+
+/// Closes and removes queues. Errors are ignored, since the caller reports an earlier one.
+fn discard(topics: &[Arc<dyn Topic>], runtime: &tokio::runtime::Runtime) {
+    block_on(runtime, async {
+        for topic in topics {
+            let _ = topic.close(CLEANUP_DEADLINE).await;
+            let _ = tokio::time::timeout(CLEANUP_DEADLINE, topic.remove()).await;
+        }
+    });
 }

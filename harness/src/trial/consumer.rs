@@ -13,11 +13,12 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::phase::ReplySender;
-use super::{TrialError, TrialSpec};
+use super::{Topic, TrialError, TrialSpec};
 use crate::clock;
 use crate::envelope::{Envelope, Received};
 use crate::ledger::ConsumerLedger;
 use crate::recorder::{Progress, ReceiveRecorder};
+use crate::runtime;
 
 /// The most deliveries taken at once; a consumer does not wait for a batch to fill.
 const BATCH: usize = 512;
@@ -62,20 +63,18 @@ pub(super) struct ConsumerSpec {
 }
 
 /// Starts a consumer, which reports on `ready` when it has subscribed.
-pub(super) fn start<Q: Queue>(
-    queue: Arc<Q>,
+pub(super) fn start(
+    topic: Arc<dyn Topic>,
     trial: TrialSpec,
     spec: ConsumerSpec,
     ready: ReplySender,
 ) -> std::io::Result<ConsumerHandle> {
     let group = spec.group;
     let received = Arc::new(Progress::default());
-    let counter = Arc::clone(&received);
     let name = format!("consumer-{group}-{}", spec.index);
-    let thread = std::thread::Builder::new().name(name).spawn(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        runtime.block_on(work(queue, trial, spec, counter, ready))
-    })?;
+    let task = ConsumerTask { trial, spec, received: Arc::clone(&received), ready };
+    let work = move || runtime::block_on(&runtime::on_this_thread()?, topic.consume(task));
+    let thread = runtime::spawn_thread(name, Box::new(work))?;
     Ok(ConsumerHandle { group, received, thread })
 }
 
@@ -112,13 +111,16 @@ async fn subscribe_after_fault<Q: Queue>(
     }
 }
 
-async fn work<Q: Queue>(
-    queue: Arc<Q>,
+/// All that a consumer's thread needs beside its queue.
+pub(crate) struct ConsumerTask {
     trial: TrialSpec,
     spec: ConsumerSpec,
     received: Arc<Progress>,
     ready: ReplySender,
-) -> Result<ConsumerResult, TrialError> {
+}
+
+pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<ConsumerResult, TrialError> {
+    let ConsumerTask { trial, spec, received, ready } = task;
     let options = subscription(trial.trial_id, trial.first_topic + spec.topic, spec.group);
     let ConsumerSpec {
         group, index, mut ledger, mut recorder, mut paused, absent, stop, last_received, ..
@@ -133,7 +135,7 @@ async fn work<Q: Queue>(
         }
     }
     let subscribed = if absent && !trial.profile.faults.is_empty() {
-        subscribe_after_fault(&*queue, &options, &stop, &last_received).await
+        subscribe_after_fault(queue, &options, &stop, &last_received).await
     } else {
         queue.subscriber(options).await
     };

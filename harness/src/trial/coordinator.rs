@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use queuebench_reports::record::Backlog;
-use queuebench_system::queue::{Queue, Storage};
+use queuebench_system::queue::Storage;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -16,13 +16,14 @@ use super::barrier::Barrier;
 use super::phase::{LEAD_NS, PhaseOrder, with_progress};
 use super::usage::OwnUsage;
 use super::workers::{POLL_INTERVAL, WorkerPool};
-use super::{TrialError, TrialOutcome, TrialSpec};
+use super::{Topic, TrialError, TrialOutcome, TrialSpec};
 use crate::clock::{self, Nanos};
 use crate::event::{Event, Order, Snapshot};
 use crate::ledger::Ledger;
 use crate::plan::Plan;
 use crate::profile::Consumers;
 use crate::recorder::WindowClock;
+use crate::runtime;
 
 /// Between phases, consumers may catch up this long, so that a backlog does not carry into the next phase.
 const CATCH_UP: Duration = Duration::from_secs(10);
@@ -30,22 +31,22 @@ const CATCH_UP: Duration = Duration::from_secs(10);
 const QUEUE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The trial's main thread.
-pub(super) struct Coordinator<'a, Q: Queue> {
-    topics: &'a [Arc<Q>],
+pub(super) struct Coordinator<'a> {
+    topics: &'a [Arc<dyn Topic>],
     plan: &'a Arc<Plan>,
     spec: &'a TrialSpec,
     stop: &'a CancellationToken,
     runtime: tokio::runtime::Runtime,
 }
 
-impl<'a, Q: Queue> Coordinator<'a, Q> {
+impl<'a> Coordinator<'a> {
     pub(super) fn new(
-        topics: &'a [Arc<Q>],
+        topics: &'a [Arc<dyn Topic>],
         plan: &'a Arc<Plan>,
         spec: &'a TrialSpec,
         stop: &'a CancellationToken,
     ) -> Result<Self, TrialError> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let runtime = runtime::on_this_thread()?;
         Ok(Self { topics, plan, spec, stop, runtime })
     }
 
@@ -55,7 +56,7 @@ impl<'a, Q: Queue> Coordinator<'a, Q> {
         events: &mut dyn FnMut(Event),
     ) -> Result<TrialOutcome, TrialError> {
         let mut samples = Vec::new();
-        let mut outcome = self.runtime.block_on(async {
+        let mut outcome = runtime::block_on(&self.runtime, async {
             tokio::select! {
                 outcome = self.run_phases(Barrier::new(orders), events) => outcome,
                 never = self.sample_storage(&mut samples) => never,

@@ -12,11 +12,12 @@ use tokio::sync::{mpsc, oneshot};
 use super::block_on::Parker;
 use super::phase::{Inbox, Orders, PhaseOrder, ReplySender};
 use super::sender::{BATCH_MAX, Due, Sender, Settlement};
-use super::{SETTLE_DEADLINE, TrialError, TrialSpec, users};
+use super::{SETTLE_DEADLINE, Topic, TrialError, TrialSpec, users};
 use crate::clock::{self, RealtimePriority};
 use crate::ledger::ProducerLedger;
 use crate::plan::Plan;
 use crate::recorder::{AckRecorder, Progress, SendRecorder, WindowClock, Windows};
+use crate::runtime;
 
 /// How soon a producer that waits for a stalled queue notices the end of its phase or a halt.
 const STALL_CHECK: Duration = Duration::from_millis(100);
@@ -51,8 +52,8 @@ pub(super) struct ProducerSpec {
 }
 
 /// Starts a producer, which reports on `ready` when it has connected.
-pub(super) fn start<Q: Queue>(
-    queue: Arc<Q>,
+pub(super) fn start(
+    topic: Arc<dyn Topic>,
     plan: Arc<Plan>,
     trial: TrialSpec,
     spec: ProducerSpec,
@@ -63,27 +64,34 @@ pub(super) fn start<Q: Queue>(
     let settlement = Arc::new(Settlement::new(spec.capacity, recorder));
     let sent = Arc::new(Progress::default());
     let (orders, inbox) = mpsc::channel(1);
-    let thread = {
-        let (settlement, sent) = (Arc::clone(&settlement), Arc::clone(&sent));
-        std::thread::Builder::new().name(format!("producer-{}", spec.id)).spawn(move || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            runtime.block_on(work(queue, plan, trial, spec, settlement, sent, inbox, ready))
-        })?
+    let name = format!("producer-{}", spec.id);
+    let task = ProducerTask {
+        plan,
+        trial,
+        spec,
+        settlement: Arc::clone(&settlement),
+        sent: Arc::clone(&sent),
+        inbox,
+        ready,
     };
+    let work = move || runtime::block_on(&runtime::on_this_thread()?, topic.produce(task));
+    let thread = runtime::spawn_thread(name, Box::new(work))?;
     Ok(ProducerHandle { orders, settlement, sent, thread })
 }
 
-#[expect(clippy::too_many_arguments, reason = "the parts of one thread, used once")]
-async fn work<Q: Queue>(
-    queue: Arc<Q>,
+/// All that a producer's thread needs beside its queue.
+pub(crate) struct ProducerTask {
     plan: Arc<Plan>,
     trial: TrialSpec,
     spec: ProducerSpec,
     settlement: Arc<Settlement>,
     sent: Arc<Progress>,
-    mut inbox: Inbox,
+    inbox: Inbox,
     ready: ReplySender,
-) -> Result<ProducerResult, TrialError> {
+}
+
+pub(super) async fn work<Q: Queue>(queue: &Q, task: ProducerTask) -> Result<ProducerResult, TrialError> {
+    let ProducerTask { plan, trial, spec, settlement, sent, mut inbox, ready } = task;
     let publisher = match queue.publisher(Arc::clone(&settlement) as _).await {
         Ok(publisher) => publisher,
         Err(error) => {
@@ -106,7 +114,7 @@ async fn work<Q: Queue>(
     while let Some((order, done)) = inbox.recv().await {
         settlement.in_flight.set_bound(order.in_flight);
         let result = if !trial.profile.users.is_empty() {
-            let (back, result) = users::phase(sender, &*queue, &trial.profile, order).await?;
+            let (back, result) = users::phase(sender, queue, &trial.profile, order).await?;
             sender = back;
             result
         } else if plan.phases[usize::from(order.index)].schedule.is_some() {
@@ -192,11 +200,12 @@ async fn open_phase<P: Publisher>(
 ) -> Result<(Sender<P>, Result<(), TrialError>), TrialError> {
     let name = format!("pacer-{}", sender.id);
     let (done, finished) = oneshot::channel();
-    let thread = std::thread::Builder::new().name(name.clone()).spawn(move || {
+    let work = move || {
         let mut sender = sender;
         let result = pace(&mut sender, &plan, &order);
         let _ = done.send((sender, result));
-    })?;
+    };
+    let thread = runtime::spawn_thread(name.clone(), Box::new(work))?;
     match finished.await {
         Ok(back) => {
             // The thread has sent its result, so this does not block.

@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use queuebench_system::queue::Queue;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -14,7 +13,7 @@ use super::arrival::Arrival;
 use super::consumer::{self, ConsumerHandle, ConsumerResult, ConsumerSpec};
 use super::phase::{Halt, PhaseOrder, ReplyReceiver, all_answered};
 use super::producer::{self, ProducerHandle, ProducerResult, ProducerSpec};
-use super::{SETTLE_DEADLINE, TrialError, TrialSpec};
+use super::{SETTLE_DEADLINE, Topic, TrialError, TrialSpec};
 use crate::clock::{self, Nanos};
 use crate::event::Snapshot;
 use crate::ledger::ConsumerLedger;
@@ -42,8 +41,8 @@ pub(super) struct WorkerPool {
 
 impl WorkerPool {
     /// Starts consumers, then producers, and waits until all are connected.
-    pub(super) async fn spawn<Q: Queue>(
-        topics: &[Arc<Q>],
+    pub(super) async fn spawn(
+        topics: &[Arc<dyn Topic>],
         plan: &Arc<Plan>,
         trial: &TrialSpec,
         windows: &WindowClock,

@@ -1,0 +1,70 @@
+//! A trial's queue with its type erased.
+//!
+//! Only the loops of producers and consumers are on the measured path, and only they are compiled for each backend.
+//! Everything else in a trial goes through [`Topic`] and is compiled once.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::LocalBoxFuture;
+use queuebench_system::queue::{Depth, Promise, Queue, QueueError, Storage};
+
+use super::TrialError;
+use super::consumer::{self, ConsumerResult, ConsumerTask};
+use super::producer::{self, ProducerResult, ProducerTask};
+
+type Pending<'a, T, E = QueueError> = LocalBoxFuture<'a, Result<T, E>>;
+
+/// The methods of [`Queue`] that a trial needs, and its clients' loops.
+pub(crate) trait Topic: Send + Sync {
+    fn promise(&self) -> Promise;
+    fn depth(&self) -> Pending<'_, Depth>;
+    fn storage(&self) -> Pending<'_, Option<Storage>>;
+    fn effective_settings(&self) -> Pending<'_, BTreeMap<String, String>>;
+    fn close(&self, deadline: Duration) -> Pending<'_, ()>;
+    fn remove(&self) -> Pending<'_, ()>;
+    fn produce(&self, task: ProducerTask) -> Pending<'_, ProducerResult, TrialError>;
+    fn consume(&self, task: ConsumerTask) -> Pending<'_, ConsumerResult, TrialError>;
+}
+
+/// Each queue as a topic.
+pub(crate) fn erase<Q: Queue>(queues: &[Arc<Q>]) -> Vec<Arc<dyn Topic>> {
+    queues.iter().map(|queue| Arc::new(Erased(Arc::clone(queue))) as _).collect()
+}
+
+struct Erased<Q>(Arc<Q>);
+
+impl<Q: Queue> Topic for Erased<Q> {
+    fn promise(&self) -> Promise {
+        self.0.promise()
+    }
+
+    fn depth(&self) -> Pending<'_, Depth> {
+        Box::pin(self.0.depth())
+    }
+
+    fn storage(&self) -> Pending<'_, Option<Storage>> {
+        Box::pin(self.0.storage())
+    }
+
+    fn effective_settings(&self) -> Pending<'_, BTreeMap<String, String>> {
+        Box::pin(self.0.effective_settings())
+    }
+
+    fn close(&self, deadline: Duration) -> Pending<'_, ()> {
+        Box::pin(self.0.close(deadline))
+    }
+
+    fn remove(&self) -> Pending<'_, ()> {
+        Box::pin(self.0.remove())
+    }
+
+    fn produce(&self, task: ProducerTask) -> Pending<'_, ProducerResult, TrialError> {
+        Box::pin(producer::work(&*self.0, task))
+    }
+
+    fn consume(&self, task: ConsumerTask) -> Pending<'_, ConsumerResult, TrialError> {
+        Box::pin(consumer::work(&*self.0, task))
+    }
+}
