@@ -198,6 +198,7 @@ impl Work {
         servers.sweep(ui).await;
         let wanted = self.spec.subjects.clone();
         servers.settle(&wanted).await;
+        servers.prepare(&wanted, ui, stop).await;
         let mut ticks = CpuTicks::now();
         if matches!(self.spec.task, Task::Rounds)
             && self.spec.profile.trials == 1

@@ -22,7 +22,7 @@ mod sweep;
 pub(crate) use clients::ClientNetwork;
 pub(crate) use container::{CONFIG_DIR, DATA_DIR};
 pub(crate) use engine::Engine;
-pub(crate) use image::{Choice, choose};
+pub(crate) use image::{Choice, choose, obtain};
 pub(crate) use own::PROGRAM as MOUNTED_PROGRAM;
 pub(crate) use peers::{NetworkEndpoint, PeerNetwork};
 pub(crate) use server::DockerServer;

@@ -63,7 +63,7 @@ pub use ports::Port;
 pub use running::{Facts, Running};
 pub use server::{MAX_PAYLOAD_BYTES, Server};
 pub use service::{Service, ServiceError, ServiceSpec};
-pub use start::{start, sweep};
+pub use start::{prepare, start, sweep};
 pub use survey::{Availability, Way, survey};
 pub use way::{Provisioner, UnknownWord, Via};
 

@@ -40,6 +40,22 @@ pub fn start(backend: Server, options: StartOptions) -> LocalBoxFuture<'static, 
     })
 }
 
+/// Pulls the image or builds the program that [`start`] would use, if it is missing. Several servers can be prepared at
+/// once, which shortens the first run on a machine.
+///
+/// # Errors
+/// As [`start`].
+pub fn prepare(backend: Server, options: &StartOptions) -> LocalBoxFuture<'_, Result<(), StartError>> {
+    Box::pin(async move {
+        if options.via == Via::Auto && options.external.is_some() {
+            return Ok(());
+        }
+        let image = async { docker::obtain(&Engine::connect().await?, backend, options).await.map(drop) };
+        let program = async { Program::obtain(backend, options).await.map(drop) };
+        with_first_available(backend, options, Box::pin(image), Box::pin(program)).await
+    })
+}
+
 /// Runs the docker or the native start: the requested one, or the first that is available.
 pub(crate) async fn with_first_available<T>(
     backend: Server,

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use queuebench_reports::record::Provisioner;
 use queuebench_system::queue::Durability;
 use queuebench_testcontainers as containers;
@@ -113,6 +114,30 @@ impl Servers {
         if self.via == containers::Via::Docker { self.via } else { containers::Via::Native }
     }
 
+    /// Builds or pulls the missing servers of all `requests` side by side. A server that fails here is not tried again.
+    pub(super) async fn prepare(&mut self, requests: &[SubjectRequest], ui: &Ui, stop: &CancellationToken) {
+        let mut wanted: Vec<(containers::Server, Deployment)> = Vec::new();
+        for request in requests {
+            for &backend in request.backend.servers() {
+                if !wanted.iter().any(|(known, _)| *known == backend) {
+                    wanted.push((backend, Deployment::of(request)));
+                }
+            }
+        }
+        if wanted.len() < 2 {
+            return;
+        }
+        let prepare = async |(backend, deployment): (containers::Server, Deployment)| {
+            let ui = ui.clone();
+            let progress = containers::Progress::new(move |text| ui.say(text));
+            let options = containers::StartOptions { progress, ..self.options_for(backend, &deployment, "") };
+            let error = containers::prepare(backend, &options).await.err()?;
+            Some(Entry { backend, deployment, server: Err(error.to_string()) })
+        };
+        let failed = stop.run_until_cancelled(join_all(wanted.into_iter().map(prepare))).await;
+        self.running.extend(failed.into_iter().flatten().flatten());
+    }
+
     /// Starts the servers that `request` needs and that are not running yet.
     ///
     /// # Errors
@@ -138,15 +163,12 @@ impl Servers {
         Ok(())
     }
 
-    async fn start(
+    fn options_for(
         &self,
         backend: containers::Server,
         deployment: &Deployment,
         subject: &str,
-        ui: &Ui,
-        stop: &CancellationToken,
-    ) -> Result<Started, String> {
-        let step = ui.step(&format!("starting {}", backend.name()));
+    ) -> containers::StartOptions {
         let Deployment { at, image, program, replicas, durability } = deployment.clone();
         let given = self.options(backend);
         let own_address = at.and_then(|address| containers::External::at_for(backend, &address));
@@ -160,11 +182,6 @@ impl Servers {
                 .unwrap_or(self.via),
         };
         let external = own_address.or(given.external).filter(|_| via == containers::Via::Auto);
-        let nodes = match external {
-            _ if backend.has_members() => STORE_NODES,
-            Some(_) => 1,
-            None => replicas.into(),
-        };
         let flushed = if durability == Durability::PowerLoss { "-flushed" } else { "" };
         let is_first = !self.named.contains(&backend);
         let options = containers::StartOptions {
@@ -180,10 +197,29 @@ impl Servers {
             run_label: self.run_label.clone(),
             log_dir: Some(self.logs.clone()),
             name: Some(if is_first { format!("{backend}{flushed}") } else { format!("{backend}.{subject}") }),
-            progress: step.progress(),
             ..given
         };
-        let options = with_own_program(backend, options);
+        with_own_program(backend, options)
+    }
+
+    async fn start(
+        &self,
+        backend: containers::Server,
+        deployment: &Deployment,
+        subject: &str,
+        ui: &Ui,
+        stop: &CancellationToken,
+    ) -> Result<Started, String> {
+        let step = ui.step(&format!("starting {}", backend.name()));
+        let options = containers::StartOptions {
+            progress: step.progress(),
+            ..self.options_for(backend, deployment, subject)
+        };
+        let nodes = match options.external {
+            _ if backend.has_members() => STORE_NODES,
+            Some(_) => 1,
+            None => deployment.replicas.into(),
+        };
         let starting = async {
             let started = match nodes {
                 1 => containers::start(backend, options).await.map(Box::new).map(Started::One),

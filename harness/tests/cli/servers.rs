@@ -2,6 +2,7 @@
 //! is not open, each prints what it left out; with `QUEUEBENCH_REQUIRE` it fails instead.
 
 use std::io::{BufRead as _, BufReader};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -207,6 +208,32 @@ fn what_can_be_started_is_listed_as_text_and_as_json() {
     // Nodes of our own are this very program.
     let mut queues = ways.iter().filter(|way| way["backend"] == "nats" || way["backend"] == "kafka");
     assert!(queues.all(|way| way.to_string().contains("reason")), "each says why not: {ways:?}");
+}
+
+#[test]
+fn missing_servers_are_built_side_by_side_and_a_failed_build_is_not_repeated() {
+    let dir = scene(super::QUICK);
+    let root = dir.path().display();
+    // Each tool fails once it has seen the other one at work, or after 20 s.
+    for (tool, other) in [("go", "micromamba"), ("micromamba", "go")] {
+        let script = format!(
+            "#!/bin/sh\nPATH=/usr/bin:/bin\necho called >> {root}/{tool}.calls\n\
+             for _ in $(seq 200); do [ -e {root}/{other}.calls ] && echo {tool} met {other} && break; sleep 0.1; done\n\
+             exit 1\n"
+        );
+        std::fs::write(dir.path().join(tool), script).unwrap();
+        std::fs::set_permissions(dir.path().join(tool), std::fs::Permissions::from_mode(0o755)).unwrap();
+    }
+    let run = Command::new(PROGRAM)
+        .args(["compare", "queues", "--backends", "nats,redis", "--via", "native", "--profile", "quick.toml"])
+        .current_dir(dir.path())
+        .env_clear()
+        .envs([("PATH", dir.path()), ("XDG_CACHE_HOME", dir.path())])
+        .output()
+        .unwrap();
+    let log = text(&run.stderr);
+    assert!(log.contains("go met micromamba") && log.contains("micromamba met go"), "{log}");
+    assert_eq!(std::fs::read_to_string(dir.path().join("go.calls")).unwrap(), "called\n");
 }
 
 #[test]

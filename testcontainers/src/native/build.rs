@@ -1,7 +1,8 @@
 //! Builds a pinned server into the cache, once.
 //!
-//! A file lock serializes builds into one cache. A build runs in a temporary directory inside the cache and is renamed
-//! into place when complete, so a killed build leaves nothing that looks finished.
+//! A file lock for each server keeps two processes from building the same one. Different servers are built side by
+//! side. A build runs in a temporary directory inside the cache and is renamed into place when complete, so a killed
+//! build leaves nothing that looks finished.
 
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
@@ -17,6 +18,8 @@ use crate::options::StartOptions;
 
 /// Prefix of a build's temporary directory.
 const UNFINISHED: &str = ".build-";
+/// Every build under way holds a shared lock on this file.
+const ALL_BUILDS: &str = "build.lock";
 /// Marker file, written last, that shows a package is completely installed.
 const COMPLETE_MARKER: &str = ".whole";
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
@@ -63,7 +66,8 @@ pub(crate) async fn package(
     let install = async {
         let cache = &options.cache_dir;
         fs::create_dir_all(cache).map_err(StartError::io(format!("create {}", cache.display())))?;
-        let _turn = lock(&cache.join("build.lock"), options).await?;
+        // One lock for all packages, which share the installer's own cache.
+        let _turn = lock(&cache.join("conda.lock"), File::try_lock, options).await?;
         if marker.exists() {
             return Ok(program);
         }
@@ -140,11 +144,12 @@ pub(crate) async fn once(
     let build = async {
         let cache = &options.cache_dir;
         fs::create_dir_all(cache).map_err(StartError::io(format!("create {}", cache.display())))?;
-        let _turn = lock(&cache.join("build.lock"), options).await?;
+        let _turn = lock(&cache.join(format!("{product}.lock")), File::try_lock, options).await?;
         if target.exists() {
             return Ok(target.to_owned());
         }
         remove_unfinished(cache);
+        let _building = lock(&cache.join(ALL_BUILDS), File::try_lock_shared, options).await?;
         options.progress.say(step);
         let directory = TempDir::with_prefix_in(UNFINISHED, cache)
             .map_err(StartError::io(format!("create a directory in {}", cache.display())))?;
@@ -184,11 +189,15 @@ async fn watch(build: &Process, step: &str, options: &StartOptions) -> std::proc
 }
 
 /// Takes the file lock. It is released when the file is closed, also if the process dies.
-async fn lock(path: &Path, options: &StartOptions) -> Result<File, StartError> {
+async fn lock(
+    path: &Path,
+    try_lock: fn(&File) -> Result<(), TryLockError>,
+    options: &StartOptions,
+) -> Result<File, StartError> {
     let file = File::create(path).map_err(StartError::io(format!("create {}", path.display())))?;
     let mut announced = false;
     loop {
-        match file.try_lock() {
+        match try_lock(&file) {
             Ok(()) => return Ok(file),
             Err(TryLockError::WouldBlock) => {
                 if !announced {
@@ -204,8 +213,12 @@ async fn lock(path: &Path, options: &StartOptions) -> Result<File, StartError> {
     }
 }
 
-/// Removes the directories of killed builds; safe because the lock is held.
+/// Removes the directories of killed builds, unless a build is under way.
 fn remove_unfinished(cache: &Path) {
+    let Some(_alone) = File::create(cache.join(ALL_BUILDS)).ok().filter(|file| file.try_lock().is_ok())
+    else {
+        return;
+    };
     for entry in fs::read_dir(cache).into_iter().flatten().flatten() {
         if entry.file_name().to_string_lossy().starts_with(UNFINISHED) {
             let _ = fs::remove_dir_all(entry.path());
