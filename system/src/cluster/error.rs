@@ -36,7 +36,7 @@ pub enum StartError {
     #[error("TLS: {0}")]
     Tls(#[from] queuebench_raft::tls::TlsError),
     /// Replaying the log timed out.
-    #[error("log not read back within {0:?}")]
+    #[error("log replay did not finish within {0:?}")]
     Recovery(std::time::Duration),
 }
 

@@ -178,7 +178,7 @@ impl ClusterKit {
             Membership::Joiner
         };
         let owed = Owed::read(&directory).unwrap_or_else(|error| {
-            warn!(%error, "what hooks were not told before the last stop is lost");
+            warn!(%error, "cannot read the record of undelivered hook events; those events are lost");
             None
         });
         let data = directory.join("raft");
@@ -226,7 +226,7 @@ impl ClusterKit {
         });
         inner.wait_for_replay().await?;
         if let Err(error) = Owed::remove(&directory) {
-            warn!(%error, "hooks will get the events of the last stop again after the next start");
+            warn!(%error, "cannot remove the record of undelivered hook events; the next start delivers them again");
         }
         let kit = Self(inner, CHANGE_TIMEOUT);
         drives.into_iter().for_each(|drive| drop(kit.0.tasks.spawn(drive)));
@@ -280,10 +280,13 @@ impl ClusterKit {
         // Only unfinished hooks can delay this, and they are abandoned now.
         let _ = tokio::time::timeout(ABANDON_TIMEOUT, self.0.tasks.wait()).await;
         let Some(first) = bus.first_undelivered() else { return };
-        warn!(first, "a hook is too slow for this stop, it is told the rest after the next start");
+        warn!(
+            first,
+            "a hook did not finish before shutdown; it gets the remaining events after the next start"
+        );
         let owed = Owed::new(first..=*self.0.machine.applied().borrow());
         if let Err(error) = owed.write(&self.0.settings.options.data_dir) {
-            warn!(%error, "what hooks were not told is lost");
+            warn!(%error, "cannot record the undelivered hook events; they are lost");
         }
     }
 

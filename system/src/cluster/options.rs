@@ -143,7 +143,7 @@ fn derive_raft_addr(http_addr: &str) -> Result<String, String> {
     let (host, port) = http_addr.rsplit_once(':').unwrap_or((http_addr, ""));
     let derived = port.parse::<u16>().ok().and_then(raft_port);
     let port = derived.ok_or_else(|| {
-        format!("no Raft port follows from HTTPAddr {http_addr:?} (its port + 1921 must be 1 to 65535): set RaftAddr")
+        format!("cannot derive a Raft port from HTTPAddr {http_addr:?} (its port + 1921 must be 1 to 65535): set RaftAddr")
     })?;
     let host = if host.is_empty() { "127.0.0.1" } else { host };
     Ok(format!("{host}:{port}"))

@@ -116,7 +116,7 @@ impl Args {
     /// Converts the flags to options. Fails rather than start a node without the requested protection.
     fn options(self) -> Result<Options, String> {
         if self.tls_client_certificates && self.tls_cert.is_none() {
-            let missing = "TLS_CLIENT_CERTIFICATES (--tls-client-certificates) asks for members' certificates, which takes \
+            let missing = "TLS_CLIENT_CERTIFICATES (--tls-client-certificates) requires \
                            TLS: set TLS_CERT, TLS_KEY and TLS_AUTHORITY too";
             return Err(missing.to_owned());
         }
@@ -206,7 +206,7 @@ impl Hooks for Log {
     }
 
     fn missed(&self, events: u64) {
-        tracing::warn!(events, "too slow to log");
+        tracing::warn!(events, "the event logger fell behind and missed events");
     }
 }
 
@@ -222,13 +222,13 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     }
     let end = async {
         if leave && let Err(error) = kit.leave().await {
-            tracing::warn!(%error, "not let go, this node stops as a member");
+            tracing::warn!(%error, "leaving the cluster failed; this node stops but remains a member");
         }
         kit.stop().await;
     };
     tokio::select! {
         () = end => {}
-        () = shutdown_signal() => tracing::warn!("asked to end twice"),
+        () = shutdown_signal() => tracing::warn!("received a second shutdown signal; exiting now"),
     }
     Ok(())
 }

@@ -34,7 +34,7 @@ impl Kv {
         let check = command(Check { number, format: snapshot::FORMAT, hash });
         // A member that cannot report now takes part in the next check.
         if let Err(error) = self.write_anywhere(&check, None).await {
-            tracing::debug!(%error, number, "the hash of this member's state was not told");
+            tracing::debug!(%error, number, "cannot report this member's state hash");
         }
         Some(hash)
     }

@@ -107,7 +107,7 @@ pub async fn restore(backup: &Path, dir: &Path, name: &str, url: &str) -> Result
     };
     let taken = |source: io::Error| IdentityError::Io { path: dir.into(), source };
     if dir.read_dir().is_ok_and(|mut files| files.next().is_some()) {
-        let source = io::Error::new(io::ErrorKind::AlreadyExists, "there is something in it already");
+        let source = io::Error::new(io::ErrorKind::AlreadyExists, "the directory is not empty");
         return Err(taken(source).into());
     }
     let source = open(backup).map_err(|error| named(backup, error))?;

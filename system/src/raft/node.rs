@@ -287,7 +287,7 @@ impl<M: Machine> Node<M> {
             urls.iter().map(|url| (founder_id(url), Peer { url: url.clone() })).collect();
         if !members.contains_key(&self.identity.node()) {
             tracing::warn!(
-                "this node was to join a cluster before and still waits to be added; it founds none"
+                "this node was first started to join a cluster; it waits to be added and does not bootstrap one"
             );
             return Ok(());
         }
@@ -322,7 +322,11 @@ impl<M: Machine> Node<M> {
         });
         let (founded, mut known) = known.await.map_err(|error| StartError::Raft(error.to_string()))?;
         if let Some(known) = known.remove(&node).filter(|known| known != url) {
-            tracing::warn!(url, known, "others reach this node at the URL they know until it is added again");
+            tracing::warn!(
+                url,
+                known,
+                "this node's URL has changed; peers use the old one until the node is added again"
+            );
         }
         let known: BTreeSet<_> = known.into_values().collect();
         let wanted: BTreeSet<_> = founders.iter().filter(|founder| *founder != url).cloned().collect();

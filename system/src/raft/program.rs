@@ -56,7 +56,7 @@ pub fn run(
     let runtime = match runtime.enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
-            tracing::error!(%error, "the runtime does not start");
+            tracing::error!(%error, "cannot start the runtime");
             return ExitCode::FAILURE;
         }
     };
@@ -65,7 +65,7 @@ pub fn run(
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            tracing::error!(error = reason(&*error), "this node ends");
+            tracing::error!(error = reason(&*error), "this node exits");
             ExitCode::FAILURE
         }
     }

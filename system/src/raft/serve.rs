@@ -184,7 +184,7 @@ pub async fn serve(
             let lost = slot.lost.clone();
             let requests = Requests { slot, begun: AtomicU64::new(0), in_flight: AtomicUsize::new(0) };
             tokio::select! {
-                () = lost.cancelled() => tracing::debug!(address = %remote.address, "a silent connection made room"),
+                () = lost.cancelled() => tracing::debug!(address = %remote.address, "closed an idle connection to admit a new one"),
                 () = serve_connection(io, Guest { remote, crowded }, service, patience, requests.into(), stop) => {}
             }
         });

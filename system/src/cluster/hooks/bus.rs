@@ -150,7 +150,7 @@ impl EventBus {
                     && !wanting.is_empty()
                 {
                     counters.missed.fetch_add(events, Ordering::Relaxed);
-                    tracing::warn!(events, "a hook is too slow, events are lost to it");
+                    tracing::warn!(events, "a hook is too slow and has missed events");
                 }
                 for hooks in wanting {
                     let told = told.clone();

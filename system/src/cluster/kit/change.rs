@@ -190,7 +190,7 @@ impl ClusterKit {
     }
 
     pub(super) async fn remove(&self, remove: RemoveNode) -> Result<(), ChangeError> {
-        info!(node = %remove.id, reason = ?remove.reason, asked_by = %self.node_id(), "a member is to go");
+        info!(node = %remove.id, reason = ?remove.reason, asked_by = %self.node_id(), "member removal requested");
         self.change(Operation::RemoveNode(remove)).await.map(drop)
     }
 

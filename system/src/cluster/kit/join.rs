@@ -219,7 +219,7 @@ impl ClusterKit {
                 other => Err(format!("{other:?}")),
             };
         }
-        let mut last = "nobody to ask is known".to_owned();
+        let mut last = "no member address is known".to_owned();
         for contact in self.contacts() {
             match self.ask_one(contact, &request).await {
                 Ok(()) => return Ok(()),
@@ -242,7 +242,7 @@ impl ClusterKit {
                     let leader = redirect.leader_ip;
                     let leader = if leader.starts_with(':') { format!("127.0.0.1{leader}") } else { leader };
                     if leader == self.node().http_addr() || leader == contact {
-                        return Err(format!("{contact} redirects in a circle"));
+                        return Err(format!("{contact} redirects in a loop"));
                     }
                     contact = leader;
                 }
@@ -370,7 +370,7 @@ pub(super) async fn should_bootstrap(settings: &Settings, client: &PeerClient) -
             }
         }
         if Instant::now() > deadline {
-            warn!(?silent, "no answer, this node begins a cluster without them");
+            warn!(?silent, "known nodes did not answer; this node bootstraps a cluster without them");
             return true;
         }
         if !silent.is_empty() {
@@ -429,7 +429,7 @@ pub(super) async fn run(kit: ClusterKit) {
                 }
                 MemberStatus::Replaced => {
                     error!(
-                        "another machine has joined under this id: this one stays out until its next start"
+                        "another machine has joined under this id: this node does not rejoin until it is restarted"
                     );
                     kit.0.replaced.store(true, Ordering::Relaxed);
                     return;

@@ -28,7 +28,7 @@ pub(super) async fn run(kit: ClusterKit) {
             Some(duty) => match carry_out(&kit, duty.clone()).await {
                 Ok(()) => Duration::ZERO,
                 Err(error) => {
-                    warn!(%error, ?duty, "not done, will be tried again");
+                    warn!(%error, ?duty, "a leader duty failed and will be retried");
                     FAILURE_PAUSE
                 }
             },
@@ -102,13 +102,13 @@ async fn carry_out(kit: &ClusterKit, duty: Duty) -> Result<(), String> {
         }
         Duty::AddVoter { node, raft_id, raft_addr } => {
             let admission = Admission::begin(kit, raft_id).ok_or("too many joins are under way")?;
-            info!(%node, raft_id, "a member gets its vote");
+            info!(%node, raft_id, "adding a member as a voter");
             // Catching up may take long, so do not block other duties.
             let giving = kit.clone();
             kit.spawn(async move {
                 let url = giving.0.settings.raft_url(&raft_addr);
                 if let Err(error) = giving.0.raft.add_member(raft_id, &url, true).await {
-                    warn!(%error, %node, "no vote yet, will be tried again");
+                    warn!(%error, %node, "adding a voter failed and will be retried");
                     tokio::time::sleep(FAILURE_PAUSE).await;
                 }
                 drop(admission);
@@ -116,7 +116,7 @@ async fn carry_out(kit: &ClusterKit, duty: Duty) -> Result<(), String> {
             Ok(())
         }
         Duty::RemoveVoter(raft_id) => {
-            info!(raft_id, "a vote that nobody is listed for is taken");
+            info!(raft_id, "removing a voter that is not a listed member");
             match kit.0.raft.remove_member(raft_id).await {
                 Ok(()) | Err(MembershipError::NotFound(_)) => Ok(()),
                 Err(error) => Err(said(error)),

@@ -98,7 +98,7 @@ pub(super) fn recover(disk: &dyn Disk, config: &LogConfig, seed: u32) -> Result<
             return Err(scan.damaged(0, what));
         }
         if let (Some(before), Some(seq)) = (all.last(), next_seq.filter(|seq| *seq != header.first_seq)) {
-            let what = format!("record {seq} does not check, and later segments exist");
+            let what = format!("record {seq} is invalid, but later segments exist");
             return Err(OpenError::Damaged { path: before.path.clone(), offset: end, what });
         }
         if all.is_empty() {
@@ -212,7 +212,7 @@ impl Scan {
             if let Some(record) = record::get(&rest.slice(later..), self.seed)
                 && record.durable_below > seq
             {
-                let what = format!("record {seq} does not check, and record {} after it does", record.seq);
+                let what = format!("record {seq} is invalid, but the later record {} is valid", record.seq);
                 return Err(self.damaged(at, what));
             }
             torn = torn.max(later + bytes).min(rest.len());

@@ -79,11 +79,14 @@ impl<M: Machine> Node<M> {
         let loss = self.identity.loss.lock().clone();
         let decided = match loss {
             Some(loss) if led => {
-                tracing::warn!(loss.reason, "a peer refuses this node, which follows a leader all the same");
+                tracing::warn!(
+                    loss.reason,
+                    "a peer refuses this node; the node continues because it follows a leader"
+                );
                 self.identity.standing.overrule(loss.reporter)
             }
             Some(loss) if loss.reported_at.elapsed() > self.election_timeout * 4 => {
-                tracing::error!(loss.reason, "this node takes no part any more");
+                tracing::error!(loss.reason, "this node is excluded from the cluster");
                 self.identity.standing.exclude(&loss.reason)
             }
             loss => {
@@ -98,7 +101,7 @@ impl<M: Machine> Node<M> {
             }
             // The report stays in force for as long as this process runs.
             Err(error) => {
-                tracing::error!(%error, "what was decided about this node could not be written down")
+                tracing::error!(%error, "cannot persist the decision on this node's exclusion")
             }
         }
     }

@@ -38,7 +38,7 @@ impl<M: Machine> Node<M> {
         };
         let link = self.forwards.link(leader.node, &leader.url);
         if let Err(error) = link.open().await {
-            tracing::debug!(%error, leader = leader.url, "the leader cannot be asked to write");
+            tracing::debug!(%error, leader = leader.url, "cannot connect to the leader to forward a write");
             return Err(WriteError::NotLeader(Some(leader)));
         }
         let answer = link.call(FrameKind::Write, request, timeout).await;

@@ -81,7 +81,7 @@ impl<M: Machine> Node<M> {
         if halfway {
             let finish = |this: Arc<Self>| async move {
                 let finished = this.change(ChangeMembers::AddVoterIds(BTreeSet::new())).await.map(drop);
-                tracing::info!(?finished, "a membership change was left halfway");
+                tracing::info!(?finished, "resumed an interrupted membership change");
                 finished
             };
             // A change that is already running completes it too.

@@ -36,10 +36,14 @@ pub(super) async fn make_if(
 ) -> Result<(), StartError> {
     let done = identity.standing.is_alone();
     if wanted && done {
-        tracing::warn!("the new cluster was made at an earlier start; the setting that asks for one can go");
+        tracing::warn!(
+            "an earlier start already created the new cluster; remove the setting that forces one"
+        );
     } else if wanted {
         make(log, snapshot, identity, url).await?;
-        tracing::warn!("this node is a cluster of its own now; others join it with empty directories");
+        tracing::warn!(
+            "this node is now a single-member cluster; other nodes must join with empty data directories"
+        );
     }
     if wanted != done {
         identity.standing.set_alone(wanted)?;
@@ -56,7 +60,7 @@ async fn make(
     let failed = |error: std::io::Error| StartError::Raft(error.to_string());
     let in_log = log.get_log_state().await.map_err(failed)?.last_log_id;
     let Some(last) = in_log.max(snapshot) else {
-        let what = "there is no data of a cluster here from which a new one could be made";
+        let what = "cannot force a new cluster: the data directory holds no log or snapshot";
         return Err(StartError::Config(what.into()));
     };
     identity.begin_cluster()?;

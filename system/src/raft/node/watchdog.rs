@@ -110,7 +110,7 @@ async fn hand_over<M: Machine>(node: &Node<M>, age: Duration) {
     let status = node.status();
     let others = status.members.iter().filter(|member| member.voter && member.node != status.node);
     let Some(best) = others.max_by_key(|member| member.matched_index) else { return };
-    tracing::warn!(?age, to = best.name, "a flush of the log hangs, leadership is handed over");
+    tracing::warn!(?age, to = best.name, "a log flush is stalled; transferring leadership");
     node.instruments.disk_step_downs.increment();
     // Fails only when the core has stopped, which the next tick sees.
     let _ = node.raft.trigger().transfer_leader(best.node).await;
