@@ -29,7 +29,7 @@ async fn three_nodes_show_the_same_cluster() {
         assert_eq!(located["primary"]["id"], "node-3");
         let statistics = get(node, "/consensus/stats").await;
         assert!(statistics["commit_index"].as_u64().unwrap() > 0 && statistics["term"].as_u64().unwrap() > 0);
-        // Who leads may change at any moment on a busy machine.
+        // The leader may change at any moment on a busy machine.
         let began = std::time::Instant::now();
         loop {
             let (_, leader) = ask(node, "GET", "/consensus/leader", "", "").await;
@@ -74,7 +74,7 @@ async fn wrong_requests_are_answered_as_documented() {
     }
 }
 
-/// Asked of a node that does not lead: changes find the leader by themselves.
+/// The requests go to a follower, which forwards changes to the leader.
 #[tokio::test(flavor = "multi_thread")]
 async fn data_and_partitions_are_changed_over_http() {
     let directory = tempfile::tempdir().unwrap();
@@ -105,7 +105,7 @@ async fn data_and_partitions_are_changed_over_http() {
     });
     assert_eq!(get(kit, "/partitions/stats").await, figures);
     assert_eq!(get(kit, "/rebalance/plan").await["changes"], json!([]));
-    // Something to put right.
+    // Give the rebalance something to correct.
     let by_hand =
         json!({ "id": "partition-0", "primary_node": "node-1", "replica_nodes": ["node-2", "node-3"] });
     kit.propose_action("update_partition", &by_hand).await.unwrap();

@@ -1,4 +1,4 @@
-//! Leases while the clock on a wall is set: the leader is a process that is shown another time than this one.
+//! Leases while the wall clock is stepped: the leader is a separate process with a shifted clock.
 
 use std::{fs::File, os::unix::fs::FileExt, time::Duration};
 
@@ -12,7 +12,7 @@ use crate::{
 
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lease_that_is_kept_outlives_a_clock_that_is_set_forward() {
+async fn a_renewed_lease_survives_a_forward_clock_step() {
     let directory = tempfile::tempdir().unwrap();
     let library = compile(directory.path());
     let seconds = directory.path().join("seconds");
@@ -33,7 +33,7 @@ async fn a_lease_that_is_kept_outlives_a_clock_that_is_set_forward() {
         ],
     );
     eventually("a cluster of one", async || leader.get("/ready").await.is_some()).await;
-    // Only asks: leases are the library's.
+    // This node only sends requests: leases are available through the library alone.
     let asking =
         Options { join_addrs: vec![http], remove_silent: false, ..options(2, directory.path(), &[]) };
     let kit = ClusterKit::start(asking).await.unwrap();
@@ -51,7 +51,7 @@ async fn a_lease_that_is_kept_outlives_a_clock_that_is_set_forward() {
     let taken = kit.acquire_lock("job", "b").await;
     assert!(matches!(taken, Err(ChangeError::Refused(Refusal::LockHeld { .. }))), "{taken:?}");
 
-    // Time goes on all the same.
+    // Leases still expire.
     kit.grant_lease("short", "carol", Duration::from_millis(100)).await.unwrap();
     until("a lease that is not kept ends", || kit.read(|state| state.leases().lease("short").is_none()))
         .await;

@@ -1,4 +1,4 @@
-//! Members whose disks are not what they were.
+//! Members that start from an older copy, a surviving disk or a backup.
 
 use std::{path::Path, process::Command};
 
@@ -13,7 +13,7 @@ fn copy(from: &Path, to: &Path) {
     assert!(Command::new("cp").arg("-r").args([from, to]).status().unwrap().success());
 }
 
-/// It has lost what it acknowledged since, so it shows nothing that others have replaced, and says why.
+/// The node has lost acknowledged writes, so it must serve no stale values and must report why.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_on_an_older_copy_of_its_disk_serves_no_old_values() {
     let directory = tempfile::tempdir().unwrap();
@@ -66,7 +66,7 @@ async fn a_cluster_of_one_is_made_from_a_disk_that_is_left() {
         new.get("/custom-data/key").await.is_some() && new.get("/ready").await.is_some()
     })
     .await;
-    // Whoever forgets to take the setting back loses nobody.
+    // Leaving the setting on loses no member.
     left.kill();
     left.start_with(directory.path(), &[new.http.clone()], &[("FORCE_NEW_CLUSTER", "true")]);
     eventually("it is a member as before", async || {

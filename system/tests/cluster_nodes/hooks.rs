@@ -36,7 +36,7 @@ impl Hooks for Kinds {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_hook_is_told_on_every_node() {
+async fn every_hook_is_called_on_every_node() {
     let directory = tempfile::tempdir().unwrap();
     let nodes = three(directory.path()).await;
     let listen = || {
@@ -117,7 +117,7 @@ async fn hooks_given_to_the_builder_miss_nothing_and_callbacks_hear_their_kind()
     tokio::time::timeout(PATIENCE, end).await.expect("the stream ends with the node");
 }
 
-/// Says which leases have ended, and is at work on each until the sender of `held` is gone.
+/// Reports each ended lease, then blocks until the sender of `held` is dropped.
 struct Ends {
     told: Mutex<mpsc::Sender<String>>,
     held: Mutex<mpsc::Receiver<()>>,
@@ -132,7 +132,7 @@ impl Hooks for Ends {
 
 type Heard = (ClusterKit, mpsc::Receiver<String>, mpsc::Sender<()>);
 
-async fn hear_ends(directory: &std::path::Path) -> Heard {
+async fn start_with_lease_hook(directory: &std::path::Path) -> Heard {
     let ((told, heard), (hold, held)) = (mpsc::channel(), mpsc::channel());
     let hooks = Arc::new(Ends { told: Mutex::new(told), held: Mutex::new(held) });
     let kit = Builder::from(alone(directory)).hooks(hooks).start().await.unwrap();
@@ -148,17 +148,17 @@ async fn end_leases(kit: &ClusterKit, leases: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stop_costs_no_event() {
+async fn a_stop_loses_no_event() {
     let directory = tempfile::tempdir().unwrap();
-    let (kit, heard, hold) = hear_ends(directory.path()).await;
+    let (kit, heard, hold) = start_with_lease_hook(directory.path()).await;
     end_leases(&kit, &["a", "b", "c"]).await;
     assert_eq!(heard.recv_timeout(PATIENCE).unwrap(), "a");
-    // It returns while the node stops.
+    // The hook returns while the node stops.
     tokio::join!(kit.stop(), async { drop(hold) });
     assert_eq!(heard.try_iter().collect::<Vec<_>>(), ["b", "c"]);
     drop(kit);
 
-    let (kit, heard, hold) = hear_ends(directory.path()).await;
+    let (kit, heard, hold) = start_with_lease_hook(directory.path()).await;
     end_leases(&kit, &["d", "e", "f"]).await;
     assert_eq!(heard.recv_timeout(PATIENCE).unwrap(), "d", "and nothing of what was told before");
     let began = Instant::now();
@@ -171,7 +171,7 @@ async fn a_stop_costs_no_event() {
     foreign.node_id = "another-node".to_owned();
     assert!(Builder::from(foreign).start().await.is_err());
 
-    let (kit, heard, hold) = hear_ends(directory.path()).await;
+    let (kit, heard, hold) = start_with_lease_hook(directory.path()).await;
     drop(hold);
     end_leases(&kit, &["g"]).await;
     kit.stop().await;
@@ -239,7 +239,7 @@ async fn every_query_answers_alike_on_every_node() {
 
 fn exported(kit: &ClusterKit, directory: &std::path::Path) -> Option<Value> {
     let path = directory.join(kit.node_id().as_str()).join("cluster-state.json");
-    // Whoever opens it finds a whole one.
+    // A reader always finds a complete file.
     std::fs::read(path).ok().map(|bytes| serde_json::from_slice(&bytes).unwrap())
 }
 

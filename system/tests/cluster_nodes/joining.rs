@@ -1,4 +1,4 @@
-//! `/join` as it is documented, asked by somebody else than the joining node.
+//! `/join` as it is documented, called by a client other than the joining node.
 
 use queuebench_system::cluster::{ClusterKit, Options};
 use serde_json::{Value, json};
@@ -29,7 +29,7 @@ async fn a_known_member_that_is_late_is_waited_for() {
     let waiting = second.http_addr.clone();
     let second = tokio::spawn(ClusterKit::start(second));
     drop(late.accept().await.unwrap());
-    // It lives meanwhile, and says nothing of members: others would take it for a node without a cluster.
+    // Meanwhile it is alive but reports no members, or others would take it for a node without a cluster.
     for (path, status) in [("/health", " 200 "), ("/ready", " 503 "), ("/cluster", " 503 ")] {
         let (head, body) = ask_at(&waiting, "GET", path, "", "").await.unwrap();
         assert!(head.contains(status) && !body.contains("nodes"), "{path}: {head}\n{body}");
@@ -73,13 +73,13 @@ async fn a_node_without_a_host_listens_on_ipv6_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_without_additions_of_ours_is_taken_by_the_leader() {
+async fn the_leader_accepts_a_join_request_without_extension_fields() {
     let directory = tempfile::tempdir().unwrap();
     let nodes = three(directory.path()).await;
     let leader = nodes.iter().find(|kit| kit.is_leader()).unwrap();
     let follower = nodes.iter().find(|kit| !kit.is_leader()).unwrap();
     let address = raft_addr(leader, follower);
-    // A member again, with another service: no vote changes hands, its entry is written anew.
+    // A member again, with another service: the voters stay the same and its entry is rewritten.
     let mut node = serde_json::to_value(follower.node()).unwrap();
     node["services"] = json!({ "kv": ":1234" });
     let (head, body) = join(follower, &node, &address).await;
@@ -98,11 +98,11 @@ async fn a_request_without_additions_of_ours_is_taken_by_the_leader() {
     until("the new service everywhere", || nodes.iter().all(|kit| shows(kit) == ":1234")).await;
     let (head, body) = join(leader, &node, ":9001").await;
     assert!(head.contains(" 400 ") && body.contains("no address others can reach"), "{head}{body}");
-    // Nobody is there.
+    // No node listens at the address.
     let nobody = json!({ "id": "node-9", "ip": "127.0.0.1:1", "name": "Server-9", "status": "active" });
     let (head, body) = join(leader, &nobody, "127.0.0.1:2").await;
     assert!(head.contains(" 500 ") && body.starts_with("failed to add to raft: "), "{head}{body}");
-    // Somebody is there who knows no member: it is asked who it is.
+    // A node that knows no member listens there: the leader checks its identity.
     let lonely = Options { join_addrs: vec!["127.0.0.1:1".to_owned()], ..options(4, directory.path(), &[]) };
     let lonely = ClusterKit::start(lonely).await.unwrap();
     let mut node = serde_json::to_value(lonely.node()).unwrap();

@@ -15,7 +15,7 @@ use queuebench_system::cluster::{
 
 use crate::support::{HEALTH, agreed, eventually, get, start, start_again, three, until};
 
-/// What a node's hooks were told, in order.
+/// The events that a node's hooks received, in order.
 struct Recorder(Mutex<mpsc::Sender<String>>);
 
 impl Recorder {
@@ -47,7 +47,7 @@ impl Hooks for Recorder {
     }
 }
 
-/// Drains what was told so far, repeated lines once.
+/// Drains the events received so far, without repeated lines.
 fn told(heard: &mpsc::Receiver<String>) -> Vec<String> {
     let mut told: Vec<_> = heard.try_iter().collect();
     told.dedup();
@@ -100,7 +100,7 @@ async fn a_dead_member_is_removed_and_returns_with_its_old_directory() {
         let left = format!("leave node-{number} HealthCheckFailure");
         assert_eq!(all, [&left, "start", "change", "complete", &rejoined, "start", "change", "complete"]);
     }
-    // The one that came back is told of itself too, before it is told what to copy.
+    // The returning node gets its own rejoin event too, before its partition changes.
     let mut own = Vec::new();
     until("its own hooks told", || {
         own.extend(told(&own_heard));
@@ -143,7 +143,7 @@ async fn a_new_machine_takes_over_an_old_name() {
     }
 }
 
-/// Two machines under one name, both alive: the later start has it.
+/// Two machines under one name, both alive: the one started later keeps it.
 async fn take_over(of_leader: bool) {
     let directory = tempfile::tempdir().unwrap();
     let nodes = three(directory.path()).await;

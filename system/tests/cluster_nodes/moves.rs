@@ -34,7 +34,7 @@ async fn members_that_have_all_moved_find_each_other() {
     })
     .await;
     agree(&moved, directory.path()).await;
-    // Everybody is listed where it is now.
+    // Every member is listed at its new address.
     eventually("the new addresses", async || {
         let shown = moved[2].get("/nodes").await.unwrap_or_default();
         moved.iter().all(|node| shown.contains(&node.http))

@@ -1,10 +1,10 @@
-//! No event out of order: what the hooks of every node were told, as it stands in the logs of the processes.
+//! No event out of order: checks the events that each node's hooks received, from the process logs.
 
 use std::{collections::HashMap, path::Path};
 
 use crate::processes::{Process, STARTED};
 
-/// Events of one start of one node, in the order in which they were told.
+/// Events of one start of one node, in the order in which they were delivered.
 struct Told {
     by: String,
     events: Vec<String>,
@@ -18,7 +18,7 @@ fn event(line: &str) -> Option<&str> {
 
 /// Checks that no start of any node was told an event twice, and no two starts of any were told events in
 /// different order. (One that was killed may be told its last moments again when it is started: that is another
-/// start.) Returns how many events were held against another node's.
+/// start.) Returns how many events were compared with another node's.
 pub(crate) fn check(nodes: &[Process], directory: &Path) -> usize {
     let mut starts = Vec::new();
     for node in nodes {

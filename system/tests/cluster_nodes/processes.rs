@@ -89,7 +89,7 @@ impl Process {
         self.child.is_some()
     }
 
-    /// Ends it without a word.
+    /// Kills the process.
     pub(crate) fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
             child.kill().unwrap();
@@ -171,9 +171,9 @@ fn whole(ids: &BTreeSet<String>, partitions: &Value) -> bool {
 }
 
 /// The end of a node's log.
-fn last_words(id: &str, directory: &Path) -> String {
+fn log_tail(id: &str, directory: &Path) -> String {
     let log = std::fs::read_to_string(directory.join(format!("{id}.log"))).unwrap_or_default();
-    // One for each copy of a partition would leave room for nothing else.
+    // Skip partition changes: one line for each replica would crowd out the rest.
     let lines: Vec<_> = log.lines().filter(|line| !line.contains("partition change")).collect();
     format!("{id}:\n{}", lines[lines.len().saturating_sub(15)..].join("\n"))
 }
@@ -193,7 +193,7 @@ pub(crate) async fn agree(nodes: &[Process], directory: &Path) -> Duration {
         }
         if began.elapsed() > PATIENCE * 2 {
             let shown: Vec<_> = views.into_iter().map(|view| view.map(|(ids, _)| ids)).collect();
-            let logs: Vec<_> = nodes.iter().map(|node| last_words(&node.id(), directory)).collect();
+            let logs: Vec<_> = nodes.iter().map(|node| log_tail(&node.id(), directory)).collect();
             panic!("no agreement on {wanted:?}: {shown:?}\n{}", logs.join("\n"));
         }
         tokio::time::sleep(Duration::from_millis(20)).await;

@@ -1,4 +1,4 @@
-//! `clusternode` as it is documented: its variables, its words, and what it says of itself.
+//! `clusternode` as it is documented: its variables, its messages and its status.
 
 use std::process::{Command, Stdio};
 
@@ -26,7 +26,7 @@ fn said(variables: &[(&str, &str)]) -> (Option<i32>, String) {
 }
 
 #[test]
-fn what_is_missing_is_said_in_the_known_words() {
+fn missing_settings_are_reported_with_the_documented_messages() {
     for (variables, words) in [
         (&[][..], "NodeID is required"),
         (&[("NODE_ID", "n"), ("HTTP_ADDR", "")], "HTTPAddr is required"),
@@ -46,7 +46,7 @@ fn what_is_missing_is_said_in_the_known_words() {
     }
 }
 
-/// A program of the same family has its only copy of the state in a file of this name.
+/// An older node has its only copy of the state in a file of this name.
 #[test]
 fn the_state_of_an_older_node_is_not_overwritten() {
     let directory = tempfile::tempdir().unwrap();
@@ -59,9 +59,9 @@ fn the_state_of_an_older_node_is_not_overwritten() {
     assert_eq!(std::fs::read_to_string(&state).unwrap(), "{}");
 }
 
-/// Beside a Service called `kv`, Kubernetes sets KV_PORT to a URL, unless the pod says that it wants no such thing.
+/// Beside a Service called `kv`, Kubernetes sets KV_PORT to a URL, unless the pod disables service links.
 #[test]
-fn pods_are_not_told_of_services_by_variables_that_a_node_reads() {
+fn pods_disable_service_links_that_would_set_node_variables() {
     let (code, text) = said(&[("NODE_ID", "n"), ("KV_PORT", "tcp://10.0.0.1:80")]);
     assert!(code == Some(2) && text.contains("--kv-port"), "{code:?} {text}");
     let pods = include_str!("../../deploy/cluster/statefulset.yaml");
@@ -123,9 +123,9 @@ async fn a_node_is_made_by_the_documented_variables() {
     }
 }
 
-/// Members know each other by certificates; who has none shows the secret, also to look.
+/// Members authenticate by certificate; other clients need the secret, even to read.
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_are_closed_and_leave_when_they_end_if_the_variables_say_so() {
+async fn variables_enable_authentication_and_leave_on_stop() {
     let directory = tempfile::tempdir().unwrap();
     let tls = certificates(directory.path());
     let (first, second) = (free_address(), free_address());
@@ -149,7 +149,7 @@ async fn nodes_are_closed_and_leave_when_they_end_if_the_variables_say_so() {
             ("CLUSTER_SECRET", "s3cret"),
             ("CLUSTER_PROTECT_READS", "true"),
             ("LEAVE_ON_STOP", "true"),
-            // So nobody is removed for its silence.
+            // So that no member is removed as unresponsive.
             ("HEALTH_CHECK", "false"),
         ];
         node.spawn(directory.path(), &variables);
@@ -174,7 +174,7 @@ async fn nodes_are_closed_and_leave_when_they_end_if_the_variables_say_so() {
     eventually("the one that has ended is no member", async || count().await == Some(1)).await;
 }
 
-/// It is not told of its removal, and what it has applied still lists it.
+/// The node does not learn of its removal, and its applied state still lists it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_was_removed_while_it_was_paused_is_not_ready() {
     let directory = tempfile::tempdir().unwrap();
@@ -198,7 +198,7 @@ async fn a_node_that_was_removed_while_it_was_paused_is_not_ready() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_nobody_answers_says_that_there_is_none() {
+async fn a_leader_without_a_quorum_reports_no_leader() {
     let directory = tempfile::tempdir().unwrap();
     let nodes = form(directory.path(), 3).await;
     let mut name = Value::Null;

@@ -1,10 +1,10 @@
-//! What released versions stored opens whole. See `system/tests/data`.
+//! Data that released versions stored opens without loss. See `system/tests/data`.
 
 use std::{path::Path, process::Command};
 
 use crate::{processes::Process, support::eventually};
 
-/// At other addresses than then, too.
+/// The nodes also start at other addresses than the stored ones.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_of_8dd12f3_goes_on() {
     let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/8dd12f3.tar.xz");

@@ -87,7 +87,7 @@ async fn members_with_certificates_form_a_cluster_and_others_stay_out() {
     first.stop().await;
 }
 
-/// Members show their certificates wherever there is TLS, so nobody else is taken for one.
+/// With TLS, members always present certificates, so no other client passes as a member.
 #[tokio::test(flavor = "multi_thread")]
 async fn with_tls_alone_only_members_join_and_replicate() {
     let directory = tempfile::tempdir().unwrap();

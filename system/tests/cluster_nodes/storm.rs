@@ -39,7 +39,7 @@ pub(crate) async fn form(directory: &Path, count: usize) -> Vec<Process> {
     nodes
 }
 
-/// Everybody else: whoever comes back asks them.
+/// The other nodes, which a restarted node contacts.
 fn others(nodes: &[Process], number: usize) -> Vec<String> {
     nodes.iter().filter(|node| node.number != number).map(|node| node.http.clone()).collect()
 }
@@ -205,7 +205,7 @@ async fn death(nodes: &mut [Process], directory: &Path, round: usize) -> Death {
     let after = nodes[witness].view().await.unwrap().1;
     let (before, after) = (before.as_object().unwrap(), after.as_object().unwrap());
     let moved = before.iter().filter(|(id, partition)| after[*id] != **partition).count();
-    // Hooks are told after the change shows.
+    // Hooks run after the change becomes visible.
     let mut told = 0;
     eventually("a hook is told of the death", async || {
         told = delivered(&nodes[witness]).await - hooks;

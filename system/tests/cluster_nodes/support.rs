@@ -1,4 +1,4 @@
-//! Starting nodes, asking them over HTTP, and waiting for what must come about.
+//! Starting nodes, asking them over HTTP, and waiting for conditions.
 
 use std::{
     path::Path,
@@ -37,7 +37,7 @@ pub(crate) async fn start(number: u32, directory: &Path, known: &[&ClusterKit]) 
     ClusterKit::start(options(number, directory, known)).await.unwrap()
 }
 
-/// A node on the directory of one that was stopped, once that has let go of it.
+/// A node on the directory of one that was stopped, once that node has released it.
 pub(crate) async fn start_again(
     number: u32,
     directory: &Path,
@@ -85,7 +85,7 @@ pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     eventually(what, async || holds()).await;
 }
 
-/// The same for what has to be asked for.
+/// The same for an asynchronous condition.
 pub(crate) async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let deadline = Instant::now() + PATIENCE;
     while !holds().await {

@@ -199,7 +199,7 @@ impl World {
         if batch > 0 {
             let Some(leader) = self.leader.as_ref().map(|leader| leader.node) else { return };
             for node in 0..self.nodes.len() {
-                // Whoever was up to date gets the batch at once: at least a majority has everything.
+                // Every up-to-date node gets the batch at once: at least a majority has everything.
                 let voter = self.voters.contains(&self.nodes[node].raft_id) || node == leader;
                 if voter && self.reach(leader, node) {
                     self.catch_up(leader, node);
@@ -208,7 +208,7 @@ impl World {
         }
     }
 
-    /// The leader's regular word to everybody with a vote: whoever it reaches gets what it lacks.
+    /// The leader's heartbeat: each voter that it reaches gets its missing entries.
     pub(crate) fn replicate(&mut self) {
         let Some(leader) = self.leader.as_ref().map(|leader| leader.node) else { return };
         if !self.now.is_multiple_of(100) {
@@ -238,7 +238,7 @@ impl World {
         self.nodes[node].received = self.log.len();
     }
 
-    /// Proposes through the leader; a client's write is told of when it is committed. Nothing is proposed before the
+    /// Proposes through the leader; a client's write is acknowledged on commit. Nothing is proposed before the
     /// leader's announcement is applied.
     pub(crate) fn propose_for(&mut self, operation: Operation, write: Option<usize>) {
         let (now, elapsed) = (self.now, self.elapsed());
@@ -274,7 +274,7 @@ impl World {
         }
     }
 
-    /// Takes what a member saw, and tells it whom to ask.
+    /// Takes a member's health report, and tells it which members to probe.
     pub(crate) fn hear(&mut self, report: Report) -> BTreeSet<NodeId> {
         let elapsed = self.elapsed();
         let Some(mut leader) = self.leader.take() else { return BTreeSet::new() };

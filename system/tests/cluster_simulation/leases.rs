@@ -1,4 +1,4 @@
-//! What an outside observer with the right time notes of leases.
+//! Lease history, as recorded by an observer with the true time.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use queuebench_system::cluster::{Applied, Command, Event, Operation};
 pub(crate) struct Ended {
     pub(crate) lease: String,
     pub(crate) ttl_ms: u64,
-    /// After it was last kept; from proposal to proposal.
+    /// Time since its last renewal, measured between the two proposals.
     pub(crate) after_ms: u64,
 }
 

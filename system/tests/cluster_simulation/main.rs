@@ -56,7 +56,7 @@ fn storms_leave_nothing_broken() {
 }
 
 #[test]
-fn a_storm_is_the_same_storm_again() {
+fn the_same_seed_gives_the_same_storm() {
     let [first, second] = [storm::Totals::default(), storm::Totals::default()];
     storm::run(7, &first);
     storm::run(7, &second);

@@ -1,4 +1,4 @@
-//! One simulated node: what is on its disk, what its process knows, and what its hooks were told.
+//! One simulated node: what is on its disk, what its process knows, and what its hooks received.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,7 +25,7 @@ pub(crate) enum Intent {
     Out,
 }
 
-/// Events of one applied entry, as told to this process.
+/// Events of one applied entry, as delivered to this process.
 pub(crate) type Told = (u64, Arc<Vec<Event>>);
 
 pub(crate) struct SimNode {
@@ -42,7 +42,7 @@ pub(crate) struct SimNode {
     /// Process: what it has applied, and up to where.
     pub(crate) state: State,
     pub(crate) applied: usize,
-    /// Process: the events told since it started.
+    /// Process: the events delivered since it started.
     pub(crate) told: Vec<Told>,
     pub(crate) observations: Observations,
     pub(crate) watched: (u64, BTreeSet<NodeId>),
@@ -50,9 +50,9 @@ pub(crate) struct SimNode {
     pub(crate) last_contact: u64,
     pub(crate) join_at: u64,
     pub(crate) joined: bool,
-    /// Process: what it tells the time by while it leads.
+    /// Process: the clock that it uses as leader.
     pub(crate) clock: TermClock,
-    /// By how much the clock on its wall is ahead.
+    /// How far its wall clock is ahead.
     pub(crate) clock_error: SignedDuration,
 }
 
@@ -99,7 +99,7 @@ impl SimNode {
         self.observations.members(listed, judge, now)
     }
 
-    /// A new process on the same disk: its state is read back, hooks are not told again.
+    /// A new process on the same disk: its state is read back, events are not delivered again.
     pub(crate) fn start(&mut self, incarnation: u64, now: u64) {
         if self.state.cluster().is_some() {
             self.state = State::from_snapshot(&self.state.to_snapshot().unwrap()).unwrap();

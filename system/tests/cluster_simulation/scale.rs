@@ -106,7 +106,7 @@ pub(crate) fn report() {
     assert!(growth <= 15, "messages grew {growth} times for 10 times the nodes: not linear");
 }
 
-/// Deaths at different moments between two questions, of clusters of different size.
+/// Deaths at different moments between two probes, in clusters of different size.
 pub(crate) fn deaths() {
     deaths_of(Victim::Follower);
     // Everybody watches the leader, and goes on counting while a new one is elected.
@@ -119,7 +119,7 @@ fn deaths_of(victim: Victim) {
     let allowed = u64::try_from(HEALTH.detection().as_millis()).unwrap() + 1_000;
     let mut rows: Vec<Row> = (0..DEATHS)
         .zip((3..8).cycle())
-        // So that every tick of the interval between two questions is met.
+        // So that every tick of the probe interval is covered.
         .map(|(number, nodes)| run(nodes, 1_000 + number, 5_000 + number * 7 * TICK_MS, victim))
         .collect();
     rows.sort_by_key(|row| row.agree_ms);

@@ -25,7 +25,7 @@ pub(crate) const REPLICATION_FACTOR: usize = 3;
 const MOST_NODES: usize = 9;
 const SETTLE_MS: u64 = 90_000;
 
-/// What all storms together came to, to see that they were storms.
+/// Totals over all storms, to check that they injected enough faults.
 #[derive(Debug, Default)]
 pub(crate) struct Totals {
     entries: AtomicU64,
@@ -88,7 +88,7 @@ impl fmt::Display for Totals {
     }
 }
 
-/// How a storm blows.
+/// Which faults a storm injects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Weather {
     /// Anything may happen.
@@ -180,7 +180,7 @@ fn write(world: &mut World) {
     world.client_write(key, format!("value-{number}"));
 }
 
-/// Short leases that are kept by luck, and long ones that are kept for certain.
+/// Renews a random lease: short ones may expire between renewals, long ones do not.
 fn keep_a_lease(world: &mut World) {
     let ttl_ms = [1_000, 4_000, 60_000][world.rng.random_range(0..3)];
     let (lease, owner) = (format!("lease-{ttl_ms}"), "owner".to_owned());
@@ -225,7 +225,7 @@ fn fault(world: &mut World) {
     }
 }
 
-/// Sets the clock on a node's wall, by up to an hour in either direction.
+/// Steps a node's wall clock, by up to an hour in either direction.
 fn set_clock(world: &mut World, node: usize) {
     world.nodes[node].clock_error = SignedDuration::from_secs(world.rng.random_range(-3_600..3_600));
 }

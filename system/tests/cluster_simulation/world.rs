@@ -147,7 +147,7 @@ impl World {
         a == b || !self.broken.contains(&(a.min(b), a.max(b)))
     }
 
-    /// Both are at work and can talk.
+    /// Whether both nodes are running and connected.
     pub(crate) fn reach(&self, a: usize, b: usize) -> bool {
         self.linked(a, b) && self.nodes[a].awake(self.now) && self.nodes[b].awake(self.now)
     }
@@ -170,7 +170,7 @@ impl World {
         (0..self.nodes.len()).for_each(|node| self.seek_membership(node));
     }
 
-    /// A leader that runs looks at its clock all the time.
+    /// A running leader reads its clock on every tick.
     fn tick(&mut self) {
         let elapsed = self.elapsed();
         self.nodes.iter_mut().filter(|node| node.awake(self.now)).for_each(|node| node.clock.tick(elapsed));
@@ -229,7 +229,7 @@ impl World {
         self.snapshots += 1;
     }
 
-    /// Asks the members this node watches, each once per interval, and tells the leader.
+    /// Probes the members this node watches, each once per interval, and reports to the leader.
     fn watch(&mut self, at: usize) {
         let interval = u64::try_from(HEALTH.interval.as_millis()).unwrap();
         let phase = (at as u64 * 7 * TICK_MS) % interval;

@@ -23,9 +23,9 @@ pub(crate) const HEAL: Duration = Duration::from_secs(60);
 
 pub(crate) struct Member {
     pub(crate) name: String,
-    /// Where it is reached from here.
+    /// The URL at which the test reaches it.
     pub(crate) url: String,
-    /// Where it says that it is reached.
+    /// The URL that it advertises.
     public: String,
     pub(crate) grpc_port: u16,
     port: u16,
@@ -65,7 +65,7 @@ impl Cluster {
         Self::start_as(size, flags, Ways::Direct, None).await
     }
 
-    /// The same where everybody speaks TLS.
+    /// The same with TLS on all connections.
     pub(crate) async fn start_secure(size: usize, flags: &[&str], tls: &TlsOptions) -> Self {
         Self::start_as(size, flags, Ways::Direct, Some(tls)).await
     }
@@ -75,7 +75,7 @@ impl Cluster {
         Self::start_as(size, flags, Ways::Links, None).await
     }
 
-    /// The same where nobody but members gets through to the addresses by which members are known, as with
+    /// The same, but only members can reach the advertised addresses, as with
     /// containers seen from outside.
     pub(crate) async fn start_hidden(size: usize, flags: &[&str]) -> Self {
         Self::start_as(size, flags, Ways::Hidden, None).await
@@ -136,7 +136,7 @@ impl Cluster {
         self.start_joiner_at(name, free_port()).await
     }
 
-    /// The same at a port that is known before.
+    /// The same on a given port.
     pub(crate) async fn start_joiner_at(&mut self, name: &str, port: u16) -> usize {
         let url = format!("http://127.0.0.1:{port}");
         let grpc_port = free_port();
@@ -152,7 +152,7 @@ impl Cluster {
         index
     }
 
-    /// Has a stopped node come back at another address.
+    /// Gives a stopped node another address for its next start.
     pub(crate) fn move_to(&mut self, index: usize, port: u16) {
         let member = &mut self.members[index];
         let url = format!("http://127.0.0.1:{port}");
@@ -170,7 +170,7 @@ impl Cluster {
     pub(crate) fn spawn_with(&mut self, index: usize, flags: &[&str]) {
         let (data, log) = (self.data_dir(index), self.log_path(index));
         let member = &mut self.members[index];
-        // Few open files at first, as most systems have it.
+        // Start with a low limit on open files, as on most systems.
         let mut command = Command::new("sh");
         command
             .args(["-c", "ulimit -Sn 256 && exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_kvnode")])
@@ -257,7 +257,7 @@ impl Cluster {
         self.until_gone(index).await;
     }
 
-    /// Waits for a process that ends by itself, and counts on it no more.
+    /// Waits for a process that ends by itself, and stops counting it as running.
     pub(crate) async fn until_gone(&mut self, index: usize) {
         self.until_ended(index).await;
         self.members[index].process = None;
@@ -309,7 +309,7 @@ impl Cluster {
         serde_json::from_slice(&answer.body).ok()
     }
 
-    /// A figure that a member tells of itself.
+    /// The value of one of a member's metrics.
     pub(crate) async fn metric(&self, index: usize, name: &str) -> f64 {
         let metrics = self.get(index, "/metrics").await.unwrap().body;
         let metrics = std::str::from_utf8(&metrics).unwrap();
@@ -317,7 +317,7 @@ impl Cluster {
         line.unwrap().parse().unwrap()
     }
 
-    /// Sends a write to whoever of `members` leads, again while no one does.
+    /// Sends a write to the leader among `members`, and retries while there is none.
     pub(crate) async fn write_at(
         &self,
         members: &[usize],
@@ -350,7 +350,7 @@ impl Cluster {
         (0..self.members.len()).filter(|index| self.members[*index].process.is_some()).collect()
     }
 
-    /// Asks again until there is an answer; fails after [`HEAL`].
+    /// Polls until there is a result; fails after [`HEAL`].
     pub(crate) async fn until<T>(&self, what: &str, ask: impl AsyncFn(&Self) -> Option<T>) -> T {
         let began = Instant::now();
         loop {
@@ -367,7 +367,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until all of `members` name the same leader, and answers which it is.
+    /// Waits until all of `members` name the same leader, and returns it.
     pub(crate) async fn wait_for_leader(&self, members: &[usize]) -> usize {
         self.until("a leader that all know", async |cluster| {
             let mut known = None;
@@ -405,7 +405,7 @@ impl Cluster {
         .await;
     }
 
-    /// Waits until all running members have the same state; answers revision and hash.
+    /// Waits until all running members have the same state; returns revision and hash.
     pub(crate) async fn wait_for_equal_state(&self) -> (i64, u64) {
         self.until("all members have the same state", async |cluster| {
             let mut known = None;

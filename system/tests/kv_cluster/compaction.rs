@@ -1,4 +1,4 @@
-//! History stays as long as it may be, however many write at once.
+//! History stays within its limit, however many clients write at once.
 
 use std::{
     path::Path,

@@ -1,4 +1,4 @@
-//! A member whose state is another than the others'.
+//! A member whose state differs from the others'.
 
 use queuebench_system::{
     kv::{command::Command, service::KvError},
@@ -19,11 +19,11 @@ async fn a_state_that_differs_stops_reads_and_writes_until_it_is_cleared() {
     let differs = |index: usize| kv(index).node().machine().read(Store::is_corrupt);
 
     kv(leader).compare_states().await.unwrap();
-    // All have answered: whoever came after the first was the same.
+    // All members have reported, and the later hashes matched the first.
     cluster.until("a comparison", |_| (0..3).all(|index| checks(index).1 == 3).then_some(())).await;
     assert!(!differs(leader));
 
-    // As a fault in memory, or in this program, would leave it.
+    // Simulates a memory fault or a bug.
     kv((leader + 1) % 3).node().machine().apply(0, Command::put("a", "2").encode_bytes());
     kv(leader).compare_states().await.unwrap();
     cluster.until("the alarm on all members", |_| (0..3).all(differs).then_some(())).await;

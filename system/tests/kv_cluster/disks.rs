@@ -216,7 +216,7 @@ async fn power_loss_of_the_whole_cluster_loses_nothing_acknowledged() {
             disk.fail_now(Fault::PowerLoss);
         }
         writers.stop(&mut ledger).await;
-        // Whoever led has noticed; a follower may not have written since.
+        // The leader has noticed; a follower may not have written since.
         let failed = |server: &KvServer| server.kv().node().fatal().borrow().is_some();
         cluster
             .until("a node fails with its disk", |c| c.servers.iter().flatten().any(failed).then_some(()))
@@ -256,7 +256,7 @@ async fn a_lease_read_that_a_new_leader_overtakes_is_repeated() {
         let read = reader.read_leased(|machine| {
             let found = machine.read(|store| store.get(&"k".into()));
             if !overtaken.swap(true, Ordering::Relaxed) {
-                // What happens elsewhere while this process is suspended.
+                // Simulates what the other members do while this process is suspended.
                 tokio::task::block_in_place(|| {
                     tokio::runtime::Handle::current().block_on(async {
                         node.transfer(next).await.unwrap();
@@ -275,7 +275,7 @@ async fn a_lease_read_that_a_new_leader_overtakes_is_repeated() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_membership_change_ends_without_whoever_asked_for_it() {
+async fn a_membership_change_completes_after_its_client_disconnects() {
     let _turn = ONE.lock().await;
     let mut cluster = Disks::start().await;
     cluster.client().put(b"k", "v".into()).await.unwrap();

@@ -1,4 +1,4 @@
-//! How long nobody can write after a leader is gone or hands over, measured from writes that are due every few
+//! How long writes are unavailable after a leader is gone or hands over, measured from writes that are due every few
 //! milliseconds whether or not earlier ones were answered.
 //!
 //! The long form (`just test-failover`) holds them to the targets, which takes a machine that has nothing else to do.
@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use crate::cluster::Cluster;
 
 const ELECTION: Duration = Duration::from_millis(500);
-/// Between two writes that are due.
+/// Interval between scheduled writes.
 const EVERY: Duration = Duration::from_millis(10);
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -22,7 +22,7 @@ fn long_form() -> Option<usize> {
     Some(wanted.parse().expect("QUEUEBENCH_KV_FAILOVERS is a number of kills"))
 }
 
-/// Sends a write to every one of `members` each time one is due; answers when the first was acknowledged.
+/// Sends a write to every one of `members` each time one is due; returns when the first was acknowledged.
 async fn first_write(cluster: &Cluster, members: &[usize], since: Instant) -> Duration {
     let mut sent = JoinSet::new();
     for number in 0u32.. {
@@ -76,7 +76,7 @@ async fn flush_time(cluster: &Cluster, member: usize) -> Duration {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_hands_over_without_an_election_timeout() {
-    // With time for votes where a disk stalls for a moment.
+    // Leaves time for votes if a disk stalls briefly.
     let cluster = Cluster::start(3, &["--election-ms=2000"]).await;
     let (mut transfers, mut gaps) = (Vec::new(), Vec::new());
     for _ in 0..20 {

@@ -47,7 +47,7 @@ fn kills() -> usize {
     std::env::var("QUEUEBENCH_KV_KILLS").map_or(5, |text| text.parse().expect("a number of kills"))
 }
 
-/// What was acknowledged, key by key, for those who read beside the writers: whoever begins to read after it
+/// The last acknowledged value of each key, for concurrent readers: a read that starts afterwards
 /// must see it or something newer.
 type Floors = Arc<Vec<Vec<AtomicU64>>>;
 
@@ -159,13 +159,13 @@ impl Load {
         cluster.until("writes are acknowledged", async |_| (self.written() >= target).then_some(())).await;
     }
 
-    /// The same, soon enough after what began to disturb it.
+    /// The same, within the time limit counted from the fault.
     async fn wait_until_healed(&self, cluster: &Cluster, began: Instant) {
         self.wait_for_progress(cluster, 100).await;
         assert!(began.elapsed() < WHOLE, "writes went on after {:?} only", began.elapsed());
     }
 
-    /// Ends the load and judges it against what the cluster holds now.
+    /// Stops the load and checks its writes against the cluster's current state.
     pub(crate) async fn judge(mut self, cluster: &Cluster) -> u64 {
         let proofs = || self.proofs.load(Ordering::Relaxed);
         let proven = async |_: &Cluster| (proofs() > 20).then_some(());

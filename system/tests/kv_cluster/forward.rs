@@ -39,7 +39,7 @@ async fn a_write_does_the_same_at_every_member() {
     let large = there.put(put("large", vec![0; 1_600_000], "")).await.unwrap_err();
     assert_eq!(large.code(), Code::InvalidArgument, "{large}");
 
-    // The leader's quota holds for what others hand it, and its alarm is raised.
+    // The leader's quota applies to forwarded writes, and its alarm is raised.
     let mut written = 0;
     let full = loop {
         match there.put(put(format!("k{written}"), vec![0; 1000], "")).await {
@@ -55,7 +55,7 @@ async fn a_write_does_the_same_at_every_member() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_member_says_of_a_write_is_true_while_leaders_change() {
+async fn reported_write_outcomes_are_true_while_leaders_change() {
     let mut cluster = Cluster::start(3, &[]).await;
     let (mut done, mut refused, mut unknown) = (0, 0, 0);
     for round in 0..6 {
@@ -110,7 +110,7 @@ async fn what_a_member_says_of_a_write_is_true_while_leaders_change() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_write_that_a_paused_leader_was_asked_for_is_unknown_and_can_be_repeated() {
+async fn a_write_forwarded_to_a_paused_leader_is_unknown_and_can_be_retried() {
     let cluster = Cluster::start(3, &[]).await;
     let leader = cluster.leader().await;
     let mut there = keys(&cluster, (leader + 1) % 3).await;

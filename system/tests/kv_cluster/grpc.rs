@@ -50,7 +50,7 @@ async fn both_apis_serve_the_same_store() {
     change.expected_mod_revision = first.revision;
     assert!(keys.compare_and_set(change).await.unwrap().into_inner().succeeded);
 
-    // A follower reads for itself.
+    // A follower serves reads itself.
     let mut there = KeyValueClient::new(connect(&cluster, follower).await);
     let get = |consistency: Consistency| GetRequest { key: "a".into(), consistency: consistency.into() };
     let found = there.get(get(Consistency::Linearizable)).await.unwrap().into_inner();
@@ -100,7 +100,7 @@ fn unfinished() -> http::Request<tonic::body::Body> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn calls_that_do_not_end_take_no_more_than_the_room() {
+async fn unfinished_calls_stay_within_the_byte_budget() {
     let cluster = Cluster::start(1, &[]).await;
     let mut keys = KeyValueClient::new(connect(&cluster, 0).await);
     let put = |bytes| PutRequest { key: "k".into(), value: vec![0u8; bytes].into(), ..PutRequest::default() };
@@ -118,7 +118,7 @@ async fn calls_that_do_not_end_take_no_more_than_the_room() {
     }
     keys.put(put(1_000)).await.unwrap();
     assert_eq!(keys.put(put(900_000)).await.unwrap_err().code(), Code::ResourceExhausted);
-    // What clients that are gone had is free again, and so is what was answered.
+    // The budget of disconnected clients and of answered calls is free again.
     calls.shutdown().await;
     cluster.until("there is room", async |_| keys.clone().put(put(900_000)).await.ok()).await;
     for _ in 0..3 {
@@ -127,7 +127,7 @@ async fn calls_that_do_not_end_take_no_more_than_the_room() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_are_told_added_and_made_leader() {
+async fn members_are_listed_added_and_made_leader() {
     let mut cluster = Cluster::start(1, &[]).await;
     let joiner = cluster.start_joiner("kv2").await;
     let mut members = ClusterClient::new(connect(&cluster, 0).await);
@@ -142,7 +142,7 @@ async fn members_are_told_added_and_made_leader() {
     let status = members.status(StatusRequest {}).await.unwrap().into_inner();
     assert_eq!((&*status.id, &*status.role, &*status.leader), ("kv1", "follower", "kv2"));
     assert_eq!(status.members.len(), 2);
-    // Only the leader changes the membership; whoever else is asked names it.
+    // Only the leader changes the membership; other members name the leader.
     let refused = members.remove_member(RemoveMemberRequest { id: "kv1".into() }).await.unwrap_err();
     assert_eq!(refused.code(), Code::Unavailable);
     assert_eq!(refused.metadata().get("x-raft-leader").unwrap(), "kv2");

@@ -72,7 +72,7 @@ async fn a_repeated_write_with_the_same_id_applies_once() {
     let again = cluster.ask(0, Method::PUT, "/kv/k", &id, "1").await.unwrap();
     assert_eq!(first.body, again.body);
     assert_eq!(cluster.get(0, "/kv/k").await.unwrap().body, "2");
-    // Another write with that id was not done, and says so.
+    // A different write with that id is refused.
     let other = cluster.ask(0, Method::PUT, "/kv/other", &id, "1").await.unwrap();
     assert_eq!(
         (other.status, body(&other)["error"].as_str()),
@@ -82,7 +82,7 @@ async fn a_repeated_write_with_the_same_id_applies_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lists_go_on_where_they_stopped() {
+async fn lists_resume_after_the_last_key() {
     let cluster = Cluster::start(1, &[]).await;
     for key in ["p/1", "p/2", "p/3", "q"] {
         cluster.ask(0, Method::PUT, &format!("/kv/{key}"), &[], "v").await.unwrap();
@@ -123,7 +123,7 @@ async fn limits_are_kept_and_the_alarm_is_cleared_by_hand() {
         cluster.ask(0, Method::PUT, "/kv/s", &[], "").await.unwrap().status,
         StatusCode::INSUFFICIENT_STORAGE
     );
-    // What was done before is no new write.
+    // A retry of an applied write does not count as a new write.
     let again = cluster.ask(0, Method::PUT, "/kv/early", &id, "v").await.unwrap();
     assert_eq!((again.status, again.body), (StatusCode::OK, early.body));
     assert_eq!(cluster.get(0, "/kv/0").await.unwrap().status, StatusCode::OK);
@@ -249,7 +249,7 @@ async fn a_port_without_a_host_is_open_on_ipv6_too() {
     }
 }
 
-/// Announces values and does not send them: of the room for requests under way, a megabyte is left for 30 s.
+/// Announces values and does not send them: for 30 s, one megabyte of the in-flight budget is left.
 pub(crate) async fn fill_room(cluster: &Cluster) -> Vec<TcpStream> {
     let address = cluster.members[0].url.strip_prefix("http://").unwrap();
     let mut slow = Vec::new();
@@ -261,7 +261,7 @@ pub(crate) async fn fill_room(cluster: &Cluster) -> Vec<TcpStream> {
             )
             .await
             .unwrap();
-        // Asked for the value, it has its room: a later one cannot come first.
+        // After `100 Continue` the request holds its budget, so a later one cannot overtake it.
         let mut leave = [0; 12];
         stream.read_exact(&mut leave).await.unwrap();
         assert_eq!(&leave, b"HTTP/1.1 100");
@@ -326,7 +326,7 @@ async fn clients_beyond_the_bound_are_refused_and_keep_nobody_else_out() {
         (refused.status, body(&refused)["error"].as_str(), refused.headers["retry-after"].to_str().unwrap()),
         (StatusCode::SERVICE_UNAVAILABLE, Some("too_many_connections"), "1")
     );
-    // Probes and peers are heard, and so are those that came before.
+    // Probes, peers and clients that connected earlier are still served.
     assert_eq!(HttpClient::new().get(&format!("{url}/healthz")).await.unwrap().status, StatusCode::OK);
     let (stream, patience) = (format!("{url}/raft/stream"), Duration::from_secs(5));
     let peer = HttpClient::new().send(Method::POST, &stream, &[], Bytes::new(), patience).await.unwrap();
@@ -374,7 +374,7 @@ async fn refusals_are_json_and_metrics_are_histograms() {
     ] {
         assert!(text.contains(line), "{line} is not in\n{text}");
     }
-    // Peers are sent to the port that is theirs, and find nothing else there.
+    // Peers are directed to the peer port, which serves nothing else.
     let stream = cluster.ask(0, Method::POST, "/raft/stream", &[], "").await.unwrap();
     let elsewhere = format!("http://127.0.0.1:{port}/raft/stream");
     assert_eq!(stream.status, StatusCode::TEMPORARY_REDIRECT);

@@ -31,7 +31,7 @@ async fn kvctl_prints_and_exits_as_documented() {
     assert_eq!(run(&["get", "none"]), (1, String::new()));
     assert_eq!(run(&["del", "k 1"]), (0, "OK\n".into()));
     assert_eq!(run(&["del", "k 1", "--count"]), (0, "0\n".into()));
-    // What comes from standard input is any bytes, a dash too.
+    // Standard input may hold any bytes, including a dash.
     for (value, length) in [(&b"a\0\xff"[..], 3), (b"-", 1), (b"", 0)] {
         let mut put = Command::new(env!("CARGO_BIN_EXE_kvctl"));
         put.args(["--seeds", &seeds, "put", "piped", "-"]).stdin(Stdio::piped()).stdout(Stdio::null());
@@ -67,7 +67,7 @@ async fn kvctl_prints_and_exits_as_documented() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_node_that_is_reached_is_enough_for_kvctl() {
+async fn one_reachable_node_is_enough_for_kvctl() {
     let cluster = Cluster::start_hidden(3, &[]).await;
     let leader = cluster.leader().await;
     let follower = &cluster.members[(leader + 1) % 3].url;
@@ -76,14 +76,14 @@ async fn one_node_that_is_reached_is_enough_for_kvctl() {
         let output = kvctl(follower, args);
         assert_eq!(String::from_utf8(output.stdout).unwrap(), printed, "{:?}", output.stderr);
     }
-    // Who does not ask for that is sent to the leader.
+    // A client that does not ask for forwarding is redirected to the leader.
     let sent = cluster.ask((leader + 1) % 3, Method::PUT, "/kv/k", &[], "v").await.unwrap();
     assert_eq!(sent.status, StatusCode::TEMPORARY_REDIRECT);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kvctl_says_when_a_write_may_have_been_done() {
-    // The leader keeps its place for long after it heard of the others.
+    // The leader stays leader long after it last heard from the others.
     let cluster = Cluster::start(3, &["--election-ms=10000"]).await;
     let leader = cluster.leader().await;
     for other in (0..3).filter(|index| *index != leader) {

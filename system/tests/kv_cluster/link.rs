@@ -1,4 +1,4 @@
-//! A link from one node to another: a proxy that hands bytes on, or keeps them to itself while it is cut.
+//! A link from one node to another: a proxy that forwards bytes, or withholds them while it is cut.
 //!
 //! A cut is silent, as in a network that drops packets: connections stay open and nothing arrives. When it is
 //! healed, connections from before are closed, and new ones pass.
@@ -41,7 +41,7 @@ impl Link {
                     if let Ok(far) = TcpStream::connect(("127.0.0.1", target)).await {
                         let _ = (near.set_nodelay(true), far.set_nodelay(true));
                         let ((near_in, near_out), (far_in, far_out)) = (near.into_split(), far.into_split());
-                        // An end may have said all it has to say and still wait for answers.
+                        // One side may have finished sending and still wait for responses.
                         let _ = tokio::try_join!(
                             pass(near_in, far_out, state.clone(), requests, &counter),
                             pass(far_in, near_out, state, answers, &counter),
@@ -62,7 +62,7 @@ impl Link {
     }
 }
 
-/// Hands bytes on until one end has no more; fails when the connection breaks, or was silenced and the cut is
+/// Forwards bytes until one side closes; fails when the connection breaks, or was silenced and the cut is
 /// healed.
 async fn pass(
     mut from: impl AsyncRead + Unpin,

@@ -52,7 +52,7 @@ async fn set_back(behind: &[usize]) -> Cluster {
 }
 
 /// The member neither votes nor serves and says why, after its next start too.
-async fn takes_no_part(cluster: &mut Cluster, index: usize, reason: &str) {
+async fn assert_excluded(cluster: &mut Cluster, index: usize, reason: &str) {
     for round in 0..2 {
         if round > 0 {
             cluster.stop(index).await;
@@ -86,12 +86,12 @@ async fn join(cluster: &mut Cluster, leader: usize, name: &str) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_was_set_back_takes_no_part_until_it_is_added_again() {
+async fn a_rolled_back_member_is_excluded_until_it_is_added_again() {
     let mut cluster = set_back(&[0]).await;
     for index in 0..3 {
         cluster.spawn(index);
     }
-    takes_no_part(&mut cluster, 0, "came back with an older copy").await;
+    assert_excluded(&mut cluster, 0, "came back with an older copy").await;
     let leader = cluster.wait_for_leader(&[1, 2]).await;
     assert_eq!(cluster.get(leader, "/kv/k").await.unwrap().body, "new");
     cluster.stop(0).await;
@@ -102,7 +102,7 @@ async fn a_member_that_was_set_back_takes_no_part_until_it_is_added_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_tells_a_member_that_it_is_a_copy_of_its_running_self() {
+async fn a_leader_detects_a_member_restored_from_a_live_copy() {
     let mut cluster = Cluster::start(3, &[]).await;
     cluster.write(Method::PUT, "/kv/k", "old").await;
     cluster.wait_for_equal_state().await;
@@ -114,11 +114,11 @@ async fn a_leader_tells_a_member_that_it_is_a_copy_of_its_running_self() {
     cluster.stop(member).await;
     copy(saved.path(), &cluster.data_dir(member));
     cluster.spawn(member);
-    takes_no_part(&mut cluster, member, "came back with an older copy").await;
+    assert_excluded(&mut cluster, member, "came back with an older copy").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_majority_that_was_set_back_elects_nobody_while_the_last_one_knows() {
+async fn a_rolled_back_majority_elects_no_leader_while_the_intact_member_runs() {
     let mut cluster = set_back(&[0, 1]).await;
     cluster.spawn(2);
     cluster.until("the last one serves", async |c| c.get(2, "/healthz").await.is_ok().then_some(())).await;
@@ -126,17 +126,17 @@ async fn a_majority_that_was_set_back_elects_nobody_while_the_last_one_knows() {
         cluster.spawn(index);
     }
     for index in [0, 1] {
-        takes_no_part(&mut cluster, index, "came back with an older copy").await;
+        assert_excluded(&mut cluster, index, "came back with an older copy").await;
     }
     assert_eq!(cluster.get(2, "/readyz").await.unwrap().status, StatusCode::SERVICE_UNAVAILABLE);
-    // The administrator decides that this state holds.
+    // The administrator declares this member's state authoritative.
     for index in 0..3 {
         cluster.stop(index).await;
     }
     cluster.spawn_with(2, &["--force-new-cluster"]);
     cluster.wait_for_leader(&[2]).await;
     join(&mut cluster, 2, "kv1").await;
-    // The flag that was forgotten does no harm.
+    // Leaving the flag set does no harm.
     cluster.stop(2).await;
     cluster.spawn_with(2, &["--force-new-cluster"]);
     cluster.wait_for_leader(&[2, 3]).await;
@@ -146,23 +146,23 @@ async fn a_majority_that_was_set_back_elects_nobody_while_the_last_one_knows() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_comes_back_to_a_majority_that_was_set_back_serves_nothing_else() {
+async fn an_intact_member_that_returns_to_a_rolled_back_majority_is_excluded() {
     let mut cluster = set_back(&[0, 1]).await;
     for index in [0, 1] {
         cluster.spawn(index);
     }
     cluster.write_at(&[0, 1], Method::PUT, "/kv/k", "other").await;
     cluster.spawn(2);
-    takes_no_part(&mut cluster, 2, "came back with an older copy").await;
+    assert_excluded(&mut cluster, 2, "came back with an older copy").await;
     cluster.write_at(&[0, 1], Method::PUT, "/kv/k", "again").await;
-    // That was decided for good.
+    // The decision survives a restart.
     cluster.stop(0).await;
     cluster.spawn(0);
     cluster.write_at(&[0, 1], Method::PUT, "/kv/k", "and again").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn empty_disks_begin_nothing_while_a_founder_is_away_or_knows_better() {
+async fn empty_disks_do_not_bootstrap_while_a_founder_is_down_or_has_data() {
     let mut cluster = Cluster::start(3, &[]).await;
     cluster.write(Method::PUT, "/kv/k", "v").await;
     cluster.wait_for_equal_state().await;
@@ -184,7 +184,7 @@ async fn empty_disks_begin_nothing_while_a_founder_is_away_or_knows_better() {
     }
     cluster.spawn(2);
     for index in [0, 1] {
-        takes_no_part(&mut cluster, index, "lost its data directory").await;
+        assert_excluded(&mut cluster, index, "lost its data directory").await;
     }
     assert_eq!(cluster.json(2, "/raft/state").await.unwrap()["members"].as_array().unwrap().len(), 3);
 }

@@ -58,7 +58,7 @@ async fn a_member_that_moved_is_added_where_it_is() {
         assert_eq!(status, StatusCode::OK, "{members}");
         cluster.write(Method::PUT, "/kv/k", "after").await;
         cluster.wait_until_whole(moved).await;
-        // The others ask it for its vote, and send their clients there, by what they know now.
+        // The others send vote requests and redirect clients to its new address.
         let (name, url) = (&cluster.members[moved].name, &cluster.members[moved].url);
         for member in 0..3 {
             let state = cluster.json(member, "/raft/state").await.unwrap();
@@ -76,7 +76,7 @@ async fn no_two_members_have_the_same_name() {
     let second = cluster.start_joiner("kv2").await;
     let (status, refused) = add(&cluster, 0, second).await;
     assert_eq!((status, refused["error"].as_str()), (StatusCode::CONFLICT, Some("invalid_change")));
-    // The one that is a member may be asked for again.
+    // Adding the existing member again succeeds.
     assert_eq!(add(&cluster, 0, first).await.0, StatusCode::OK);
 }
 
@@ -94,7 +94,7 @@ async fn a_learner_follows_until_it_gets_its_vote() {
     let error: Value = serde_json::from_slice(&refused.body).unwrap();
     assert_eq!((refused.status, &error["error"]), (StatusCode::CONFLICT, &json!("invalid_change")));
     assert!(error["message"].as_str().unwrap().contains("'kv2' is a learner"), "{error}");
-    // Nothing waits for it.
+    // Writes do not wait for the learner.
     cluster.signal(learner, "STOP");
     assert_eq!(cluster.ask(0, Method::PUT, "/kv/k", &[], "w").await.unwrap().status, StatusCode::OK);
     cluster.signal(learner, "CONT");
@@ -103,7 +103,7 @@ async fn a_learner_follows_until_it_gets_its_vote() {
     assert_eq!((status, &members["members"][1]["voter"]), (StatusCode::OK, &json!(true)), "{members}");
     let (status, refused) = add_as(&cluster, 0, learner, true).await;
     assert_eq!((status, refused["error"].as_str()), (StatusCode::CONFLICT, Some("invalid_change")));
-    // The way that the refusal names.
+    // Do what the error message suggests.
     let removed = cluster.ask(0, Method::DELETE, "/raft/members/kv2", &[], "").await.unwrap();
     assert_eq!(removed.status, StatusCode::OK, "{:?}", removed.body);
     let (status, members) = add_as(&cluster, 0, learner, true).await;

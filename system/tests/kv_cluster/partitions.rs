@@ -1,5 +1,5 @@
-//! Links between nodes are cut, silently: whoever is in the minority neither confirms a write nor answers a
-//! linearizable read, and all are whole again once the links are.
+//! Links between nodes are cut, silently: a member in the minority neither confirms a write nor answers a
+//! linearizable read, and all members recover once the links do.
 
 use std::time::Instant;
 
@@ -37,7 +37,7 @@ async fn a_leader_in_the_minority_confirms_nothing_and_reads_nothing_stale() {
         assert_ne!(new, old);
         let written = cluster.write_at(&others(old), Method::PUT, "/kv/k", value("after")).await;
         assert_eq!(written.status, StatusCode::OK);
-        // The old leader may have nothing to say; what it says must not be old.
+        // The old leader may not answer, but must not return a stale value.
         for _ in 0..3 {
             if let Ok(read) = cluster.get(old, "/kv/k").await
                 && read.status == StatusCode::OK
@@ -82,6 +82,6 @@ async fn a_follower_in_the_minority_neither_disturbs_the_majority_nor_answers_fo
     cluster.wait_for_equal_state().await;
     assert!(began.elapsed() < WHOLE, "whole again after {:?} only", began.elapsed());
     read_again(&cluster, apart, &Bytes::from_static(b"49")).await;
-    // It asked before it voted for itself, so its return deposed nobody.
+    // Thanks to pre-vote, its return did not depose the leader.
     assert_eq!(term(cluster.json(leader, "/raft/state").await.unwrap()), before, "pre-vote is off");
 }

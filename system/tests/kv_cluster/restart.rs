@@ -64,8 +64,8 @@ async fn fill(cluster: &Cluster, count: u32) {
     futures_util::future::join_all(writers).await;
 }
 
-/// Tells the resident memory of each member, and what of it is no file's; answers the most.
-fn tell_memory(cluster: &Cluster, when: &str) -> f64 {
+/// Prints each member's resident memory and its anonymous part; returns the maximum.
+fn report_memory(cluster: &Cluster, when: &str) -> f64 {
     let mut most = 0.0f64;
     for index in 0..cluster.members.len() {
         let status = std::fs::read_to_string(format!("/proc/{}/status", cluster.pid(index))).unwrap();
@@ -88,12 +88,12 @@ async fn members_serve_all_keys_again_after_a_stop_and_a_kill() {
     // Segments as in production, and snapshots as often as in production for a million keys.
     let snapshots = format!("--snapshot-entries={}", (count / 20).max(10));
     let mut cluster = Cluster::start(3, &["--segment-bytes=67108864", &snapshots]).await;
-    let idle = tell_memory(&cluster, "idle");
+    let idle = report_memory(&cluster, "idle");
     assert!(long_form().is_none() || idle < IDLE_MB_MAX, "an idle member takes {idle:.1} MB");
     let began = Instant::now();
     fill(&cluster, count).await;
     eprintln!("{count} keys of {VALUE_BYTES} B written in {:?}", began.elapsed());
-    tell_memory(&cluster, "filled");
+    report_memory(&cluster, "filled");
     for signal in ["TERM", "KILL"] {
         for gone in [vec![cluster.leader().await], vec![0, 1, 2]] {
             for &index in &gone {
@@ -120,5 +120,5 @@ async fn members_serve_all_keys_again_after_a_stop_and_a_kill() {
             }
         }
     }
-    tell_memory(&cluster, "restarted");
+    report_memory(&cluster, "restarted");
 }

@@ -22,7 +22,7 @@ use tokio::net::TcpListener;
 use crate::cluster::HEAL;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_retry_without_space_hears_of_the_first_try() {
+async fn a_retry_over_quota_gets_the_result_of_the_first_try() {
     let (dir, disk) = (tempfile::tempdir().unwrap(), MemoryDisk::new());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -30,9 +30,9 @@ async fn a_retry_without_space_hears_of_the_first_try() {
     let config = NodeConfig { segment_bytes: 1 << 16, ..NodeConfig::new("kv1", &url, founders, dir.path()) };
     let server = KvServer::start_on(listener.into(), config.into(), Arc::new(disk.clone())).await.unwrap();
     let kv = server.kv().clone();
-    // It leads.
+    // Wait until the node is leader.
     KvClient::new(&[url], HEAL).put(b"first", "1".into()).await.unwrap();
-    // The same member, seen by those who write after the quota was used up.
+    // The same member, as writers see it after the quota is used up.
     let limits = Limits { quota_bytes: 1, ..Limits::default() };
     let full = Kv::new(kv.node().clone(), limits, &Registry::default(), None);
 

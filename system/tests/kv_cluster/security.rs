@@ -1,4 +1,4 @@
-//! Members and clients over TLS, and who stays out.
+//! Members and clients over TLS, and which of them are refused.
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
@@ -13,7 +13,7 @@ use crate::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_replicate_over_tls_and_clients_show_what_is_asked_for() {
+async fn members_replicate_over_tls_and_clients_present_the_required_credentials() {
     let folder = tempfile::tempdir().unwrap();
     let tls = certificates(folder.path());
     let anybody = HttpClient::with_tls(Some(client(&tls.authority, None).unwrap()));
@@ -103,7 +103,7 @@ async fn certificates_are_renewed_in_place_and_a_foreign_one_is_explained_once_o
     let leader = cluster.leader().await;
     let stranger = (leader + 1) % 3;
     cluster.kill(stranger);
-    // A new authority in the same files: running members keep what they have, and a new start takes it.
+    // A new authority in the same files: running members keep the old one, and a restarted member loads the new one.
     certificates(folder.path());
     cluster.spawn(stranger);
     let member = format!("member={}", cluster.members[stranger].name);

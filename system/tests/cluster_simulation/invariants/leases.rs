@@ -1,4 +1,4 @@
-//! No lease ends before its time, whatever the clocks on the walls say.
+//! No lease ends before its time, whatever the wall clocks say.
 
 use crate::world::World;
 
