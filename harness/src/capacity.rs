@@ -187,7 +187,7 @@ impl Search {
                 }
                 Stage::Search(round_rate(self.limit.quantile(0.5)).min(to_per_s), ProbeKind::Bisection)
             }
-            (None, None) => unreachable!("a trial was told of"),
+            (None, None) => unreachable!("a trial was recorded"),
         }
     }
 
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn it_grows_then_closes_in_then_confirms() {
+    fn the_search_grows_then_bisects_then_confirms() {
         let (search, tried) = run(BOUNDS, up_to(11_000.0));
         assert_eq!(tried[..5], [1_000.0, 2_000.0, 4_000.0, 8_000.0, 16_000.0]);
         assert!((8_000.0..16_000.0).contains(&tried[5]), "{tried:?}");
@@ -282,7 +282,7 @@ mod tests {
     const SERVERS: u32 = 200;
 
     #[test]
-    fn a_first_rate_that_fails_leads_downwards_and_nothing_at_all_to_none() {
+    fn a_failed_first_rate_searches_downwards_and_may_find_no_rate() {
         let (search, _) = run(BOUNDS, up_to(130.0));
         assert!((120.0..=130.0).contains(&search.found().0.unwrap()));
         let (search, tried) = run(BOUNDS, |_, _| Verdict::Broke);
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn in_a_hurry_the_best_so_far_is_confirmed() {
+    fn the_best_rate_so_far_is_confirmed_when_time_is_short() {
         let mut search = Search::new(BOUNDS);
         for _ in 0..3 {
             search.tell(Verdict::Held);

@@ -372,7 +372,7 @@ mod tests {
     use super::quoted;
 
     #[test]
-    fn a_word_of_the_command_that_repeats_a_run_is_quoted_where_it_must_be() {
+    fn arguments_of_the_repeat_command_are_quoted_where_needed() {
         assert_eq!(quoted("reports/runs/latest"), "reports/runs/latest");
         assert_eq!(quoted("my load.toml"), "'my load.toml'");
         assert_eq!(quoted("*.delivery.lost == 0"), "'*.delivery.lost == 0'");

@@ -79,7 +79,8 @@ impl ClusterConfig {
             ((1..=64).contains(&self.replication_factor), "`replication_factor` must be 1 to 64"),
             (
                 self.replication_factor <= self.nodes,
-                "`replication_factor` must be at most `nodes`: partitions are assigned once there are so many",
+                "`replication_factor` must be at most `nodes`: partitions are assigned once that many \
+                 nodes have joined",
             ),
             (
                 self.partitions.saturating_mul(self.replication_factor.into()) <= 49_152,
@@ -127,7 +128,7 @@ impl ClusterOperation {
         let Some(word) = word else { return Ok(Self::Lookup) };
         Self::ALL.into_iter().find(|operation| operation.name() == word).ok_or_else(|| {
             let known: Vec<_> = Self::ALL.iter().map(|operation| operation.name()).collect();
-            format!("`{word}` is no operation of a cluster; there are {}", known.join(", "))
+            format!("`{word}` is not a cluster operation; the operations are {}", known.join(", "))
         })
     }
 }

@@ -119,7 +119,7 @@ pub fn judge(entries: &[Entry], steps_max: u64) -> Judgement {
                     more => format!("; and {more} more"),
                 };
                 findings.push(format!(
-                    "key {key}: its {} operations have no legal order, and neither have these: {}{more}",
+                    "key {key}: its {} operations have no legal order, nor does this subset: {}{more}",
                     ops.len(),
                     told.join("; ")
                 ));

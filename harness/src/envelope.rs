@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sealed_opens() {
+    fn a_sealed_envelope_opens() {
         assert_eq!(Envelope::open(&sealed(b"body"), 7), Received::Whole(envelope()));
         assert_eq!(Envelope::open(&sealed(b""), 7), Received::Whole(envelope()));
     }
@@ -153,7 +153,7 @@ mod tests {
     proptest! {
         /// No single flipped bit goes unnoticed.
         #[test]
-        fn a_flipped_bit_is_never_whole(body in proptest::collection::vec(any::<u8>(), 0..300), at in any::<prop::sample::Index>()) {
+        fn a_flipped_bit_is_always_detected(body in proptest::collection::vec(any::<u8>(), 0..300), at in any::<prop::sample::Index>()) {
             let mut bytes = sealed(&body);
             let bit = at.index(bytes.len() * 8);
             bytes[bit / 8] ^= 1 << (bit % 8);

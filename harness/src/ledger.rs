@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_on_its_way_when_a_trial_was_stopped_breaks_no_promise() {
+    fn messages_in_flight_at_a_stop_are_no_violation() {
         let mut stopped = ledger(&[0, 1, 2], &[&[0, 2]]);
         stopped.stopped = true;
         assert_eq!(stopped.judge(PROMISE, 1).verdict, DeliveryVerdict::Violated, "the queue was empty");
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn every_group_owes_every_message() {
+    fn every_group_must_receive_every_message() {
         let mut ledger = ledger(&[0, 1], &[&[0, 1]]);
         let mut second = ConsumerLedger::new(1, 1, 1);
         second.receive(0, 0, 0, || false);
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_message_that_arrives_is_a_broken_word() {
+    fn a_refused_message_that_arrives_is_a_violation() {
         let mut ledger = ledger(&[0], &[&[0, 1]]);
         ledger.producers.get_mut(&0).unwrap().reject(1);
         assert_eq!(
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ledger_survives_its_file() {
+    fn a_ledger_round_trips_through_its_file() {
         let before = ledger(&[0, 5, 9], &[&[0, 9, 9], &[5]]);
         let text = serde_json::to_string(&before).unwrap();
         let after: Ledger = serde_json::from_str(&text).unwrap();

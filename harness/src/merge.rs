@@ -50,7 +50,11 @@ fn check_complete(shards: &[(ShardResult, Histograms)]) -> anyhow::Result<()> {
     let Some((first, _)) = shards.first() else { bail!("no shard was given") };
     for (place, (result, _)) in (0_u16..).zip(shards) {
         if result.shard.of != first.shard.of || result.trial_id != first.trial_id {
-            bail!("shard {} is of another trial than shard {}", result.shard.index, first.shard.index);
+            bail!(
+                "shard {} belongs to a different trial than shard {}",
+                result.shard.index,
+                first.shard.index
+            );
         }
         if result.shard.index != place {
             bail!("shard {place} of {} is missing or another one was given twice", first.shard.of);

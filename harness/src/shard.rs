@@ -289,7 +289,7 @@ impl Pass<'_> {
         let settings = match settings {
             Ok(Ok(settings)) => settings,
             Ok(Err(error)) => {
-                emit(&Event::Warning { text: format!("the server does not tell its settings: {error}") });
+                emit(&Event::Warning { text: format!("cannot read the server's settings: {error}") });
                 Settings::new()
             }
             Err(_) => Settings::new(),

@@ -100,7 +100,7 @@ impl StoreOperation {
         let Some(word) = word else { return Ok(Self::Put) };
         Self::ALL.into_iter().find(|operation| operation.name() == word).ok_or_else(|| {
             let known: Vec<_> = Self::ALL.iter().map(|operation| operation.name()).collect();
-            format!("`{word}` is no operation of a store; there are {}", known.join(", "))
+            format!("`{word}` is not a store operation; the operations are {}", known.join(", "))
         })
     }
 }

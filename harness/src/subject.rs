@@ -205,7 +205,7 @@ impl FromStr for Backend {
         all().find(|b| b.name() == word).ok_or_else(|| {
             let known: Vec<_> = all().map(Self::name).collect();
             let hint = did_you_mean(word, known.iter().copied());
-            format!("`{word}` is no backend{hint}; there are {}", known.join(", "))
+            format!("`{word}` is not a backend{hint}; the backends are {}", known.join(", "))
         })
     }
 }

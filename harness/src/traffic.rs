@@ -118,7 +118,7 @@ fn read(mut part: &[u8], carried: &mut HashMap<u64, u64>) -> io::Result<bool> {
     while let Some((kind, message, rest)) = split(part) {
         match kind {
             DONE => return Ok(true),
-            ERROR => return Err(io::Error::other("the kernel does not describe connections")),
+            ERROR => return Err(io::Error::other("the kernel provides no connection statistics")),
             _ => {}
         }
         if let (Some(inode), Some(bytes)) = (number(message, INODE), bytes_of(message)) {

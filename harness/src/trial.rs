@@ -81,7 +81,7 @@ pub enum TrialError {
     #[error(transparent)]
     Queue(#[from] QueueError),
     /// A publisher failed permanently.
-    #[error("producer {producer} cannot go on: {reason}")]
+    #[error("producer {producer} cannot continue: {reason}")]
     Publish {
         /// The producer's number.
         producer: u16,
@@ -89,7 +89,7 @@ pub enum TrialError {
         reason: String,
     },
     /// A subscriber failed permanently.
-    #[error("consumer {consumer} of group {group} cannot go on: {reason}")]
+    #[error("consumer {consumer} of group {group} cannot continue: {reason}")]
     Subscribe {
         /// The consumer group.
         group: u16,
@@ -99,7 +99,7 @@ pub enum TrialError {
         reason: String,
     },
     /// The simulated users could not generate the load.
-    #[error("users cannot go on: {0}")]
+    #[error("users cannot continue: {0}")]
     Users(String),
     /// A step outside the load, such as subscribing, timed out.
     #[error("could not {what} within {waited:?}")]

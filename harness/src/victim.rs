@@ -66,12 +66,12 @@ impl Victim {
     pub(crate) async fn serve() -> anyhow::Result<()> {
         rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))?;
         let (this, kind): (Self, FaultKind) = serde_json::from_reader(std::io::stdin())?;
-        timeout(START_LIMIT * 2, Box::pin(this.work(kind))).await.context("nobody killed this client")?
+        timeout(START_LIMIT * 2, Box::pin(this.work(kind))).await.context("this client was not killed")?
     }
 
     async fn work(self, kind: FaultKind) -> anyhow::Result<()> {
         let mut config =
-            SubjectConfig::deserialize(&self.config)?.queue().context("the subject is no queue")?;
+            SubjectConfig::deserialize(&self.config)?.queue().context("the subject is not a queue")?;
         config.among(0);
         let queue = config.open().await?;
         if kind == FaultKind::KillConsumer {

@@ -49,7 +49,7 @@ fn queuebench(dir: &Path, arguments: &[&str]) -> Output {
         .args(arguments)
         .current_dir(dir)
         .env_remove("QUEUEBENCH_REQUIRE")
-        // Of a deployment, with which no trial has anything to do.
+        // A deployment's setting, which trials must ignore.
         .env("API_BEARER_TOKEN", "secret")
         .output()
         .expect("the program starts")
@@ -68,7 +68,7 @@ fn text(bytes: &[u8]) -> String {
 const COMPARE: [&str; 6] = ["compare", "queues", "--backends", "memory", "--profile", "quick.toml"];
 
 #[test]
-fn a_run_of_the_memory_queue_leaves_a_folder_that_draws() {
+fn a_run_of_the_memory_queue_leaves_a_folder_that_renders() {
     let dir = scene(QUICK);
     let run = queuebench(dir.path(), &COMPARE);
     assert_eq!(run.status.code(), Some(0), "{}", text(&run.stderr));
@@ -96,14 +96,14 @@ fn a_run_of_the_memory_queue_leaves_a_folder_that_draws() {
     assert!(record["calibration"]["cpu_us_per_message"].as_f64().expect("a figure") > 0.0);
     assert!(record["subjects"][0]["summary"]["steady"]["response_p95_us"]["ci95"].is_array());
 
-    // It is found among the stored runs.
+    // The run is listed among the stored runs.
     let listed = queuebench(dir.path(), &["runs", "--page"]);
     assert!(text(&listed.stdout).contains("✓ done"), "{}", text(&listed.stderr));
     assert!(dir.path().join("reports/runs/index.html").is_file());
     let history = queuebench(dir.path(), &["history", "--phase", "steady"]);
     assert!(text(&history.stdout).starts_with("memory in steady, response p95"), "{}", text(&history.stderr));
 
-    // It is drawn again from the record alone, exported, and held against gates.
+    // The run is rendered again from its record alone, exported, and checked against gates.
     std::fs::remove_file(folder.join("index.html")).expect("it was there");
     let drawn = queuebench(dir.path(), &["report", "reports/runs/latest"]);
     assert_eq!(drawn.status.code(), Some(0), "{}", text(&drawn.stderr));
@@ -127,7 +127,7 @@ fn a_run_of_the_memory_queue_leaves_a_folder_that_draws() {
 }
 
 #[test]
-fn the_pipeline_is_measured_through_its_front_door_and_every_id_is_found_again() {
+fn the_pipeline_is_measured_through_its_gateway_and_every_id_is_matched() {
     let dir = scene(QUICK);
     let arguments =
         ["compare", "pipeline", "--backends", "memory", "--profile", "quick.toml", "--trials", "1"];
@@ -148,7 +148,7 @@ fn the_pipeline_is_measured_through_its_front_door_and_every_id_is_found_again()
     assert_eq!(delivery["received"], delivery["acknowledged"], "{delivery}");
     assert_eq!(trial["phases"][0]["end_to_end_us"]["count"], 300, "{trial}");
     assert!(trial["resources"]["subject"]["cpu_s"].as_f64().expect("services are observed") > 0.0);
-    // By message id: what the accepted answer named is what was processed under that name.
+    // Each message was processed under the id that the gateway's response gave.
     let matched = settings["server.ids.matched"].as_str().expect("ids are counted");
     assert_eq!(matched, delivery["acknowledged"].to_string());
     assert_eq!(settings["server.ids.mismatched"], "0");
@@ -265,7 +265,7 @@ fn impossible_settings_of_a_subject_are_refused_with_their_line_before_anything_
         (
             "nats",
             "[subjects.nats]\nbackend = \"natz\"",
-            "`subjects.nats.backend`: `natz` is no backend (did you mean `nats`?)",
+            "`subjects.nats.backend`: `natz` is not a backend (did you mean `nats`?)",
         ),
     ] {
         let dir = scene(&format!("{QUICK}{settings}\n"));
@@ -282,7 +282,7 @@ fn impossible_settings_of_a_subject_are_refused_with_their_line_before_anything_
 }
 
 #[test]
-fn a_server_that_is_given_has_to_tell_whether_it_flushes() {
+fn an_external_server_must_report_whether_it_flushes() {
     let dir = scene(QUICK);
     let compare =
         ["compare", "queues", "--backends", "nats", "--profile", "quick.toml", "--durability", "power-loss"];
@@ -359,7 +359,7 @@ fn a_required_subject_that_cannot_be_started_is_5_and_another_is_skipped_by_name
             .args(require)
             .current_dir(dir.path())
             .env_remove("QUEUEBENCH_REQUIRE")
-            // Nobody listens there, and an address that is given is the way to take.
+            // Nothing listens on this port, and a given address takes precedence over starting a server.
             .env("NATS_URL", "nats://me:secret@127.0.0.1:1")
             .output()
             .expect("the program starts")
@@ -370,7 +370,7 @@ fn a_required_subject_that_cannot_be_started_is_5_and_another_is_skipped_by_name
     assert!(text(&required.stderr).contains("nats is required"), "{}", text(&required.stderr));
     let misspelt = compare(&["--require", "natz"]);
     assert_eq!(misspelt.status.code(), Some(2), "{}", text(&misspelt.stderr));
-    assert!(text(&misspelt.stderr).contains("`natz` is no backend"), "{}", text(&misspelt.stderr));
+    assert!(text(&misspelt.stderr).contains("`natz` is not a backend"), "{}", text(&misspelt.stderr));
     let needed = compare_among("memory,composite", &["--require", "nats"]);
     assert_eq!(needed.status.code(), Some(5), "{}", text(&needed.stderr));
     let left_out = compare_among("memory", &["--require", "nats"]);
@@ -380,7 +380,7 @@ fn a_required_subject_that_cannot_be_started_is_5_and_another_is_skipped_by_name
     let skipped = compare(&[]);
     assert_eq!(skipped.status.code(), Some(0), "{}", text(&skipped.stderr));
     assert!(text(&skipped.stdout).contains("nats"), "the table names what was skipped");
-    // What repeats it works from a clone and in another shell, and tells no password.
+    // The command that repeats the run works from a clone and in another shell, and contains no password.
     let record = std::fs::read_to_string(dir.path().join("reports/runs/latest/result.json")).expect("one");
     let record: serde_json::Value = serde_json::from_str(&record).expect("JSON");
     assert_eq!(
@@ -406,7 +406,7 @@ fn a_signal_ends_a_run_with_130_and_keeps_what_was_measured() {
 }
 
 #[test]
-fn a_killed_run_takes_its_shards_with_it_and_its_folder_still_draws() {
+fn a_killed_run_ends_its_shards_and_its_folder_still_renders() {
     let dir = scene(&QUICK.replace("300ms", "3s"));
     let mut run = start(dir.path(), &COMPARE);
     let pid = run.id();

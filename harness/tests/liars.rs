@@ -1,4 +1,4 @@
-//! The harness against liars: every lie is caught with its exact count, and the honest queue has zeros.
+//! The harness against faulty queues: it counts every injected fault ("lie") exactly, and none for a correct queue.
 
 #[path = "liars/common.rs"]
 mod common;
@@ -39,7 +39,7 @@ fn counts(d: &Delivery) -> [u64; 6] {
 }
 
 #[test]
-fn an_honest_queue_has_zeros() {
+fn a_correct_queue_has_no_violations() {
     let (delivery, _) = caught(Lie::Honest);
     assert_eq!(counts(&delivery), [0; 6]);
     assert_eq!((delivery.acknowledged, delivery.received), (20_000, 20_000));
@@ -99,7 +99,7 @@ fn foreign_messages_are_stray_and_no_violation() {
 }
 
 #[test]
-fn a_refusal_that_arrives_is_a_broken_word() {
+fn delivering_a_refused_message_is_a_violation() {
     let (delivery, told) = caught(Lie::Resurrect { every: 4_000 });
     assert_eq!((told, counts(&delivery)), (5, [0, 0, 0, 0, 0, 5]));
     assert_eq!((delivery.rejected, delivery.verdict), (5, DeliveryVerdict::Violated));
@@ -133,7 +133,7 @@ fn an_early_acknowledgement_is_a_loss_when_the_memory_is_gone() {
     assert_eq!(delivery.verdict, DeliveryVerdict::Violated);
 }
 
-/// Lies told and messages received, of 100 whose consumer comes after a fault.
+/// Sends 100 messages whose consumer starts after a fault. Returns the counts of lies and of received messages.
 fn after_a_fault(lie: Lie) -> (u64, u64) {
     let late = "consumers = 'absent'\n[[fault]]\nat = '100ms'\nkind = 'kill'\nduration = '100ms'";
     let (outcome, told) = trial(lie, &(PROFILE.replace("20k/s", "100/s") + late));

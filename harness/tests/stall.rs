@@ -1,4 +1,4 @@
-//! A subject that stalls: the percentiles are those that arithmetic gives. In a test program of its own,
+//! A subject that stalls: the percentiles must match the calculated ones. This is a separate test binary,
 //! because other load on the same cores would be measured too.
 
 #[path = "liars/common.rs"]
@@ -28,11 +28,11 @@ rate = "5k/s"
 duration = "10s"
 "#;
 
-/// Held by the test that has the cores.
+/// Lets one test at a time use the cores.
 static ALONE: Mutex<()> = Mutex::new(());
 
-/// Where other work takes the cores, what is measured is that work, and the lag says so: such a trial proves
-/// nothing about the percentiles and is repeated, this often at the most.
+/// Other work on the cores distorts the percentiles and shows as lag. Such a trial is repeated, at most this
+/// many times.
 const ATTEMPTS: usize = 6;
 /// The lag at p99 above which the harness did not keep its schedule: it is below the 5 % that are allowed.
 const KEPT_US: f64 = 4_000.0;
@@ -40,7 +40,7 @@ const KEPT_US: f64 = 4_000.0;
 /// A fifth of the messages wait, evenly up to 200 ms: p90 is 100 ms, p95 150 ms, p99 190 ms. Whoever
 /// measures from the actual send sees none of it, because nothing is sent late here either.
 #[test]
-fn a_stall_shows_in_the_percentiles_as_arithmetic_says() {
+fn a_stall_gives_the_calculated_percentiles() {
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let stall = Lie::Stall { period: Duration::from_secs(1), length: Duration::from_millis(200) };
     let mut trials = (0..ATTEMPTS).map(|_| trial(stall, PROFILE).0);

@@ -21,7 +21,7 @@ use crate::units::Size;
 /// Compares backends under one profile.
 pub(super) fn queues(backends: &[Backend], profile: &str, options: RunOptions) -> anyhow::Result<Exit> {
     let queue = |backend: Backend| match backend {
-        Backend::Cluster => Err(Usage(format!("{backend} is no queue, see `queuebench run cluster`"))),
+        Backend::Cluster => Err(Usage(format!("{backend} is not a queue, see `queuebench run cluster`"))),
         _ if backend.is_store() => Err(Usage(format!("{backend} is a store, see `queuebench compare kv`"))),
         _ => Ok(backend),
     };
@@ -32,7 +32,7 @@ pub(super) fn queues(backends: &[Backend], profile: &str, options: RunOptions) -
 pub(super) fn stores(backends: &[Backend], profile: &str, options: RunOptions) -> anyhow::Result<Exit> {
     let store = |backend: Backend| match backend.is_store() {
         true => Ok(backend),
-        false => Err(Usage(format!("{backend} is no store; there are kv and etcd"))),
+        false => Err(Usage(format!("{backend} is not a store; the stores are kv and etcd"))),
     };
     compare_backends("kv", backends, store, profile, options)
 }
@@ -124,7 +124,7 @@ pub(super) fn run_task(
     if let Some(scenario) = options.faults {
         if !matches!(task, Task::Rounds) {
             return Err(Usage(
-                "--faults: a search for capacity breaks nothing; see `compare queues`".to_owned(),
+                "--faults: a capacity search injects no faults; see `compare queues`".to_owned(),
             )
             .into());
         }
@@ -261,7 +261,7 @@ fn required(flag: &[String], subjects: &[SubjectRequest]) -> Result<Vec<String>,
         kind.map_err(|error| Usage(format!("--require: {error}")))?;
         if !flag.is_empty() {
             return Err(Usage(format!(
-                "--require names {word}, and nothing that --backends or the profile names is or needs it"
+                "--require names {word}, but no subject in --backends or the profile matches it or needs it"
             )));
         }
     }
@@ -277,7 +277,8 @@ fn check_users(profile: &Profile, subjects: &[SubjectRequest]) -> Result<(), Usa
     if let Some(other) = subjects.iter().find(|subject| subject.backend.of_pipeline().is_none()) {
         let other = &other.name;
         return Err(Usage(format!(
-            "profile {name} has users, who visit a pipeline, and {other} is none: see `queuebench compare pipeline`"
+            "profile {name} has users, which need a pipeline, but {other} is not a pipeline: see \
+             `queuebench compare pipeline`"
         )));
     }
     if cfg!(feature = "journeys") {

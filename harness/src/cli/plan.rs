@@ -46,7 +46,9 @@ impl Plan {
         self.place.apply(std::slice::from_mut(&mut request))?;
         let backend = request.backend;
         if backend.is_store() || backend.has_own_processes() {
-            return Err(Usage(format!("{backend} is loaded by one process: shards are of queues")).into());
+            return Err(
+                Usage(format!("{backend} is loaded by one process: only queues support shards")).into()
+            );
         }
         let mut servers: Vec<Running> = Vec::new();
         for &server in backend.servers() {

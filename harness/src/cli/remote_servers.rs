@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_server_elsewhere_is_named_with_what_comes_to_it() {
+    fn only_a_remote_server_gets_a_notice_of_its_load() {
         let profile = Profile::load("smoke", |_| ()).unwrap();
         let said = |address: &str| warning(Server::Nats, &External::at(address), &profile);
         assert_eq!(said("nats://127.0.0.1:4222"), None);

@@ -45,7 +45,7 @@ impl Report {
         let gates = self.gates.read(&[])?;
         let folders = self.runs.iter().map(|path| RunFolder::open(path)).collect::<Result<Vec<_>, _>>()?;
         if !gates.is_empty() && folders.len() > 1 {
-            return Err(Usage("--gate goes with one run; another one is its --baseline".to_owned()).into());
+            return Err(Usage("--gate takes one run; give the other as --baseline".to_owned()).into());
         }
         let gates_passed = match &folders[..] {
             // Check the gates first, so that the report shows their results.
@@ -75,9 +75,7 @@ impl Report {
                 print(&page.display().to_string());
             }
             (_, Some(_), _) => {
-                return Err(
-                    Usage("--format goes with one run; several are drawn as one page".to_owned()).into()
-                );
+                return Err(Usage("--format takes one run; several are drawn as one page".to_owned()).into());
             }
             (several, None, out) => {
                 let read =

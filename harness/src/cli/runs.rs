@@ -36,13 +36,15 @@ impl RunSelection {
     /// Reads the matching runs, the latest first.
     fn read(&self) -> anyhow::Result<Vec<StoredRun>> {
         if !self.folder.is_dir() {
-            let message =
-                format!("{} is no folder; --in names the one that holds the runs", self.folder.display());
+            let message = format!(
+                "{} is not a folder; --in names the folder that holds the runs",
+                self.folder.display()
+            );
             return Err(Usage(message).into());
         }
         let is_day = |text: &String| text.len() >= 4 && text.starts_with(|c: char| c.is_ascii_digit());
         if let Some(since) = self.since.as_ref().filter(|since| !is_day(since)) {
-            return Err(Usage(format!("--since {since} is no day; it is written like 2026-11-20")).into());
+            return Err(Usage(format!("--since {since} is not a date; write it like 2026-11-20")).into());
         }
         let mut found = stored::stored(&self.folder)?;
         for (path, reason) in &found.unreadable {

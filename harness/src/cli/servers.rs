@@ -45,7 +45,7 @@ impl ServerOptions {
             let able = Server::ALL.into_iter().filter(|server| server.has_replicas()).map(Server::name);
             let able = able.collect::<Vec<_>>().join(", ");
             return Err(Usage(format!(
-                "--replicas: no subject of this run can have any; the queues {able} can"
+                "--replicas: no subject of this run supports replicas; the queues {able} do"
             )));
         }
         for subject in subjects {

@@ -50,20 +50,26 @@ impl Up {
             _ => None,
         };
         if members.is_none() && self.nodes.is_some() {
-            return Err(
-                Usage(format!("{} has no members: --nodes is of stores and clusters", self.subject)).into()
-            );
+            return Err(Usage(format!(
+                "{} has no members: --nodes applies to stores and clusters",
+                self.subject
+            ))
+            .into());
         }
         let servers = self.subject.servers();
         if self.port.is_some() && servers.len() > 1 {
             let names: Vec<_> = servers.iter().map(|server| server.name()).collect();
-            let message =
-                format!("--port is of one server, and {} has {}", self.subject, names.join(" and "));
+            let message = format!(
+                "--port applies to a single server, but {} has {}",
+                self.subject,
+                names.join(" and ")
+            );
             return Err(Usage(format!("{message}: start each by itself")).into());
         }
         match members {
             Some(_) if self.port.is_some() => {
-                Err(Usage("--port is of one server; each member has a free one".to_owned()).into())
+                Err(Usage("--port applies to a single server; each member gets a free port".to_owned())
+                    .into())
             }
             Some(backend) => crate::runtime::block_on(&runtime()?, self.run_members(backend)),
             None if servers.is_empty() => {

@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pacer_that_is_behind_gives_precedence_up_until_it_has_caught_up() {
+    fn a_late_pacer_drops_its_priority_until_it_has_caught_up() {
         let mut priority = RealtimePriority::new(Pacing::Sleep);
         // Without permission the thread never gets the priority.
         let granted = priority.is_realtime;

@@ -190,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_is_told_by_its_key_and_size() {
+    fn a_value_is_determined_by_its_key_and_size() {
         let written = |bytes| Written { key: "t/0/17".to_owned(), bytes };
         assert_eq!(written(15).value(), "t/0/17t/0/17t/0");
         assert_eq!(written(1).value(), "t/0/17", "never shorter than what tells it apart");

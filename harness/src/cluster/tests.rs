@@ -155,7 +155,7 @@ fn trial(lies: &[Lie]) -> (Delivery, Vec<String>) {
 }
 
 #[test]
-fn an_honest_cluster_is_not_accused() {
+fn a_correct_cluster_has_no_findings() {
     let (delivery, warnings) = trial(&[Lie::None, Lie::None]);
     assert_eq!((delivery.attempted, delivery.acknowledged), (400, 400));
     assert_eq!((delivery.verdict, delivery.lost, delivery.corrupted), (DeliveryVerdict::Kept, 0, 0));
@@ -170,7 +170,7 @@ fn a_wrong_partition_is_found() {
 }
 
 #[test]
-fn an_acknowledged_value_that_is_gone_or_another_is_found() {
+fn a_missing_or_changed_acknowledged_value_is_found() {
     for lie in [Lie::DroppedWrite, Lie::ChangedValue] {
         let (delivery, _) = trial(&[lie, lie]);
         assert_eq!((delivery.verdict, delivery.lost), (DeliveryVerdict::Violated, 5), "{lie:?}");
@@ -185,11 +185,11 @@ fn a_node_that_does_not_answer_costs_no_lookup_and_proves_nothing() {
     // A write to the silent node may have been made; it is not repeated and not counted as lost.
     assert_eq!(delivery.attempted, delivery.acknowledged + delivery.unknown, "{delivery:?}");
     assert!(delivery.acknowledged >= 200, "lookups go on to the other: {delivery:?}");
-    assert!(warnings.iter().any(|text| text.contains("could not be asked")), "{warnings:?}");
+    assert!(warnings.iter().any(|text| text.contains("did not answer the read-back")), "{warnings:?}");
 }
 
 #[test]
-fn a_cluster_that_no_node_would_begin_is_refused() {
+fn settings_that_nodes_would_reject_are_refused() {
     let config = |replication_factor| ClusterConfig {
         nodes: 9,
         partitions: 16_384,

@@ -48,16 +48,16 @@ pub fn run(
             KeysOnNode::All => {}
             KeysOnNode::Missing(keys) => lost.extend(keys),
             KeysOnNode::Unreachable(reason) => events(Event::Warning {
-                text: format!(
-                    "{endpoint} could not be asked for every value that was acknowledged: {reason}"
-                ),
+                text: format!("{endpoint} did not answer the read-back of all acknowledged values: {reason}"),
             }),
         }
     }
     let forgotten: u64 = leaves.iter().map(|left| left.forgotten).sum();
     if forgotten > 0 {
         events(Event::Warning {
-            text: format!("{forgotten} acknowledged values were too many to be asked for after the load"),
+            text: format!(
+                "{forgotten} acknowledged values exceeded the limit and were not read back after the load"
+            ),
         });
     }
     let wrong: u64 = leaves.iter().map(|left| left.wrong).sum();

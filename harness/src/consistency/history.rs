@@ -92,7 +92,7 @@ pub enum HistoryError {
     #[error("it has no operation")]
     Empty,
     /// A line is not a valid operation.
-    #[error("line {line} is no operation: {reason}")]
+    #[error("line {line} is not a valid operation: {reason}")]
     Line {
         /// The line number, from 1.
         line: usize,

@@ -195,7 +195,7 @@ fn a_busy_key_is_decided_in_few_steps_whatever_became_of_its_writes() {
 }
 
 #[test]
-fn a_history_without_a_legal_order_is_told_by_the_few_operations_that_have_none() {
+fn a_non_linearizable_history_is_reported_with_a_small_counterexample() {
     // No revisions, so that only a search can tell; two late reads see two values in turn.
     let mut entries: Vec<Entry> = sound(50).into_iter().filter(|entry| entry.key == "a").collect();
     entries.iter_mut().for_each(|entry| entry.revision = None);
@@ -227,7 +227,7 @@ fn what_nobody_wrote_cannot_be_read() {
 }
 
 #[test]
-fn a_history_survives_its_file() {
+fn a_history_round_trips_through_its_file() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let entries = sound(5);
     history::write(file.path(), &entries).unwrap();
@@ -254,7 +254,7 @@ fn a_broken_history_is_refused_with_the_line_and_the_field() {
         ("}", "", "EOF"),
     ] {
         let error = refused(&format!("{good}\n\n{}\n", good.replace(from, to)));
-        assert!(error.starts_with("line 3 is no operation: ") && error.contains(said), "{error}");
+        assert!(error.starts_with("line 3 is not a valid operation: ") && error.contains(said), "{error}");
         assert!(!error.contains("line 1"), "{error}");
     }
     assert_eq!(refused("\n"), "it has no operation");

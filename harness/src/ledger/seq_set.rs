@@ -271,7 +271,7 @@ mod tests {
 
         /// A set survives serialization.
         #[test]
-        fn it_survives_its_file(a in sequences()) {
+        fn a_set_round_trips_through_its_file(a in sequences()) {
             let set: SeqSet = a.iter().copied().collect();
             let back: SeqSet = serde_json::from_str(&serde_json::to_string(&set).unwrap()).unwrap();
             prop_assert_eq!(back.iter().collect::<BTreeSet<_>>(), a);

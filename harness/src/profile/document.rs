@@ -115,7 +115,7 @@ impl<'a> Table<'a> {
     pub(super) fn remark_unknown(&self, known: &[&str]) {
         for key in self.keys().filter(|key| !known.contains(key)) {
             let hint = did_you_mean(key, known.iter().copied());
-            let remark = self.about(key, &format!("is unknown and passed over{hint}")).to_string();
+            let remark = self.about(key, &format!("is unknown and ignored{hint}")).to_string();
             self.document.unknown.borrow_mut().push(remark.clone());
             self.document.remarks.borrow_mut().push(remark);
         }
@@ -288,7 +288,9 @@ impl<'t> Events<'t, '_> {
             let (key, line) = match self.next()? {
                 (Event::MappingEnd, _) => return Ok(entries),
                 (Event::Scalar(key, ..), line) => (key.into_owned(), line),
-                (_, line) => return Err(ProfileError::at(self.origin, line, "has a key that is no word")),
+                (_, line) => {
+                    return Err(ProfileError::at(self.origin, line, "has a key that is not a scalar"));
+                }
             };
             let first = self.next()?;
             // A key without a value counts as absent, as it does in the other tools.
@@ -323,7 +325,7 @@ impl<'t> Events<'t, '_> {
                     nodes.extend(self.value(next, depth + 1)?.map(|value| Node { line, value }));
                 }
             }
-            _ => Err(ProfileError::at(self.origin, line, "has a value that is no word, list or table")),
+            _ => Err(ProfileError::at(self.origin, line, "has a value that is not a scalar, list or table")),
         }
     }
 }

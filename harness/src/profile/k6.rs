@@ -70,7 +70,7 @@ pub(super) fn import(text: &str, path: &str) -> Result<Import, ProfileError> {
 fn profile(options: &Table<'_>, path: &str) -> Result<Profile, ProfileError> {
     if options.has("root_group") || options.has("results") {
         let key = if options.has("results") { "results" } else { "root_group" };
-        return Err(options.about(key, "is of a result; give the options that the test was run with"));
+        return Err(options.about(key, "belongs to a k6 result; give the options that the test was run with"));
     }
     options.remark_unknown(&[&SHORTCUTS[..], &["scenarios", "thresholds"], &WITHOUT_EFFECT].concat());
     options.remark_no_effect(&WITHOUT_EFFECT);
@@ -103,11 +103,11 @@ fn scenarios<'a>(options: &Table<'a>) -> Result<Vec<Scenario<'a>>, ProfileError>
         return Ok(vec![Scenario::of_shortcuts(options)?]);
     };
     if let Some(shortcut) = SHORTCUTS.into_iter().skip(1).find(|key| options.has(key)) {
-        return Err(options.about(shortcut, "cannot stand beside `scenarios`; say it in one of them"));
+        return Err(options.about(shortcut, "cannot be combined with `scenarios`; set it in a scenario"));
     }
     if options.has("vus") {
-        let message = "is passed over, since `scenarios` say the load; k6 runs that many iterations instead of them \
-                       since version 2.1";
+        let message = "is ignored, since `scenarios` define the load; k6 runs that many iterations instead of them \
+             since version 2.1";
         options.remark("vus", message);
     }
     let names: Vec<_> = scenarios.keys().collect();

@@ -55,8 +55,8 @@ pub(super) fn import(text: &str, path: &str) -> Result<Import, ProfileError> {
 
 fn profile(table: &Table<'_>, path: &str) -> Result<Profile, ProfileError> {
     if table.has("driverClass") {
-        let message =
-            "is of a driver file; give the workload, and the server by --at or [subjects] of a profile";
+        let message = "belongs to a driver file; give the workload file, and set the server with --at or [subjects] \
+             of a profile";
         return Err(table.about("driverClass", message));
     }
     table.remark_unknown(&[&KEYS[..], &FORK_KEYS].concat());

@@ -213,14 +213,14 @@ fn faults_are_read_and_impossible_ones_refused_with_their_line() {
         ("at = \"3s\"\nkind = \"kil\"", "did you mean `kill`?"),
         ("at = \"3s\"\nkind = \"restart\"\ntarget = \"natz\"", "did you mean `nats`?"),
         ("at = \"3s\"\nkind = \"kill\"", "line 23: `fault[0].kind` needs a duration"),
-        ("at = \"3s\"\nkind = \"restart\"\nduration = \"1s\"", "line 24: `fault[0].duration` goes with"),
+        ("at = \"3s\"\nkind = \"restart\"\nduration = \"1s\"", "line 24: `fault[0].duration` does not apply"),
         (
             "at = \"6500ms\"\nkind = \"pause\"\nduration = \"1s\"",
             "line 22: `fault[0].at` and duration must end",
         ),
         (
             "at = \"1s\"\nkind = \"restart\"\n[[fault]]\nat = \"500ms\"\nkind = \"pause\"\nduration = \"1s\"",
-            "line 25: `fault[1].at` must not fall into another fault",
+            "line 25: `fault[1].at` must not overlap another fault",
         ),
         ("at = \"3s\"\nkind = \"restart\"\nwhen = \"1s\"", "unknown field `when`"),
     ] {
@@ -244,7 +244,7 @@ fn users_are_refused_what_they_cannot_do() {
             "model = \"open\"\nrate = \"1/s\"",
             "must be \"closed\" with users",
         ),
-        ("[workload]", "gates = [\"fast\"]\n[workload]", "line 2: `gates[0]` is no gate"),
+        ("[workload]", "gates = [\"fast\"]\n[workload]", "line 2: `gates[0]` is not a valid gate"),
     ] {
         let refusal = Profile::parse(&users.replace(from, to), "test").unwrap_err().to_string();
         assert!(refusal.contains(wanted), "{refusal}");

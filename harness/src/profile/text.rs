@@ -53,7 +53,12 @@ impl<R: Read> Utf16<R> {
         let mut block = Vec::with_capacity(BLOCK);
         self.file.by_ref().take(BLOCK as u64).read_to_end(&mut block)?;
         let is_last = block.len() < BLOCK;
-        let broken = || io::Error::new(io::ErrorKind::InvalidData, "it is no UTF-16, as its first bytes say");
+        let broken = || {
+            io::Error::new(
+                io::ErrorKind::InvalidData,
+                "it has a UTF-16 byte order mark but is not valid UTF-16",
+            )
+        };
         if !block.len().is_multiple_of(2) {
             return Err(broken());
         }
@@ -84,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn marks_and_utf_16_make_no_difference() {
+    fn byte_order_marks_and_utf_16_make_no_difference() {
         // Longer than a block, with a surrogate pair across the block boundary.
         let text = format!("a{}\u{e9}", "\u{1f680}".repeat(40_000));
         let units = |unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<u8>>();

@@ -62,7 +62,10 @@ impl TryFrom<Written> for TraceSource {
     fn try_from(written: Written) -> Result<Self, String> {
         let Written { path, format, timestamp, time_format, key, payload } = written;
         let format = format.or_else(|| TraceFormat::of_extension(&path)).ok_or_else(|| {
-            format!("the ending of {} does not say the trace's `format`: jsonl, json or csv", path.display())
+            format!(
+                "the extension of {} does not identify the trace's `format`: jsonl, json or csv",
+                path.display()
+            )
         })?;
         Ok(Self { path, format, timestamp, time_format, key, payload })
     }

@@ -52,7 +52,7 @@ pub(super) fn rules(profile: &Profile, check: &mut dyn FnMut(bool, &[&str], &str
     }
     let workload = &profile.workload;
     for (key, value) in [("topics", workload.topics), ("producers", workload.producers)] {
-        check(value == 1, &["workload", key], "must be 1 with users, who all go through one front door");
+        check(value == 1, &["workload", key], "must be 1 with users, who all send through one gateway");
     }
     check(profile.shards == 1, &["shards"], "must be 1 with users");
     check(profile.users.len() <= 32, &["user"], "may occur at most 32 times");

@@ -188,7 +188,7 @@ pub(super) fn problems(profile: &Profile) -> Vec<Problem> {
     super::user::rules(profile, &mut check);
     for (index, gate) in profile.gates.iter().enumerate() {
         if let Err(error) = gate.parse::<Gate>() {
-            check(false, &["gates", &index.to_string()], &format!("is no gate: {error}"));
+            check(false, &["gates", &index.to_string()], &format!("is not a valid gate: {error}"));
         }
     }
     let plain_names = profile.subjects.keys().all(|name| !name.contains(char::is_control));
@@ -202,7 +202,7 @@ pub(super) fn problems(profile: &Profile) -> Vec<Problem> {
             false => check(
                 duration.is_none(),
                 &at("duration"),
-                "goes with the other kinds; a restart takes as long as the server does",
+                "does not apply to this kind; a restart takes as long as the server does",
             ),
             true => check(
                 duration.is_some_and(|span| span.as_millis() >= 1),
@@ -223,7 +223,7 @@ pub(super) fn problems(profile: &Profile) -> Vec<Problem> {
         check(
             profile.faults[..index].iter().all(|earlier| !earlier.overlaps(fault)),
             &at("at"),
-            "must not fall into another fault of the same server",
+            "must not overlap another fault on the same server",
         );
     }
     found

@@ -60,8 +60,8 @@ impl Work {
                 code: "fault-not-applied".to_owned(),
                 subject: Some(request.name.clone()),
                 text: format!(
-                    "{} has no server that this run started and {left_out} of {} faults are meant for, so its \
-                     trials ran without them.",
+                    "{} ran its trials without {left_out} of {} faults: this run started no server that \
+                     they target.",
                     request.name,
                     faults.len()
                 ),

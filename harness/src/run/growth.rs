@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leak_is_found_and_a_level_or_a_peak_is_none() {
+    fn a_leak_is_found_and_a_plateau_or_peak_is_not_a_leak() {
         const MIB: u64 = 1 << 20;
         assert_eq!(holds(|_| Some(50 * MIB)), Some(true));
         // A mebibyte in four seconds.

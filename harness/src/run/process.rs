@@ -43,7 +43,7 @@ impl ShardProcess {
         std::fs::create_dir_all(&out).with_context(|| format!("cannot create {}", out.display()))?;
         let spec_path = out.join("spec.json");
         write_private(&spec_path, &serde_json::to_vec(spec)?)?;
-        let program = crate::own::program().context("cannot find our own program")?;
+        let program = crate::own::program().context("cannot find the current executable")?;
         let mut command = Command::new(program);
         command
             .arg("shard")
@@ -85,7 +85,7 @@ impl ShardProcess {
         let (Some(pipe), Ok(mut line)) = (&mut self.orders, serde_json::to_string(order)) else { return };
         line.push('\n');
         if let Err(error) = pipe.write_all(line.as_bytes()).await {
-            tracing::debug!(%error, "a shard takes no more orders");
+            tracing::debug!(%error, "a shard accepts no more commands");
         }
     }
 

@@ -1,5 +1,5 @@
-//! The trials of a comparison, round by round, in an order that rotates: as many as were asked for, or until the main
-//! comparisons are decided.
+//! Runs the trials of a comparison in rounds and rotates the order of the subjects. It runs the requested number of
+//! rounds or, with `auto`, continues until the main comparisons are decided.
 
 use std::time::Instant;
 
@@ -14,17 +14,17 @@ use crate::profile::Profile;
 use crate::subject::SubjectRequest;
 use crate::ui::Ui;
 
-/// However much time there is, no comparison gets more trials.
+/// Upper bound on the rounds of `auto`, whatever the time budget.
 const ROUNDS_MAX: u32 = 100;
 
-/// A trial's place in the run.
-struct Turn {
-    /// The subject's place in the record.
+/// A trial's position in the run.
+struct TrialSlot {
+    /// The subject's index in the record.
     at: usize,
     round: u32,
-    /// Among the `of` trials of the round.
+    /// The trial's index within its round.
     position: usize,
-    of: usize,
+    round_size: usize,
 }
 
 impl Work {
@@ -36,62 +36,62 @@ impl Work {
         stop: &CancellationToken,
     ) -> anyhow::Result<()> {
         if self.spec.profile.trials != Profile::AUTO_TRIALS {
-            let everybody: Vec<usize> = (0..requests.len()).collect();
+            let all_subjects: Vec<usize> = (0..requests.len()).collect();
             for round in 0..self.spec.profile.trials {
-                self.round(round, &everybody, requests, servers, ui, stop).await?;
+                self.round(round, &all_subjects, requests, servers, ui, stop).await?;
             }
             return Ok(());
         }
-        let mut places: Vec<usize> = (0..requests.len()).collect();
+        let mut subjects: Vec<usize> = (0..requests.len()).collect();
         for round in 0..ROUNDS_MAX {
             let begun = Instant::now();
-            self.round(round, &places, requests, servers, ui, stop).await?;
+            self.round(round, &subjects, requests, servers, ui, stop).await?;
             if stop.is_cancelled() || (round as usize) + 1 < TRIALS_MIN {
                 continue;
             }
             let mut so_far = self.record.clone();
             summarize(&mut so_far);
-            let (open, vague) = (undecided(&so_far), imprecise(&so_far));
-            let (state, told) = if open.is_empty() {
-                ("not yet within a factor of 2", &vague)
+            let (open, too_wide) = (undecided(&so_far), imprecise(&so_far));
+            let (state, pending) = if open.is_empty() {
+                ("not yet within a factor of 2", &too_wide)
             } else {
                 ("not decided yet", &open)
             };
             let left = self.spec.profile.budget.0.saturating_sub(self.begun.elapsed());
-            if told.is_empty() || left < begun.elapsed() {
+            if pending.is_empty() || left < begun.elapsed() {
                 if !open.is_empty() {
-                    self.warn_of_the_budget(&open);
+                    self.warn_budget_spent(&open);
                 }
                 break;
             }
-            let names: Vec<&str> = told.iter().map(|one| one.what.as_str()).collect();
-            ui.say(&format!("{state}: {}; {} s are left", names.join("; "), left.as_secs()));
-            // A subject that is told apart from all others needs no more trials.
-            places.retain(|place| open.iter().chain(&vague).any(|one| one.subjects.contains(place)));
+            let names: Vec<&str> = pending.iter().map(|one| one.what.as_str()).collect();
+            ui.say(&format!("{state}: {}; {} s left", names.join("; "), left.as_secs()));
+            // A subject needs no more trials once all its comparisons are decided and precise enough.
+            subjects.retain(|subject| open.iter().chain(&too_wide).any(|one| one.subjects.contains(subject)));
         }
         Ok(())
     }
 
-    /// One trial of each of some subjects.
+    /// Runs one trial for each of `subjects`, which are indices into the record.
     async fn round(
         &mut self,
         round: u32,
-        places: &[usize],
+        subjects: &[usize],
         requests: &[SubjectRequest],
         servers: &Servers,
         ui: &Ui,
         stop: &CancellationToken,
     ) -> anyhow::Result<()> {
-        for position in 0..places.len() {
-            let at = places[(position + round as usize) % places.len()];
-            let turn = Turn { at, round, position, of: places.len() };
-            self.trial(&requests[at], turn, servers, ui, stop).await?;
+        for position in 0..subjects.len() {
+            let at = subjects[(position + round as usize) % subjects.len()];
+            let slot = TrialSlot { at, round, position, round_size: subjects.len() };
+            self.trial(&requests[at], slot, servers, ui, stop).await?;
         }
         Ok(())
     }
 
-    /// A single round in which only one subject's servers run at a time. A server that recovers from a broken disk
-    /// needs the cores that dozens of idle ones would take.
+    /// Runs a single round in which only one subject's servers are up at a time. A server that recovers from a disk
+    /// fault needs the cores that dozens of idle ones would take.
     pub(super) async fn one_at_a_time(
         &mut self,
         wanted: &[SubjectRequest],
@@ -107,8 +107,14 @@ impl Work {
             let at = self.record.subjects.len();
             if let Some(request) = self.start_subjects(one, servers, ui, stop).await?.first() {
                 self.warm_up(at, request, servers, ui, stop).await;
-                self.trial(request, Turn { at, round: 0, position, of: wanted.len() }, servers, ui, stop)
-                    .await?;
+                self.trial(
+                    request,
+                    TrialSlot { at, round: 0, position, round_size: wanted.len() },
+                    servers,
+                    ui,
+                    stop,
+                )
+                .await?;
             }
             servers.stop(STOP_DEADLINE, ui).await;
         }
@@ -118,7 +124,7 @@ impl Work {
     async fn trial(
         &mut self,
         request: &SubjectRequest,
-        Turn { at, round, position, of }: Turn,
+        TrialSlot { at, round, position, round_size }: TrialSlot,
         servers: &Servers,
         ui: &Ui,
         stop: &CancellationToken,
@@ -127,9 +133,9 @@ impl Work {
             return Ok(());
         }
         let rounds = Some(self.spec.profile.trials).filter(|trials| *trials != Profile::AUTO_TRIALS);
-        // Nobody knows yet how many it will take.
-        let total = rounds.map_or(0, |rounds| rounds as usize * of);
-        let number = round as usize * of + position + 1;
+        // With `auto`, the number of trials is not known in advance.
+        let total = rounds.map_or(0, |rounds| rounds as usize * round_size);
+        let number = round as usize * round_size + position + 1;
         let bar = ui.trial(&request.name, round + 1, number, total, self.spec.profile.planned_duration());
         let left = self.spec.profile.budget.0.saturating_sub(self.begun.elapsed());
         let bar = if rounds.is_none() { bar.within(left) } else { bar };
@@ -139,7 +145,7 @@ impl Work {
             Ok(finished) => {
                 let trial = &finished.result.record.trial;
                 bar.finish(trial);
-                // What was interrupted while it warmed up proves nothing.
+                // A trial that was interrupted during its warm-up has no measurements.
                 if trial.phases.iter().any(|phase| phase.measured) {
                     self.take(at, finished);
                 }
@@ -152,13 +158,14 @@ impl Work {
         self.save()
     }
 
-    fn warn_of_the_budget(&mut self, open: &[Undecided]) {
+    fn warn_budget_spent(&mut self, open: &[Undecided]) {
         let names: Vec<&str> = open.iter().map(|one| one.what.as_str()).collect();
         self.record.warnings.push(Warning {
             code: "budget-spent".to_owned(),
             subject: None,
             text: format!(
-                "The budget of {} was spent before all was decided: {}. A longer --budget may tell.",
+                "The budget of {} ran out before these comparisons were decided: {}. A longer --budget may \
+                 decide them.",
                 self.spec.profile.budget,
                 names.join("; ")
             ),

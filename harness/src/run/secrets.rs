@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whatever_lets_somebody_in_is_hidden_and_the_rest_is_not() {
+    fn only_credentials_are_redacted() {
         let mut settings = json!({
             "brokers": "a:9092,b:9092",
             "sasl": { "mechanism": "PLAIN", "username": "me", "password": "hunter2" },

@@ -171,7 +171,7 @@ async fn start(
 ) -> anyhow::Result<Service> {
     let spec = ServiceSpec {
         name,
-        program: crate::own::program().context("cannot find our own program")?,
+        program: crate::own::program().context("cannot find the current executable")?,
         args: vec!["serve".to_owned(), service.to_owned()],
         env: DEPLOYMENT_VARS.iter().map(|name| ((*name).to_owned(), String::new())).chain(env).collect(),
         log_dir: logs.to_owned(),

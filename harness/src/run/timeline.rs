@@ -55,13 +55,13 @@ pub(super) enum Cause {
     OutOfSync(#[from] Box<StartError>),
     #[error("the power cut failed: {0}")]
     Disk(#[from] std::io::Error),
-    #[error("the client that was to be killed did not get to work: {0:#}")]
+    #[error("the client that was to be killed did not start working: {0:#}")]
     Victim(anyhow::Error),
-    #[error("no member told within {LEADER_LIMIT:?} who leads")]
+    #[error("no member reported a leader within {LEADER_LIMIT:?}")]
     NoLeader,
     #[error("the {0} had no effect: nothing was written or sent while it lasted")]
     NoEffect(&'static str),
-    #[error("the {kind} of {target} was not done, since the load was over before its time")]
+    #[error("the {kind} of {target} was not injected: the load ended before it was due")]
     TooLate { kind: &'static str, target: &'static str },
 }
 

@@ -1,8 +1,8 @@
-//! Load that is not measured, until a subject stops getting faster.
+//! Warm-up: unmeasured load that runs until a subject stops getting faster.
 //!
-//! A server that has just started answers slowly: its code is not compiled yet, its caches are empty. Each subject with
-//! servers of its own carries short passes of the profile's load until neither its response time nor its CPU per
-//! message falls any more, for as long as the profile allows.
+//! A freshly started server responds slowly: its code is not JIT-compiled yet and its caches are empty. Each subject
+//! that has servers runs short passes of the profile's load. The passes end when both response time and CPU per
+//! message stop falling, or at the profile's warm-up limit.
 
 use std::time::{Duration, Instant};
 
@@ -16,41 +16,41 @@ use crate::subject::SubjectRequest;
 use crate::ui::Ui;
 use crate::units::Span;
 
-/// The phases of a pass share this time. In a shorter pass the new topic's first moments would decide the p95.
-const PASS: Duration = Duration::from_secs(3);
-/// However many phases there are, each may take this long.
-const PHASE: Duration = Duration::from_secs(1);
-/// A figure has fallen when it is below this share of its level after the last fall.
-const FALLING: f64 = 0.9;
-/// Passes in a row without a fall, after which it has settled.
-const STILL: u32 = 3;
+/// Time that the phases of a pass share. In a shorter pass, the new topic's start-up would dominate the p95.
+const PASS_DURATION: Duration = Duration::from_secs(3);
+/// Lower bound on a phase's share of the pass, however many phases there are.
+const PHASE_SHARE_MIN: Duration = Duration::from_secs(1);
+/// A figure counts as improved when it is below this fraction of its value at the last improvement.
+const IMPROVEMENT_RATIO: f64 = 0.9;
+/// A subject has settled after this many consecutive passes without an improvement.
+const STABLE_PASSES: u32 = 3;
 
-/// Whether a subject has stopped getting faster.
+/// Detects when a subject has stopped getting faster.
 #[derive(Debug, Default)]
 struct Settling {
-    /// Response time and CPU per message after their last fall. Small steps add up against them.
+    /// Response time and CPU per message at their last improvement, so that small gains accumulate.
     levels: Option<[f64; 2]>,
-    still: u32,
+    stable_passes: u32,
 }
 
 impl Settling {
-    /// Takes the figures of another pass.
-    fn tell(&mut self, figures: [f64; 2]) {
-        self.still += 1;
+    /// Records the figures of one pass.
+    fn record(&mut self, figures: [f64; 2]) {
+        self.stable_passes += 1;
         for (level, now) in self.levels.get_or_insert([f64::INFINITY; 2]).iter_mut().zip(figures) {
-            if now < FALLING * *level {
-                (*level, self.still) = (now, 0);
+            if now < IMPROVEMENT_RATIO * *level {
+                (*level, self.stable_passes) = (now, 0);
             }
         }
     }
 
     fn is_settled(&self) -> bool {
-        self.still >= STILL
+        self.stable_passes >= STABLE_PASSES
     }
 }
 
 impl Work {
-    /// Warms the subject at this place of the record, if it keeps its servers between trials.
+    /// Warms up the subject at index `at` of the record, if it keeps its servers between trials.
     pub(super) async fn warm_up(
         &mut self,
         at: usize,
@@ -74,16 +74,16 @@ impl Work {
                 Ok(finished) => {
                     let mut trial = finished.result.record.trial;
                     finished.usage.fill(&mut trial, finished.result.record.started_ns);
-                    settling.tell(figures(&trial));
+                    settling.record(figures(&trial));
                 }
                 Err(failure) => {
-                    // The trials will meet the same, and tell it.
+                    // The trials will hit the same failure and report it.
                     bar.fail(&format!("{failure:#}"));
                     return;
                 }
             }
             let history = format!("histories/{}-warm-{passes}.jsonl", request.plain_name());
-            // Of a store; nobody asks what was answered while it was not measured.
+            // Only stores write a history, and that of a warm-up pass is not needed.
             let _ = std::fs::remove_file(self.folder.path().join(history));
             passes += 1;
         }
@@ -94,8 +94,8 @@ impl Work {
         let took = (took_s * 10.0).round() / 10.0;
         subject.settings.insert("harness.warm_up_s".to_owned(), took.into());
         subject.settings.insert("harness.warm_up_settled".to_owned(), settling.is_settled().into());
-        // Passes that were over at once, in a short test, say nothing either way.
-        if !settling.is_settled() && passes >= STILL && !stop.is_cancelled() {
+        // A short test runs too few passes to show whether the subject has settled.
+        if !settling.is_settled() && passes >= STABLE_PASSES && !stop.is_cancelled() {
             self.record.warnings.push(Warning {
                 code: "not-warm".to_owned(),
                 subject: Some(request.name.clone()),
@@ -109,7 +109,7 @@ impl Work {
     }
 }
 
-/// Response time, over all phases alike, and CPU per message.
+/// The geometric mean of the phases' p95 response times, and the CPU time per message.
 fn figures(trial: &Trial) -> [f64; 2] {
     let logarithms: Vec<f64> =
         trial.phases.iter().map(|phase| phase.response_us.p95).filter(|us| *us > 0.0).map(f64::ln).collect();
@@ -118,10 +118,10 @@ fn figures(trial: &Trial) -> [f64; 2] {
     [mean.exp(), trial.resources.subject.cpu_us_per_message]
 }
 
-/// The measured phases in short, at rates that stay the same; `None` where none can be shortened so.
+/// The measured phases, shortened and at constant rates. `None` if no phase qualifies or the profile has users.
 fn warm_up_profile(base: &Profile) -> Option<Profile> {
     let measured = base.phases.iter().filter(|phase| phase.measured).count();
-    let longest = PASS.checked_div(u32::try_from(measured).ok()?)?.max(PHASE);
+    let longest = PASS_DURATION.checked_div(u32::try_from(measured).ok()?)?.max(PHASE_SHARE_MIN);
     let steady = |phase: &Phase| -> Option<Phase> {
         let rate = match &phase.rate {
             None if phase.model == Model::Closed => None,
@@ -151,22 +151,26 @@ mod tests {
         let mut settling = Settling::default();
         p95.iter()
             .position(|p95| {
-                settling.tell([*p95, 10.0]);
+                settling.record([*p95, 10.0]);
                 settling.is_settled()
             })
             .map_or(usize::MAX, |at| at + 1)
     }
 
     #[test]
-    fn it_is_warm_when_it_stops_getting_faster() {
+    fn a_subject_is_warm_when_it_stops_getting_faster() {
         assert_eq!(passes_until_settled(&[1.0, 0.98, 1.05, 1.0]), 4);
         assert_eq!(passes_until_settled(&[100.0, 94.0, 88.0, 83.0, 78.0]), usize::MAX, "small steps add up");
         assert_eq!(passes_until_settled(&[56.0, 40.0, 22.0, 10.0, 3.0, 2.9, 2.8, 2.9]), 8);
-        assert_eq!(passes_until_settled(&[56.0, 40.0, 45.0, 22.0]), usize::MAX, "one slow pass is no end");
+        assert_eq!(
+            passes_until_settled(&[56.0, 40.0, 45.0, 22.0]),
+            usize::MAX,
+            "one slow pass does not end the warm-up"
+        );
     }
 
     #[test]
-    fn a_pass_is_the_load_in_short() {
+    fn a_pass_is_a_shortened_profile() {
         let standard = Profile::load("standard", |_| {}).unwrap();
         let short = warm_up_profile(&standard).unwrap();
         assert_eq!(short.phases.len(), 3);

@@ -125,7 +125,7 @@ fn with_client<C: Client>(
     }
     if dropped > 0 {
         verdict = Verdict::Undecided;
-        findings.push(format!("{dropped} operations were too many to be recorded"));
+        findings.push(format!("{dropped} operations exceeded the history's limit and were not recorded"));
     } else {
         findings.extend(judged.findings);
     }

@@ -63,12 +63,10 @@ impl Deployment {
                 ("replicas", Some(2..=REPLICAS_MAX)) if backend.has_replicas() => continue,
                 ("replicas", Some(2..=REPLICAS_MAX)) => format!("{backend} cannot have replicas; want 1"),
                 ("replicas", _) => format!("must be from 1 to {REPLICAS_MAX}"),
-                _ if value.as_str().is_none_or(str::is_empty) => {
-                    "must be a text that is not empty".to_owned()
-                }
+                _ if value.as_str().is_none_or(str::is_empty) => "must be a non-empty string".to_owned(),
                 ("at", _) if backend.is_custom() => continue,
                 _ if backend.servers().len() != 1 => {
-                    format!("needs a subject with one kind of server, and {backend} is none")
+                    format!("needs a subject with one kind of server, which {backend} is not")
                 }
                 _ => continue,
             };

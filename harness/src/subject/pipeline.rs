@@ -256,7 +256,7 @@ impl Queue for Pipeline {
         match self.ids.tally().mismatched {
             0 => Ok(()),
             count => Err(self.failed(format!(
-                "{count} messages were processed under another id than the accepted answer named"
+                "{count} messages were processed under a different id than the gateway's response gave"
             ))),
         }
     }

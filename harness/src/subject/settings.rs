@@ -161,7 +161,7 @@ fn pipeline(request: &SubjectRequest, profile: &Profile, queue: Backend) -> Resu
         return Err(refuse("a pipeline processes each message once: `workload.groups` must be 1".to_owned()));
     }
     if profile.workload.topics > 1 {
-        return Err(refuse("a pipeline has one way in: `workload.topics` must be 1".to_owned()));
+        return Err(refuse("a pipeline has one input topic: `workload.topics` must be 1".to_owned()));
     }
     let config = serde_json::to_value(PipelineConfig::over(queue)).map_err(|e| refuse(e.to_string()))?;
     let config: PipelineConfig = source.read_over(config)?;

@@ -102,7 +102,7 @@ pub(crate) fn assemble(
         consumer.recorder.windows.merge_into(&mut received);
     }
     if let jumps @ 1.. = ledger.jumps_back() {
-        events(Event::Warning { text: format!("jumps of a reader back to an earlier offset: {jumps}") });
+        events(Event::Warning { text: format!("consumer rewinds to an earlier offset: {jumps}") });
     }
     let delivery = judge(&ledger, &phases);
     let harness = collected.after.since(&collected.before, delivery.acknowledged);

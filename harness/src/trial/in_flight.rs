@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_waits_is_woken_by_the_slot_that_makes_it_worthwhile() {
+    fn a_waiter_is_woken_once_enough_slots_are_free() {
         for (bound, freed) in [(1, 1), (31, 1), (64, 4)] {
             let table = std::sync::Arc::new(InFlight::new(bound));
             let slots: Vec<u32> = (0..bound).map(|_| table.try_take().unwrap()).collect();

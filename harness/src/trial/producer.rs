@@ -221,8 +221,10 @@ fn pace<P: Publisher>(sender: &mut Sender<P>, plan: &Plan, order: &PhaseOrder) -
     let mut priority = RealtimePriority::new(order.pacing);
     let parker = Parker::new();
     let settlement = Arc::clone(&sender.settlement);
-    let schedule =
-        plan.phases[usize::from(order.index)].schedule.as_ref().expect("the caller looked: it is open");
+    let schedule = plan.phases[usize::from(order.index)]
+        .schedule
+        .as_ref()
+        .expect("the caller checked that the phase is open");
     let stopped = || order.halt.is_triggered();
     loop {
         let slot = order.next_slot.fetch_add(1, Ordering::Relaxed);

@@ -112,7 +112,7 @@ duration = "300ms"
 }
 
 #[test]
-fn a_queue_that_takes_no_more_is_not_taken_for_a_late_harness() {
+fn back_pressure_is_not_counted_as_harness_lag() {
     let spec = spec(
         r#"
 name = "narrow"
@@ -211,7 +211,7 @@ fn every_topic_has_producers_groups_and_consumers_of_its_own() {
 }
 
 #[test]
-fn a_consumer_group_is_of_one_topic_of_one_trial() {
+fn a_consumer_group_belongs_to_one_topic_of_one_trial() {
     let ours = spec(OPEN);
     let name = |spec: &TrialSpec, topic: u16, group| {
         subscription(spec.trial_id, spec.first_topic + topic, group).group

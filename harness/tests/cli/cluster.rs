@@ -37,7 +37,7 @@ partitions = 64
     )
 }
 
-/// Runs this many nodes by this way; returns the record of the run and the page.
+/// Runs `nodes` nodes with the provisioner `via`; returns the record of the run and the page.
 fn run(nodes: u32, via: &str, fault: &str) -> (Value, String) {
     let dir = scene(&profile(fault).replace("nodes = 3", &format!("nodes = {nodes}")));
     let run = queuebench(dir.path(), &["run", "quick.toml", "--via", via]);
@@ -49,7 +49,7 @@ fn run(nodes: u32, via: &str, fault: &str) -> (Value, String) {
     (serde_json::from_str(&record).expect("the record is JSON"), page)
 }
 
-/// A follower dies: what is measured of it, and that nothing acknowledged is lost.
+/// Kills a follower, then checks the failover figures and that no acknowledged value is lost.
 fn a_death_is_measured(nodes: u32, via: &str) {
     // Long enough for a busy machine to remove it and to agree.
     let (record, page) = run(nodes, via, "kind = \"kill\"\ntarget = \"follower\"\nduration = \"12s\"");
@@ -76,7 +76,7 @@ fn a_death_is_measured(nodes: u32, via: &str) {
     assert_eq!((&death["was_leader"], &death["nodes"]), (&false.into(), &nodes.into()));
     let moved = death["partitions_moved"].as_u64().expect("a count");
     assert_eq!(death["partitions"], 64, "{death}");
-    // Each of three has every partition, so each partition loses one in charge.
+    // With three nodes, each holds every partition, so every partition loses a replica.
     assert!(if nodes == 3 { moved == 64 } else { (1..64).contains(&moved) }, "{death}");
     assert!(death["hooks_delivered"].as_u64().expect("a count") > 0, "{death}");
     assert!(
@@ -114,7 +114,7 @@ fn seven_child_processes_agree_again_after_the_leader_and_a_follower_were_cut_of
             "[[fault]]\nat = \"{at}s\"\nkind = \"{kind}\"\ntarget = \"{target}\"\nduration = \"{duration}s\"\n"
         )
     };
-    // The last shows whether all agree: with those that were cut off, once it is back.
+    // The last fault checks agreement: the restarted node must agree with the nodes that were cut off.
     let others = fault(5, "cut", "follower", 2) + &fault(9, "kill", "follower", 1);
     let (record, _) =
         run(7, "native", &format!("kind = \"cut\"\ntarget = \"leader\"\nduration = \"2s\"\n{others}"));

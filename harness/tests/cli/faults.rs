@@ -3,10 +3,10 @@
 use queuebench_testcontainers::{Disk, require};
 use serde_json::Value;
 
-use super::servers::{nats_is_open, record};
+use super::servers::{nats_is_available, record};
 use super::{QUICK, queuebench, scene, text};
 
-/// One trial of 200 messages/s; `rest` goes on in the phase's table.
+/// One trial of 200 messages/s; `rest` is appended to the phase's table.
 fn run(faults: &str, seconds: u32, rest: &str) -> (Value, String) {
     let dir = scene(&format!(
         "name = 'faults'\ntrials = 1\ndrain_deadline = '90s'\nfault = [{faults}]\n[workload]\npayload = '128B'\n\
@@ -17,13 +17,13 @@ fn run(faults: &str, seconds: u32, rest: &str) -> (Value, String) {
     (record(dir.path()), text(&run.stdout))
 }
 
-fn fuse_is_open() -> bool {
+fn fuse_is_available() -> bool {
     Disk::check().inspect_err(|error| require::skip(&["fuse"], error)).is_ok()
 }
 
 #[test]
 fn a_power_cut_takes_what_nats_had_not_flushed_and_that_breaks_no_promise() {
-    if !nats_is_open() || !fuse_is_open() {
+    if !nats_is_available() || !fuse_is_available() {
         return;
     }
     let subjects = "consumers = 'absent'\n[subjects.nats]\n[subjects.flush]\nbackend = 'nats'\ndurability = 'power-loss'";
@@ -35,10 +35,10 @@ fn a_power_cut_takes_what_nats_had_not_flushed_and_that_breaks_no_promise() {
     assert!(said.contains("In a power cut, nats lost acknowledged messages; flush lost none."), "{said}");
 }
 
-/// `QUEUEBENCH_POWER_CUTS` chooses another number than five.
+/// `QUEUEBENCH_POWER_CUTS` overrides the default of five power cuts.
 #[test]
 fn our_store_loses_nothing_when_all_members_lose_power() {
-    if !fuse_is_open() {
+    if !fuse_is_available() {
         return;
     }
     let cuts: u32 = std::env::var("QUEUEBENCH_POWER_CUTS").map_or(5, |cuts| cuts.parse().unwrap());
@@ -55,8 +55,8 @@ fn our_store_loses_nothing_when_all_members_lose_power() {
 }
 
 #[test]
-fn three_replicas_feel_a_slow_link_and_outlive_their_leader() {
-    if !nats_is_open() {
+fn three_replicas_are_slowed_by_a_slow_link_and_survive_losing_their_leader() {
+    if !nats_is_available() {
         return;
     }
     let faults = "{ at = '1s', kind = 'slow-link', latency = '100ms', duration = '2s' }, \
@@ -76,8 +76,8 @@ fn three_replicas_feel_a_slow_link_and_outlive_their_leader() {
 }
 
 #[test]
-fn what_a_killed_consumer_held_comes_again_after_the_ack_wait() {
-    if !nats_is_open() {
+fn messages_of_a_killed_consumer_are_redelivered_after_the_ack_wait() {
+    if !nats_is_available() {
         return;
     }
     let faults = "{ at = '500ms', kind = 'kill-consumer' }, { at = '1s', kind = 'kill-producer' }";
@@ -91,7 +91,7 @@ fn what_a_killed_consumer_held_comes_again_after_the_ack_wait() {
 
 #[test]
 fn a_pipeline_over_three_replicas_outlives_their_leader() {
-    if !nats_is_open() {
+    if !nats_is_available() {
         return;
     }
     let fault = "{ at = '1s', kind = 'restart', target = 'leader' }";
@@ -116,7 +116,7 @@ fn what_cannot_be_deployed_is_refused_by_name_and_shows_no_secret() {
         ("redis]\nreplicas = 3", "", "`subjects.redis.replicas`: redis cannot have replicas"),
         ("nats]\nreplicas = 9", "", "must be from 1 to 5"),
         ("memory]\nat = '127.0.0.1:1'", "", "needs a subject with one kind of server"),
-        ("memory]", "--replicas 3", "no subject of this run can have any"),
+        ("memory]", "--replicas 3", "no subject of this run supports replicas"),
         ("kafka]", "--replicas 2 --durability node-loss", "node-loss needs 3 replicas"),
         ("nats]", "--faults power-cut --via docker", "use --via native"),
         ("nats]", "--at nats://me:hunter2=@127.0.0.1:1", "like nats=host:4222"),
@@ -135,7 +135,7 @@ fn what_cannot_be_deployed_is_refused_by_name_and_shows_no_secret() {
 #[test]
 fn a_subject_with_its_own_address_and_the_stock_client_stands_beside_ours() {
     use queuebench_testcontainers::{Server, StartOptions, Via, start};
-    if !nats_is_open() {
+    if !nats_is_available() {
         return;
     }
     let runtime = tokio::runtime::Runtime::new().unwrap();

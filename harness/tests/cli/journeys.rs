@@ -1,4 +1,4 @@
-//! Loads that users make, who send a record, think, and send the next.
+//! Loads from simulated users, who send a record, wait for a think time, and send the next.
 
 use super::{queuebench, scene, text};
 
@@ -77,7 +77,7 @@ fn a_program_without_users_says_how_to_build_one_with_them() {
 }
 
 #[test]
-fn users_visit_pipelines_only() {
+fn users_need_a_pipeline() {
     let dir = scene(VISIT);
     let run =
         queuebench(dir.path(), &["compare", "queues", "--backends", "memory", "--profile", "quick.toml"]);

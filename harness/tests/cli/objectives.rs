@@ -1,4 +1,4 @@
-//! Gates on a run that is made, baselines, and the search for the highest rate.
+//! Gates on a new run, baselines, and the search for the highest rate.
 
 use super::{COMPARE, QUICK, queuebench, scene, text};
 
@@ -8,7 +8,7 @@ fn record(dir: &std::path::Path) -> serde_json::Value {
 }
 
 #[test]
-fn a_run_is_held_against_its_gates_and_a_baseline() {
+fn a_run_is_checked_against_its_gates_and_a_baseline() {
     let dir = scene(QUICK);
     let run = |extra: &[&str]| queuebench(dir.path(), &[&COMPARE[..], &["--trials", "1"], extra].concat());
     let kept = run(&["--gate", "*.delivery.lost == 0", "--gate", "memory.steady.response_p95_us < 1min"]);
@@ -61,7 +61,7 @@ fn the_recipe_keeps_a_run_and_fails_on_a_slow_down() {
     std::fs::write(&kept, record.to_string()).expect("it takes it");
     let (code, said) = job();
     assert_eq!((code, said.contains("✗ *.*.response_p95_us")), (Some(3), true), "{said}");
-    // Another load is another matter.
+    // A baseline with a different load is not comparable.
     record["profile"]["workload"]["payload"] = "1KiB".into();
     std::fs::write(&kept, record.to_string()).expect("it takes it");
     let (code, said) = job();

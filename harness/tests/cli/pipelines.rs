@@ -48,7 +48,7 @@ fn a_pipeline_is_refused_that_names_something_twice() {
 }
 
 #[test]
-fn a_soak_judges_what_may_not_grow() {
+fn a_soak_checks_for_resource_growth() {
     let profile = "name = \"soak\"\ntrials = 1\nwindow = \"200ms\"\njudge_growth = true\n\
         [workload]\npayload = \"100B\"\nkeys = { kind = \"none\" }\n\
         [[phase]]\nname = \"soak\"\nmodel = \"open\"\nrate = \"200/s\"\nduration = \"4s\"\n";

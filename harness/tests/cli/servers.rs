@@ -1,5 +1,5 @@
-//! The program with real servers: faults under load, topics, shards, `up` and `backends`. Where the native way
-//! is not open, each prints what it left out; with `QUEUEBENCH_REQUIRE` it fails instead.
+//! The program with real servers: faults under load, topics, shards, `up` and `backends`. If a native server
+//! is unavailable, each test prints what it skipped; with `QUEUEBENCH_REQUIRE` it fails instead.
 
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::PermissionsExt as _;
@@ -13,11 +13,11 @@ use serde_json::Value;
 use super::{PROGRAM, finish, queuebench, scene, shards_of, signal, start, text, wait_until};
 
 /// Whether a NATS server can be started as a child process, or built for it.
-pub(super) fn nats_is_open() -> bool {
-    is_open("nats")
+pub(super) fn nats_is_available() -> bool {
+    is_available("nats")
 }
 
-fn is_open(server: &str) -> bool {
+fn is_available(server: &str) -> bool {
     let survey = Command::new(PROGRAM).args(["backends", "--json"]).output().expect("the program starts");
     let ways: Value = serde_json::from_slice(&survey.stdout).expect("nothing but JSON");
     let native = |way: &&Value| way["backend"] == server && way["provisioner"] == "native";
@@ -39,7 +39,7 @@ const OVER_NATS: [&str; 8] =
 
 #[test]
 fn a_server_killed_paused_and_restarted_under_load_loses_nothing() {
-    if !nats_is_open() {
+    if !nats_is_available() {
         return;
     }
     let dir = scene(
@@ -73,8 +73,8 @@ target = "kafka"
 "#,
     );
     let run = queuebench(dir.path(), &OVER_NATS);
-    // What a broken connection left unacknowledged comes again after later messages of its key: counted, and
-    // nothing that was promised.
+    // Messages that a broken connection left unacknowledged are redelivered after later ones of their key. That is
+    // counted, but violates no guarantee.
     assert!(run.status.success(), "{}", text(&run.stderr));
     let record = record(dir.path());
     let trial = &record["subjects"][0]["trials"][0];
@@ -93,7 +93,7 @@ target = "kafka"
         let at = |key: &str| fault[key].as_f64().expect("seconds");
         assert!(at("start_s") >= from && at("end_s") - at("start_s") >= least, "{fault}");
     }
-    // A second of silence is in the response times: the load waited for nobody.
+    // The one-second outage shows in the response times, since the load does not wait for responses.
     assert!(trial["phases"][0]["response_us"]["max"].as_f64().expect("µs") > 500_000.0);
     let left_out =
         record["warnings"].as_array().expect("a list").iter().any(|w| w["code"] == "fault-not-applied");
@@ -104,7 +104,7 @@ target = "kafka"
 
 #[test]
 fn a_trial_that_fails_does_not_wait_for_the_faults_that_were_to_come() {
-    if !nats_is_open() {
+    if !nats_is_available() {
         return;
     }
     let dir = scene(
@@ -140,7 +140,7 @@ kind = "restart"
 
 #[test]
 fn topics_are_streams_of_their_own_and_every_one_is_proven() {
-    if !nats_is_open() {
+    if !nats_is_available() {
         return;
     }
     let dir = scene(
@@ -205,7 +205,7 @@ fn what_can_be_started_is_listed_as_text_and_as_json() {
     let ways: Value = serde_json::from_slice(&closed.stdout).expect("nothing but JSON");
     let ways = ways.as_array().expect("a list");
     assert!(ways.len() >= 6, "three ways of two servers");
-    // Nodes of our own are this very program.
+    // Our own nodes run from this executable, so they are always available.
     let mut queues = ways.iter().filter(|way| way["backend"] == "nats" || way["backend"] == "kafka");
     assert!(queues.all(|way| way.to_string().contains("reason")), "each says why not: {ways:?}");
 }
@@ -237,12 +237,12 @@ fn missing_servers_are_built_side_by_side_and_a_failed_build_is_not_repeated() {
 }
 
 #[test]
-fn a_server_is_held_up_until_a_signal_and_then_gone() {
+fn up_runs_a_server_until_a_signal_and_then_removes_it() {
     let dir = scene("");
     let alone = queuebench(dir.path(), &["up", "memory"]);
     assert_eq!(alone.status.code(), Some(0));
     assert!(text(&alone.stdout).contains("needs no server"));
-    if !nats_is_open() {
+    if !nats_is_available() {
         return;
     }
     let mut run = start(dir.path(), &["up", "nats", "--via", "native"]);
@@ -251,7 +251,7 @@ fn a_server_is_held_up_until_a_signal_and_then_gone() {
     let address = said.strip_prefix("nats ").expect("the server's name first").to_owned();
     let listening = || std::net::TcpStream::connect(&address).is_ok();
     assert!(listening(), "{address} answers");
-    // The same port cannot be had twice, and the second one says so.
+    // A second server on the same port fails and reports the conflict.
     let port = address.rsplit(':').next().expect("a port");
     let clash = queuebench(dir.path(), &["up", "nats", "--via", "native", "--port", port]);
     assert_eq!(clash.status.code(), Some(5), "{}", text(&clash.stderr));
@@ -264,7 +264,7 @@ fn a_server_is_held_up_until_a_signal_and_then_gone() {
 
 #[test]
 fn two_shards_load_one_server_and_join_without_loss() {
-    if !nats_is_open() {
+    if !nats_is_available() {
         return;
     }
     let dir = scene(super::QUICK);
@@ -281,7 +281,7 @@ fn two_shards_load_one_server_and_join_without_loss() {
 }
 
 #[test]
-fn shards_that_nobody_conducts_load_one_server_side_by_side() {
+fn uncoordinated_shards_load_one_server_side_by_side() {
     let dir = scene(super::QUICK);
     let plan = |address: &[&str]| {
         let arguments = [&["plan", "nats", "--profile", "quick.toml"][..], address].concat();
@@ -292,7 +292,7 @@ fn shards_that_nobody_conducts_load_one_server_side_by_side() {
     assert_eq!(nowhere.status.code(), Some(2));
     assert!(text(&nowhere.stderr).contains("--at nats=ADDRESS"), "{}", text(&nowhere.stderr));
     assert_eq!(plan(&["--at", "nats=127.0.0.1:1"]).status.code(), Some(5), "nobody listens there");
-    if !nats_is_open() {
+    if !nats_is_available() {
         return;
     }
     let mut server = start(dir.path(), &["up", "nats", "--via", "native"]);
@@ -321,8 +321,8 @@ fn shards_that_nobody_conducts_load_one_server_side_by_side() {
 }
 
 #[test]
-fn a_log_in_that_comes_with_an_address_is_used_and_not_written_down() {
-    if !nats_is_open() {
+fn credentials_in_an_address_are_used_and_not_stored() {
+    if !nats_is_available() {
         return;
     }
     let dir = scene(super::QUICK);
@@ -351,7 +351,7 @@ fn a_log_in_that_comes_with_an_address_is_used_and_not_written_down() {
         .stderr(std::process::Stdio::null())
         .spawn()
         .expect("it starts");
-    // The second goes to another process, which takes the log-in from its own address.
+    // The pipeline run passes the address to another process, which reads the credentials from it.
     let runs = ["queues", "pipeline"].map(|compared| {
         Command::new(PROGRAM)
             .args(["compare", compared, "--backends", "nats", "--profile", "quick.toml", "--trials", "1"])
@@ -374,7 +374,7 @@ fn a_log_in_that_comes_with_an_address_is_used_and_not_written_down() {
 
 #[test]
 fn processes_that_a_server_forks_for_its_connections_count_as_its_cpu() {
-    if !is_open("postgres") {
+    if !is_available("postgres") {
         return;
     }
     let dir = scene(

@@ -93,7 +93,7 @@ fn a_run_over_our_store_is_judged_and_a_stale_read_or_a_lost_write_in_its_histor
     assert_eq!(stale.status.code(), Some(4), "{}", text(&stale.stdout));
     assert!(text(&stale.stdout).contains("are missing at the end"), "{}", text(&stale.stdout));
 
-    // A write that was acknowledged and that nobody ever sees.
+    // An acknowledged write that no read ever returns.
     entries[last] = original;
     let (start, revision) = (&entries[last]["start"], &entries[last]["revision"]);
     let at = start.as_u64().expect("a time") - 2;
@@ -106,7 +106,7 @@ fn a_run_over_our_store_is_judged_and_a_stale_read_or_a_lost_write_in_its_histor
     let lost = verify(&planted);
     assert_eq!(lost.status.code(), Some(4), "{}", text(&lost.stdout));
 
-    // Out of time is not proved, and says so.
+    // A check that runs out of budget is reported as undecided.
     let planted = planted.to_str().expect("a plain path");
     let contested = (0..30).flat_map(|n| {
         let write = format!(
@@ -124,12 +124,12 @@ fn a_run_over_our_store_is_judged_and_a_stale_read_or_a_lost_write_in_its_histor
     assert_eq!(undecided.status.code(), Some(1), "{}", text(&undecided.stdout));
     assert!(text(&undecided.stdout).starts_with("undecided: "), "{}", text(&undecided.stdout));
 
-    // What is no history is refused, with its line and field.
+    // An invalid history is refused, with its line and field.
     std::fs::write(planted, "{}\n").expect("it takes a file");
     let refused = queuebench(dir.path(), &["verify", planted]);
     assert_eq!(refused.status.code(), Some(2));
     let said = text(&refused.stderr);
-    assert!(said.contains("line 1 is no operation: missing field `process`"), "{said}");
+    assert!(said.contains("line 1 is not a valid operation: missing field `process`"), "{said}");
 }
 
 #[test]
@@ -167,7 +167,7 @@ target = "follower"
 duration = "1s"
 "#;
 
-/// Both stores stay linearizable while that happens to them, and the record and the page show it.
+/// Both stores stay linearizable under those faults, and the record and the page show it.
 fn holds_while_members_fail(via: &str) {
     let dir = scene(BROKEN);
     let run = queuebench(dir.path(), &["compare", "kv", "--profile", "quick.toml", "--via", via]);

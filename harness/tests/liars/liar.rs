@@ -1,4 +1,4 @@
-//! A queue that lies, and counts its lies.
+//! A queue that injects faults ("lies") and counts them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,7 +16,7 @@ use queuebench_system::queue::{
 };
 use tokio::sync::Mutex;
 
-/// What it lies about. `every` counts messages.
+/// The fault to inject. `every` counts messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lie {
     /// None: the control.
@@ -47,7 +47,7 @@ pub(crate) enum Lie {
     RewriteAfterFailover { last: u64 },
     /// Is still recovering when consumers come, and refuses their first `attempts`.
     RefuseConsumers { attempts: u64 },
-    /// Calls itself empty while it recovers, and delivers these messages only afterwards.
+    /// Reports that it is empty while it recovers, and delivers these messages only afterwards.
     HideWhileRecovering { every: u64 },
     /// Answers nothing in the first part of every period.
     Stall { period: Duration, length: Duration },
@@ -55,7 +55,7 @@ pub(crate) enum Lie {
 
 const FAILOVER: u64 = 10_000;
 
-/// Far more than a look at the counters takes.
+/// The delay of a late duplicate: far longer than a poll of the counters takes.
 const LATE: Duration = Duration::from_millis(50);
 
 /// A queue over the null subject that promises what an honest broker promises.

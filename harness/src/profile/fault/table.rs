@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn the_figures_of_a_slow_link_survive_the_way_to_a_shard() {
+    fn slow_link_settings_round_trip_to_a_shard() {
         let fault =
             read("kind = 'slow-link'; latency = '20ms'; loss = '0.5%'; bandwidth = '1MiB/s'").unwrap();
         let latency = Duration::from_millis(20);

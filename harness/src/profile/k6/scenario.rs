@@ -48,7 +48,9 @@ impl<'a> Scenario<'a> {
             return Err(options.about("iterations", FIXED_WORK));
         }
         if has("duration") && has("stages") {
-            return Err(options.about("duration", "cannot stand beside `stages`, which have their own"));
+            return Err(
+                options.about("duration", "cannot be combined with `stages`, which have their own durations")
+            );
         }
         if has("duration") {
             scenario.constant_users()?;

@@ -115,7 +115,7 @@ fn rates_count_by_their_unit_of_time_and_grow_from_nothing() {
 }
 
 #[test]
-fn what_would_be_another_load_is_refused_with_its_line() {
+fn unsupported_settings_that_change_the_load_are_refused_with_their_line() {
     for (from, to, wants) in [
         (
             "\"30s\"",
@@ -147,8 +147,16 @@ fn what_would_be_another_load_is_refused_with_its_line() {
             ", line 6: `scenarios.climb.stages` makes a phase `climb-2`, whose `duration` must be at",
         ),
         ("p(95)<250", "p(95) about 250", ", line 20: `thresholds.http_req_duration` has `p(95) about 250`"),
-        ("\"scenarios\"", "\"iterations\": 5, \"scenarios\"", ", line 2: `iterations` cannot stand beside"),
-        ("  \"scenarios\"", "  \"root_group\": {}, \"scenarios\"", ", line 2: `root_group` is of a result"),
+        (
+            "\"scenarios\"",
+            "\"iterations\": 5, \"scenarios\"",
+            ", line 2: `iterations` cannot be combined with",
+        ),
+        (
+            "  \"scenarios\"",
+            "  \"root_group\": {}, \"scenarios\"",
+            ", line 2: `root_group` belongs to a k6 result",
+        ),
         ("\"climb\": {", "\"climb\" {", ", line 3: is no JSON"),
     ] {
         let error = refused(&CLIMB.replacen(from, to, 1));
@@ -157,7 +165,7 @@ fn what_would_be_another_load_is_refused_with_its_line() {
     for (text, wants) in [
         ("{}", "`scenarios` is missing, and so are `stages` and `vus` with `duration`"),
         (r#"{ "vus": 3, "iterations": 10 }"#, "`iterations` is a fixed amount of work"),
-        (r#"{ "duration": "1s", "stages": [] }"#, "`duration` cannot stand beside `stages`"),
+        (r#"{ "duration": "1s", "stages": [] }"#, "`duration` cannot be combined with `stages`"),
         (r#"{ "stages": [{ "duration": "5s", "target": 0 }], "vus": 0 }"#, "`stages` offers no load"),
         (&format!("a:\n{}", "- ".repeat(1_000)), "is nested too deeply"),
     ] {
@@ -174,12 +182,12 @@ fn what_has_no_counterpart_is_named() {
             "\"exec\": \"buy\", \"tags\": {}, \"vus\"",
             "15: `scenarios.crowd.exec` has no effect here; the same goes for `tags`",
         ),
-        ("\"vus\"", "\"rate\": 5, \"vus\"", "15: `scenarios.crowd.rate` is unknown and passed over"),
+        ("\"vus\"", "\"rate\": 5, \"vus\"", "15: `scenarios.crowd.rate` is unknown and ignored"),
         ("\"scenarios\"", "\"rps\": 5, \"scenarios\"", "2: `rps` has no effect here"),
         (
             "\"thresholds\"",
             "\"treshold\": 5, \"thresholds\"",
-            "19: `treshold` is unknown and passed over (did you mean `thresholds`?)",
+            "19: `treshold` is unknown and ignored (did you mean `thresholds`?)",
         ),
         (
             "\"startTime\": \"30s\"",
@@ -199,8 +207,9 @@ fn a_threshold_is_a_gate_only_where_the_record_has_its_figure() {
         let text =
             format!(r#"{{ "vus": 1, "duration": "5s", "thresholds": {{ "{metric}": ["{expression}"] }} }}"#);
         let Import { profile, remarks } = imported(&text);
-        let is_named =
-            remarks.iter().any(|remark| remark.contains(&format!("`{expression}`, which no gate")));
+        let is_named = remarks
+            .iter()
+            .any(|remark| remark.contains(&format!("`{expression}`, which cannot be expressed")));
         assert_eq!(profile.gates.is_empty(), is_named, "{remarks:#?}");
         profile.gates.join(", ")
     };

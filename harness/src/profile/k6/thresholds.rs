@@ -42,9 +42,10 @@ pub(super) fn gates(options: &Table<'_>, scenarios: &[Scenario<'_>]) -> Result<V
             })?;
             match phases.as_deref().and_then(|phases| expression.gates(metric.trim(), phases)) {
                 Some(found) => gates.extend(found),
-                None => {
-                    thresholds.remark(key, &format!("has `{text}`, which no gate can say, and is not judged"))
-                }
+                None => thresholds.remark(
+                    key,
+                    &format!("has `{text}`, which cannot be expressed as a gate and is not checked"),
+                ),
             }
         }
     }

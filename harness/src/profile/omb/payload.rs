@@ -27,7 +27,7 @@ pub(super) fn read(table: &Table<'_>, workload: &str) -> Result<Payload, Profile
     };
     let Some((path, found)) = find(file, workload) else {
         return refuse(
-            "is neither here nor near the workload; bring it, or say `useRandomizedPayloads: true`",
+            "was not found here or near the workload file; provide it, or set `useRandomizedPayloads: true`",
         );
     };
     if found.is_dir() {

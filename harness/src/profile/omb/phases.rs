@@ -24,7 +24,7 @@ pub(super) fn add(table: &Table<'_>, profile: &mut Profile) -> Result<(), Profil
     let warmup = table.number("warmupDurationMinutes")?.unwrap_or(warmup_default);
     let measured = table.number("testDurationMinutes")?.unwrap_or(0);
     if measured == 0 {
-        return Err(table.about("testDurationMinutes", "must be at least 1; without, OMB runs for ever"));
+        return Err(table.about("testDurationMinutes", "must be at least 1; otherwise OMB runs forever"));
     }
     let rate = table.number("producerRate")?.unwrap_or(0);
     let backlog_gib = table.number("consumerBacklogSizeGB")?.unwrap_or(0);
@@ -77,8 +77,8 @@ fn build(table: &Table<'_>, rate: u32, gib: u32, groups: u16) -> Result<Span, Pr
     let messages = (u64::from(gib) << 30) / message_bytes / u64::from(groups).max(1);
     let length = Span(Duration::from_secs(messages.div_ceil(u64::from(rate))));
     let message = format!(
-        "is what {length} without consumers leave; a memory queue needs `capacity = {messages}` under \
-         [subjects.memory] to hold it"
+        "is the backlog after {length} without consumers; a memory queue needs `capacity = {messages}` \
+         under [subjects.memory] to hold it"
     );
     table.remark("consumerBacklogSizeGB", &message);
     if table.share("backlogDrainRatio")?.is_some_and(|ratio| ratio < 1.0) {

@@ -17,7 +17,7 @@ fn imported(text: &str) -> Import {
 }
 
 #[test]
-fn a_workload_becomes_the_profile_that_says_the_same() {
+fn a_workload_becomes_an_equivalent_profile() {
     let Import { profile, remarks } = imported(ORDERS);
     assert_eq!(profile.name, "Orders-2-topics-512b");
     assert_eq!(
@@ -52,7 +52,7 @@ fn what_cannot_be_taken_over_is_named_with_its_line() {
         (
             "producerRate: 2_000",
             "producerate: 5",
-            "20: `producerate` is unknown and passed over (did you mean `producerRate`?)",
+            "20: `producerate` is unknown and ignored (did you mean `producerRate`?)",
         ),
         (
             "producerRate: 2_000",
@@ -76,7 +76,7 @@ fn what_cannot_be_taken_over_is_named_with_its_line() {
 }
 
 #[test]
-fn what_would_be_another_load_is_refused_with_its_line() {
+fn unsupported_settings_that_change_the_load_are_refused_with_their_line() {
     for (from, to, wants) in [
         ("topics: 2\n", "", ": `topics` must be 1 to 256"),
         ("topics: 2\n", "topics: two\n", ", line 7: `topics` must be a whole number"),
@@ -94,12 +94,12 @@ fn what_would_be_another_load_is_refused_with_its_line() {
             "existingConsumeTopicList: [a]\nname:",
             ", line 5: `existingConsumeTopicList` has no counterpart",
         ),
-        ("name:", "driverClass: io.Kafka\nname:", ", line 5: `driverClass` is of a driver file"),
+        ("name:", "driverClass: io.Kafka\nname:", ", line 5: `driverClass` belongs to a driver file"),
         ("useRandomizedPayloads: true", "", ": `payloadFile` is missing"),
         (
             "useRandomizedPayloads: true",
             "payloadFile: nowhere",
-            ", line 12: `payloadFile` is neither here nor",
+            ", line 12: `payloadFile` was not found here or",
         ),
     ] {
         let error = import(&ORDERS.replacen(from, to, 1), "orders.yaml").unwrap_err().to_string();
@@ -112,7 +112,7 @@ fn what_would_be_another_load_is_refused_with_its_line() {
 #[test]
 fn a_refusal_names_the_misspelt_key_that_may_be_its_cause() {
     let error = import(&ORDERS.replace("messageSize", "mesageSize"), "orders.yaml").unwrap_err().to_string();
-    let cause = "line 11: `mesageSize` is unknown and passed over (did you mean `messageSize`?)";
+    let cause = "line 11: `mesageSize` is unknown and ignored (did you mean `messageSize`?)";
     assert!(error.contains("`messageSize` must be at least 48B") && error.contains(cause), "{error}");
     let by_size = ORDERS.replace("messageSize: 512", "messageSizeDistribution: { \"0-256\": 3 }");
     let error = import(&by_size, "orders.yaml").unwrap_err().to_string();

@@ -39,7 +39,7 @@ pub(super) fn read(
     let [time, key, payload] = [place(fields.time), place(fields.key), place(fields.payload)];
     let detected = DetectedFormat {
         format: format!(
-            "a table whose columns are parted by {}, with its header in line {}",
+            "a table whose columns are separated by {}, with its header in line {}",
             layout.separator_name, layout.line
         ),
         has_times: time.is_some(),
@@ -109,7 +109,7 @@ impl Layout {
             return Err(match head.trim_ascii() {
                 [] => "it has no records".to_owned(),
                 _ => format!(
-                    "no header has the columns {}; [workload.trace] says which there are",
+                    "no header has the columns {}; [workload.trace] sets the column names",
                     names.join(", ")
                 ),
             });

@@ -68,7 +68,7 @@ struct Records<'a> {
 impl Records<'_> {
     fn take(&mut self, text: &str, format: &str) -> Result<(), String> {
         if !text.starts_with('{') {
-            return Err("it is no object with the fields of a record".to_owned());
+            return Err("it is not an object with the fields of a record".to_owned());
         }
         let mut record = serde_json::Deserializer::from_str(text);
         let Found { time, key, payload } =

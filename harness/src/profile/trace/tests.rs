@@ -131,7 +131,7 @@ fn a_table_is_the_same_load_however_a_spreadsheet_saved_it() {
 }
 
 #[test]
-fn what_may_mean_two_things_is_refused_with_the_key_that_decides() {
+fn ambiguous_input_is_refused_with_the_key_that_resolves_it() {
     let table = |first: &str, second: &str| format!("timestamp;key;payload\n{first};a;1\n{second};a;2\n");
     for (content, wants) in [
         (
@@ -160,7 +160,7 @@ fn what_may_mean_two_things_is_refused_with_the_key_that_decides() {
 }
 
 #[test]
-fn json_is_read_by_what_it_holds() {
+fn the_json_format_is_detected_from_the_content() {
     let lines = "{\"timestamp\":1700000000000000000,\"key\":\"a\",\"payload\":\"\\ud83d\\ude80\"}\n\
         {\"timestamp\":1700000001000000000,\"key\":null,\"payload\":null}\n\
         {\"timestamp\":1700000002000000000,\"key\":7,\"payload\":{\"n\": 1}}\n";
@@ -184,7 +184,7 @@ fn json_is_read_by_what_it_holds() {
         ),
         (array.replace('}', ""), "not a JSON array"),
         ("// calls\n{}".to_owned(), "line 1: not JSON"),
-        ("3".to_owned(), "line 1: it is no object"),
+        ("3".to_owned(), "line 1: it is not an object"),
     ] {
         let error = saved("t.json", content.as_bytes(), true).unwrap_err();
         assert!(error.contains(wants), "wanted {wants:?}: {error}");
@@ -203,9 +203,9 @@ fn records_without_a_time_keep_their_order_and_the_summary_says_how_a_trace_was_
     assert!(saved("t.csv", table.as_bytes(), true).unwrap_err().contains("`timestamp`"));
     assert_eq!(
         saved("t.csv", TABLE.as_bytes(), true).unwrap().1,
-        "a table whose columns are parted by commas, with its header in line 1; its times are dates with their \
-         offset. 2 messages from 2024-05-13T10:00:00Z to 2024-05-13T10:00:01.5Z, with 2 keys; the longest has 57B, 48 \
-         of them proof of origin"
+        "a table whose columns are separated by commas, with its header in line 1; its times are dates \
+         with their offset. 2 messages from 2024-05-13T10:00:00Z to 2024-05-13T10:00:01.5Z, with 2 keys; \
+         the longest has 57B, 48 of them proof of origin"
     );
 }
 

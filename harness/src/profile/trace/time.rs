@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn day_and_month_change_places_only_where_nothing_tells() {
+    fn day_and_month_order_is_detected_or_must_be_given() {
         assert_eq!(read("auto", "05/01/2024 10:00"), Err(TimeError::DayOrMonth));
         assert_eq!(order_of("13/01/2024 10:00"), Some(DateOrder::DayFirst));
         assert_eq!(order_of("1/13/2024 10:00 PM"), Some(DateOrder::MonthFirst));
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_time_is_refused_with_the_reason() {
+    fn an_invalid_time_is_refused_with_the_reason() {
         for (format, text, wants) in [
             ("auto", "yesterday", "`yesterday` is neither a date nor a number"),
             ("auto", "1.250", "`1.250` may be"),

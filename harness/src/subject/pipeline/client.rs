@@ -286,13 +286,13 @@ async fn read_responses(shared: &Shared, number: u32, mut stream: OwnedReadHalf)
             state.overdue = false;
             state.waiting.take()
         };
-        let waiting = waiting.ok_or_else(|| io::Error::other("an answer to no request"))?;
+        let waiting = waiting.ok_or_else(|| io::Error::other("a response without a request"))?;
         let meant = Answer { status: answer.status, refused: answer.refused, body: answer.body };
         let outcome = gateway_api::outcome(meant, waiting.hash, &shared.parts.ids);
         let (length, close) = (answer.length, answer.close);
         if length != buffer.len() {
             shared.settle(number, &waiting, outcome);
-            return Err(io::Error::other("more than one answer to one request"));
+            return Err(io::Error::other("more than one response to one request"));
         }
         buffer.clear();
         if close {

@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_sides_meet_in_either_order_and_what_does_not_fit_is_counted() {
+    fn ids_match_in_either_order_and_mismatches_are_counted() {
         let ids = Ids::default();
         ids.accepted(1, 10);
         ids.processed(1, 10);

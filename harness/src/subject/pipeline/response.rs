@@ -22,7 +22,11 @@ pub(super) struct Response<'b> {
 pub(super) fn parse(bytes: &[u8]) -> io::Result<Option<Response<'_>>> {
     let malformed = |what| io::Error::new(io::ErrorKind::InvalidData, what);
     let Some(end) = bytes.windows(4).position(|window| window == b"\r\n\r\n") else {
-        return if bytes.len() > MAX_BYTES { Err(malformed("a head without an end")) } else { Ok(None) };
+        return if bytes.len() > MAX_BYTES {
+            Err(malformed("unterminated response headers"))
+        } else {
+            Ok(None)
+        };
     };
     let mut lines = bytes[..end].split(|byte| *byte == b'\n');
     let status = lines
@@ -45,9 +49,9 @@ pub(super) fn parse(bytes: &[u8]) -> io::Result<Option<Response<'_>>> {
             refused = true;
         }
     }
-    let length = length.ok_or_else(|| malformed("an answer of unstated length"))?;
+    let length = length.ok_or_else(|| malformed("a response without a content length"))?;
     if length > MAX_BYTES {
-        return Err(malformed("an answer of more than a mebibyte"));
+        return Err(malformed("a response larger than 1 MiB"));
     }
     let start = end + 4;
     Ok(bytes.get(start..start + length).map(|body| Response {

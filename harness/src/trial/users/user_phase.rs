@@ -51,7 +51,7 @@ pub(in crate::trial) async fn phase<Q: Queue, P: Publisher>(
     order: PhaseOrder,
 ) -> Result<(Sender<P>, Result<(), TrialError>), TrialError> {
     let gateway = Pipeline::door_of(queue).ok_or_else(|| {
-        TrialError::Users(format!("they visit a pipeline, and {} is none", queue.backend()))
+        TrialError::Users(format!("they need a pipeline, but {} is not one", queue.backend()))
     })?;
     let index = usize::from(order.index);
     let before = match index {
@@ -217,5 +217,5 @@ fn agree(metrics: &GooseMetrics, ours: Counts) -> Result<(), TrialError> {
     if of_goose == ours {
         return Ok(());
     }
-    Err(TrialError::Users(format!("goose counted {of_goose:?} and the books say {ours:?}")))
+    Err(TrialError::Users(format!("goose counted {of_goose:?} but the harness counted {ours:?}")))
 }
