@@ -1,7 +1,7 @@
 //! Unacknowledged deliveries of a subscriber, and their acknowledgements. Redis, PostgreSQL and RabbitMQ share this.
-//! `I` names a message at the server.
+//! `I` is the server's id of a message.
 //!
-//! Answers go to the subscriber's task, which tells the server many at once.
+//! Acknowledgements go to the subscriber's task, which sends them to the server in batches.
 
 use std::collections::{HashMap, VecDeque};
 use std::fmt::Debug;
@@ -19,30 +19,30 @@ use crate::counters::Counters;
 use crate::message::Message;
 use crate::{AckError, Delivery, SubscribeError, Subscriber};
 
-/// What names a message at the server.
+/// The server's id of a message.
 pub trait Name: Copy + Debug + Eq + Hash + Send + Sync + 'static {}
 
 impl<T: Copy + Debug + Eq + Hash + Send + Sync + 'static> Name for T {}
 
-/// A message as it came.
+/// A received message.
 #[derive(Debug)]
 pub(crate) struct Entry<I> {
     pub(crate) id: I,
     pub(crate) message: Message,
-    /// Which delivery it is; none where the server does not say.
+    /// The delivery attempt, counted from 1; `None` if the server does not report it.
     pub(crate) attempt: Option<u32>,
 }
 
-/// What a subscriber's task tells the server.
+/// An acknowledgement or release that the subscriber's task sends to the server.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Answer<I> {
     /// Processed.
     Done(I),
-    /// For the group's next receiving subscriber.
+    /// Released for redelivery to the group.
     GivenUp(I),
 }
 
-/// What the deliveries of one subscriber share with it.
+/// State shared by a subscriber and its deliveries.
 #[derive(Debug)]
 pub(crate) struct DeliveryContext<I> {
     pub(crate) backend: &'static str,
@@ -50,66 +50,67 @@ pub(crate) struct DeliveryContext<I> {
     pub(crate) answers: mpsc::UnboundedSender<Answer<I>>,
     /// Whether the server waits for acknowledgements.
     pub(crate) needs_acks: bool,
-    /// What came and is not answered: the look at which each was last reported as being worked on.
+    /// Unacknowledged messages, each with the round in which it arrived or was last reported as in progress.
     pub(crate) held: Mutex<HashMap<I, u32, foldhash::fast::RandomState>>,
-    /// Counts the looks.
-    pub(crate) look: AtomicU32,
-    /// Messages that come to the subscriber by another way than its requests.
+    /// The current round: the number of calls to `in_progress`.
+    pub(crate) round: AtomicU32,
+    /// Messages that the subscriber did not request itself: prefetched, claimed or nacked ones.
     pub(crate) returned: Mutex<VecDeque<Entry<I>>>,
-    /// Told when something was returned or answered.
+    /// Notified when a message is added to `returned`, or a delivery is settled.
     pub(crate) changed: Notify,
-    /// How many are in a consumer's hands.
+    /// The number of deliveries that consumers hold.
     pub(crate) count: AtomicUsize,
-    /// Whether the subscriber takes nothing any more.
+    /// Whether the subscriber has ended.
     pub(crate) is_over: AtomicBool,
     pub(crate) runtime: Handle,
 }
 
 impl<I: Name> DeliveryContext<I> {
-    /// For one subscriber, on whose runtime this is called; what its consumers answer comes out at the other end.
+    /// Must be called on the subscriber's runtime. The returned receiver yields the acknowledgements and releases.
     pub(crate) fn new(
         backend: &'static str,
         needs_acks: bool,
         counters: Arc<Counters>,
     ) -> (Arc<Self>, mpsc::UnboundedReceiver<Answer<I>>) {
-        let (answers, heard) = mpsc::unbounded_channel();
+        let (answers, receiver) = mpsc::unbounded_channel();
         let context = Self {
             backend,
             counters,
             answers,
             needs_acks,
             held: Mutex::default(),
-            look: AtomicU32::new(0),
+            round: AtomicU32::new(0),
             returned: Mutex::default(),
             changed: Notify::new(),
             count: AtomicUsize::new(0),
             is_over: AtomicBool::new(false),
             runtime: Handle::current(),
         };
-        (Arc::new(context), heard)
+        (Arc::new(context), receiver)
     }
 
-    /// Notes messages that came, until they are answered.
+    /// Tracks received messages until they are acknowledged or released.
     pub(crate) fn arrived<'a>(&self, entries: impl IntoIterator<Item = &'a Entry<I>>) {
         if self.needs_acks {
-            let look = self.look.load(Relaxed);
-            self.held.lock().extend(entries.into_iter().map(|entry| (entry.id, look)));
+            let round = self.round.load(Relaxed);
+            self.held.lock().extend(entries.into_iter().map(|entry| (entry.id, round)));
         }
     }
 
-    /// Those that came before the last call and are still here: the server has to be told that they are worked on.
+    /// Starts a new round and returns the unacknowledged messages that arrived before the previous call. The caller
+    /// reports them to the server as in progress.
     pub(crate) fn in_progress(&self) -> Vec<I> {
-        let look = self.look.fetch_add(1, Relaxed);
+        let round = self.round.fetch_add(1, Relaxed);
         let mut held = self.held.lock();
-        let old = held.iter_mut().filter(|(_, seen)| **seen < look);
+        let old = held.iter_mut().filter(|(_, seen)| **seen < round);
         old.map(|(id, seen)| {
-            *seen = look;
+            *seen = round;
             *id
         })
         .collect()
     }
 
-    /// Gives messages to the subscriber by another way than its own requests.
+    /// Tracks `entries` and queues them for the subscriber.
     pub(crate) fn hand_over(&self, entries: Vec<Entry<I>>) {
         if !entries.is_empty() {
             self.arrived(&entries);
@@ -117,7 +118,7 @@ impl<I: Name> DeliveryContext<I> {
         }
     }
 
-    /// The same where the server needs no sign that they are still worked on.
+    /// Queues `entries` for the subscriber without tracking them, for servers that need no progress reports.
     pub(crate) fn push(&self, entries: impl IntoIterator<Item = Entry<I>>) {
         self.returned.lock().extend(entries);
         self.changed.notify_one();
@@ -126,14 +127,14 @@ impl<I: Name> DeliveryContext<I> {
         }
     }
 
-    /// How many messages there is room for, where `most` may be here and in consumers' hands.
+    /// How many more messages fit, if at most `most` may be queued or held by consumers.
     pub(crate) fn room(&self, most: usize) -> usize {
-        // In this order: what leaves the list is counted before.
+        // Read `returned` first: a message is added to `count` before it leaves that list.
         let returned = self.returned.lock().len();
         most.saturating_sub(self.count.load(Ordering::Acquire) + returned)
     }
 
-    /// The subscriber takes nothing any more; what it had goes to others.
+    /// Ends the subscriber and releases its buffered messages to other consumers.
     pub(crate) fn end(&self, fetched: impl Iterator<Item = Entry<I>>) {
         self.is_over.store(true, Ordering::Release);
         let returned = std::mem::take(&mut *self.returned.lock());
@@ -144,11 +145,11 @@ impl<I: Name> DeliveryContext<I> {
 
     fn give_up(&self, id: I) {
         self.held.lock().remove(&id);
-        // The task is there for as long as the queue is; after that the server gives it to others in time.
+        // The task lives as long as the queue. After that, the server redelivers the message by itself.
         let _ = self.answers.send(Answer::GivenUp(id));
     }
 
-    /// Gives a message to the subscriber again, or to the others of its group.
+    /// Requeues a message for this subscriber, or releases it to the group if the subscriber has ended.
     fn give_back(&self, mut entry: Entry<I>) {
         if self.is_over.load(Ordering::Acquire) {
             return self.give_up(entry.id);
@@ -159,7 +160,7 @@ impl<I: Name> DeliveryContext<I> {
     }
 }
 
-/// A message in a consumer's hands. Dropped without an answer, it comes again at once.
+/// A delivered message. If it is dropped without an ack or nack, it is redelivered at once.
 #[derive(Debug)]
 pub struct TrackedDelivery<I: Name> {
     entry: Option<Entry<I>>,
@@ -177,10 +178,10 @@ impl<I: Name> TrackedDelivery<I> {
     }
 
     fn entry(&self) -> &Entry<I> {
-        self.entry.as_ref().expect("it is answered once, by value")
+        self.entry.as_ref().expect("only ack and nack take the entry, and they consume the delivery")
     }
 
-    /// Out of the consumer's hands.
+    /// Takes the entry out of the delivery and updates the counters.
     fn release(&mut self, is_processed: bool) -> Option<Entry<I>> {
         let entry = self.entry.take()?;
         let context = &self.context;
@@ -201,7 +202,7 @@ impl<I: Name> Delivery for TrackedDelivery<I> {
     }
 
     fn take_message(&mut self) -> Message {
-        // Kept as well, to be given back; only counts are copied.
+        // Keep a copy for redelivery. The payload is reference-counted, so it is not copied.
         self.entry().message.clone()
     }
 
@@ -268,7 +269,7 @@ impl<I: Name> Subscriber for PrefetchSubscriber<I> {
             {
                 let mut returned = self.context.returned.lock();
                 let count = max.min(returned.len());
-                // Counted before they are out of the list, so that there is never more room than there should be.
+                // Count them while the list is locked, so that `room` never overestimates.
                 into.extend(returned.drain(..count).map(|entry| TrackedDelivery::new(entry, &self.context)));
                 if count > 0 {
                     return Ok(count);

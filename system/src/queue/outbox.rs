@@ -1,7 +1,6 @@
-//! What publishers hand over and the task of a connection sends: in order, bounded, each with one outcome.
+//! A bounded FIFO buffer between publishers and a connection's task. Every accepted message gets one outcome.
 //!
-//! Publishing needs no runtime of the caller, and allocates nothing
-//! once the buffer has grown to the bound.
+//! Publishers need no runtime, and publishing does not allocate once the buffer has grown to its bound.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -22,19 +21,19 @@ use crate::{Completions, Outcome, PublishError, Publisher, RejectReason, Submitt
 /// The longest pause between two attempts to reconnect.
 const LONGEST_PAUSE: Duration = Duration::from_millis(250);
 
-/// Messages on their way to one connection.
+/// The messages queued for one connection.
 pub(crate) struct Outbox {
     completions: Arc<dyn Completions>,
     counters: Arc<Counters>,
-    /// A permit for each further message without an outcome.
+    /// One permit for each free in-flight slot.
     room: Semaphore,
     waiting: Mutex<Waiting>,
-    /// Told when there is something to take, or never will be.
+    /// Notified when enough messages are queued, or the outbox is closed.
     arrived: Notify,
     outstanding: AtomicUsize,
-    /// Told when nothing is without an outcome.
+    /// Notified when every message has an outcome.
     idle: Notify,
-    /// For the time limit of a flush.
+    /// Drives the timeout of a flush.
     runtime: Handle,
     longest_payload: usize,
 }
@@ -48,7 +47,7 @@ struct Waiting {
 }
 
 impl Outbox {
-    /// For at most `most` messages without an outcome. Called on the runtime of the connection.
+    /// Allows at most `most` messages without an outcome. Must be called on the connection's runtime.
     pub(crate) fn new(
         most: usize,
         longest_payload: usize,
@@ -68,7 +67,7 @@ impl Outbox {
         }
     }
 
-    /// Waits for room and takes the messages at the front of `batch`, as many as there is room for.
+    /// Waits for a free slot, then takes as many messages from the front of `batch` as fit.
     pub(crate) async fn put(&self, batch: &mut VecDeque<(Message, Token)>) -> Result<usize, PublishError> {
         let Some((first, _)) = batch.front() else { return Ok(0) };
         if let Err(error) = self.check(first) {
@@ -99,7 +98,7 @@ impl Outbox {
         Ok(count)
     }
 
-    /// The same for one message.
+    /// Waits for a free slot, then queues one message.
     pub(crate) async fn put_one(&self, message: Message, token: Token) -> Result<(), PublishError> {
         let checked = self.check(&message);
         if let Err(error) = checked {
@@ -133,19 +132,19 @@ impl Outbox {
         PublishError::Closed
     }
 
-    /// Moves at most `most` messages that wait to `into`.
+    /// Moves up to `most` queued messages to `into`.
     pub(crate) fn take(&self, most: usize, into: &mut Vec<(Message, Token)>) {
         let mut waiting = self.waiting.lock();
         let count = most.min(waiting.messages.len());
         into.extend(waiting.messages.drain(..count));
     }
 
-    /// Waits until there is something to take, or never will be. For one task only.
+    /// Waits until a message is queued or the outbox is closed. Only one task may wait.
     pub(crate) async fn arrived(&self) {
         self.has_at_least(1).await;
     }
 
-    /// The same for `count` messages.
+    /// Waits until `count` messages are queued or the outbox is closed. Only one task may wait.
     pub(crate) async fn has_at_least(&self, count: usize) {
         loop {
             {
@@ -159,16 +158,16 @@ impl Outbox {
         }
     }
 
-    /// Whether everything was taken that ever will be there.
+    /// Whether the outbox is closed and empty.
     pub(crate) fn is_drained(&self) -> bool {
         let waiting = self.waiting.lock();
         waiting.is_closed && waiting.messages.is_empty()
     }
 
-    /// Tells the fate of messages that were taken.
-    pub(crate) fn settle(&self, fates: impl IntoIterator<Item = (Token, Outcome)>) {
+    /// Reports the outcomes of messages that were taken, and frees their slots.
+    pub(crate) fn settle(&self, outcomes: impl IntoIterator<Item = (Token, Outcome)>) {
         let mut count = 0;
-        for (token, outcome) in fates {
+        for (token, outcome) in outcomes {
             self.counters.settle(outcome);
             self.completions.complete(token, outcome);
             count += 1;
@@ -182,14 +181,14 @@ impl Outbox {
         }
     }
 
-    /// Takes no more messages. Those that wait are still to be sent.
+    /// Refuses further messages. Queued messages are still sent.
     pub(crate) fn close(&self) {
         self.waiting.lock().is_closed = true;
         self.room.close();
         self.arrived.notify_one();
     }
 
-    /// Tells those that wait that they are never sent.
+    /// Rejects all queued messages as not sent.
     pub(crate) fn give_up(&self) {
         let waiting = std::mem::take(&mut self.waiting.lock().messages);
         self.settle(waiting.into_iter().map(|(_, token)| (token, Outcome::Rejected(RejectReason::NotSent))));
@@ -219,7 +218,7 @@ impl Outbox {
         None
     }
 
-    /// Waits until all messages have their outcome, at most `deadline`; returns how many have none.
+    /// Waits up to `deadline` for all outcomes. Returns the number of messages that still have none.
     pub(crate) async fn flush(&self, deadline: Duration) -> usize {
         let sleep = {
             let _entered = self.runtime.enter();
@@ -271,7 +270,7 @@ impl Publisher for OutboxPublisher {
     }
 }
 
-/// No more messages come when the publisher's last clone is gone.
+/// Closes the outbox when the publisher's last clone is dropped.
 #[derive(Debug)]
 struct CloseOnDrop(Arc<Outbox>);
 

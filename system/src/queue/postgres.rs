@@ -1,24 +1,24 @@
-//! PostgreSQL as a queue: a table from which consumers take rows that nobody else is taking.
+//! PostgreSQL as a queue: a table from which consumers claim unlocked rows.
 //!
-//! What publishers hand over while one statement is under way goes with the next one, as one commit. A consumer takes
-//! the oldest rows with `FOR UPDATE SKIP LOCKED` and marks them as its own for a while; an acknowledgement deletes the
-//! row. A consumer that waits for messages is woken by `NOTIFY`.
+//! Messages published while a statement is in flight are batched into the next one, which is one commit. A consumer
+//! selects the oldest rows with `FOR UPDATE SKIP LOCKED` and leases them; an acknowledgement deletes the row. `NOTIFY`
+//! wakes waiting consumers.
 //!
-//! Promises: at least once, in the order of publication, to one group: its consumers share the rows. A message whose
-//! connection breaks before the commit is confirmed has no clear fate and is not sent again. What an acknowledgement
-//! survives is decided by `synchronous_commit` and the server's `fsync`:
+//! Guarantees: at-least-once delivery in publication order, to one group whose consumers share the rows. If the
+//! connection breaks before the commit is confirmed, the message's outcome is unknown and it is not resent. Durability
+//! depends on `synchronous_commit` and the server's `fsync`:
 //!
 //! | `synchronous_commit` | `fsync` | an acknowledgement survives |
 //! |---|---|---|
 //! | `off` | | nothing for sure: the commit is written up to some hundred milliseconds later |
-//! | `on` | `off` | the death of the server |
-//! | `on` | `on` | the loss of power |
+//! | `on` | `off` | a server crash |
+//! | `on` | `on` | a power loss |
 //!
-//! Deleted and updated rows stay until autovacuum removes them, and are passed over until then. So a table that is
-//! written faster than it is swept gets slower and larger; `storage` tells its size and dead rows.
+//! Deleted and updated rows remain until autovacuum removes them, and scans must skip them. A table that is written
+//! faster than it is vacuumed gets slower and larger; `storage` reports its size and dead rows.
 //!
 //! Bounds: `max_in_flight` for each publisher, `prefetch` for each subscriber, `batch_messages` for each statement, a
-//! time limit for every answer.
+//! timeout for every response.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -51,7 +51,7 @@ use publisher::Sender;
 
 const BACKEND: &str = "postgres";
 
-/// Settings of the server that decide what an acknowledgement survives, and how dead rows are swept.
+/// Server settings that determine durability and vacuuming.
 const EVIDENCE: [&str; 8] = [
     "server_version",
     "fsync",
@@ -63,53 +63,52 @@ const EVIDENCE: [&str; 8] = [
     "autovacuum",
 ];
 
-/// What a server says of itself, before there is a queue on it: its version, the name of its cluster, and how
-/// many standbys stream from it.
+/// Reads a server's version, cluster name and number of streaming standbys, without opening a queue.
 ///
 /// # Errors
 /// As [`Postgres::open`].
 pub async fn inspect(config: &PostgresConfig) -> Result<BTreeMap<String, String>, QueueError> {
     let client = connection::open(config, None).await?;
-    let mut said = BTreeMap::new();
+    let mut info = BTreeMap::new();
     for name in ["server_version", "cluster_name"] {
         let row = client.query_one(&format!("SHOW {name}"), &[]).await;
-        said.insert(name.to_owned(), row.map_err(|error| failed(&error.to_string()))?.get(0));
+        info.insert(name.to_owned(), row.map_err(|error| failed(&error.to_string()))?.get(0));
     }
     let standbys = "SELECT count(*)::text FROM pg_stat_replication WHERE state = 'streaming'";
     let row = client.query_one(standbys, &[]).await.map_err(|error| failed(&error.to_string()))?;
-    said.insert("standbys".to_owned(), row.get(0));
-    Ok(said)
+    info.insert("standbys".to_owned(), row.get(0));
+    Ok(info)
 }
 
 /// Receives from a table.
 pub type PostgresSubscriber = PrefetchSubscriber<i64>;
-/// A message in a consumer's hands. Dropped without an answer, it comes again at once.
+/// A delivered message. If it is dropped without an ack or nack, it is redelivered at once.
 pub type PostgresDelivery = TrackedDelivery<i64>;
 
 /// One table and our connections to its server.
 #[derive(Debug)]
 pub struct Postgres {
     config: Arc<PostgresConfig>,
-    /// For questions, not for messages; made anew when it broke.
+    /// The connection for administrative queries. It is reopened after a failure.
     control: Box<tokio::sync::Mutex<tokio_postgres::Client>>,
-    /// Whether the table was not there before.
+    /// Whether this queue created the table.
     created: bool,
     group: Mutex<Option<String>>,
     connections: Connections,
 }
 
 impl Postgres {
-    /// Connects, checks what the server's acknowledgements survive, and creates the table unless it is there.
+    /// Connects, checks the server's durability settings, and creates the table if it does not exist.
     ///
     /// # Errors
-    /// [`QueueError::Setting`] for an impossible setting or a durability that the server does not keep,
+    /// [`QueueError::Setting`] for an invalid setting or a durability that the server does not provide,
     /// [`QueueError::Unreachable`] when it does not answer in time, else [`QueueError::Failed`].
     pub async fn open(config: PostgresConfig) -> Result<Self, QueueError> {
         config.validate()?;
         let control = connection::open(&config, None).await?;
-        let wrong = |error: tokio_postgres::Error| failed(&connection::Failure::from(error).to_string());
+        let to_error = |error: tokio_postgres::Error| failed(&connection::Failure::from(error).to_string());
         if config.durability == Durability::PowerLoss {
-            let fsync: String = control.query_one("SHOW fsync", &[]).await.map_err(wrong)?.get(0);
+            let fsync: String = control.query_one("SHOW fsync", &[]).await.map_err(to_error)?.get(0);
             if fsync != "on" {
                 let reason = format!("power-loss needs `fsync = on`; the server has `fsync = {fsync}`");
                 return Err(config::setting("durability", &reason));
@@ -117,7 +116,7 @@ impl Postgres {
         }
         if config.durability == Durability::NodeLoss {
             let standbys: String =
-                control.query_one("SHOW synchronous_standby_names", &[]).await.map_err(wrong)?.get(0);
+                control.query_one("SHOW synchronous_standby_names", &[]).await.map_err(to_error)?.get(0);
             if standbys.is_empty() {
                 return Err(config::setting(
                     "durability",
@@ -128,9 +127,9 @@ impl Postgres {
         let created = match control.batch_execute(&sql::create(&config)).await {
             Ok(()) => true,
             Err(error) if error.code() == Some(&tokio_postgres::error::SqlState::DUPLICATE_TABLE) => false,
-            // Two that create it at once can meet in the catalogue.
+            // Two clients that create the table concurrently can conflict in the catalogue.
             Err(error) if error.code() == Some(&tokio_postgres::error::SqlState::UNIQUE_VIOLATION) => false,
-            Err(error) => return Err(wrong(error)),
+            Err(error) => return Err(to_error(error)),
         };
         Ok(Self {
             config: Arc::new(config),
@@ -142,7 +141,7 @@ impl Postgres {
         })
     }
 
-    /// A connection for questions that lives.
+    /// Locks the administrative connection, and reopens it if it is closed.
     async fn control(&self) -> Result<tokio::sync::MutexGuard<'_, tokio_postgres::Client>, QueueError> {
         let mut control = self.control.lock().await;
         if control.is_closed() {
@@ -151,14 +150,14 @@ impl Postgres {
         Ok(control)
     }
 
-    /// Waits for an answer, within the time limit.
-    async fn told<T>(
+    /// Waits for a response, up to the answer timeout.
+    async fn with_timeout<T>(
         &self,
         answer: impl Future<Output = Result<T, tokio_postgres::Error>>,
     ) -> Result<T, QueueError> {
         match timeout(self.config.answer_timeout(), answer).await {
             Ok(answer) => answer.map_err(|error| failed(&connection::Failure::from(error).to_string())),
-            Err(_) => Err(failed(&connection::Failure::Late(self.config.answer_timeout()).to_string())),
+            Err(_) => Err(failed(&connection::Failure::TimedOut(self.config.answer_timeout()).to_string())),
         }
     }
 }
@@ -211,13 +210,12 @@ impl Queue for Postgres {
                 let mut only = self.group.lock();
                 let only = only.get_or_insert_with(|| group.clone());
                 if *only != group {
-                    let reason =
-                        format!("the consumers of a table share its rows: there is `{only}` already");
+                    let reason = format!("a table supports one consumer group, and `{only}` already exists");
                     return Err(config::setting("group", &reason));
                 }
             }
-            let heard = Arc::new(Notify::new());
-            let client = connection::open(&self.config, Some(Arc::clone(&heard))).await?;
+            let wakeup = Arc::new(Notify::new());
+            let client = connection::open(&self.config, Some(Arc::clone(&wakeup))).await?;
             let (context, answers) =
                 DeliveryContext::new(BACKEND, true, Arc::clone(&self.connections.counters));
             let consumer = Consumer {
@@ -225,8 +223,8 @@ impl Queue for Postgres {
                 context: Arc::downgrade(&context),
                 answers,
                 prefetch,
-                is_on_receipt: acknowledge == Acknowledge::OnReceive,
-                heard,
+                acks_on_receipt: acknowledge == Acknowledge::OnReceive,
+                wakeup,
                 closed: self.connections.closed.clone(),
                 stop: self.connections.stop.clone(),
             };
@@ -236,9 +234,9 @@ impl Queue for Postgres {
     }
 
     async fn depth(&self) -> Result<Depth, QueueError> {
-        let question = sql::depth(&self.config.table);
+        let query = sql::depth(&self.config.table);
         let control = self.control().await?;
-        let row = self.told(control.query_one(&question, &[])).await?;
+        let row = self.with_timeout(control.query_one(&query, &[])).await?;
         let (all, taken): (i64, i64) = (row.get(0), row.get(1));
         Ok(Depth { ready: u64::try_from(all - taken).ok(), unacknowledged: u64::try_from(taken).ok() })
     }
@@ -251,8 +249,8 @@ impl Queue for Postgres {
         let control = self.control().await?;
         let mut evidence = BTreeMap::new();
         for name in EVIDENCE {
-            let question = format!("SHOW {name}");
-            let row = self.told(control.query_one(&question, &[])).await?;
+            let query = format!("SHOW {name}");
+            let row = self.with_timeout(control.query_one(&query, &[])).await?;
             evidence.insert(name.to_owned(), row.get(0));
         }
         Ok(evidence)
@@ -260,7 +258,8 @@ impl Queue for Postgres {
 
     async fn storage(&self) -> Result<Option<Storage>, QueueError> {
         let control = self.control().await?;
-        let row = self.told(control.query_one(sql::STORAGE, &[&sql::name(&self.config.table)])).await?;
+        let row =
+            self.with_timeout(control.query_one(sql::STORAGE, &[&sql::name(&self.config.table)])).await?;
         let column = |index: usize| row.get::<_, i64>(index).unsigned_abs();
         Ok(Some(Storage { bytes: column(0), dead_rows: column(1) }))
     }
@@ -273,9 +272,9 @@ impl Queue for Postgres {
         if !self.created {
             return Ok(());
         }
-        let question = format!("DROP TABLE IF EXISTS {}", sql::name(&self.config.table));
+        let query = format!("DROP TABLE IF EXISTS {}", sql::name(&self.config.table));
         let control = self.control().await?;
-        self.told(control.batch_execute(&question)).await
+        self.with_timeout(control.batch_execute(&query)).await
     }
 }
 

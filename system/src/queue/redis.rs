@@ -1,24 +1,24 @@
 //! Redis and Valkey: a stream with consumer groups.
 //!
 //! A message is an entry of the stream with the fields `payload`, `key` and `id`, and `header:NAME` for each header,
-//! so that any client can read it. Publishing pipelines `XADD`; consuming waits at the server with `XREADGROUP`, and
-//! answers with `XACK` from a task of its own, in batches.
+//! so that any client can read it. Publishers pipeline `XADD`. Subscribers block in `XREADGROUP`, and a separate task
+//! sends their `XACK`s in batches.
 //!
-//! Promises: at least once, and in the order of publication, for as long as the server keeps its memory or its file.
-//! What that survives is the server's setting, which is asked for when the queue is opened:
+//! Guarantees: at-least-once delivery in publication order, as long as the server keeps its memory or its file.
+//! Durability depends on the server's settings, which are checked when the queue is opened:
 //!
 //! | `appendonly`, `appendfsync` | an acknowledgement survives |
 //! |---|---|
 //! | `no` | nothing |
-//! | `yes`, `everysec` (the usual) | nothing for sure: the server may answer up to two seconds before it writes |
-//! | `yes`, `no` | the death of the server: it writes before it answers |
-//! | `yes`, `always` | the loss of power |
+//! | `yes`, `everysec` (the usual) | nothing for sure: the server may reply up to two seconds before it writes |
+//! | `yes`, `no` | a server crash: the server writes before it replies |
+//! | `yes`, `always` | a power loss |
 //!
-//! A message whose connection breaks before its answer has no clear fate and is not sent again, since the server would
-//! take a second copy for a new message.
+//! If the connection breaks before the reply, the message's outcome is unknown. It is not resent, because the server
+//! would store the copy as a new message.
 //!
-//! Bounds: `max_in_flight` for each publisher, `prefetch` for each subscriber, a time limit for every answer. The stream
-//! itself has no bound but the server's `maxmemory`, at which messages are rejected as full.
+//! Bounds: `max_in_flight` for each publisher, `prefetch` for each subscriber, a timeout for every reply. Only the
+//! server's `maxmemory` bounds the stream; at that limit messages are rejected as full.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -68,7 +68,7 @@ const HEADER: &[u8] = b"header:";
 /// How often processed messages are removed.
 const TRIM: Duration = Duration::from_secs(1);
 
-/// A message in a consumer's hands. Dropped without an answer, it comes again at once.
+/// A delivered message. If it is dropped without an ack or nack, it is redelivered at once.
 pub type RedisDelivery = TrackedDelivery<entry::EntryId>;
 
 /// One stream and our connections to its server.
@@ -76,7 +76,7 @@ pub type RedisDelivery = TrackedDelivery<entry::EntryId>;
 pub struct Redis {
     config: Arc<RedisConfig>,
     control: Arc<Control>,
-    /// Whether the stream was not there before.
+    /// Whether this queue created the stream.
     created: bool,
     groups: Mutex<BTreeSet<String>>,
     subscribers: AtomicUsize,
@@ -84,10 +84,10 @@ pub struct Redis {
 }
 
 impl Redis {
-    /// Connects, checks what the server's acknowledgements survive, and creates the stream unless it is there.
+    /// Connects, checks the server's durability settings, and creates the stream if it does not exist.
     ///
     /// # Errors
-    /// [`QueueError::Setting`] for an impossible setting or a durability that the server does not keep,
+    /// [`QueueError::Setting`] for an invalid setting or a durability that the server does not provide,
     /// [`QueueError::Unreachable`] when it does not answer in time, else [`QueueError::Failed`].
     pub async fn open(config: RedisConfig) -> Result<Self, QueueError> {
         config.validate()?;
@@ -116,7 +116,7 @@ async fn trim(control: Arc<Control>, stop: CancellationToken) {
     due.set_missed_tick_behavior(MissedTickBehavior::Delay);
     while stop.run_until_cancelled(due.tick()).await.is_some() {
         if let Err(error) = control.trim().await {
-            tracing::debug!(%error, "processed messages are not removed yet");
+            tracing::debug!(%error, "cannot trim processed messages yet");
         }
     }
 }
@@ -172,7 +172,7 @@ impl Queue for Redis {
             self.groups.lock().insert(group.clone());
             let number = self.subscribers.fetch_add(1, Ordering::Relaxed);
             let consumer = format!("queuebench-{}-{number}", uuid::Uuid::new_v4().simple());
-            let (connection, telling) =
+            let (connection, ack_connection) =
                 tokio::try_join!(Connection::open(&self.config), Connection::open(&self.config))?;
             let needs_acks = acknowledge == Acknowledge::Explicit;
             let (context, answers) =
@@ -186,7 +186,7 @@ impl Queue for Redis {
                 prefetch,
                 stop: self.connections.stop.clone(),
             };
-            self.connections.tasks.spawn(acknowledger.run(telling));
+            self.connections.tasks.spawn(acknowledger.run(ack_connection));
             let mut check = interval(Duration::from_millis(250));
             check.set_missed_tick_behavior(MissedTickBehavior::Delay);
             Ok(RedisSubscriber {
@@ -198,7 +198,7 @@ impl Queue for Redis {
                 has_request: false,
                 fetched: VecDeque::new(),
                 prefetch,
-                heard: Instant::now(),
+                waiting_since: Instant::now(),
                 check,
                 closed: self.connections.closed.clone(),
             })

@@ -1,4 +1,4 @@
-//! The settings of a table that is made for a while, and the ways in.
+//! The `Client` implementation: settings for a temporary table, and credentials.
 
 use serde_json::{Value, json};
 

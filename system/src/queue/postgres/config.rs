@@ -1,4 +1,4 @@
-//! What a user sets on the PostgreSQL backend.
+//! Settings of the PostgreSQL backend.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::secret::Secret;
 use crate::wire::Tls;
 use crate::{Durability, QueueError};
 
-/// A field takes 1 GB, less what is around it in the protocol and in memory.
+/// A field holds 1 GB. This limit leaves room for overhead in the protocol and in memory.
 pub(super) const LONGEST_PAYLOAD: usize = 256 * 1024 * 1024;
 
 /// One table of a PostgreSQL server. Times are whole milliseconds.
@@ -18,11 +18,11 @@ pub(super) const LONGEST_PAYLOAD: usize = 256 * 1024 * 1024;
 pub struct PostgresConfig {
     /// `host:port`.
     pub address: String,
-    /// Which database.
+    /// The database name.
     pub database: String,
     /// The user name.
     pub user: String,
-    /// What proves it.
+    /// The password.
     pub password: Option<Secret>,
     /// Encrypt the connection.
     pub tls: Option<Tls>,
@@ -35,15 +35,15 @@ pub struct PostgresConfig {
     pub acknowledge: PostgresAck,
     /// Hash partitions of the table, each vacuumed by itself; 1 for a plain table.
     pub partitions: u16,
-    /// Most messages without an outcome, for each publisher; further ones wait.
+    /// The maximum number of messages without an outcome, for each publisher. Further publishes wait.
     pub max_in_flight: usize,
-    /// Most messages that are inserted, taken or deleted by one statement.
+    /// The maximum number of messages that one statement inserts, claims or deletes.
     pub batch_messages: usize,
     /// How long any statement may take.
     pub answer_timeout_ms: u64,
     /// How long opening waits for the server.
     pub connect_timeout_ms: u64,
-    /// What a lost consumer had goes to others after this long.
+    /// A dead consumer's messages are redelivered after this long.
     pub ack_wait_ms: u64,
 }
 
@@ -79,10 +79,10 @@ impl Default for PostgresConfig {
 }
 
 impl PostgresConfig {
-    /// Refuses what cannot work.
+    /// Validates the settings.
     ///
     /// # Errors
-    /// [`QueueError::Setting`] for the first impossible setting.
+    /// [`QueueError::Setting`] for the first invalid setting.
     pub fn validate(&self) -> Result<(), QueueError> {
         if self.address.contains('@') {
             return Err(setting("address", "must not hold a password, which would be shown: set `password`"));
@@ -90,7 +90,7 @@ impl PostgresConfig {
         if self.address.rsplit_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_err()) {
             return Err(setting("address", "must be host:port"));
         }
-        // PostgreSQL cuts longer names, and two could become one.
+        // PostgreSQL truncates long names, so two of them could collide.
         if self.table.is_empty() || self.table.len() > 50 || self.table.contains(['"', '\'', '\0']) {
             return Err(setting("table", "must be a name of at most 50 bytes without quotes"));
         }

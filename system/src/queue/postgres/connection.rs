@@ -1,4 +1,4 @@
-//! One connection: logged in, with the statements of the queue prepared.
+//! Opens an authenticated connection.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,30 +13,30 @@ use super::{BACKEND, PostgresConfig, failed};
 use crate::wire::{self, Stream};
 use crate::{Durability, QueueError};
 
-/// Between two attempts to connect.
+/// The pause between two attempts to connect.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// What went wrong with a connection.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Failure {
-    /// It could not be made, or broke.
+    /// Connecting failed, or the connection broke.
     #[error("{0}")]
     Io(#[from] std::io::Error),
-    /// The server's or the client's words.
-    #[error("{}", words(.0))]
+    /// An error from the server or the client library.
+    #[error("{}", error_message(.0))]
     Postgres(#[from] tokio_postgres::Error),
     /// No answer in time.
     #[error("no answer within {0:?}")]
-    Late(Duration),
+    TimedOut(Duration),
 }
 
-/// The client's own words leave out what the server said.
-fn words(error: &tokio_postgres::Error) -> String {
+/// The server's message, if there is one. The client library's `Display` omits it.
+fn error_message(error: &tokio_postgres::Error) -> String {
     error.as_db_error().map_or_else(|| error.to_string(), |error| error.message().to_owned())
 }
 
 impl Failure {
-    /// Whether the server refused who we are.
+    /// Whether authentication failed.
     fn is_login(&self) -> bool {
         let Self::Postgres(error) = self else { return false };
         let codes = [SqlState::INVALID_PASSWORD, SqlState::INVALID_AUTHORIZATION_SPECIFICATION];
@@ -44,30 +44,30 @@ impl Failure {
             || error.to_string().contains("password missing")
     }
 
-    /// Whether another attempt may end otherwise.
-    fn may_pass(&self) -> bool {
+    /// Whether a retry may succeed.
+    fn is_transient(&self) -> bool {
         match self {
             Self::Io(error) => error.kind() != std::io::ErrorKind::InvalidInput,
             Self::Postgres(error) => error.code().is_none_or(|code| *code == SqlState::CANNOT_CONNECT_NOW),
-            Self::Late(_) => true,
+            Self::TimedOut(_) => true,
         }
     }
 }
 
-/// Connects for as long as that may take. `heard` is told of each notification.
-pub(super) async fn open(config: &PostgresConfig, heard: Option<Arc<Notify>>) -> Result<Client, QueueError> {
+/// Connects, and retries until the connect timeout. Each `NOTIFY` signals `wakeup`.
+pub(super) async fn open(config: &PostgresConfig, wakeup: Option<Arc<Notify>>) -> Result<Client, QueueError> {
     let deadline = Instant::now() + config.connect_timeout();
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
-        let failure = match timeout(left, connect(config, heard.clone())).await {
+        let failure = match timeout(left, connect(config, wakeup.clone())).await {
             Ok(Ok(client)) => return Ok(client),
             Ok(Err(failure)) => failure,
-            Err(_) => Failure::Late(left),
+            Err(_) => Failure::TimedOut(left),
         };
         if failure.is_login() {
             return Err(failed("the server refused the log-in"));
         }
-        if !failure.may_pass() {
+        if !failure.is_transient() {
             return Err(failed(&failure.to_string()));
         }
         if Instant::now() + PAUSE >= deadline {
@@ -82,8 +82,8 @@ pub(super) async fn open(config: &PostgresConfig, heard: Option<Arc<Notify>>) ->
     }
 }
 
-/// Connects once. What the server says by itself is read on a task that ends with the client.
-pub(super) async fn connect(config: &PostgresConfig, heard: Option<Arc<Notify>>) -> Result<Client, Failure> {
+/// Connects once. A task that ends with the client reads the server's asynchronous messages.
+pub(super) async fn connect(config: &PostgresConfig, wakeup: Option<Arc<Notify>>) -> Result<Client, Failure> {
     let stream = wire::connect(&config.address).await?;
     let stream: Box<dyn Stream> = match &config.tls {
         Some(tls) => tls.secure_after(stream, &config.address, &SSL_REQUEST, b'S').await?,
@@ -91,7 +91,7 @@ pub(super) async fn connect(config: &PostgresConfig, heard: Option<Arc<Notify>>)
     };
     let mut settings = Config::new();
     settings.user(&config.user).dbname(&config.database).application_name("queuebench");
-    // Encrypted already, where that is wanted.
+    // The stream is already encrypted if TLS is configured.
     settings.ssl_mode(tokio_postgres::config::SslMode::Disable);
     if let Some(password) = &config.password {
         settings.password(password.reveal());
@@ -102,8 +102,8 @@ pub(super) async fn connect(config: &PostgresConfig, heard: Option<Arc<Notify>>)
         while let Some(message) = messages.next().await {
             match message {
                 Ok(AsyncMessage::Notification(_)) => {
-                    if let Some(heard) = &heard {
-                        heard.notify_one();
+                    if let Some(wakeup) = &wakeup {
+                        wakeup.notify_one();
                     }
                 }
                 Ok(_) => {}
@@ -113,9 +113,9 @@ pub(super) async fn connect(config: &PostgresConfig, heard: Option<Arc<Notify>>)
                 }
             }
         }
-        // A consumer that waits for a notification has to look what became of the connection.
-        if let Some(heard) = &heard {
-            heard.notify_one();
+        // Wake a consumer that waits for a notification, so that it notices the closed connection.
+        if let Some(wakeup) = &wakeup {
+            wakeup.notify_one();
         }
     });
     let commit = if config.durability == Durability::Volatile { "off" } else { "on" };
@@ -123,5 +123,5 @@ pub(super) async fn connect(config: &PostgresConfig, heard: Option<Arc<Notify>>)
     Ok(client)
 }
 
-/// A question of the client before anything else: will the server speak TLS?
+/// The `SSLRequest` message, which asks the server for TLS before the startup message.
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];

@@ -1,5 +1,5 @@
-//! The task behind a subscriber: takes messages for it, keeps what its consumers work on, and deletes what they have
-//! processed.
+//! A subscriber's background task. It claims messages, renews the leases of those in progress, and acknowledges
+//! processed ones.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -15,7 +15,7 @@ use super::{PostgresConfig, sql};
 use crate::delivery::{Answer, DeliveryContext, Entry};
 use crate::message::{Message, MessageId};
 
-/// The longest pause between two looks at what nobody was told of: the messages of lost consumers.
+/// The longest interval between two polls for expired leases, which cause no notification.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Consumer {
@@ -23,15 +23,15 @@ pub(super) struct Consumer {
     pub(super) context: Weak<DeliveryContext<i64>>,
     pub(super) answers: mpsc::UnboundedReceiver<Answer<i64>>,
     pub(super) prefetch: usize,
-    /// Whether handing out counts as processed.
-    pub(super) is_on_receipt: bool,
-    /// Told when messages were added.
-    pub(super) heard: Arc<Notify>,
+    /// Whether messages are acknowledged on receipt.
+    pub(super) acks_on_receipt: bool,
+    /// Notified when messages are inserted.
+    pub(super) wakeup: Arc<Notify>,
     pub(super) closed: CancellationToken,
     pub(super) stop: CancellationToken,
 }
 
-/// What a connection has prepared.
+/// The prepared statements of a connection.
 struct Statements {
     take: Statement,
     hold: Statement,
@@ -40,11 +40,11 @@ struct Statements {
 
 impl Consumer {
     pub(super) async fn run(mut self, client: Client) {
-        let mut told = Vec::new();
+        let mut unsent = Vec::new();
         let mut next = Some(client);
         loop {
             if let Some(client) = next.take() {
-                match self.serve(&client, &mut told).await {
+                match self.serve(&client, &mut unsent).await {
                     Ok(()) => return,
                     Err(error) => tracing::debug!(%error, "receiving connection broke"),
                 }
@@ -53,27 +53,27 @@ impl Consumer {
                 return;
             }
             sleep(MAX_CHECK_INTERVAL / 10).await;
-            let connecting = connection::connect(&self.config, Some(Arc::clone(&self.heard)));
+            let connecting = connection::connect(&self.config, Some(Arc::clone(&self.wakeup)));
             next = timeout(self.config.answer_timeout(), connecting).await.ok().and_then(Result::ok);
         }
     }
 
-    /// Ends when nobody can answer any more, or the queue is closed and everything was said. What was not told stays
-    /// in `told`.
-    async fn serve(&mut self, client: &Client, told: &mut Vec<Answer<i64>>) -> Result<(), Failure> {
+    /// Ends when the subscriber and all its deliveries are dropped, or when the queue is closed and all
+    /// acknowledgements are sent. After an error, those that were not sent remain in `unsent`.
+    async fn serve(&mut self, client: &Client, unsent: &mut Vec<Answer<i64>>) -> Result<(), Failure> {
         let table = &self.config.table;
         client.batch_execute(sql::INDEX_SCANS_ONLY).await?;
         client.batch_execute(&sql::listen(table)).await?;
         let take =
-            if self.is_on_receipt { sql::take_and_acknowledge(&self.config) } else { sql::take(table) };
+            if self.acks_on_receipt { sql::take_and_acknowledge(&self.config) } else { sql::take(table) };
         let statements = Statements {
             take: client.prepare(&take).await?,
             hold: client.prepare(&sql::hold(table)).await?,
             acknowledge: client.prepare(&sql::acknowledge(&self.config)).await?,
         };
         let ack_wait = Duration::from_millis(self.config.ack_wait_ms);
-        let mut look = interval((ack_wait / 4).clamp(Duration::from_millis(10), MAX_CHECK_INTERVAL));
-        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut check = interval((ack_wait / 4).clamp(Duration::from_millis(10), MAX_CHECK_INTERVAL));
+        check.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut may_be_more, mut is_over, mut is_ending) = (true, false, false);
         while !is_over {
             let context = self.context.upgrade().filter(|_| !self.closed.is_cancelled());
@@ -83,13 +83,13 @@ impl Consumer {
                 .min(self.config.batch_messages);
             drop(context);
             let most = self.config.batch_messages;
-            if told.is_empty() && (room == 0 || !may_be_more) {
+            if unsent.is_empty() && (room == 0 || !may_be_more) {
                 tokio::select! {
-                    count = self.answers.recv_many(told, most) => is_over = count == 0,
-                    () = self.heard.notified() => may_be_more = true,
-                    _ = look.tick() => {
+                    count = self.answers.recv_many(unsent, most) => is_over = count == 0,
+                    () = self.wakeup.notified() => may_be_more = true,
+                    _ = check.tick() => {
                         may_be_more = true;
-                        self.report(client, &statements).await?;
+                        self.renew_leases(client, &statements).await?;
                     }
                     () = self.stop.cancelled(), if !is_ending => {
                         self.answers.close();
@@ -98,17 +98,20 @@ impl Consumer {
                 }
                 continue;
             }
-            while told.len() < most
+            while unsent.len() < most
                 && let Ok(answer) = self.answers.try_recv()
             {
-                told.push(answer);
+                unsent.push(answer);
             }
             let limit = self.config.answer_timeout();
             let both = async {
-                tokio::try_join!(self.tell(client, &statements, told), self.take(client, &statements, room))
+                tokio::try_join!(
+                    self.send_answers(client, &statements, unsent),
+                    self.take(client, &statements, room)
+                )
             };
-            let ((), taken) = timeout(limit, both).await.map_err(|_| Failure::Late(limit))??;
-            told.clear();
+            let ((), taken) = timeout(limit, both).await.map_err(|_| Failure::TimedOut(limit))??;
+            unsent.clear();
             may_be_more = room > 0 && taken == room || may_be_more && room == 0;
         }
         Ok(())
@@ -116,7 +119,7 @@ impl Consumer {
 
     async fn take(&self, client: &Client, statements: &Statements, room: usize) -> Result<usize, Failure> {
         let Some(context) = self.context.upgrade().filter(|_| room > 0) else { return Ok(0) };
-        let (count, wait) = (i64::try_from(room).unwrap_or(i64::MAX), self.wait());
+        let (count, wait) = (i64::try_from(room).unwrap_or(i64::MAX), self.lease_ms());
         let rows = client.query(&statements.take, &[&count, &wait]).await?;
         let mut buffer = BytesMut::with_capacity(rows.iter().map(Row::raw_size_bytes).sum());
         let mut entries: Vec<_> = rows.iter().map(|row| entry(row, &mut buffer)).collect::<Result<_, _>>()?;
@@ -126,43 +129,43 @@ impl Consumer {
         Ok(rows.len())
     }
 
-    async fn tell(
+    async fn send_answers(
         &self,
         client: &Client,
         statements: &Statements,
-        told: &[Answer<i64>],
+        unsent: &[Answer<i64>],
     ) -> Result<(), Failure> {
         let (mut done, mut given_up) = (Vec::new(), Vec::new());
-        for answer in told {
+        for answer in unsent {
             match answer {
                 Answer::Done(id) => done.push(*id),
                 Answer::GivenUp(id) => given_up.push(*id),
             }
         }
-        if !done.is_empty() && !self.is_on_receipt {
+        if !done.is_empty() && !self.acks_on_receipt {
             client.execute(&statements.acknowledge, &[&done]).await?;
         }
         if !given_up.is_empty() {
             client.execute(&statements.hold, &[&given_up, &0_i64]).await?;
-            self.heard.notify_one();
+            self.wakeup.notify_one();
         }
         Ok(())
     }
 
-    /// Keeps others from taking what is still being worked on.
-    async fn report(&self, client: &Client, statements: &Statements) -> Result<(), Failure> {
+    /// Renews the leases of messages that are still in progress.
+    async fn renew_leases(&self, client: &Client, statements: &Statements) -> Result<(), Failure> {
         let in_progress = self
             .context
             .upgrade()
-            .filter(|_| !self.is_on_receipt)
+            .filter(|_| !self.acks_on_receipt)
             .map_or(Vec::new(), |context| context.in_progress());
         if !in_progress.is_empty() {
-            client.execute(&statements.hold, &[&in_progress, &self.wait()]).await?;
+            client.execute(&statements.hold, &[&in_progress, &self.lease_ms()]).await?;
         }
         Ok(())
     }
 
-    fn wait(&self) -> i64 {
+    fn lease_ms(&self) -> i64 {
         i64::try_from(self.config.ack_wait_ms).unwrap_or(i64::MAX)
     }
 }

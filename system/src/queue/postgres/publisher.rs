@@ -1,4 +1,4 @@
-//! The sending side: what has arrived meanwhile is inserted by one statement, which is one commit.
+//! The publisher: one statement, and so one commit, inserts each batch of queued messages.
 
 use std::sync::Arc;
 
@@ -15,8 +15,8 @@ use crate::message::Message;
 use crate::outbox::Outbox;
 use crate::{Outcome, RejectReason, Token, UnknownReason};
 
-/// The task of one publishing connection. Ends when everything that was accepted has its outcome and no more comes, or
-/// when told to stop, after the statements that are under way.
+/// The task of one publishing connection. It ends when the outbox is closed and every accepted message has an outcome,
+/// or when `stop` is cancelled and the statements in flight have finished.
 pub(super) struct Sender {
     pub(super) config: Arc<PostgresConfig>,
     pub(super) outbox: Arc<Outbox>,
@@ -43,26 +43,26 @@ impl Sender {
         let insert = client.prepare(&sql::insert(&self.config.table)).await?;
         let (most, limit) = (self.config.batch_messages, self.config.answer_timeout());
         let (client, insert) = (&client, &insert);
-        let mut under_way = FuturesOrdered::new();
+        let mut in_flight = FuturesOrdered::new();
         let mut ended = Ok(());
         loop {
             // A second statement keeps the server busy while we handle the first one's answer. It is worth its commit
             // only when it is large.
-            let least = if under_way.is_empty() { 1 } else { most.div_ceil(4) };
-            let may_send = under_way.len() < 2
+            let least = if in_flight.is_empty() { 1 } else { most.div_ceil(4) };
+            let may_send = in_flight.len() < 2
                 && ended.is_ok()
                 && !self.stop.is_cancelled()
                 && !self.outbox.is_drained();
             tokio::select! {
                 // A statement is sent at its first poll, which must come before the next one is made.
                 biased;
-                Some((taken, inserted)) = under_way.next() => ended = ended.and(self.settle(taken, inserted)),
+                Some((taken, inserted)) = in_flight.next() => ended = ended.and(self.settle(taken, inserted)),
                 () = self.stop.cancelled(), if may_send => {}
                 () = self.outbox.has_at_least(least), if may_send => {
                     let mut taken = Vec::new();
                     self.outbox.take(most, &mut taken);
                     if !taken.is_empty() {
-                        under_way.push_back(async move {
+                        in_flight.push_back(async move {
                             let inserted = timeout(limit, self.insert(client, insert, &taken)).await;
                             (taken, inserted.ok())
                         });
@@ -73,7 +73,7 @@ impl Sender {
         }
     }
 
-    /// Reports the outcome of one statement; `None` if it timed out. Fails when the connection is of no more use.
+    /// Reports the outcome of one statement; `inserted` is `None` after a timeout. Fails if the connection is unusable.
     fn settle(
         &self,
         taken: Vec<(Message, Token)>,
@@ -91,9 +91,10 @@ impl Sender {
                 (Outcome::Rejected(reason), Ok(()))
             }
             Some(Err(error)) => (Outcome::Unknown(UnknownReason::Disconnected), Err(error.into())),
-            None => {
-                (Outcome::Unknown(UnknownReason::TimedOut), Err(Failure::Late(self.config.answer_timeout())))
-            }
+            None => (
+                Outcome::Unknown(UnknownReason::TimedOut),
+                Err(Failure::TimedOut(self.config.answer_timeout())),
+            ),
         };
         self.outbox.settle(taken.into_iter().map(|(_, token)| (token, outcome)));
         ended

@@ -5,13 +5,13 @@ use bytes::{Buf as _, Bytes};
 use super::{PostgresAck, PostgresConfig};
 use crate::message::Headers;
 
-/// A table's name as a word of SQL. It was checked to have no quotes.
+/// The table's name as a quoted identifier. Validation ensures that it contains no quotes.
 pub(super) fn name(table: &str) -> String {
     format!("\"{table}\"")
 }
 
-/// The table. Payloads that do not compress are not tried, rows have room beside them for being taken, and what is dead
-/// is swept often, since a queue's rows all die.
+/// Creates the table. The fill factor leaves room in each page for the update that claims a row. Autovacuum runs often,
+/// because every row of a queue becomes a dead row.
 pub(super) fn create(config: &PostgresConfig) -> String {
     const COLUMNS: &str = "seq bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, \
         taken_until timestamptz NOT NULL DEFAULT '-infinity', attempts integer NOT NULL DEFAULT 0, \
@@ -49,7 +49,7 @@ pub(super) const STORAGE: &str = "SELECT coalesce(sum(pg_total_relation_size(rel
     coalesce(sum(n_dead_tup), 0)::bigint FROM pg_stat_user_tables \
     WHERE coalesce(pg_partition_root(relid), relid) = to_regclass($1)";
 
-/// One row for each message, and a word to those who wait.
+/// Inserts one row for each message and notifies waiting consumers.
 pub(super) fn insert(table: &str) -> String {
     format!(
         "WITH added AS (INSERT INTO {table} (payload, key, id, headers) \
@@ -69,7 +69,7 @@ pub(super) fn listen(table: &str) -> String {
     format!("LISTEN {}", name(table))
 }
 
-/// Takes the oldest messages that nobody has, and passes over those that somebody is just taking.
+/// Leases the oldest available messages, and skips rows that another consumer has locked.
 pub(super) fn take(table: &str) -> String {
     format!(
         "UPDATE {table} SET taken_until = clock_timestamp() + $2::bigint * interval '1 millisecond', \
@@ -81,7 +81,7 @@ pub(super) fn take(table: &str) -> String {
     )
 }
 
-/// The same for good: a consumer that is handed a message will not answer.
+/// Claims and acknowledges messages in one statement, for consumers that acknowledge on receipt.
 pub(super) fn take_and_acknowledge(config: &PostgresConfig) -> String {
     format!(
         "{finish} \
@@ -93,7 +93,7 @@ pub(super) fn take_and_acknowledge(config: &PostgresConfig) -> String {
     )
 }
 
-/// Keeps messages, or gives them back where no time is added.
+/// Renews the leases of messages. A duration of 0 releases them.
 pub(super) fn hold(table: &str) -> String {
     format!(
         "UPDATE {table} SET taken_until = clock_timestamp() + $2::bigint * interval '1 millisecond' \
@@ -106,7 +106,7 @@ pub(super) fn acknowledge(config: &PostgresConfig) -> String {
     format!("{} WHERE seq = ANY ($1::bigint[])", finish(config))
 }
 
-/// All that is there, and what of it is in a consumer's hands.
+/// Counts all unacknowledged messages, and those among them that are leased.
 pub(super) fn depth(table: &str) -> String {
     let table = name(table);
     format!(
@@ -114,7 +114,7 @@ pub(super) fn depth(table: &str) -> String {
     )
 }
 
-/// Headers in one field: each word with its length before it.
+/// Encodes headers in one field, as length-prefixed names and values.
 pub(super) fn pack(headers: &Headers) -> Vec<u8> {
     let mut packed = Vec::new();
     for word in headers.iter().flat_map(|(name, value)| [name, value]) {
@@ -124,7 +124,7 @@ pub(super) fn pack(headers: &Headers) -> Vec<u8> {
     packed
 }
 
-/// What [`pack`] made. Nothing where it is something else.
+/// Decodes the output of [`pack`]. Stops at the first malformed header.
 pub(super) fn unpack(packed: &[u8]) -> Headers {
     let mut rest = Bytes::copy_from_slice(packed);
     let mut word = || {

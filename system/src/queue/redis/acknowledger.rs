@@ -1,7 +1,8 @@
-//! The task beside a subscriber, on a connection of its own, since the subscriber's waits at the server: it answers
-//! for what was processed, tells the server what is still being worked on, and takes over what a lost consumer left.
+//! A subscriber's background task. It sends acknowledgements, keeps its claim on messages in progress, and claims the
+//! messages of dead consumers. It has its own connection, because the subscriber's blocks in `XREADGROUP`.
 //!
-//! It ends when nobody can answer any more, or when the queue is closed and everything was said.
+//! The task ends when the subscriber and all its deliveries are dropped, or when the queue is closed and all
+//! acknowledgements are sent.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -16,12 +17,12 @@ use super::entry::{self, EntryId};
 use super::{RedisConfig, resp};
 use crate::delivery::{Answer, DeliveryContext};
 
-/// Answers that are told together.
+/// The maximum number of messages in one command.
 const BATCH: usize = 1_000;
-/// The longest pause between two looks at what lost consumers left.
+/// The longest interval between two checks for the messages of dead consumers.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Idle for longer than any ack wait, so that the consumer that looks next takes it.
-const FOR_OTHERS_MS: &[u8] = b"1000000000";
+/// An idle time above any ack wait, so that the next consumer that checks claims the message.
+const RELEASED_IDLE_MS: &[u8] = b"1000000000";
 
 pub(super) struct Acknowledger {
     pub(super) config: Arc<RedisConfig>,
@@ -36,8 +37,8 @@ pub(super) struct Acknowledger {
 impl Acknowledger {
     pub(super) async fn run(mut self, mut connection: Connection) {
         let ack_wait = Duration::from_millis(self.config.ack_wait_ms);
-        let mut look = interval((ack_wait / 4).clamp(Duration::from_millis(10), MAX_CHECK_INTERVAL));
-        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut check = interval((ack_wait / 4).clamp(Duration::from_millis(10), MAX_CHECK_INTERVAL));
+        check.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut answers = Vec::with_capacity(BATCH);
         let mut is_ending = false;
         loop {
@@ -47,18 +48,18 @@ impl Acknowledger {
                         return;
                     }
                 }
-                _ = look.tick() => {}
+                _ = check.tick() => {}
                 () = self.stop.cancelled(), if !is_ending => {
-                    // What was said before the end still counts.
+                    // Acknowledgements that are already queued are still sent.
                     self.answers.close();
                     is_ending = true;
                 }
             }
-            // Each step may be repeated.
+            // Every step is safe to retry.
             while let Err(error) =
-                within(self.config.answer_timeout(), self.tell(&mut connection, &answers)).await
+                within(self.config.answer_timeout(), self.send_answers(&mut connection, &answers)).await
             {
-                tracing::debug!(group = self.group, %error, "answers are not told yet");
+                tracing::debug!(group = self.group, %error, "cannot send acknowledgements yet");
                 if is_ending || self.stop.is_cancelled() {
                     return;
                 }
@@ -79,8 +80,12 @@ impl Acknowledger {
         }
     }
 
-    /// Tells these answers; where there are none, looks after messages that take long.
-    async fn tell(&self, connection: &mut Connection, answers: &[Answer<EntryId>]) -> Result<(), Failure> {
+    /// Sends `answers`. If there are none, renews the claims in progress and claims expired messages.
+    async fn send_answers(
+        &self,
+        connection: &mut Connection,
+        answers: &[Answer<EntryId>],
+    ) -> Result<(), Failure> {
         let (mut done, mut given_up) = (Vec::new(), Vec::new());
         for answer in answers {
             match answer {
@@ -89,22 +94,22 @@ impl Acknowledger {
             }
         }
         if !done.is_empty() {
-            self.ask(connection, b"XACK", &[], &done, &[]).await?;
+            self.request(connection, b"XACK", &[], &done, &[]).await?;
         }
         if !given_up.is_empty() {
-            self.claim(connection, &given_up, &[b"IDLE", FOR_OTHERS_MS, b"JUSTID"]).await?;
+            self.claim(connection, &given_up, &[b"IDLE", RELEASED_IDLE_MS, b"JUSTID"]).await?;
         }
         match self.context.upgrade() {
             Some(context) if answers.is_empty() && context.needs_acks => {
-                self.report(connection, &context).await?;
-                self.take_over(connection, &context).await
+                self.renew_claims(connection, &context).await?;
+                self.claim_expired(connection, &context).await
             }
             _ => Ok(()),
         }
     }
 
-    /// Keeps others from taking what is still being worked on.
-    async fn report(
+    /// Keeps other consumers from claiming messages that are still in progress.
+    async fn renew_claims(
         &self,
         connection: &mut Connection,
         context: &DeliveryContext<EntryId>,
@@ -115,8 +120,8 @@ impl Acknowledger {
         Ok(())
     }
 
-    /// Takes what was pending for longer than the ack wait, as much as the subscriber has room for.
-    async fn take_over(
+    /// Claims messages that have been pending for longer than the ack wait, up to the subscriber's free prefetch.
+    async fn claim_expired(
         &self,
         connection: &mut Connection,
         context: &DeliveryContext<EntryId>,
@@ -128,7 +133,8 @@ impl Acknowledger {
         let (room, ack_wait) = (room.to_string(), self.config.ack_wait_ms.to_string());
         let (stream, group) = (self.config.stream.as_bytes(), self.group.as_bytes());
         let words: &[&[u8]] = &[b"XAUTOCLAIM", stream, group, self.consumer.as_bytes(), ack_wait.as_bytes()];
-        let mut reply = match connection.ask(&[words, &[b"0", b"COUNT", room.as_bytes()]].concat()).await {
+        let mut reply = match connection.request(&[words, &[b"0", b"COUNT", room.as_bytes()]].concat()).await
+        {
             Err(Failure::Refused(reason)) if reason.starts_with("NOGROUP") => return Ok(()),
             reply => reply?,
         };
@@ -142,17 +148,17 @@ impl Acknowledger {
         Ok(())
     }
 
-    /// Has the server take these messages as delivered to this consumer just now.
+    /// Assigns these messages to this consumer and resets their idle time, unless `options` sets one.
     async fn claim(
         &self,
         connection: &mut Connection,
         ids: &[EntryId],
         options: &[&[u8]],
     ) -> Result<(), Failure> {
-        self.ask(connection, b"XCLAIM", &[self.consumer.as_bytes(), b"0"], ids, options).await
+        self.request(connection, b"XCLAIM", &[self.consumer.as_bytes(), b"0"], ids, options).await
     }
 
-    async fn ask(
+    async fn request(
         &self,
         connection: &mut Connection,
         command: &[u8],
@@ -160,14 +166,14 @@ impl Acknowledger {
         ids: &[EntryId],
         options: &[&[u8]],
     ) -> Result<(), Failure> {
-        let place: &[&[u8]] = &[command, self.config.stream.as_bytes(), self.group.as_bytes()];
+        let prefix: &[&[u8]] = &[command, self.config.stream.as_bytes(), self.group.as_bytes()];
         let output = &mut connection.output;
-        resp::begin(output, place.len() + consumer.len() + ids.len() + options.len());
-        place.iter().chain(consumer).for_each(|word| resp::word(output, word));
+        resp::begin(output, prefix.len() + consumer.len() + ids.len() + options.len());
+        prefix.iter().chain(consumer).for_each(|word| resp::word(output, word));
         ids.iter().for_each(|id| id.write(output));
         options.iter().for_each(|word| resp::word(output, word));
         match connection.answer().await {
-            // The stream or the group is gone, and with it what there was to say.
+            // The stream or the group was deleted, so there is nothing left to acknowledge or claim.
             Err(Failure::Refused(reason)) if reason.starts_with("NOGROUP") => Ok(()),
             answer => answer.map(drop),
         }

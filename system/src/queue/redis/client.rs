@@ -1,4 +1,4 @@
-//! The settings of a stream that is made for a while, and the ways in.
+//! The `Client` implementation: settings for a temporary stream, and credentials.
 
 use serde_json::{Value, json};
 

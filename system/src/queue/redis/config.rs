@@ -1,4 +1,4 @@
-//! What a user sets on the Redis backend.
+//! Settings of the Redis backend.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::secret::Secret;
 use crate::wire::Tls;
 use crate::{Durability, QueueError};
 
-/// The longest value that Redis takes unless told otherwise.
+/// The largest payload that Redis accepts by default.
 pub(super) const LONGEST_PAYLOAD: usize = 512 * 1024 * 1024 - 1024;
 
 /// One stream of a Redis or Valkey server. Times are whole milliseconds.
@@ -22,7 +22,7 @@ pub struct RedisConfig {
     pub database: u32,
     /// The user name; needs `password`. Unset: the default user.
     pub user: Option<String>,
-    /// What proves it.
+    /// The password.
     pub password: Option<Secret>,
     /// Encrypt the connection.
     pub tls: Option<Tls>,
@@ -32,16 +32,16 @@ pub struct RedisConfig {
     /// `process-crash` needs `appendfsync no` or `always`: with `everysec` the server may answer up to two seconds
     /// before it writes.
     pub durability: Durability,
-    /// Remove messages that all groups have processed, so that the server's memory does not fill. A group that comes
-    /// later gets what is still there.
+    /// Remove messages that all groups have processed, so that the server's memory does not fill. A group created later
+    /// receives only the remaining messages.
     pub trim: bool,
-    /// Most messages without an outcome, for each publisher; further ones wait.
+    /// The maximum number of messages without an outcome, for each publisher. Further publishes wait.
     pub max_in_flight: usize,
-    /// After this long without an answer the connection is given up and messages on it have no clear fate.
+    /// The reply timeout. When it expires, the connection is dropped and its messages have an unknown outcome.
     pub answer_timeout_ms: u64,
     /// How long opening waits for the server.
     pub connect_timeout_ms: u64,
-    /// What a lost consumer had goes to others of its group after this long.
+    /// A dead consumer's messages are redelivered to its group after this long.
     pub ack_wait_ms: u64,
 }
 
@@ -65,10 +65,10 @@ impl Default for RedisConfig {
 }
 
 impl RedisConfig {
-    /// Refuses what cannot work.
+    /// Validates the settings.
     ///
     /// # Errors
-    /// [`QueueError::Setting`] for the first impossible setting.
+    /// [`QueueError::Setting`] for the first invalid setting.
     pub fn validate(&self) -> Result<(), QueueError> {
         if self.address.contains('@') {
             return Err(setting("address", "must not hold a password, which would be shown: set `password`"));
@@ -77,12 +77,12 @@ impl RedisConfig {
             return Err(setting("address", "must be host:port"));
         }
         if self.user.is_some() && self.password.is_none() {
-            return Err(setting("password", "is needed where there is a user"));
+            return Err(setting("password", "is required when `user` is set"));
         }
         if self.durability == Durability::NodeLoss {
             return Err(setting(
                 "durability",
-                "redis answers before it replicates; want another class than node-loss",
+                "redis acknowledges before it replicates; want a class other than node-loss",
             ));
         }
         if self.stream.is_empty() {

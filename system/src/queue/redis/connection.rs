@@ -1,4 +1,4 @@
-//! One connection: logged in, and asked one thing after the other or many at once.
+//! An authenticated connection, for single or pipelined commands.
 
 use std::io;
 use std::time::Duration;
@@ -12,19 +12,19 @@ use super::{BACKEND, RedisConfig, failed};
 use crate::QueueError;
 use crate::wire::{self, Stream};
 
-/// Between two attempts to connect.
+/// The pause between two attempts to connect.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// What was asked did not come to a good end.
+/// Why a command failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Failure {
-    /// The connection can be used no more.
+    /// The connection is unusable.
     #[error("{0}")]
     Broken(#[from] io::Error),
     /// The server cannot serve for now, and the same command may succeed later.
     #[error("{0}")]
     NotReady(String),
-    /// The server refused the command for good.
+    /// The server refused the command permanently.
     #[error("{0}")]
     Refused(String),
 }
@@ -55,7 +55,7 @@ pub(super) async fn within<T>(
     timeout(limit, request).await.unwrap_or_else(|_| Err(Failure::Broken(io::ErrorKind::TimedOut.into())))
 }
 
-/// Every method can be given up and called again: what was read or is to be written stays here.
+/// The buffers live here, so a cancelled read or write can be resumed without losing data.
 pub(super) struct Connection {
     pub(super) stream: Box<dyn Stream>,
     pub(super) input: BytesMut,
@@ -72,7 +72,7 @@ impl std::fmt::Debug for Connection {
 }
 
 impl Connection {
-    /// Connects for as long as that may take.
+    /// Connects, and retries until the connect timeout.
     pub(super) async fn open(config: &RedisConfig) -> Result<Self, QueueError> {
         let deadline = Instant::now() + config.connect_timeout();
         loop {
@@ -123,24 +123,24 @@ impl Connection {
         };
         if let Some(password) = &config.password {
             let user = config.user.as_deref().unwrap_or("default");
-            connection.ask(&[b"AUTH", user.as_bytes(), password.reveal().as_bytes()]).await?;
+            connection.request(&[b"AUTH", user.as_bytes(), password.reveal().as_bytes()]).await?;
         }
-        // Without a log-in where one is wanted, this is what is refused.
-        connection.ask(&[b"SELECT", config.database.to_string().as_bytes()]).await?;
+        // If the server requires a login and none was sent, this command fails.
+        connection.request(&[b"SELECT", config.database.to_string().as_bytes()]).await?;
         // A server that loads its data accepts `AUTH` and `SELECT`, but not `PING`. An ACL may forbid `PING`.
-        match connection.ask(&[b"PING"]).await {
+        match connection.request(&[b"PING"]).await {
             Ok(_) | Err(Failure::Refused(_)) => Ok(connection),
             Err(failure) => Err(failure),
         }
     }
 
-    /// Asks one thing and waits for the answer.
-    pub(super) async fn ask(&mut self, words: &[&[u8]]) -> Result<Reply, Failure> {
+    /// Sends one command and waits for its reply.
+    pub(super) async fn request(&mut self, words: &[&[u8]]) -> Result<Reply, Failure> {
         resp::command(&mut self.output, words);
         self.answer().await
     }
 
-    /// The next answer, once all that is to be sent is on its way. An error in the place of an answer is one here.
+    /// Flushes the output buffer and reads the next reply. An error reply becomes an `Err`.
     pub(super) async fn answer(&mut self) -> Result<Reply, Failure> {
         while !self.output.is_empty() {
             self.stream.write_buf(&mut self.output).await?;
@@ -163,7 +163,7 @@ impl Connection {
         }
     }
 
-    /// An answer that is here already.
+    /// Takes the next complete reply from the input buffer, if there is one.
     pub(super) fn next(&mut self) -> Result<Option<Bytes>, resp::Malformed> {
         Ok(self.scanner.whole(&self.input)?.map(|length| self.input.split_to(length).freeze()))
     }

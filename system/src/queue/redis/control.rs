@@ -1,4 +1,4 @@
-//! Questions to the server that are no messages: the stream, its groups, the depth, the settings.
+//! Administrative commands: the stream, its groups, its depth and the server's settings.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,36 +12,35 @@ use super::resp::{Item, Malformed, Reply};
 use super::{BACKEND, RedisConfig, failed};
 use crate::{Depth, Durability, QueueError};
 
-/// Settings that decide what an acknowledgement survives and what the server takes.
+/// Server settings that determine durability and the memory limit.
 const EVIDENCE: [&str; 6] =
     ["appendonly", "appendfsync", "no-appendfsync-on-rewrite", "save", "maxmemory", "maxmemory-policy"];
 
-/// What a server says of itself, before there is a queue on it: what decides durability and limits, its version, and the
-/// title of its process.
+/// Reads a server's durability and memory settings, version and process title, without opening a queue.
 ///
 /// # Errors
 /// As [`Redis::open`](super::Redis::open).
 pub async fn inspect(config: RedisConfig) -> Result<BTreeMap<String, String>, QueueError> {
     let control = Control::open(Arc::new(config)).await?;
-    let mut said = control.evidence().await?;
-    said.extend(control.settings(&["proc-title-template"]).await?);
-    Ok(said)
+    let mut info = control.evidence().await?;
+    info.extend(control.settings(&["proc-title-template"]).await?);
+    Ok(info)
 }
 
-/// The connection for questions, made anew when it broke.
+/// The connection for administrative commands. It reconnects after a failure.
 #[derive(Debug)]
 pub(super) struct Control {
     config: Arc<RedisConfig>,
     connection: Mutex<Option<Connection>>,
 }
 
-/// What the server says of one group.
+/// One group in the reply to `XINFO GROUPS`.
 #[derive(Debug)]
 struct Group {
     name: String,
     pending: u64,
     last_delivered: EntryId,
-    /// Entries that were not delivered; none where the server lost count.
+    /// The number of undelivered entries; `None` if the server cannot tell.
     lag: Option<u64>,
 }
 
@@ -51,30 +50,30 @@ impl Control {
         Ok(Self { config, connection: Mutex::new(Some(connection)) })
     }
 
-    async fn ask(&self, words: &[&[u8]]) -> Result<Reply, Failure> {
-        let mut place = self.connection.lock().await;
-        // Out of its place meanwhile: a question that was given up leaves a connection with an answer too many.
-        let mut connection = match place.take() {
+    async fn request(&self, words: &[&[u8]]) -> Result<Reply, Failure> {
+        let mut slot = self.connection.lock().await;
+        // Take the connection out, so that cancelling this call drops it together with its unread reply.
+        let mut connection = match slot.take() {
             Some(connection) => connection,
             None => Connection::connect(&self.config).await?,
         };
         let limit = self.config.answer_timeout();
-        let mut answer = within(limit, connection.ask(words)).await;
+        let mut answer = within(limit, connection.request(words)).await;
         if matches!(answer, Err(Failure::Broken(_))) {
             connection = Connection::connect(&self.config).await?;
-            answer = within(limit, connection.ask(words)).await;
+            answer = within(limit, connection.request(words)).await;
         }
         if !matches!(answer, Err(Failure::Broken(_))) {
-            *place = Some(connection);
+            *slot = Some(connection);
         }
         answer
     }
 
-    async fn told(&self, what: &str, words: &[&[u8]]) -> Result<Reply, QueueError> {
-        self.ask(words).await.map_err(|error| failed(&format!("{what}: {error}")))
+    async fn request_with_context(&self, what: &str, words: &[&[u8]]) -> Result<Reply, QueueError> {
+        self.request(words).await.map_err(|error| failed(&format!("{what}: {error}")))
     }
 
-    /// Refuses a durability that the server does not keep.
+    /// Fails if the server does not provide the configured durability.
     pub(super) async fn check_durability(&self) -> Result<(), QueueError> {
         let wanted = self.config.durability;
         if wanted == Durability::Volatile {
@@ -106,8 +105,8 @@ impl Control {
     async fn settings(&self, names: &[&str]) -> Result<BTreeMap<String, String>, QueueError> {
         let mut settings = BTreeMap::new();
         for name in names {
-            // Hosted servers may keep their settings to themselves.
-            let Ok(mut reply) = self.ask(&[b"CONFIG", b"GET", name.as_bytes()]).await else { continue };
+            // Hosted servers may forbid `CONFIG GET`.
+            let Ok(mut reply) = self.request(&[b"CONFIG", b"GET", name.as_bytes()]).await else { continue };
             if reply.list().is_ok_and(|words| words == 2)
                 && let (Ok(name), Ok(value)) = (reply.text(), reply.text())
             {
@@ -117,11 +116,11 @@ impl Control {
         Ok(settings)
     }
 
-    /// Makes sure that there is a stream; true if there was none.
+    /// Creates the stream if it does not exist. Returns whether it did so.
     pub(super) async fn ensure_stream(&self) -> Result<bool, QueueError> {
         const OPENING: &[u8] = b"queuebench-opening";
         let stream = self.config.stream.as_bytes();
-        let mut kind = self.told("asking for the stream", &[b"TYPE", stream]).await?;
+        let mut kind = self.request_with_context("asking for the stream", &[b"TYPE", stream]).await?;
         match &*kind.text().map_err(|error| failed(&error.to_string()))? {
             b"stream" => return Ok(false),
             b"none" => {}
@@ -133,27 +132,30 @@ impl Control {
                 });
             }
         }
-        // Only a group makes a stream without an entry, and it stays when the group goes.
+        // Only creating a group creates an empty stream. The stream remains after the group is destroyed.
         let what = "creating the stream";
-        match self.ask(&[b"XGROUP", b"CREATE", stream, OPENING, b"$", b"MKSTREAM"]).await {
+        match self.request(&[b"XGROUP", b"CREATE", stream, OPENING, b"$", b"MKSTREAM"]).await {
             Err(Failure::Refused(reason)) if reason.starts_with("BUSYGROUP") => return Ok(false),
             made => made.map_err(|error| failed(&format!("{what}: {error}")))?,
         };
-        self.told(what, &[b"XGROUP", b"DESTROY", stream, OPENING]).await?;
+        self.request_with_context(what, &[b"XGROUP", b"DESTROY", stream, OPENING]).await?;
         Ok(true)
     }
 
-    /// Makes sure that the group is there; it gets the stream from its beginning.
+    /// Creates the group if it does not exist. A new group reads from the start of the stream.
     pub(super) async fn ensure_group(&self, group: &str) -> Result<(), QueueError> {
         let stream = self.config.stream.as_bytes();
-        match self.ask(&[b"XGROUP", b"CREATE", stream, group.as_bytes(), b"0", b"ENTRIESREAD", b"0"]).await {
+        match self
+            .request(&[b"XGROUP", b"CREATE", stream, group.as_bytes(), b"0", b"ENTRIESREAD", b"0"])
+            .await
+        {
             Err(Failure::Refused(reason)) if reason.starts_with("BUSYGROUP") => Ok(()),
             made => made.map(drop).map_err(|error| failed(&format!("creating group `{group}`: {error}"))),
         }
     }
 
     async fn groups(&self) -> Result<Vec<Group>, Failure> {
-        let mut reply = self.ask(&[b"XINFO", b"GROUPS", self.config.stream.as_bytes()]).await?;
+        let mut reply = self.request(&[b"XINFO", b"GROUPS", self.config.stream.as_bytes()]).await?;
         let mut groups = Vec::new();
         for _ in 0..reply.list()? {
             groups.push(Group::read(&mut reply)?);
@@ -161,32 +163,33 @@ impl Control {
         Ok(groups)
     }
 
-    /// Of the deepest of these groups; of the whole stream where there are none.
+    /// The depth of the deepest of `groups`, or the stream's length if `groups` is empty.
     pub(super) async fn depth(&self, groups: &BTreeSet<String>) -> Result<Depth, QueueError> {
-        let wrong = |error: Failure| failed(&format!("asking for the depth: {error}"));
+        let to_error = |error: Failure| failed(&format!("asking for the depth: {error}"));
         if groups.is_empty() {
-            let mut length = self.ask(&[b"XLEN", self.config.stream.as_bytes()]).await.map_err(wrong)?;
+            let mut length =
+                self.request(&[b"XLEN", self.config.stream.as_bytes()]).await.map_err(to_error)?;
             let ready = match length.next() {
                 Ok(Item::Number(length)) => u64::try_from(length).ok(),
                 _ => None,
             };
             return Ok(Depth { ready, unacknowledged: Some(0) });
         }
-        let all = self.groups().await.map_err(wrong)?;
+        let all = self.groups().await.map_err(to_error)?;
         let own = all.iter().filter(|group| groups.contains(&group.name));
         let deepest = own.max_by_key(|group| group.pending + group.lag.unwrap_or(0));
         let deepest = deepest.ok_or_else(|| failed("the groups of the stream are gone"))?;
         Ok(Depth { ready: deepest.lag, unacknowledged: Some(deepest.pending) })
     }
 
-    /// Removes what all groups have processed, in whole blocks, which costs least.
+    /// Removes entries that all groups have processed. It removes only whole blocks, which is cheapest.
     pub(super) async fn trim(&self) -> Result<(), Failure> {
         let stream = self.config.stream.as_bytes();
         let mut needed: Option<EntryId> = None;
         for group in self.groups().await? {
             let mut first = EntryId(group.last_delivered.0, group.last_delivered.1.saturating_add(1));
             if group.pending > 0 {
-                let mut pending = self.ask(&[b"XPENDING", stream, group.name.as_bytes()]).await?;
+                let mut pending = self.request(&[b"XPENDING", stream, group.name.as_bytes()]).await?;
                 pending.list()?;
                 pending.skip()?;
                 if let Item::Text(oldest) = pending.next()? {
@@ -196,14 +199,14 @@ impl Control {
             needed = Some(needed.map_or(first, |needed| needed.min(first)));
         }
         if let Some(needed) = needed {
-            self.ask(&[b"XTRIM", stream, b"MINID", b"~", needed.to_string().as_bytes()]).await?;
+            self.request(&[b"XTRIM", stream, b"MINID", b"~", needed.to_string().as_bytes()]).await?;
         }
         Ok(())
     }
 
     pub(super) async fn evidence(&self) -> Result<BTreeMap<String, String>, QueueError> {
         let mut evidence = self.settings(&EVIDENCE).await?;
-        let mut info = self.told("asking for the version", &[b"INFO", b"server"]).await?;
+        let mut info = self.request_with_context("asking for the version", &[b"INFO", b"server"]).await?;
         let info = text(&info.text().map_err(|error| failed(&error.to_string()))?);
         for line in info.lines() {
             if let Some((name @ ("redis_version" | "valkey_version" | "redis_mode"), value)) =
@@ -216,7 +219,9 @@ impl Control {
     }
 
     pub(super) async fn remove(&self) -> Result<(), QueueError> {
-        self.told("deleting the stream", &[b"UNLINK", self.config.stream.as_bytes()]).await.map(drop)
+        self.request_with_context("deleting the stream", &[b"UNLINK", self.config.stream.as_bytes()])
+            .await
+            .map(drop)
     }
 }
 

@@ -1,4 +1,4 @@
-//! How a message stands in a stream.
+//! The encoding of a message as a stream entry.
 
 use bytes::BytesMut;
 
@@ -7,7 +7,7 @@ use super::{HEADER, ID, KEY, PAYLOAD};
 use crate::delivery::Entry;
 use crate::message::{Message, MessageId};
 
-/// Where a message stands in its stream: milliseconds and a number.
+/// The id of a stream entry: milliseconds and a sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct EntryId(pub(super) u64, pub(super) u64);
 
@@ -17,7 +17,7 @@ impl EntryId {
         Some(Self(resp::decimal(&text[..dash])?, resp::decimal(&text[dash + 1..])?))
     }
 
-    /// Appends the id as a word of a command.
+    /// Appends the id as a command argument.
     pub(super) fn write(self, into: &mut BytesMut) {
         let (mut time, mut number) = (itoa::Buffer::new(), itoa::Buffer::new());
         let (time, number) = (time.format(self.0), number.format(self.1));
@@ -48,7 +48,7 @@ pub(super) fn read(reply: &mut Reply, attempt: Option<u32>) -> Result<Option<Ent
             PAYLOAD => message.payload = reply.text()?,
             KEY => message.key = reply.text()?,
             ID => message.id = MessageId::from_utf8(reply.text()?).map_err(|_| Malformed)?,
-            // Others may add to the stream what they like.
+            // Other clients may add arbitrary fields, which become headers.
             other => {
                 let length = other.strip_prefix(HEADER).unwrap_or(other).len();
                 message.headers.push((reply.end_of_word(length), reply.text()?));

@@ -1,4 +1,4 @@
-//! The sending side: each message is an `XADD`, sent without waiting for the answers to those before.
+//! The publisher: one pipelined `XADD` for each message.
 
 use std::collections::VecDeque;
 use std::io;
@@ -17,13 +17,13 @@ use crate::message::Message;
 use crate::outbox::Outbox;
 use crate::{Outcome, RejectReason, Token, UnknownReason};
 
-/// Messages that are written at a time.
+/// The maximum number of messages in one write.
 const BATCH: usize = 512;
-/// How often a silent server is noticed.
+/// How often the reply timeout is checked.
 const CHECK: Duration = Duration::from_millis(250);
 
-/// The task of one publishing connection. Ends when everything that was accepted has its outcome and no more comes, or
-/// at once when told to stop.
+/// The task of one publishing connection. It ends when the outbox is closed and every accepted message has an outcome,
+/// or at once when `stop` is cancelled.
 pub(super) struct Sender {
     pub(super) config: Arc<RedisConfig>,
     pub(super) outbox: Arc<Outbox>,
@@ -43,7 +43,7 @@ impl Sender {
                 Err(error) if error.kind() == io::ErrorKind::TimedOut => UnknownReason::TimedOut,
                 _ => UnknownReason::Disconnected,
             };
-            // Sent and not answered: the server may have them, and would not know a second copy.
+            // These got no reply. The server may have stored them and does not deduplicate, so they are not resent.
             self.outbox.settle(pending.into_iter().map(|token| (token, Outcome::Unknown(reason))));
             if let Err(error) = ended {
                 tracing::debug!(%error, "publishing connection broke");
@@ -61,12 +61,12 @@ impl Sender {
         let mut taken = Vec::with_capacity(BATCH);
         let mut outcomes = Vec::with_capacity(BATCH);
         let mut check = interval(CHECK);
-        let mut heard = Instant::now();
+        let mut waiting_since = Instant::now();
         loop {
             if output.is_empty() {
                 self.outbox.take(BATCH, &mut taken);
                 if pending.is_empty() && !taken.is_empty() {
-                    heard = Instant::now();
+                    waiting_since = Instant::now();
                 }
                 for (message, token) in taken.drain(..) {
                     add(&mut output, &self.config.stream, &message);
@@ -83,7 +83,7 @@ impl Sender {
                     if read? == 0 {
                         return Err(io::ErrorKind::UnexpectedEof.into());
                     }
-                    heard = Instant::now();
+                    waiting_since = Instant::now();
                     settle(&mut input, pending, &mut outcomes)?;
                     self.outbox.settle(outcomes.drain(..));
                 }
@@ -95,7 +95,7 @@ impl Sender {
                 }
                 () = self.outbox.arrived(), if output.is_empty() && !self.outbox.is_drained() => {}
                 _ = check.tick() => {
-                    if !pending.is_empty() && heard.elapsed() > self.config.answer_timeout() {
+                    if !pending.is_empty() && waiting_since.elapsed() > self.config.answer_timeout() {
                         return Err(io::ErrorKind::TimedOut.into());
                     }
                 }
@@ -104,7 +104,7 @@ impl Sender {
     }
 }
 
-/// Answers come in the order of the messages.
+/// Turns the complete replies in `input` into outcomes. Replies arrive in the order of the messages.
 fn settle(
     input: &mut BytesMut,
     pending: &mut VecDeque<Token>,

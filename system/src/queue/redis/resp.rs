@@ -1,11 +1,11 @@
-//! Redis' protocol, version 2: what is sent, and reading what comes back without copying it.
+//! RESP2, the Redis protocol: command encoding and zero-copy reply parsing.
 
 use bytes::{Bytes, BytesMut};
 
 /// The longest line: a status or an error.
 const LONGEST_LINE: usize = 64 * 1024;
 
-/// Appends a command to what is to be sent.
+/// Appends a command to the output buffer.
 pub(super) fn command(into: &mut BytesMut, words: &[&[u8]]) {
     begin(into, words.len());
     for word in words {
@@ -13,12 +13,12 @@ pub(super) fn command(into: &mut BytesMut, words: &[&[u8]]) {
     }
 }
 
-/// Appends the beginning of a command of so many words, which [`word`] appends.
+/// Appends the header of a command of `words` words. [`word`] appends each of them.
 pub(super) fn begin(into: &mut BytesMut, words: usize) {
     length(into, b'*', words);
 }
 
-/// Appends the beginning of a word of so many bytes. They follow, and the end of a line.
+/// Appends the header of a bulk string of `bytes` bytes. The caller appends the bytes and the CRLF.
 pub(super) fn begin_word(into: &mut BytesMut, bytes: usize) {
     length(into, b'$', bytes);
 }
@@ -44,12 +44,12 @@ fn length(into: &mut BytesMut, kind: u8, length: usize) {
     }
 }
 
-/// What came is not Redis' protocol.
+/// The reply is not valid RESP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the answer is not in Redis' protocol")]
 pub(super) struct Malformed;
 
-/// The length of the first reply in `buffer`, with all that is in it; `None` while it is not whole.
+/// The length of the first reply in `buffer`, nested items included; `None` while it is incomplete.
 pub(super) fn whole(buffer: &[u8]) -> Result<Option<usize>, Malformed> {
     Scanner::default().whole(buffer)
 }
@@ -68,7 +68,7 @@ impl Default for Scanner {
 }
 
 impl Scanner {
-    /// As [`whole`]. After `None`, the next call must bring the same buffer with more at its end.
+    /// As [`whole`]. After `None`, the next call must pass the same buffer with more bytes appended.
     pub(super) fn whole(&mut self, buffer: &[u8]) -> Result<Option<usize>, Malformed> {
         while self.items_left > 0 {
             let Some((kind, text, next)) = line(buffer, self.at)? else { return Ok(None) };
@@ -124,7 +124,7 @@ pub(super) enum Item {
     Text(Bytes),
     Error(Bytes),
     Number(i64),
-    /// So many items follow.
+    /// An array header, with the number of items that follow.
     List(usize),
     Nothing,
 }
@@ -137,7 +137,7 @@ pub(super) struct Reply {
 }
 
 impl Reply {
-    /// Of what [`whole`] found to be one.
+    /// `frame` must be one complete reply, as delimited by [`whole`].
     pub(super) fn new(frame: Bytes) -> Self {
         Self { frame, at: 0 }
     }
@@ -163,7 +163,7 @@ impl Reply {
         Ok(item)
     }
 
-    /// How many items follow; none for an absent list.
+    /// Reads an array header and returns the number of items; 0 for a null array.
     pub(super) fn list(&mut self) -> Result<usize, Malformed> {
         match self.next()? {
             Item::List(count) => Ok(count),
@@ -189,7 +189,7 @@ impl Reply {
         self.frame.slice(self.at - 2 - length..self.at - 2)
     }
 
-    /// Passes over the next item and all that is in it.
+    /// Skips the next item, nested items included.
     pub(super) fn skip(&mut self) -> Result<(), Malformed> {
         self.at += whole(&self.frame[self.at..])?.ok_or(Malformed)?;
         Ok(())

@@ -1,8 +1,8 @@
-//! The receiving side: a consumer of the group, on a connection of its own.
+//! The subscriber: one consumer of the group, on its own connection.
 //!
-//! One request stands at a time, for as many messages as there is room for. It waits at the server, so a live tail
-//! costs no round trip more than a full stream. Everything that a call may leave half done is kept in the subscriber,
-//! so that any call can be given up.
+//! One `XREADGROUP` is outstanding at a time, for as many messages as the prefetch allows. It blocks at the server, so
+//! tailing a stream takes no more round trips than reading a backlog. All intermediate state lives in the subscriber,
+//! so every call is cancel-safe.
 
 use std::collections::VecDeque;
 use std::io;
@@ -22,7 +22,7 @@ use crate::{SubscribeError, Subscriber};
 
 /// How long a request waits at the server for a first message.
 const BLOCK: Duration = Duration::from_secs(2);
-/// The most messages of one request; they are read at once.
+/// The maximum number of messages in one request. They are all parsed at once.
 const BATCH: usize = 1_000;
 
 /// Receives from a group. Owned by one task.
@@ -33,25 +33,25 @@ pub struct RedisSubscriber {
     pub(super) consumer: String,
     pub(super) context: Arc<DeliveryContext<EntryId>>,
     pub(super) connection: Option<Connection>,
-    /// Whether a request stands.
+    /// Whether a request is outstanding.
     pub(super) has_request: bool,
-    /// Came with the last answer and was not handed out.
+    /// Messages of the last reply that are not delivered yet.
     pub(super) fetched: VecDeque<Entry<EntryId>>,
     pub(super) prefetch: usize,
-    pub(super) heard: Instant,
+    pub(super) waiting_since: Instant,
     pub(super) check: Interval,
     pub(super) closed: CancellationToken,
 }
 
 impl RedisSubscriber {
-    /// The next message that is here.
+    /// The next buffered message.
     fn next(&mut self) -> Option<RedisDelivery> {
         let returned = self.context.returned.lock().pop_front();
         let entry = returned.or_else(|| self.fetched.pop_front())?;
         Some(RedisDelivery::new(entry, &self.context))
     }
 
-    /// Gets on with asking and reading, or waits for something to change.
+    /// Takes one step: reconnects, requests and reads messages, or waits for a change.
     async fn fetch(&mut self) -> Result<(), SubscribeError> {
         let context = Arc::clone(&self.context);
         if self.connection.is_none() {
@@ -61,12 +61,12 @@ impl RedisSubscriber {
             };
             match connection {
                 Ok(connection) => {
-                    (self.connection, self.has_request, self.heard) =
+                    (self.connection, self.has_request, self.waiting_since) =
                         (Some(connection), false, Instant::now())
                 }
                 Err(Failure::Refused(reason)) => return Err(broken(&reason)),
                 Err(error) => {
-                    tracing::debug!(group = self.group, %error, "no connection to receive over");
+                    tracing::debug!(group = self.group, %error, "the subscriber cannot connect");
                     self.check.tick().await;
                 }
             }
@@ -92,7 +92,7 @@ impl RedisSubscriber {
             words.extend([&b"STREAMS"[..], self.config.stream.as_bytes(), b">"]);
             resp::command(&mut connection.output, &words);
             self.has_request = true;
-            self.heard = Instant::now();
+            self.waiting_since = Instant::now();
         }
         let answer = tokio::select! {
             biased;
@@ -100,7 +100,7 @@ impl RedisSubscriber {
             () = self.closed.cancelled() => return Ok(()),
             () = context.changed.notified() => return Ok(()),
             _ = self.check.tick() => {
-                if self.heard.elapsed() <= BLOCK + self.config.answer_timeout() {
+                if self.waiting_since.elapsed() <= BLOCK + self.config.answer_timeout() {
                     return Ok(());
                 }
                 Err(Failure::Broken(io::ErrorKind::TimedOut.into()))
@@ -109,7 +109,7 @@ impl RedisSubscriber {
         self.has_request = false;
         match answer.and_then(|reply| Ok(self.read(reply)?)) {
             Ok(()) => Ok(()),
-            // The group went with the stream, and others may have made that anew.
+            // The group was deleted with the stream, which another client may have recreated.
             Err(Failure::Refused(reason)) => Err(broken(&reason)),
             Err(error @ (Failure::Broken(_) | Failure::NotReady(_))) => {
                 tracing::debug!(group = self.group, %error, "receiving connection broke");
@@ -124,7 +124,7 @@ impl RedisSubscriber {
     }
 
     fn read(&mut self, mut reply: Reply) -> Result<(), Malformed> {
-        // Or nothing came while it waited.
+        // A null reply means that the blocking read timed out.
         let Item::List(streams) = reply.next()? else { return Ok(()) };
         for _ in 0..streams {
             reply.list()?;
@@ -174,7 +174,7 @@ impl Subscriber for RedisSubscriber {
 }
 
 impl Drop for RedisSubscriber {
-    /// What waits here goes to the others of the group.
+    /// Releases the buffered messages to the group's other consumers.
     fn drop(&mut self) {
         self.context.end(self.fetched.drain(..));
     }
