@@ -1,4 +1,4 @@
-//! The promise that a message costs no allocation, proved by counting them. A program of its own, since the
+//! Counts allocations to verify that a message causes none. This is a separate test binary, because the
 //! counting allocator serves the whole process.
 
 #![expect(clippy::unwrap_used, reason = "what a test sets up fails by panicking")]
@@ -30,7 +30,7 @@ fn count() {
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count();
-        // SAFETY: the caller keeps the promises of `alloc`, which are the same.
+        // SAFETY: the caller upholds the contract of `alloc`, which is the same for `System`.
         unsafe { System.alloc(layout) }
     }
 

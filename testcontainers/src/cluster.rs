@@ -27,7 +27,7 @@ mod faults;
 /// Maximum number of members.
 const MEMBERS_MAX: usize = 9;
 
-const FIXED: &str = "the replicas of a broker stay those that were started";
+const FIXED: &str = "a broker's replicas are fixed at start";
 
 /// A running cluster.
 #[derive(Debug)]
@@ -101,8 +101,10 @@ impl Cluster {
     pub fn add(&mut self) -> LocalBoxFuture<'_, Result<usize, StartError>> {
         Box::pin(async move {
             let reason = |reason: &str| StartError::Option { option: "nodes", reason: reason.to_owned() };
-            let provisioning =
-                self.provisioning.clone().ok_or_else(|| reason("nothing is added to an external cluster"))?;
+            let provisioning = self
+                .provisioning
+                .clone()
+                .ok_or_else(|| reason("members cannot be added to an external cluster"))?;
             let kind = self.kind().ok_or_else(|| reason(FIXED))?;
             if self.members.len() >= MEMBERS_MAX {
                 return Err(reason(&format!("there are {MEMBERS_MAX} members already")));

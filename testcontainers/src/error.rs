@@ -229,7 +229,7 @@ pub enum FaultError {
         waited: Duration,
     },
     /// The server has no cuttable links to other members.
-    #[error("{backend} cannot be {verb}: it has no links to other members that were started to be cut")]
+    #[error("{backend} cannot be {verb}: it has no links to other members that can be cut")]
     NoLinks {
         /// Which server.
         backend: Server,

@@ -72,7 +72,7 @@ pub(crate) async fn with_first_available<T>(
                 Err(error) if may_try_another(&error, options) => error,
                 other => return other,
             };
-            tracing::info!(target: "queuebench::start", %backend, reason = %closed, "docker is not open");
+            tracing::info!(target: "queuebench::start", %backend, reason = %closed, "docker is unavailable");
             match native.await {
                 Err(error) if error.is_unavailable() => Err(StartError::NoWay {
                     backend,
@@ -170,7 +170,7 @@ async fn on_free_ports(
                 return Err(StartError::PortInUse { backend, port: number });
             }
             Err(_) if attempt < PORT_ATTEMPTS => {
-                tracing::info!(%backend, port = number, "port was taken meanwhile; another is tried");
+                tracing::info!(%backend, port = number, "another process took the port; trying a different one");
                 attempt += 1;
             }
             other => return other,

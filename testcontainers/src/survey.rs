@@ -116,7 +116,7 @@ async fn native(server: Server, options: &StartOptions) -> Availability {
         Ok(None) => match server.recipe().tool(options) {
             Ok(tool) => Availability::Obtainable {
                 version: Some(server.recipe().version().to_owned()),
-                how: format!("gets it with {} into {}", tool.display(), options.cache_dir.display()),
+                how: format!("installs it with {} into {}", tool.display(), options.cache_dir.display()),
             },
             Err(error) => Availability::Closed { reason: error.to_string() },
         },

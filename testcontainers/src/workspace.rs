@@ -66,12 +66,12 @@ impl Workspace {
                 .map_err(StartError::io(format!("create {}", directory.display())))?;
         }
         if options.breakable_disk && (provisioner != Provisioner::Native || options.data_dir.is_some()) {
-            let reason = "only a child process with a temporary data directory can have one".to_owned();
+            let reason = "requires a child process with a temporary data directory".to_owned();
             return Err(StartError::Option { option: "breakable_disk", reason });
         }
         let mount = options.breakable_disk.then(|| Mount::new(&root.join("disk"), &data_dir));
         Ok(Self {
-            mount: mount.transpose().map_err(StartError::io("prepare a disk that can be broken"))?,
+            mount: mount.transpose().map_err(StartError::io("prepare a fault-injection disk"))?,
             backend,
             provisioner,
             unique_name,

@@ -29,7 +29,7 @@ use tokio::sync::{Semaphore, watch};
 
 /// No single step takes this long unless it hangs: longer than a broker waits before it delivers again.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Between two looks at something that is to come about.
+/// The polling interval.
 const LOOK: Duration = Duration::from_millis(20);
 
 /// A broker of this test's own, since the pipeline's names are fixed.
@@ -55,10 +55,10 @@ async fn broker(backend: Server) -> Option<Running> {
     }
 }
 
-/// What no attempt processes.
+/// A message that fails on every attempt.
 const POISON: &[u8] = b"poison";
 
-/// Standard processing that stands still until it is let go, message by message.
+/// Standard processing that blocks until the test releases it, one message at a time.
 struct Gated(Arc<Semaphore>);
 
 impl Processing for Gated {
@@ -90,7 +90,7 @@ impl Subject {
         settings.ingest.processor.timeout_ms = 25_000;
         settings.grpc.processor.timeout_ms = 25_000;
         settings.processor.publish_timeout_ms = 20_000;
-        // Few messages in hand, so that most wait in the broker.
+        // A small prefetch, so that most messages wait in the broker.
         (settings.processor.workers, settings.processor.batch, settings.processor.prefetch) = (2, 1, 8);
         let (sender, processed) = watch::channel(Vec::new());
         let gate = Arc::new(Semaphore::new(if open_gate { Semaphore::MAX_PERMITS } else { 0 }));
@@ -165,7 +165,7 @@ impl Subject {
     }
 }
 
-/// Waits until nobody listens there any more.
+/// Waits until the address refuses connections.
 async fn until_refused(address: SocketAddr) {
     let until = Instant::now() + PATIENCE;
     while TcpStream::connect(address).await.is_ok() {
@@ -207,7 +207,7 @@ async fn ten_posts_are_ten_messages(environment: &[(&str, &str)]) {
 async fn a_restart_midway_loses_nothing(environment: &[(&str, &str)]) {
     const SENT: usize = 40;
     const BEFORE: usize = 5;
-    // Let go one by one during the shutdown: what the two workers hold is done, most of the rest is not.
+    // Release messages one by one during shutdown: the two workers finish theirs, most of the rest remain.
     const PERMIT_INTERVAL: Duration = Duration::from_millis(100);
     let first = Subject::start(environment, false).await;
     let sent = first.post(SENT).await;
@@ -240,7 +240,7 @@ async fn a_restart_midway_loses_nothing(environment: &[(&str, &str)]) {
 async fn two_processors_share_the_work(environment: &[(&str, &str)]) {
     let (one, two) = (Subject::start(environment, true).await, Subject::start(environment, true).await);
     let (until, mut sent) = (Instant::now() + PATIENCE, BTreeSet::new());
-    // All through the first one's front door.
+    // Post all messages through the first pipeline.
     while one.ids().is_empty() || two.ids().is_empty() {
         assert!(Instant::now() < until, "{} and {} processed", one.ids().len(), two.ids().len());
         sent.extend(one.post(20).await);
@@ -255,7 +255,7 @@ async fn two_processors_share_the_work(environment: &[(&str, &str)]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_pipeline_keeps_its_word_over_every_durable_queue() {
+async fn the_pipeline_keeps_its_guarantees_over_every_durable_queue() {
     let Some(nats) = broker(Server::Nats).await else { return };
     let Some(kafka) = broker(Server::Kafka).await else { return };
     let url = format!("nats://{}", nats.address().trim_start_matches("nats://"));
@@ -281,7 +281,7 @@ async fn the_pipeline_keeps_its_word_over_every_durable_queue() {
             ("QUEUE_TYPE", queue_type),
             ("NATS_URL", url.as_str()),
             ("KAFKA_BROKERS", kafka.address()),
-            // Of its own, with several partitions.
+            // A separate topic with several partitions.
             ("KAFKA_TOPIC", "shared"),
             ("NATS_STREAM", "shared"),
         ];

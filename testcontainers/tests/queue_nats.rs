@@ -1,5 +1,5 @@
 //! The NATS backend against the conformance suite, on servers started as a run starts them: natively and in
-//! a container. A way that is not open on this machine is left out with its reason; with
+//! a container. An unavailable provisioner is skipped, and the reason printed; with
 //! `QUEUEBENCH_REQUIRE` it is a failure.
 #![expect(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
 
@@ -60,7 +60,7 @@ impl Factory for Streams {
     }
 }
 
-/// The server, or none if its way is not open here.
+/// The server, or `None` if its provisioner is unavailable.
 async fn open(options: StartOptions) -> Option<Running> {
     let via = options.via;
     match start(Server::Nats, options).await {
@@ -101,7 +101,7 @@ async fn nats_conforms_in_a_container() {
     conforms(Via::Docker).await;
 }
 
-/// The durability class is a setting of the server, and its own word is the proof.
+/// The durability class is a setting of the server, so the test reads it back from the server.
 #[tokio::test]
 async fn the_server_itself_says_which_durability_it_keeps() {
     for durability in [Durability::ProcessCrash, Durability::PowerLoss] {

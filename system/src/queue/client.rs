@@ -66,7 +66,7 @@ impl ClientKind {
     /// Fails if the settings ask for the stock client.
     #[cfg(any(feature = "nats", feature = "kafka"))]
     pub(crate) fn expect_tuned(self, backend: &'static str) -> Result<(), QueueError> {
-        let reason = "`stock` works for a subject of one backend only; want `tuned` here".to_owned();
+        let reason = "`stock` supports only a subject with a single backend; want `tuned` here".to_owned();
         (self == Self::Tuned).then_some(()).ok_or(QueueError::Setting { backend, setting: "client", reason })
     }
 }

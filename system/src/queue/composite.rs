@@ -222,7 +222,7 @@ impl<Q: Queue> Inner<Q> {
     }
 
     fn down_reason(&self, children: ChildSet) -> String {
-        format!("down, and tried again within {:?}: {}", self.settings.retry_after, self.names(children))
+        format!("down; next retry within {:?}: {}", self.settings.retry_after, self.names(children))
     }
 
     fn unreachable(&self, reason: &str) -> QueueError {
@@ -344,7 +344,7 @@ impl<Q: Queue> Queue for Composite<Q> {
         inner.tasks.close();
         let left = until.saturating_duration_since(Instant::now()).max(MIN_CLOSE_TIME);
         if tokio::time::timeout(left, inner.tasks.wait()).await.is_err() {
-            tracing::warn!("a task of the composite is still ending");
+            tracing::warn!("a task of the composite has not stopped yet");
         }
         for table in tables {
             // A child reports every outcome before it closes. Time out any that is still missing.

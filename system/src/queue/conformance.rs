@@ -176,6 +176,6 @@ async fn guarded(capabilities: Capabilities, case: impl Future<Output = CaseResu
     match tokio::time::timeout(whole, AssertUnwindSafe(Box::pin(case)).catch_unwind()).await {
         Ok(Ok(result)) => result,
         Ok(Err(panic)) => Err(Failure::panicked(&*panic)),
-        Err(_) => Err(Failure::new(format!("the case was not over after {whole:?}"))),
+        Err(_) => Err(Failure::new(format!("the case did not finish within {whole:?}"))),
     }
 }

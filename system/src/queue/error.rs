@@ -55,7 +55,7 @@ pub enum SubscribeError {
 
 /// An ack or nack did not reach the backend, so the message may be delivered again.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{backend} did not take the answer: {reason}")]
+#[error("{backend} did not accept the ack or nack: {reason}")]
 pub struct AckError {
     /// Which backend.
     pub backend: &'static str,

@@ -210,7 +210,7 @@ impl Inner {
             let connected =
                 tokio::time::timeout(self.config.request_timeout(), connects.wait_for(|n| *n > 0)).await;
             if !connected.is_ok_and(|connected| connected.is_ok()) {
-                return Err(failed("the connection for consuming broke at once"));
+                return Err(failed("the consumer connection broke immediately"));
             }
             Ok(client)
         };

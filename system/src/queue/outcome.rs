@@ -53,6 +53,6 @@ pub enum UnknownReason {
     #[error("the connection broke before the answer came")]
     Disconnected,
     /// Some children of a composite have it and others do not.
-    #[error("only some of the children have it")]
+    #[error("only some children accepted the message")]
     Partial,
 }

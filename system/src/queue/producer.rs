@@ -140,7 +140,7 @@ impl Drop for BatchGuard<'_> {
 
 /// Resolves to the outcome of one message. If it is dropped, the message keeps its slot until the outcome arrives.
 #[derive(Debug)]
-#[must_use = "the message's fate is unknown until this is awaited"]
+#[must_use = "the message's outcome is unknown until this is awaited"]
 pub struct Acknowledgement {
     /// None: acknowledged at once, or already read.
     slot: Option<(Arc<Slots>, Token)>,

@@ -66,7 +66,7 @@ async fn a_credentials_file_that_is_missing_is_named() {
     assert!(error.contains("no.creds"), "{error}");
 }
 
-/// A name and what is true of it, signed by `issuer` in the form that the server reads.
+/// A JWT with a subject and its claims, signed by `issuer`.
 fn signed(issuer: &Nkey, name: &Nkey, facts: &serde_json::Value) -> String {
     let encode = |part: &[u8]| BASE64_URL_SAFE_NO_PAD.encode(part);
     let claims = serde_json::json!({
@@ -78,7 +78,7 @@ fn signed(issuer: &Nkey, name: &Nkey, facts: &serde_json::Value) -> String {
     format!("{text}.{signature}")
 }
 
-/// An operator vouches for the account, and the account for the user; the server knows the operator alone.
+/// The operator signs the account, and the account signs the user. The server trusts only the operator.
 #[tokio::test]
 async fn a_credentials_file_logs_in_and_a_strangers_does_not() {
     let operator = Nkey::new_operator();
@@ -119,7 +119,7 @@ async fn a_credentials_file_logs_in_and_a_strangers_does_not() {
     assert!(error.contains("refused the log-in") && error.contains("strange.creds"), "{error}");
 }
 
-/// The server shows a certificate of our authority and asks for one of ours.
+/// The server presents a certificate from the test's CA and requires a client certificate.
 #[tokio::test]
 async fn tls_in_both_directions() {
     let pki = tempfile::tempdir().unwrap();

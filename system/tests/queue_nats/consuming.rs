@@ -23,7 +23,7 @@ async fn filled(config: NatsConfig, count: u64) -> Nats {
 }
 
 #[tokio::test]
-async fn what_is_not_answered_comes_again_after_the_ack_wait_and_not_before() {
+async fn an_unacknowledged_message_is_redelivered_only_after_the_ack_wait() {
     let Some(server) = Server::start("") else { return };
     let queue = filled(NatsConfig { ack_wait_ms: 1_000, ..server.config("WAIT") }, 3).await;
     let mut subscriber = queue.subscriber(options(10)).await.unwrap();
@@ -46,9 +46,9 @@ async fn what_is_not_answered_comes_again_after_the_ack_wait_and_not_before() {
     assert_eq!((statistics.acked, statistics.nacked), (3, 2));
 }
 
-/// However long a consumer takes, and however long the next messages wait for it, nobody else gets them.
+/// Messages in progress and prefetched messages are not redelivered, however long the consumer takes.
 #[tokio::test]
-async fn what_is_worked_on_longer_than_the_ack_wait_does_not_come_again() {
+async fn a_message_in_progress_is_not_redelivered_after_the_ack_wait() {
     let Some(server) = Server::start("") else { return };
     let queue = filled(NatsConfig { ack_wait_ms: 2_000, ..server.config("LONG") }, 40).await;
     let mut slow = queue.subscriber(options(40)).await.unwrap();
@@ -64,7 +64,7 @@ async fn what_is_worked_on_longer_than_the_ack_wait_does_not_come_again() {
     queue.close(Duration::from_secs(5)).await.unwrap();
 }
 
-/// A subscriber that goes away gives back what it had not handed out at once, not after the ack wait.
+/// A dropped subscriber releases its prefetched messages at once, not after the ack wait.
 #[tokio::test]
 async fn prefetched_messages_return_when_their_subscriber_goes() {
     let Some(server) = Server::start("") else { return };
@@ -81,9 +81,9 @@ async fn prefetched_messages_return_when_their_subscriber_goes() {
     queue.close(Duration::from_secs(5)).await.unwrap();
 }
 
-/// The runtime lets a task have a hundred or so at a time, which would make small batches.
+/// Tokio's cooperative budget allows about a hundred receives at a time, which must not limit the batch.
 #[tokio::test]
-async fn a_batch_is_all_that_is_there() {
+async fn a_batch_takes_all_buffered_messages() {
     let Some(server) = Server::start("") else { return };
     let queue = filled(server.config("WHOLE"), 1_000).await;
     let mut subscriber = queue.subscriber(options(1_000)).await.unwrap();
@@ -100,16 +100,16 @@ async fn all_sent(queue: &impl Queue) {
     tokio::time::timeout(Duration::from_secs(20), sent).await.unwrap();
 }
 
-/// Waits until all that the server has sent to the queue's subscribers is with them: they share a connection, so
-/// what another group is sent now comes behind it.
+/// Waits until the subscribers have received everything that the server has sent. They share a connection, so
+/// a message sent to another group now arrives after all of it.
 async fn all_arrived(queue: &impl Queue) {
     let mut witness = queue.subscriber(group("witness", 1)).await.unwrap();
     witness.recv().await.unwrap().ack().await.unwrap();
 }
 
-/// A call that is given up, or that fails, with messages in hand leaves them for the next one.
+/// A cancelled or failed call leaves the messages that it has collected for the next call.
 #[tokio::test]
-async fn a_batch_that_was_given_up_comes_with_the_next_call() {
+async fn a_cancelled_batch_is_returned_by_the_next_call() {
     let Some(server) = Server::start("") else { return };
     let _owner = filled(server.config("BATCH"), 2).await;
     let queue = SingleQueue::from(Nats::open(server.config("BATCH")).await.unwrap());
@@ -128,7 +128,7 @@ async fn a_batch_that_was_given_up_comes_with_the_next_call() {
     assert!(ended.is_err(), "the consumer is gone");
 }
 
-/// The acknowledgement on receipt takes a round trip here; who gives up meanwhile gets the message next time.
+/// Acknowledging on receipt takes a round trip here. If the call is cancelled, the next one returns the message.
 #[tokio::test]
 async fn a_message_is_not_lost_while_its_receipt_is_acknowledged() {
     let Some(server) = Server::start("") else { return };
@@ -144,7 +144,7 @@ async fn a_message_is_not_lost_while_its_receipt_is_acknowledged() {
     assert_eq!(queue.statistics().acked, 20);
 }
 
-/// Never more than `prefetch` messages are out with a subscriber, waiting or in its hands.
+/// A subscriber never has more than `prefetch` messages, buffered or delivered.
 #[tokio::test]
 async fn prefetch_bounds_what_the_server_hands_over() {
     let Some(server) = Server::start("") else { return };

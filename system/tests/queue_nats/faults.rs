@@ -1,4 +1,4 @@
-//! Servers that die, stop and return while messages are on their way.
+//! Servers that crash, pause and restart while messages are in flight.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -91,7 +91,7 @@ async fn a_paused_server_is_noticed_and_nothing_is_stored_twice() {
     assert!(queue.statistics().reconnects > 0, "the connection was given up");
 }
 
-/// Without an id a second copy would be stored as a second message, so a break leaves the fate open.
+/// Without an id a second copy would be stored as a second message, so a disconnect leaves the outcome unknown.
 #[tokio::test]
 async fn a_message_without_an_id_is_never_sent_again() {
     let Some(mut server) = Server::start("") else { return };
@@ -129,7 +129,7 @@ async fn an_outage_longer_than_the_retries_settles_everything() {
     publish(&publisher, 0..4).await;
     server.kill();
     publish(&publisher, 4..8).await;
-    // The window is full now: the next one waits until one is given up.
+    // The window is full now: the next publish waits until a message times out.
     publish(&publisher, 8..9).await;
     assert_eq!(publisher.flush(Duration::from_secs(20)).await, 0);
     for (token, outcome) in sink.all() {

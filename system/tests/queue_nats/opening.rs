@@ -1,4 +1,4 @@
-//! Streams that are there already, limits, and what the server says of itself.
+//! Existing streams, limits, and the settings that the server reports.
 
 use std::time::{Duration, Instant};
 
@@ -76,7 +76,7 @@ async fn settings_are_changed_where_that_is_asked_for_and_possible() {
     let other = NatsConfig { max_messages: Some(11), ack_wait_ms: 7_000, ..server.config("AMEND") };
     let amending = Nats::open(NatsConfig { amend: true, ..other.clone() }).await.unwrap();
     let _amending = amending.subscriber(options(1)).await.unwrap();
-    // To one who changes nothing, it is now as wanted.
+    // A client that amends nothing now finds matching settings.
     let strict = Nats::open(other.clone()).await.unwrap();
     let _strict = strict.subscriber(options(1)).await.unwrap();
     let impossible = NatsConfig { amend: true, storage: NatsStorage::Memory, ..other };

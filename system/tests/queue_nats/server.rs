@@ -1,4 +1,4 @@
-//! A real nats-server of a test's own: on a free port of loopback, in a directory that goes with it.
+//! A real nats-server for one test, on a free loopback port and in a temporary directory.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -11,7 +11,7 @@ use queuebench_system::queue::nats::NatsConfig;
 
 use crate::ports::free_port;
 
-/// The program, if this machine has it; says so otherwise, and fails when it is required.
+/// Finds the program. If it is missing, prints a note, or fails if it is required.
 pub(crate) fn program() -> Option<PathBuf> {
     let named = std::env::var_os("QUEUEBENCH_NATS_SERVER").map(PathBuf::from);
     let on_path = || {
@@ -32,7 +32,7 @@ pub(crate) fn program() -> Option<PathBuf> {
     found
 }
 
-/// What a run or a test of the harness has built for itself.
+/// The program that a run or a test of the harness has built into the cache.
 fn in_cache() -> Option<PathBuf> {
     let absolute = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
     let cache = absolute("XDG_CACHE_HOME").or_else(|| Some(absolute("HOME")?.join(".cache")))?;
@@ -113,9 +113,9 @@ impl Server {
     pub(crate) fn signal(&self, signal: &str) {
         let pid = self.child.as_ref().unwrap().id().to_string();
         assert!(Command::new("kill").args([signal, &pid]).status().unwrap().success());
-        // A stop reaches each thread on its own; until the last one stands still, the server answers.
+        // A stop reaches each thread on its own; the server responds until the last one has stopped.
         let deadline = Instant::now() + Duration::from_secs(10);
-        while signal == "-STOP" && !stands_still(&pid) {
+        while signal == "-STOP" && !all_threads_stopped(&pid) {
             assert!(Instant::now() < deadline, "the server does not stand still");
             std::thread::yield_now();
         }
@@ -135,7 +135,7 @@ impl Server {
         self.jetstream("consumers")
     }
 
-    /// How many messages came over each open connection whose name begins so.
+    /// How many messages came over each open connection whose name has this prefix.
     pub(crate) fn received_from(&self, name: &str) -> Vec<u64> {
         let page = self.ask("/connz");
         let connections = page["connections"].as_array().unwrap().iter();
@@ -182,7 +182,7 @@ impl Drop for Server {
 }
 
 /// Whether every thread of a process is stopped.
-fn stands_still(pid: &str) -> bool {
+fn all_threads_stopped(pid: &str) -> bool {
     let threads = std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
     let states = threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("status")).ok());
     states.into_iter().all(|status| status.contains("State:\tT"))

@@ -41,7 +41,7 @@ impl Network {
 }
 
 /// The request for one server.
-#[expect(clippy::too_many_arguments, reason = "each is another thing to say of a container")]
+#[expect(clippy::too_many_arguments, reason = "each is an independent container option")]
 pub(crate) async fn request(
     engine: &Engine,
     workspace: &Workspace,

@@ -37,7 +37,7 @@ impl Engine {
         let engine = |reason: String| StartError::Engine { reason };
         if let Some(host) = env::var("DOCKER_HOST").ok().as_deref().and_then(elsewhere) {
             return Err(engine(format!(
-                "DOCKER_HOST names {host}, which is not this machine; load stays on this one"
+                "DOCKER_HOST names {host}, which is not this machine; only a local engine is supported"
             )));
         }
         let docker = docker_client_instance().await.map_err(|error| engine(error.to_string()))?;

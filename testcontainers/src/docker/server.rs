@@ -357,7 +357,7 @@ impl DockerServer {
     }
 
     fn container<'a>(&self, state: &'a State) -> Result<&'a ContainerAsync<GenericImage>, FaultError> {
-        state.container.as_ref().ok_or_else(|| self.not_running("it was stopped for good"))
+        state.container.as_ref().ok_or_else(|| self.not_running("it was stopped permanently"))
     }
 
     async fn living(&self, state: &State, verb: &'static str) -> Result<String, FaultError> {

@@ -98,7 +98,7 @@ impl Program {
         let version = self.stated_version().await;
         let recent = version.as_deref().and_then(release).is_some_and(|release| release >= oldest);
         if !recent {
-            tracing::warn!(program = %self.executable.display(), ?version, "too old and not used");
+            tracing::warn!(program = %self.executable.display(), ?version, "ignoring a program that is too old");
         }
         recent
     }

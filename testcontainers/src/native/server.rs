@@ -220,7 +220,7 @@ impl NativeServer {
             self.end(&process, RESTART_STOP_LIMIT).await?;
         }
         let Some(workspace) = &mut state.workspace else {
-            return Err(self.not_running("it was stopped for good"));
+            return Err(self.not_running("it was stopped permanently"));
         };
         let served = self.serve(workspace, self.time_limit).await;
         let (process, _) = served.map_err(|error| FaultError::Restart(Box::new(error)))?;
@@ -252,7 +252,7 @@ impl NativeServer {
         if timeout(deadline, process.exited()).await.is_ok() {
             return Ok(());
         }
-        tracing::warn!(backend = %self.server, ?deadline, "server did not stop in order and is killed");
+        tracing::warn!(backend = %self.server, ?deadline, "server did not stop gracefully; killing it");
         self.signal(process, Signal::KILL, "stopped")?;
         self.gone(process, "stopped").await
     }
@@ -301,7 +301,7 @@ async fn prepare(
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(workspace.exited(status.to_string())),
         Err(_) => {
-            Err(workspace.not_ready(layout.address(), limit, "formatting the data directory did not end"))
+            Err(workspace.not_ready(layout.address(), limit, "formatting the data directory did not finish"))
         }
     }
 }

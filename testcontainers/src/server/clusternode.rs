@@ -46,7 +46,7 @@ impl OwnNode for Clusternode {
         if let Some(identity) = target.identity
             && !nodes.into_iter().any(|node| node["id"] == identity)
         {
-            return Err("it is no member yet".to_owned().into());
+            return Err("it is not a member yet".to_owned().into());
         }
         Ok(())
     }

@@ -53,7 +53,7 @@ impl Replicas for Kafka {
             ) {
                 (brokers, 0) if brokers == replicas.len() => Ok(()),
                 (brokers, behind) => {
-                    Err(format!("{brokers} brokers are there, {behind} partitions lack a replica"))
+                    Err(format!("{brokers} brokers are up, {behind} partitions lack a replica"))
                 }
             }
         })

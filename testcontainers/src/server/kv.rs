@@ -50,7 +50,7 @@ impl OwnNode for Kv {
             return Err(format!("another member answers, {name:?}").into());
         }
         if state["leader"].is_null() {
-            return Err("it knows no leader".to_owned().into());
+            return Err("it has no leader".to_owned().into());
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! One broker for all, and short ways to publish and receive.
+//! The shared broker, and helpers to publish and receive.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -44,13 +44,13 @@ pub(crate) fn shared_broker() -> Option<&'static str> {
     }
 }
 
-/// A broker of one's own, to be broken.
+/// A dedicated broker for fault injection.
 pub(crate) async fn own_broker() -> Option<Running> {
     own_server(Server::Kafka).await
 }
 
-/// A server of one's own, to be broken: a process of this machine where possible, as that is the quickest to
-/// come back.
+/// A dedicated server for fault injection. It is a native process where possible, because that is the quickest to
+/// restart.
 pub(crate) async fn own_server(backend: Server) -> Option<Running> {
     let options = StartOptions {
         external: None,
@@ -149,12 +149,12 @@ pub(crate) fn number_of(delivery: &KafkaDelivery) -> usize {
     number
 }
 
-/// Whether nothing comes for a while. Only for what must not come: the time is no synchronisation.
+/// Whether no message arrives for a while. Use it only to assert absence, never to synchronise.
 pub(crate) async fn stays_silent(subscriber: &mut KafkaSubscriber) -> bool {
     tokio::time::timeout(Duration::from_millis(700), subscriber.recv()).await.is_err()
 }
 
-/// Asks until `holds`.
+/// Polls until `holds` is true.
 pub(crate) async fn eventually<T: std::fmt::Debug>(
     what: &str,
     mut ask: impl AsyncFnMut() -> T,

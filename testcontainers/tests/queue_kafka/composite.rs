@@ -13,7 +13,7 @@ use queuebench_testcontainers::{MAX_PAYLOAD_BYTES, Running, Server};
 
 use super::common::{PATIENCE, own_server};
 
-/// The payload at which both children end. The NATS servers that are started here take 64 KiB beside the payload,
+/// The largest payload that both children accept. The NATS servers started here take 64 KiB beside the payload,
 /// headers included: one with an id still fits, and a byte more with a key as well does not.
 const LIMIT: usize = MAX_PAYLOAD_BYTES + 64 * 1024 - 40;
 

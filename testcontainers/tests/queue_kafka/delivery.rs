@@ -1,4 +1,4 @@
-//! Who gets what, how often, and what an answer does.
+//! Delivery, redelivery and acknowledgement.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -76,7 +76,7 @@ async fn the_first_message_does_not_wait_for_the_producers_id() {
 }
 
 #[tokio::test]
-async fn what_is_not_acknowledged_comes_again_after_a_restart_and_nothing_else() {
+async fn only_uncommitted_messages_are_redelivered_after_a_restart() {
     let Some(brokers) = shared_broker() else { return };
     let mut config = fresh(brokers, "again");
     config.partitions = 1;
@@ -107,7 +107,7 @@ async fn what_is_not_acknowledged_comes_again_after_a_restart_and_nothing_else()
 }
 
 #[tokio::test]
-async fn a_delivery_given_back_or_dropped_comes_again_with_its_count_and_not_before_its_delay() {
+async fn a_nacked_or_dropped_delivery_is_redelivered_with_its_count_after_its_delay() {
     let Some(brokers) = shared_broker() else { return };
     let queue = open(fresh(brokers, "nack")).await;
     publish_all(&queue, 0..1).await;

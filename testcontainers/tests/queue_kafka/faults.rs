@@ -22,7 +22,7 @@ async fn a_broker_that_restarts_or_freezes_loses_nothing_that_was_acknowledged()
     let publisher = queue.publisher(outcomes.clone()).await.unwrap();
     let mut subscriber = queue.subscriber(options(queue.config())).await.unwrap();
 
-    // Restarted twice (by SIGKILL, then in order) and frozen once while messages go out.
+    // Restarted twice (by SIGKILL, then gracefully) and frozen once while messages go out.
     let mut sent = 0;
     for fault in 0..3 {
         for _ in 0..500 {
@@ -71,7 +71,7 @@ async fn a_broker_that_restarts_or_freezes_loses_nothing_that_was_acknowledged()
     drop(later);
     assert!(queue.statistics().reconnects > 0, "{:?}", queue.statistics());
 
-    // Frozen for longer than the delivery time-out: nobody can say what became of what was sent.
+    // Frozen for longer than the delivery timeout, so the outcome of sent messages is unknown.
     config.delivery_timeout_ms = 1_500;
     config.request_timeout_ms = 1_000;
     let impatient = open(config).await;

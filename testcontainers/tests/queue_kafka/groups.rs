@@ -13,7 +13,7 @@ use super::common::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_takes_us_in_whose_older_member_shares_out_partitions_in_turn() {
+async fn a_subscriber_joins_a_group_that_uses_round_robin_assignment() {
     let Some(brokers) = shared_broker() else { return };
     let config = fresh(brokers, "older-member");
     let queue = open(config.clone()).await;
@@ -28,7 +28,7 @@ async fn a_group_takes_us_in_whose_older_member_shares_out_partitions_in_turn() 
     let assigned = || older.assignment().unwrap().count();
     let (is_over, before) = (AtomicBool::new(false), AtomicBool::new(false));
     std::thread::scope(|scope| {
-        // A member that does not ask for messages is no member for long.
+        // A member that does not poll is soon removed from the group.
         scope.spawn(|| {
             while !is_over.load(SeqCst) {
                 drop(older.poll(Duration::from_millis(20)));

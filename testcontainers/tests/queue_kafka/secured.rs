@@ -177,7 +177,7 @@ async fn messages_go_through_tls_after_a_login_and_what_is_wrong_is_named() {
     let error = timeout(PATIENCE, Kafka::open(wrong)).await.expect("it is bounded").unwrap_err().to_string();
     assert!(error.contains("no TLS with the broker") && error.contains("certificate"), "{error}");
 
-    // What a user's environment says of such a server is enough to find it ready.
+    // The credentials from a user's environment are enough for the readiness probe.
     let credentials = Credentials {
         user: Some(USER.to_owned()),
         password: Some(PASSWORD.to_owned()),

@@ -1,4 +1,4 @@
-//! Opening: what is created, what clashes, what cannot be reached, what the server says of itself.
+//! Opening a queue: topic creation, conflicting settings, unreachable brokers and reported settings.
 
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
@@ -98,7 +98,7 @@ async fn batches_fit_into_a_topic_of_small_ones() {
 }
 
 #[tokio::test]
-async fn nobody_there_is_an_error_within_the_limit_with_the_last_words() {
+async fn an_unreachable_broker_fails_in_time_with_the_last_error() {
     // A port that nothing listens on: bound once, so known to be free, and released.
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let mut config = fresh(&format!("127.0.0.1:{port}"), "nobody");

@@ -36,7 +36,7 @@ async fn messages_become_visible_with_their_group_and_only_then_are_acknowledged
     for number in 0..50 {
         let _ = publisher.publish(numbered(number), Token(number as u64)).await.unwrap();
     }
-    // They are in the log already, as whoever reads uncommitted data sees.
+    // They are in the log already, as a reader of uncommitted data sees.
     for _ in 0..50 {
         receive(&mut dirty_reader).await.ack().await.unwrap();
     }

@@ -77,7 +77,7 @@ impl<C: Client> Factory for Queues<C> {
 }
 
 /// Carries 1 MiB through a proxy that ends TLS, and refuses that proxy without its certificate. A client that
-/// `asks_first` gets PostgreSQL's yes.
+/// `asks_first` gets PostgreSQL's positive reply to its `SSLRequest`.
 pub(crate) async fn speaks_tls<C: Client>(server: &Running, asks_first: bool) {
     let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let authority = tempfile::NamedTempFile::new().unwrap();

@@ -23,11 +23,11 @@ async fn postgres_conforms_and_keeps_what_it_acknowledged_when_it_is_killed() {
         tables.conform(&server).await;
     }
     speaks_tls::<Postgres>(&server, true).await;
-    // Its children are in process groups of their own, and stand still all the same.
+    // Its children are in process groups of their own, but are paused too.
     server.pause().await.unwrap();
 }
 
-/// The durability class is a setting of the server, and its own word is the proof.
+/// The durability class is a setting of the server, so the test reads it back from the server.
 #[tokio::test]
 async fn the_server_itself_says_which_durability_it_keeps() {
     for durability in [Durability::ProcessCrash, Durability::PowerLoss] {

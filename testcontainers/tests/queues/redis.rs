@@ -63,7 +63,7 @@ async fn clients_wait_while_a_restarted_server_loads_its_data() {
     server.stop(Duration::from_secs(20)).await.unwrap();
 }
 
-/// The durability class is a setting of the server, and its own word is the proof.
+/// The durability class is a setting of the server, so the test reads it back from the server.
 #[tokio::test]
 async fn the_server_itself_says_which_durability_it_keeps() {
     for durability in [Durability::ProcessCrash, Durability::PowerLoss] {

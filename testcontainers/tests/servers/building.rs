@@ -28,8 +28,8 @@ fn leftovers(cache: &Path) -> Vec<String> {
 }
 
 #[test]
-fn two_that_build_at_once_build_once() {
-    const NAME: &str = "building::two_that_build_at_once_build_once";
+fn concurrent_builds_run_the_tool_once() {
+    const NAME: &str = "building::concurrent_builds_run_the_tool_once";
     let runtime = tokio::runtime::Runtime::new().unwrap();
     if common::is_again(NAME) {
         return runtime.block_on(async {

@@ -10,7 +10,7 @@ use queuebench_testcontainers::{
 use crate::common;
 use crate::death::{containers, networks};
 
-/// The cluster, or none if its way is not open here.
+/// The cluster, or `None` if its provisioner is unavailable.
 async fn open(backend: Server, options: &StartOptions) -> Option<Cluster> {
     match start_cluster(backend, 3, options).await {
         Ok(cluster) => Some(cluster),
@@ -53,13 +53,13 @@ fn put(cluster: &Cluster, member: usize, key: char) -> bool {
     done.is_some()
 }
 
-/// Whether a member shows a key: linearizably, or as it stands there. None when it does not answer.
+/// Whether a member has a key, by a linearizable or a local read. `None` if it does not respond.
 fn shows(cluster: &Cluster, member: usize, key: char, as_it_stands: bool) -> Option<bool> {
     let address = cluster.members()[member].address();
     let backend = cluster.members()[member].backend();
     if backend == Server::Cluster {
         let found = ask("GET", &format!("http://{address}/custom-data/{key}"), "").is_some();
-        // It answers from what it has applied: what is not there may be elsewhere.
+        // It reads its own applied state, so a missing key may exist on other members.
         let answers = || as_it_stands && ask("GET", &format!("http://{address}/health"), "").is_some();
         return if found { Some(true) } else { answers().then_some(false) };
     }
@@ -73,7 +73,7 @@ fn shows(cluster: &Cluster, member: usize, key: char, as_it_stands: bool) -> Opt
     Some(ask("GET", &range, "")?.contains("\"key\""))
 }
 
-/// Of one letter.
+/// Encodes one letter.
 fn base64(letter: char) -> String {
     const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let byte = u8::try_from(letter).unwrap();
@@ -86,8 +86,8 @@ async fn put_somewhere(cluster: &Cluster, members: &[usize], key: char) {
         .await;
 }
 
-/// Waits until these members of a coordination cluster show one picture: that they are its members, nobody else is,
-/// and who has which partition. No other backend shows one.
+/// Waits until these members of a coordination cluster agree that exactly they are its members,
+/// and on the partition assignment. Other backends have no such view.
 async fn agree(cluster: &Cluster, members: &[usize]) {
     if cluster.members()[0].backend() != Server::Cluster {
         return;
@@ -112,7 +112,7 @@ async fn agree(cluster: &Cluster, members: &[usize]) {
 async fn keeps_its_data(backend: Server, via: Via) {
     let label = format!("keeps-{backend}");
     let arguments = match backend {
-        // Whoever is silent is removed while it is cut off or down, and has to come back by itself.
+        // A member is removed while it is cut off or down, and must rejoin by itself.
         Server::Cluster => {
             vec!["--health-interval-ms=500".to_owned(), "--health-timeout-ms=1000".to_owned()]
         }
@@ -134,7 +134,7 @@ async fn keeps_its_data(backend: Server, via: Via) {
 
     cluster.members()[leader].cut().await.unwrap();
     put_somewhere(&cluster, &others, 'b').await;
-    // It was cut off: it answers its clients from what it has, and nothing that needs the others.
+    // The isolated member serves local reads, but no request that needs a quorum.
     assert_eq!(shows(&cluster, leader, 'a', true), Some(true));
     assert_eq!(shows(&cluster, leader, 'b', true), Some(false));
     assert_ne!(shows(&cluster, leader, 'b', false), Some(false), "a stale linearizable read");

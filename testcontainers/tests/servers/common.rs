@@ -1,4 +1,4 @@
-//! Round trips of a real client, and the way round what cannot be started.
+//! Round trips with real clients, and helpers that skip a test when its server cannot be started.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 pub(crate) const STOP: Duration = Duration::from_secs(20);
 const ANSWER: Duration = Duration::from_secs(20);
 
-/// The server, or none if its way is not open here.
+/// The server, or `None` if its provisioner is unavailable.
 pub(crate) async fn open(backend: Server, options: StartOptions) -> Option<Running> {
     let via = options.via;
     match start(backend, options).await {
@@ -173,7 +173,7 @@ pub(crate) async fn survives_its_faults(running: &Running) {
     running.restart().await.unwrap_err();
 }
 
-/// The program of a native nats-server here, got the usual way; none if that way is closed.
+/// The program of a native nats-server here, obtained as usual; `None` if it is unavailable.
 pub(crate) async fn nats_program() -> Option<std::path::PathBuf> {
     let nats = open(Server::Nats, options(Via::Native)).await?;
     let program = nats.facts().command[0].clone().into();
@@ -213,7 +213,7 @@ pub(crate) fn again(test: &str) -> std::process::Command {
     command
 }
 
-/// Runs [`again`] to its end, which must be good.
+/// Runs [`again`] and asserts that it succeeds.
 pub(crate) fn passes_again(test: &str, adjust: impl FnOnce(&mut std::process::Command)) {
     let mut command = again(test);
     adjust(&mut command);

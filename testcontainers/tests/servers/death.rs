@@ -13,7 +13,7 @@ use crate::common;
 
 const REPORT: &str = "QUEUEBENCH_TEST_REPORT";
 
-/// Starts a server in a second life of this test, kills that process with SIGKILL once the server runs, and
+/// Starts a server in a subprocess of this test, kills that process with SIGKILL once the server runs, and
 /// returns the server's pids and its directory.
 async fn orphaned(test: &str, cache: &Path) -> Option<(Vec<i32>, PathBuf)> {
     let report = cache.join("report");
@@ -30,7 +30,7 @@ async fn orphaned(test: &str, cache: &Path) -> Option<(Vec<i32>, PathBuf)> {
     Some((words.map(|pid| pid.parse().unwrap()).collect(), directory))
 }
 
-/// The second life: reports the server and waits for its own death.
+/// Runs in the subprocess: reports the server and waits to be killed.
 async fn hold(server: &Running) {
     let report = PathBuf::from(std::env::var_os(REPORT).unwrap());
     let pids: Vec<String> = server.pids().iter().map(i32::to_string).collect();

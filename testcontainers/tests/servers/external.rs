@@ -14,7 +14,7 @@ fn at(external: External) -> StartOptions {
     StartOptions { external: Some(external), ..common::options(Via::Auto) }
 }
 
-/// `owner` is met at `address` as an external server would be, and outlives that.
+/// Connects to `owner` at `address` as an external server, and checks that it keeps running afterwards.
 pub(crate) async fn is_met_and_left_alone(owner: &Running, address: &str) {
     let met = start(owner.backend(), at(External::at(address))).await.unwrap();
     assert_eq!(met.provisioner(), Provisioner::External);
@@ -37,7 +37,7 @@ pub(crate) async fn is_met_and_left_alone(owner: &Running, address: &str) {
 }
 
 #[tokio::test]
-async fn an_external_nats_is_met_and_left_alone() {
+async fn an_external_nats_is_used_and_left_running() {
     let Some(nats) = common::open(Server::Nats, common::options(Via::Native)).await else { return };
     let address = nats.address().to_owned();
     is_met_and_left_alone(&nats, &address).await;
@@ -58,7 +58,7 @@ async fn an_address_where_nobody_answers_is_an_error_in_time() {
     }
 }
 
-/// A nats-server that no code of ours has a hand in.
+/// A nats-server started without this crate.
 struct Foreign {
     child: Child,
     address: String,
@@ -96,7 +96,7 @@ async fn a_nats_without_jetstream_cannot_be_used() {
 }
 
 #[tokio::test]
-async fn credentials_decide_who_is_let_in() {
+async fn an_external_server_needs_valid_credentials() {
     let Some(foreign) = foreign(&["-js", "--user", "me", "--pass", "right"]).await else { return };
     let with = |password: &str| External {
         address: foreign.address.clone(),
@@ -116,7 +116,7 @@ async fn credentials_decide_who_is_let_in() {
 }
 
 #[tokio::test]
-async fn a_nats_behind_tls_is_met_by_who_knows_its_authority() {
+async fn a_nats_behind_tls_needs_a_client_that_trusts_its_ca() {
     let files = tempfile::tempdir().unwrap();
     let write = |name: &str, text: String| {
         let path = files.path().join(name);

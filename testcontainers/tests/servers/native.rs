@@ -86,7 +86,7 @@ async fn a_survey_says_what_is_here_without_starting_it() {
     assert!(!external.availability.is_open());
 }
 
-/// One Kafka for all that asks a server of its own, as its start takes seconds.
+/// These checks share one Kafka broker, because it takes seconds to start.
 #[tokio::test]
 async fn power_loss_a_mebibyte_and_an_external_client_reach_the_kafka_broker() {
     let options = StartOptions { durability: Durability::PowerLoss, ..common::options(Via::Native) };

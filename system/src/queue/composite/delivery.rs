@@ -43,7 +43,7 @@ impl<D: Delivery> fmt::Debug for CompositeDelivery<D> {
 }
 
 /// The `expect` message for access to the delivery.
-const UNANSWERED: &str = "only an answer, which takes the delivery, empties it";
+const UNANSWERED: &str = "only ack and nack empty the delivery, and they consume it";
 
 impl<D: Delivery> CompositeDelivery<D> {
     pub(super) fn new(delivery: D, attempt: u32, context: AckContext<D>) -> Self {

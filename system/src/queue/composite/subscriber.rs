@@ -59,7 +59,7 @@ impl<Q: Queue> CompositeSubscriber<Q> {
         }
         if subscribers.iter().all(Option::is_none) {
             return Err(
-                failure.unwrap_or_else(|| inner.unreachable("no child took the subscription in time"))
+                failure.unwrap_or_else(|| inner.unreachable("no child accepted the subscription in time"))
             );
         }
         let (pass, ready) = mpsc::unbounded_channel();
@@ -155,7 +155,7 @@ impl<Q: Queue> Puller<Q> {
                     Err(error) => error.to_string(),
                 },
             };
-            tracing::warn!(child = name, error, "child cannot be received from; trying again");
+            tracing::warn!(child = name, error, "cannot receive from a child; retrying");
             tokio::time::sleep(self.inner.settings.retry_after).await;
         }
     }
@@ -208,13 +208,13 @@ impl<Q: Queue> Puller<Q> {
                 if let Some(copy) = displaced
                     && let Err(error) = copy.nack(COPY_REDELIVERY_DELAY).await
                 {
-                    tracing::debug!(%error, "a copy was not given back and will come again at its own time");
+                    tracing::debug!(%error, "cannot nack a copy; the child will redeliver it later");
                 }
             }
             Disposition::Late(copy) => {
                 self.inner.common.counters.copies.add();
                 if let Err(error) = copy.ack().await {
-                    tracing::debug!(%error, "a late copy was not acknowledged and will come again");
+                    tracing::debug!(%error, "cannot acknowledge a late copy; the child will redeliver it");
                 }
             }
         }

@@ -44,7 +44,7 @@ pub async fn ordering_per_key<F: Factory>(factory: &F) -> CaseResult {
                 let before = last.insert(message.key.clone(), number);
                 ensure!(
                     !ordered || before.is_none_or(|before| before < number),
-                    "{key}: message {number} came first after {before:?} had come"
+                    "{key}: message {number} first arrived after {before:?}"
                 );
             }
             ack(delivery, patience).await?;
@@ -85,7 +85,7 @@ pub async fn redelivery_after_crash<F: Factory>(factory: &F) -> CaseResult {
             let id = delivery.message().id.to_string();
             if held_ids.contains(&id) {
                 let attempt = delivery.attempt();
-                ensure!(attempt.is_none_or(|n| n >= 2), "{id} came again as attempt {attempt:?}");
+                ensure!(attempt.is_none_or(|n| n >= 2), "{id} was redelivered as attempt {attempt:?}");
             }
             missing.remove(&id);
             ack(delivery, patience).await?;
@@ -124,7 +124,7 @@ pub async fn redelivery_after_nack<F: Factory>(factory: &F) -> CaseResult {
                     attempt.is_none_or(|n| n == given_back),
                     "delivery {given_back} of {id} counts as attempt {attempt:?}"
                 );
-                let what = "giving a message back";
+                let what = "nacking a message";
                 in_step(what, within(patience, what, delivery.nack(Duration::ZERO)).await?)?;
             } else {
                 ack(delivery, patience).await?;
@@ -187,8 +187,8 @@ pub async fn unicode<F: Factory>(factory: &F) -> CaseResult {
             sent.headers.push((Bytes::from_static(b"x-empty"), Bytes::new()));
         }
         let pending = submit(&producer, sent.clone(), patience).await?;
-        acknowledged(pending, "a message in many scripts", patience).await?;
-        let delivery = receive(&mut subscriber, "receiving the message in many scripts", patience).await?;
+        acknowledged(pending, "a Unicode message", patience).await?;
+        let delivery = receive(&mut subscriber, "receiving the Unicode message", patience).await?;
         let got = delivery.message();
         ensure!(got.id == sent.id, "the id was {:?}, arrived as {:?}", sent.id, got.id);
         ensure!(got.key == sent.key, "the key was {:?}, arrived as {:?}", sent.key, got.key);

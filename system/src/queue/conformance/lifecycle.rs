@@ -26,7 +26,7 @@ pub async fn statistics_add_up<F: Factory>(factory: &F) -> CaseResult {
             received += 1;
             if nack && nacked == 0 {
                 nacked += 1;
-                let what = "giving a message back";
+                let what = "nacking a message";
                 in_step(what, within(patience, what, delivery.nack(Duration::ZERO)).await?)?;
             } else {
                 missing.remove(delivery.message().id.as_str());
@@ -67,9 +67,9 @@ pub async fn depth_follows<F: Factory>(factory: &F) -> CaseResult {
         eventually(&what, patience, ask, |depth| depth.total().or(depth.ready) == Some(COUNT)).await?;
 
         let held = receive(&mut subscriber, "receiving one", patience).await?;
-        let what = "depth with at least one message in hand";
+        let what = "depth with at least one unacknowledged delivery";
         eventually(what, patience, ask, |d| d.unacknowledged.is_none_or(|count| count >= 1)).await?;
-        let what = "total depth with a message in hand";
+        let what = "total depth with an unacknowledged delivery";
         eventually(what, patience, ask, |d| d.total().is_none_or(|total| total == COUNT)).await?;
         let rest: Vec<String> = ids("depth", 20).filter(|id| *id != held.message().id.as_str()).collect();
         ack(held, patience).await?;

@@ -260,7 +260,7 @@ impl Membership {
             let list = positions.get_or_insert_with(TopicPartitionList::new);
             let partition = i32::try_from(partition).unwrap_or(i32::MAX);
             if let Err(error) = list.add_partition_offset(&self.topic, partition, Offset::Offset(offset)) {
-                tracing::error!(%error, "a position cannot be stored");
+                tracing::error!(%error, "cannot store an offset");
             }
         });
         positions

@@ -186,9 +186,9 @@ impl Poller {
     fn offer_other_assignors(&mut self) -> Result<(), String> {
         let shared = Arc::clone(&self.shared);
         self.assignors = self.assignors.other();
-        tracing::info!(group = shared.group, assignors = ?self.assignors, "joining as the other members do");
+        tracing::info!(group = shared.group, assignors = ?self.assignors, "rejoining with other assignors");
         let consumer = member(&self.config, &shared, self.assignors).map_err(|error| error.to_string())?;
-        let route = Route::new(&consumer).map(Arc::new).ok_or("librdkafka gives no queue")?;
+        let route = Route::new(&consumer).map(Arc::new).ok_or("librdkafka returned no queue")?;
         // Drop the old queue before its consumer. Dropping the consumer releases its partitions.
         *shared.route.lock() = None;
         self.queue = FetchQueue::new(Arc::clone(&route), BATCH);
@@ -212,7 +212,7 @@ impl Poller {
                 backend: BACKEND,
                 address: joining.brokers.clone(),
                 waited: joining.limit,
-                reason: format!("no place in group `{}`: {}", self.shared.group, status.recent_errors()),
+                reason: format!("cannot join group `{}`: {}", self.shared.group, status.recent_errors()),
             })
         } else {
             return;

@@ -157,7 +157,7 @@ impl KafkaDelivery {
 
     fn too_late(&self) -> AckError {
         let reason = format!(
-            "the partition left this member of group `{}` before the answer; its messages are delivered again",
+            "this member of group `{}` lost the partition before the ack or nack; its messages are delivered again",
             self.shared.group
         );
         AckError { backend: BACKEND, reason }

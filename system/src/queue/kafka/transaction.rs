@@ -210,7 +210,7 @@ impl Transaction {
             && !self.is_shutting_down()
         {
             // From here on librdkafka refuses every message, and publishers return its error.
-            tracing::error!(%error, "no further transaction can begin");
+            tracing::error!(%error, "cannot begin another transaction");
         }
         // Release the gate before clearing `ending`. Otherwise a publisher could find the gate locked with no
         // transaction ending, and would wait for the next one.
@@ -240,7 +240,7 @@ impl Transaction {
             }
             let unknown = Outcome::Unknown(UnknownReason::TimedOut);
             if late && self.complete_delivered(core, unknown) > 0 {
-                tracing::error!(aborting, "the end of a transaction got no answer in time; it is awaited");
+                tracing::error!(aborting, "the commit or abort of a transaction timed out; still waiting");
             }
             if self.is_shutting_down_after(PAUSE) {
                 return unknown;
@@ -300,13 +300,13 @@ fn commit(producer: &ThreadedProducer<Reports>, may_wait: bool) -> EndResult {
         Err(KafkaError::Flush(_)) if may_wait => EndResult::Pending,
         Err(KafkaError::Transaction(error)) if error.is_fatal() => lost(&error),
         Err(KafkaError::Transaction(error)) if error.is_retriable() => {
-            tracing::debug!(%error, "a commit is repeated");
+            tracing::debug!(%error, "retrying a commit");
             EndResult::Pending
         }
         Err(KafkaError::Transaction(error)) if !error.txn_requires_abort() => lost(&error),
         // This includes a flush timeout: not all messages were delivered, so the commit never began.
         Err(error) => {
-            tracing::warn!(%error, "a transaction is aborted");
+            tracing::warn!(%error, "aborting a transaction");
             EndResult::MustAbort
         }
     }
@@ -318,7 +318,7 @@ fn abort(producer: &ThreadedProducer<Reports>) -> EndResult {
         Err(KafkaError::Transaction(error))
             if !error.is_fatal() && (error.is_retriable() || error.txn_requires_abort()) =>
         {
-            tracing::debug!(%error, "an abort is repeated");
+            tracing::debug!(%error, "retrying an abort");
             EndResult::Pending
         }
         Err(error) => lost(&error),
@@ -326,7 +326,7 @@ fn abort(producer: &ThreadedProducer<Reports>) -> EndResult {
 }
 
 fn lost(error: &dyn std::fmt::Display) -> EndResult {
-    tracing::error!(%error, "the transactional producer is lost");
+    tracing::error!(%error, "the transactional producer failed permanently");
     EndResult::Ended(Outcome::Unknown(UnknownReason::Disconnected))
 }
 

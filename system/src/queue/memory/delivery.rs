@@ -21,7 +21,7 @@ pub struct MemoryDelivery<T: Clone> {
 }
 
 /// The `expect` message for access to the item.
-const UNANSWERED: &str = "only an answer, which takes the delivery, empties it";
+const UNANSWERED: &str = "only ack and nack empty the delivery, and they consume it";
 
 impl<T: Clone> fmt::Debug for MemoryDelivery<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

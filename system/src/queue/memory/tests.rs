@@ -43,7 +43,7 @@ fn capacity_counts_what_is_delivered_and_not_acknowledged() {
 }
 
 #[test]
-fn what_comes_back_is_delivered_first_and_oldest_first() {
+fn requeued_messages_are_delivered_first_and_oldest_first() {
     let queue = open(10, FullPolicy::Reject);
     let (sender, mut receiver) = (queue.sender().unwrap(), queue.receiver(&explicit("g")).unwrap());
     (1..=4).for_each(|item| send(&sender, item).unwrap());

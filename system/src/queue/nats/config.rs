@@ -204,7 +204,7 @@ impl NatsConfig {
             [("duplicate_window_ms", Some(self.duplicate_window_ms)), ("max_age_ms", self.max_age_ms)]
         {
             if value.is_some_and(|value| value < 100) {
-                return Err(setting(name, "must be at least 100: servers take no less"));
+                return Err(setting(name, "must be at least 100: servers reject lower values"));
             }
         }
         if !(1..=MAX_IN_FLIGHT_LIMIT).contains(&self.max_in_flight) {
@@ -223,12 +223,15 @@ impl NatsConfig {
             ));
         }
         if self.consumer.is_some() && self.retention != NatsRetention::WorkQueue {
-            return Err(setting("consumer", "needs retention work-queue: else every group has its own"));
+            return Err(setting(
+                "consumer",
+                "needs retention work-queue: otherwise every group has its own consumer",
+            ));
         }
         match (self.storage, self.durability) {
             (NatsStorage::Memory, Durability::ProcessCrash | Durability::PowerLoss) => Err(setting(
                 "durability",
-                "memory storage survives nothing: set durability to volatile, or storage to file",
+                "memory storage is not durable: set durability to volatile, or storage to file",
             )),
             (_, Durability::NodeLoss) if self.replicas < 3 => {
                 Err(setting("durability", "node-loss needs 3 replicas or more"))

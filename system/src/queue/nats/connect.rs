@@ -207,7 +207,7 @@ fn addresses(config: &NatsConfig) -> Result<Vec<ServerAddr>, QueueError> {
         .servers
         .iter()
         .map(|text| {
-            text.parse().map_err(|error| setting("servers", &format!("`{text}` is no address: {error}")))
+            text.parse().map_err(|error| setting("servers", &format!("`{text}` is not an address: {error}")))
         })
         .collect()
 }

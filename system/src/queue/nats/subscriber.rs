@@ -215,7 +215,7 @@ impl NatsSubscriber {
                     return Ok(());
                 }
                 Err(error) => {
-                    tracing::debug!(group = %self.group, %error, "consumer cannot be asked for");
+                    tracing::debug!(group = %self.group, %error, "cannot query the consumer");
                     return Ok(());
                 }
             }

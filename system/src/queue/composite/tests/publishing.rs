@@ -18,7 +18,7 @@ impl Partials for Told {
 }
 
 #[tokio::test(start_paused = true)]
-async fn fail_fast_tells_who_has_the_message_and_a_retry_under_the_same_id_is_one_message() {
+async fn fail_fast_reports_partial_acceptance_and_a_retry_is_deduplicated() {
     let children = [Child::new(10), Child::new(1)];
     let queue = composite(Strategy::FailFast, &children).await;
     let told = Arc::new(Told::default());
@@ -135,7 +135,7 @@ async fn best_effort_goes_on_without_a_child_and_takes_it_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_time_out_from_before_a_child_was_back_does_not_leave_it_out_again() {
+async fn a_stale_timeout_does_not_mark_a_recovered_child_down() {
     let children = [Child::new(10), Child::new(10)];
     let queue = composite(Strategy::BestEffort, &children).await;
     let producer = Producer::open(&queue, 8).await.unwrap();
@@ -184,7 +184,7 @@ async fn best_effort_is_no_success_when_no_child_has_the_message() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn best_effort_rejects_nothing_that_a_child_may_have_that_was_down() {
+async fn best_effort_does_not_reject_a_message_that_a_recovered_child_may_have() {
     let children = [Child::new(1), Child::new(100)];
     let queue = composite(Strategy::BestEffort, &children).await;
     let producer = Producer::open(&queue, 8).await.unwrap();

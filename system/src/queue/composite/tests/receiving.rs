@@ -31,7 +31,7 @@ async fn every_message_is_delivered_once_and_acknowledged_everywhere() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_given_back_or_dropped_is_delivered_once_more() {
+async fn a_nacked_or_dropped_message_is_redelivered_once() {
     let children = [Child::new(100), Child::new(100)];
     let queue = composite(Strategy::FailFast, &children).await;
     let producer = Producer::open(&queue, 8).await.unwrap();
@@ -77,7 +77,7 @@ async fn a_delayed_message_is_not_delivered_early_from_another_child() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn copies_that_are_too_many_to_be_kept_do_not_go_round_in_a_loop() {
+async fn excess_copies_are_not_redelivered_in_a_loop() {
     let children = [Child::new(100), Child::new(100)];
     let queue = composite(Strategy::FailFast, &children).await;
     let producer = Producer::open(&queue, 8).await.unwrap();

@@ -27,7 +27,7 @@ async fn settings_are_checked_before_a_child_is_opened_and_a_failure_closes_thos
 }
 
 #[tokio::test]
-async fn a_composite_in_a_composite_is_refused_in_words() {
+async fn a_nested_composite_is_refused_with_a_clear_error() {
     let memory = || QueueConfig::Memory(MemoryConfig::default());
     let inner = QueueConfig::Composite(CompositeConfig::new(vec![memory(), memory()]));
     let outer = QueueConfig::Composite(CompositeConfig::new(vec![memory(), inner]));

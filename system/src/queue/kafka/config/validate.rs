@@ -54,7 +54,10 @@ impl KafkaConfig {
             );
         }
         if i16::try_from(self.replication).is_err() {
-            return wrong("replication", format!("{} is more replicas than Kafka knows", self.replication));
+            return wrong(
+                "replication",
+                format!("{} is more replicas than Kafka supports", self.replication),
+            );
         }
         if self.durability == Durability::Volatile {
             return wrong("durability", "kafka writes a log; want process-crash or power-loss".to_owned());
@@ -112,7 +115,7 @@ impl KafkaConfig {
             if transactions.max_messages == 0 || transactions.max_messages > self.max_in_flight {
                 return wrong(
                     "transactions.max_messages",
-                    "want 1 to max_in_flight: what is in flight is one transaction at most".to_owned(),
+                    "want 1 to max_in_flight: at most one transaction is in flight".to_owned(),
                 );
             }
             if transactions.interval_ms == 0 || transactions.interval_ms >= transactions.timeout_ms {
@@ -126,7 +129,7 @@ impl KafkaConfig {
             return Err(QueueError::Setting {
                 backend: BACKEND,
                 setting: "properties",
-                reason: format!("`{name}` is set by this backend, which rests its promises on it"),
+                reason: format!("`{name}` is set by this backend, whose guarantees depend on it"),
             });
         }
         if self.properties.get("auto.commit.interval.ms").is_some_and(|interval| interval.trim() == "0") {
