@@ -47,8 +47,8 @@ impl Admission {
     /// Registers gauges for the requests and bytes in flight.
     pub(crate) fn register_gauges(self: &Arc<Self>, registry: &Registry) {
         for (name, help, bytes) in [
-            ("requests_in_flight", "Requests in work; MAX_IN_FLIGHT bounds them.", false),
-            ("requests_in_flight_bytes", "Bytes of their bodies; MAX_IN_FLIGHT_BYTES bounds them.", true),
+            ("requests_in_flight", "Requests in flight, limited by MAX_IN_FLIGHT.", false),
+            ("requests_in_flight_bytes", "Body bytes in flight, limited by MAX_IN_FLIGHT_BYTES.", true),
         ] {
             let shown = Arc::clone(self);
             #[expect(clippy::cast_precision_loss, reason = "Prometheus numbers are floats")]
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_still_arriving_takes_only_a_share_for_each_client() {
+    fn incomplete_bodies_are_limited_to_a_share_per_client() {
         let admission = Admission::new(9, 100);
         let permit = admission.admit(0).unwrap();
         let [one, two] = [1, 2].map(|last| IpAddr::from([10, 0, 0, last]));

@@ -193,7 +193,7 @@ impl TlsConfig {
             let mut asked = None;
             env.optional_port(port, &mut asked)?;
             if asked.is_some() {
-                let wanted = "set, since a port for TLS is";
+                let wanted = "required when a TLS port is set";
                 return Err(ConfigError::Value { name: "API_TLS_CERT", value: "unset".into(), wanted });
             }
         }

@@ -115,7 +115,7 @@ async fn front(mut settings: Settings, processor: Processor) -> Result<Embedded,
 
 async fn end(processor: &Processor) {
     if let Err(error) = processor.shutdown(SHUTDOWN_DEADLINE).await {
-        tracing::warn!(%error, "ending the processor after a failed start");
+        tracing::warn!(%error, "cannot stop the processor after a failed start");
     }
 }
 

@@ -70,12 +70,12 @@ impl Exposure {
     fn log(&self) {
         let Self { address, may, closed_by } = self;
         if address.ip().is_loopback() {
-            tracing::info!(%address, "without a log-in, whoever is on this machine may {may}; {closed_by} closes that");
+            tracing::info!(%address, "without a log-in, any local user can {may}; restrict access with {closed_by}");
         } else {
             tracing::warn!(
                 %address,
-                "without a log-in, whoever reaches this port may {may}; {closed_by} closes that, and \
-                 BIND_HOST=127.0.0.1 keeps it to this machine"
+                "without a log-in, anyone who can reach this port can {may}; restrict access with {closed_by}, \
+                 or set BIND_HOST=127.0.0.1 to accept local clients only"
             );
         }
     }

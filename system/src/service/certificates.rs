@@ -94,7 +94,7 @@ impl Certificate {
     /// Registers a gauge for the expiry time.
     pub fn show(self: &Arc<Self>, registry: &Registry) {
         let current = Arc::clone(self);
-        let help = "When the certificate of this server ends, in Unix time.";
+        let help = "Expiry of this server's certificate, in Unix time.";
         registry.gauge_fn("tls_certificate_expires_timestamp_seconds", help, &[], move || {
             Some(current.ends().duration_since(UNIX_EPOCH).ok()?.as_secs_f64())
         });
@@ -117,7 +117,7 @@ impl Certificate {
                     last_check.warned = None;
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "the new certificate is not used: the one before goes on")
+                    tracing::warn!(%error, "cannot use the new certificate; keeping the old one")
                 }
             }
             last_check.contents = contents;

@@ -16,7 +16,7 @@ pub fn trim_periodically() {
             }
         });
         if let Err(error) = trimmer {
-            tracing::warn!(%error, "freed memory will not be given back");
+            tracing::warn!(%error, "freed memory will not be returned to the OS");
         }
     }
 }

@@ -15,7 +15,7 @@ const BACKLOG: u32 = 4096;
 /// # Errors
 /// The error of the last bind, or [`io::ErrorKind::InvalidInput`] if `address` resolves to nothing.
 pub async fn listen(address: impl ToSocketAddrs) -> io::Result<TcpListener> {
-    let mut last = io::Error::new(io::ErrorKind::InvalidInput, "the address means no socket");
+    let mut last = io::Error::new(io::ErrorKind::InvalidInput, "the address resolves to no socket address");
     for address in lookup_host(address).await? {
         let bound = match bind(address) {
             Err(error)

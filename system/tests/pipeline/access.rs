@@ -1,4 +1,4 @@
-//! Who gets in: certificates and tokens that change, and what the programs say of it when they start.
+//! Access control: certificate and token rotation, and the warnings that the programs log at startup.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -16,7 +16,7 @@ fn config(tls: &TlsConfig) -> GatewayConfig {
 }
 
 #[tokio::test]
-async fn a_new_certificate_is_shown_without_a_restart() {
+async fn a_new_certificate_is_served_without_a_restart() {
     let (folder, new) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let old = Identity::make(folder.path());
     let gateway = gateway::start(config(&old.server)).await.unwrap();
@@ -38,7 +38,7 @@ fn write(folder: &Path, params: &CertificateParams, key: &KeyPair) {
 }
 
 #[tokio::test]
-async fn an_expired_certificate_and_another_ones_key_are_refused_at_the_start() {
+async fn an_expired_certificate_or_mismatched_key_fails_startup() {
     let folder = tempfile::tempdir().unwrap();
     let identity = Identity::make(folder.path());
     let refused = || async { gateway::start(config(&identity.server)).await.unwrap_err().to_string() };
@@ -55,7 +55,7 @@ async fn an_expired_certificate_and_another_ones_key_are_refused_at_the_start() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_program_says_what_strangers_may_do_and_a_token_closes_it() {
+async fn unauthenticated_access_is_logged_unless_a_token_is_set() {
     let folder = tempfile::tempdir().unwrap();
     let (log, token) = (folder.path().join("log"), folder.path().join("token"));
     std::fs::write(&token, "secret\n").unwrap();
@@ -69,11 +69,11 @@ async fn a_program_says_what_strangers_may_do_and_a_token_closes_it() {
     };
     let (open, said) = start(&[("RUST_LOG", "inof"), ("RATE_LIMIT_PERS", "5")]);
     assert!(
-        said.contains("without a log-in") && said.contains("API_BEARER_TOKEN_FILE closes that"),
+        said.contains("without a log-in") && said.contains("restrict access with API_BEARER_TOKEN_FILE"),
         "{said}"
     );
     assert!(
-        said.contains("`inof` is no level") && said.contains("RATE_LIMIT_PER_S is what is known"),
+        said.contains("`inof` is not a level") && said.contains("did you mean RATE_LIMIT_PER_S"),
         "{said}"
     );
     assert_eq!(Http::new().get(open.address(), "/metrics").await.status, 200);
@@ -83,7 +83,7 @@ async fn a_program_says_what_strangers_may_do_and_a_token_closes_it() {
 }
 
 #[test]
-fn what_cannot_be_protected_is_not_started() {
+fn incomplete_access_settings_or_a_taken_port_fail_startup() {
     let folder = tempfile::tempdir().unwrap();
     let empty = folder.path().join("empty");
     std::fs::write(&empty, "\n").unwrap();

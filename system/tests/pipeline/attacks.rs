@@ -15,16 +15,16 @@ use crate::floods::flood;
 use crate::programs::{Running, command};
 use crate::tls::Identity;
 
-/// What a busy machine with two cores and unoptimised programs adds to a p99, besides the factor of two that is
-/// promised.
+/// Extra p99 allowed for a busy two-core machine and unoptimised programs, on top of the promised factor
+/// of two.
 const NOISE: Duration = Duration::from_millis(20);
-/// A machine that is busy with something else disturbs a measurement; a server that makes others wait spoils all.
+/// Other load on the machine spoils one measurement; a server that blocks clients spoils all of them.
 const TRIES: usize = 5;
 /// Requests of one measurement.
 const HEALTHY: usize = 200;
-/// Hostile requests that each attack brings at the least.
+/// Minimum number of hostile requests per attack.
 const HOSTILE: usize = 60;
-/// Between two requests of one attacker: whether others have to wait is the question, not how many cores there are.
+/// Pause between an attacker's requests, so that the test measures blocking and not CPU capacity.
 const PAUSE: Duration = Duration::from_millis(20);
 /// How long an attacker waits for an answer before it leaves.
 const PATIENCE: Duration = Duration::from_millis(300);
@@ -32,7 +32,7 @@ const PATIENCE: Duration = Duration::from_millis(300);
 enum Attack {
     /// These bytes, one after the other, each on a connection of its own.
     Requests(Vec<Vec<u8>>),
-    /// Heads that never end.
+    /// Request heads that never end.
     SlowHeads,
     /// Streams of HTTP/2 that are reset as soon as they are open.
     Resets,
@@ -44,7 +44,7 @@ struct Edge {
     identity: Identity,
 }
 
-/// Of all attackers together.
+/// Totals over all attackers.
 #[derive(Default)]
 struct Progress {
     begun: AtomicUsize,
@@ -124,7 +124,7 @@ fn post(headers: &str, body: &[u8]) -> Vec<u8> {
 
 /// A megabyte of gzip that unpacks to 155 MB.
 fn bomb() -> Vec<u8> {
-    // A zero, and then "what came last, 258 times more" over and over; eight of these codes take 13 bytes.
+    // A zero, then "repeat the last byte 258 times" over and over; eight of these codes take 13 bytes.
     let begin = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 3, 0x63, 0x18];
     let eight = [0x05, 0xa3, 0x60, 0x14, 0x8c, 0x82, 0x51, 0x30, 0x0a, 0x46, 0xc1, 0x28, 0x18];
     post("content-encoding: gzip\r\n", &[&begin[..], &eight.repeat(75_000)].concat())
@@ -189,7 +189,7 @@ async fn a_healthy_client_is_served_as_before_and_memory_stays_flat_under_every_
         || -> u64 { [&gateway, &ingest, &processor].iter().map(|service| service.resident_bytes()).sum() };
 
     let attacks = attacks();
-    // What the allocators keep is there after the first round.
+    // The allocators' caches are full after the first round.
     for attack in &attacks {
         under(&edge, attack, async {}).await;
     }
@@ -204,7 +204,7 @@ async fn a_healthy_client_is_served_as_before_and_memory_stays_flat_under_every_
             }
             assert!(tried < TRIES, "under {}, {calm:?} became {attacked:?}", attack.0);
         }
-        // What a slow machine still has in work is let go of.
+        // A slow machine needs time to release the requests still in flight.
         eventually(attack.0, || async { resident() }, |after: &u64| *after < flat).await;
     }
 

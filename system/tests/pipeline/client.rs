@@ -28,14 +28,14 @@ impl Processing for Refuse {
     }
 }
 
-/// A pipeline that does so.
+/// A pipeline that dead-letters every message.
 pub(crate) async fn refusing_pipeline() -> Embedded {
     let queue = Memory::open(MemoryConfig::default()).unwrap();
     let parts = Parts { queue, processing: Refuse, dead_letters: None, results: None };
     embedded::start_with(settings(), parts).await.expect("a pipeline")
 }
 
-/// What came back.
+/// A response.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) status: StatusCode,
@@ -52,7 +52,7 @@ impl Answer {
         self.headers.get(name).map(|value| value.to_str().unwrap()).unwrap_or_default()
     }
 
-    /// An error in the form that clients know: text, a line end, no sniffing.
+    /// Asserts the plain-text error format: text, a newline, `nosniff`.
     pub(crate) fn assert_plain(&self, status: u16, message: &str) {
         assert_eq!(self.status.as_u16(), status, "{self:?}");
         assert_eq!(self.body, format!("{message}\n"));
@@ -70,7 +70,7 @@ impl Http {
         Self(Pool::builder(TokioExecutor::new()).build_http())
     }
 
-    /// `None` when nobody answers.
+    /// `None` if there is no response.
     pub(crate) async fn try_post(&self, to: SocketAddr, path: &str, body: &'static str) -> Option<Answer> {
         let request = Request::post(format!("http://{to}{path}")).body(Full::new(body.into())).unwrap();
         let (head, body) = self.0.request(request).await.ok()?.into_parts();
@@ -122,8 +122,7 @@ impl Http {
     }
 }
 
-/// Asks again until `check` holds or half a minute has passed, with a pause that leaves a busy machine to those
-/// who are asked.
+/// Polls until `check` passes or 30 s have elapsed. Pauses between polls to leave CPU time to the services.
 pub(crate) async fn eventually<T, F: Future<Output = T>>(
     what: &str,
     ask: impl Fn() -> F,
@@ -143,7 +142,7 @@ where
     }
 }
 
-/// The defaults with deadlines that a busy test machine keeps; tests of deadlines set their own.
+/// The defaults, with deadlines long enough for a busy machine. Tests of deadlines set their own.
 pub(crate) fn settings() -> Settings {
     let mut settings = Settings::default();
     settings.gateway.ingest.timeout_ms = 30_000;

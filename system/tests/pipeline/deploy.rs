@@ -51,8 +51,8 @@ async fn every_series_of_alerts_and_panels_is_in_a_live_scrape() {
         }
     }
     assert!(expressions > 12 && wanted.len() >= 15, "{expressions} expressions, {wanted:?}");
-    // Those of the exporters are not ours to expose; `just check-deploy` scrapes a real node-exporter. Certificates are
-    // only where there is TLS, and have a test of their own.
+    // Skips the exporters' series, for which `just check-deploy` scrapes a real node-exporter, and the certificate
+    // series, which need TLS and have their own test.
     wanted.retain(|name| !["node_", "container_", "tls_"].iter().any(|kind| name.starts_with(kind)));
     let missing: Vec<_> = wanted.difference(&exposed).collect();
     assert!(missing.is_empty(), "no service exposes {missing:?}");

@@ -1,9 +1,9 @@
-//! The drill: an even load over a real NATS, while each service in turn is stopped, killed, frozen and restarted, and the
-//! queue is away.
+//! The drill: a steady load over a real NATS, while each service in turn is stopped, killed, frozen and restarted, and
+//! the queue has an outage.
 //!
-//! What clients were promised is held against what NATS stored, what they saw against what the gateway counts, and each
-//! answer against the gateway's deadline. `just drill` does all of it and prints the table of docs/pipeline.md; the
-//! ordinary tests do a short part.
+//! Compares accepted messages with those that NATS stored, the clients' counts with the gateway's, and each response
+//! time with the gateway's deadline. `just drill` runs all of it and prints the table of docs/pipeline.md; the
+//! ordinary tests run a short part.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -20,13 +20,13 @@ use crate::nats_server::Server;
 use crate::ports::free_port;
 use crate::programs::{Running, command};
 
-/// Requests a second: of the drill, and of its short part, which shares the machine with other tests.
+/// Requests per second in the full drill and in the short part, which shares the machine with other tests.
 const RATES: [u32; 2] = [200, 40];
-/// What the gateway gives the services behind it, and what a busy machine may add.
+/// The gateway's upstream timeout, plus a margin for a busy machine.
 const DEADLINE: Duration = Duration::from_millis(3_000 + 1_000);
-/// After this a client goes away.
+/// Client timeout.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// How long NATS stands still.
+/// How long NATS is frozen.
 const AWAY: Duration = Duration::from_secs(10);
 const SERVICES: [&str; 3] = ["processor", "ingest", "api-gateway"];
 
@@ -38,7 +38,7 @@ enum Fault {
     Restarted,
 }
 
-/// The services on ports that they keep.
+/// The services, each on a fixed port.
 struct Services {
     environment: BTreeMap<&'static str, Vec<(&'static str, String)>>,
     running: BTreeMap<&'static str, Running>,
@@ -84,7 +84,7 @@ impl Services {
         self.running["api-gateway"].address()
     }
 
-    async fn suffer(&mut self, name: &'static str, fault: Fault, time: Duration) {
+    async fn inject(&mut self, name: &'static str, fault: Fault, time: Duration) {
         let service = self.running.get_mut(name).unwrap();
         match fault {
             Fault::Frozen => {
@@ -111,7 +111,7 @@ struct Seen {
     unanswered: u32,
     slowest: Duration,
     accepted: BTreeSet<String>,
-    /// Accepted since the last one that was not.
+    /// Requests accepted since the last failure.
     streak: u32,
 }
 
@@ -152,7 +152,7 @@ async fn load(to: SocketAddr, rate: u32, seen: &Shared, enough: impl Future<Outp
     std::mem::take(&mut seen.lock())
 }
 
-/// The ids of all messages that NATS is given, as any other client of it hears them.
+/// The ids of all messages published to NATS, as an independent subscriber receives them.
 async fn listen(nats: &Server) -> Arc<Mutex<BTreeSet<String>>> {
     let mut stream = BufReader::new(TcpStream::connect(("127.0.0.1", nats.port)).await.unwrap());
     let hello = b"CONNECT {\"verbose\":false,\"headers\":true}\r\nSUB diplom.messages 1\r\nPING\r\n";
@@ -230,7 +230,7 @@ async fn drill_nothing_accepted_is_lost_whatever_happens_to_the_services() {
                 tokio::time::sleep(AWAY).await;
                 nats.signal("-CONT");
             } else {
-                services.suffer(name, fault, time).await;
+                services.inject(name, fault, time).await;
             }
             let over = Instant::now();
             seen.lock().streak = 0;

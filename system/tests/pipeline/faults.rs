@@ -34,7 +34,7 @@ async fn a_processor_that_restarts_is_found_again() {
 }
 
 #[tokio::test]
-async fn work_is_shared_among_several_processors_and_one_that_stops_is_passed_over() {
+async fn load_is_balanced_and_a_stopped_processor_is_skipped() {
     let http = Http::new();
     let one = processor::start(processor_config()).await.unwrap();
     let two = processor::start(processor_config()).await.unwrap();
@@ -69,7 +69,7 @@ async fn work_is_shared_among_several_processors_and_one_that_stops_is_passed_ov
 }
 
 #[tokio::test]
-async fn processors_that_take_no_stream_share_the_work_as_well() {
+async fn load_is_balanced_across_processors_without_stream_support() {
     let http = Http::new();
     let one = processor::start(processor_config()).await.unwrap();
     let two = processor::start(processor_config()).await.unwrap();

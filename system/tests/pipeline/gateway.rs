@@ -25,8 +25,8 @@ fn config(ingest: &str, processor: &str) -> GatewayConfig {
     }
 }
 
-/// A service of another make: answers every request on a connection with `answer`, and keeps what it was sent.
-async fn stranger(answer: &'static str) -> (String, Arc<parking_lot::Mutex<Vec<String>>>) {
+/// A third-party upstream: answers every request on a connection with `answer` and records the requests.
+async fn third_party_upstream(answer: &'static str) -> (String, Arc<parking_lot::Mutex<Vec<String>>>) {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let seen = Arc::new(parking_lot::Mutex::new(Vec::new()));
@@ -98,7 +98,7 @@ async fn paths_match_exactly_and_unknown_ones_share_one_series() {
 }
 
 #[tokio::test]
-async fn an_answer_to_head_tells_the_length_that_it_would_have() {
+async fn head_responses_carry_the_content_length() {
     let (pipeline, http) = (pipeline().await, Http::new());
     for to in [pipeline.ingest.address(), pipeline.address()] {
         let answer = http.request(Method::HEAD, to, "/ingest", "").await;
@@ -151,7 +151,7 @@ async fn upstream_failures_are_what_the_error_table_says() {
     http.post(unresolved.address(), "/ingest", BODY).await.assert_plain(503, "Service unavailable");
     let invalid = gateway::start(config("http://[::1", &nowhere)).await.unwrap();
     let hostless = gateway::start(config("/just/a/path", &nowhere)).await.unwrap();
-    // So often that a breaker would have opened: what cannot be used is no service that is down.
+    // Often enough to open a breaker: an unusable URL must not count as a service outage.
     for _ in 0..10 {
         http.post(invalid.address(), "/ingest", BODY).await.assert_plain(500, "Invalid target URL");
         let answer = http.post(hostless.address(), "/ingest", BODY).await;
@@ -160,10 +160,10 @@ async fn upstream_failures_are_what_the_error_table_says() {
 }
 
 #[tokio::test]
-async fn a_service_of_another_make_is_proxied_whole() {
+async fn a_third_party_upstream_is_proxied_in_full() {
     const ANSWER: &str = "HTTP/1.1 418 I'm a teapot\r\nx-theirs: yes\r\nconnection: keep-alive, x-hop\r\n\
         x-hop: 1\r\ncontent-length: 3\r\n\r\ntea";
-    let (url, seen) = stranger(ANSWER).await;
+    let (url, seen) = third_party_upstream(ANSWER).await;
     let gateway = gateway::start(config(&url, &url)).await.unwrap();
     let request = Request::builder()
         .method(Method::PUT)
@@ -194,7 +194,7 @@ async fn a_service_of_another_make_is_proxied_whole() {
     for gone in ["x-mine", "te: ", "connection:"] {
         assert!(!sent.contains(gone), "{gone} in {sent}");
     }
-    // A posted body takes the same way, since this service knows no stream.
+    // A POST takes the same path, since this service does not support the stream protocol.
     assert_eq!(http.post(gateway.address(), "/ingest", BODY).await.status, 418);
     assert!(
         seen.lock()
@@ -206,9 +206,10 @@ async fn a_service_of_another_make_is_proxied_whole() {
 }
 
 #[tokio::test]
-async fn services_that_know_no_stream_share_the_work() {
+async fn load_is_balanced_across_upstreams_without_stream_support() {
     const ANSWER: &str = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}";
-    let ((one, seen_by_one), (two, seen_by_two)) = (stranger(ANSWER).await, stranger(ANSWER).await);
+    let ((one, seen_by_one), (two, seen_by_two)) =
+        (third_party_upstream(ANSWER).await, third_party_upstream(ANSWER).await);
     let gateway = gateway::start(config(&format!("{one},{two}"), &one)).await.unwrap();
     let http = Http::new();
     for _ in 0..10 {
@@ -222,7 +223,7 @@ async fn services_that_know_no_stream_share_the_work() {
 
 #[tokio::test]
 async fn an_upstream_5xx_is_passed_on_and_counted_as_an_error() {
-    let (url, _) = stranger("HTTP/1.1 500 No\r\ncontent-length: 2\r\n\r\nno").await;
+    let (url, _) = third_party_upstream("HTTP/1.1 500 No\r\ncontent-length: 2\r\n\r\nno").await;
     let (gateway, http) = (gateway::start(config(&url, &url)).await.unwrap(), Http::new());
     assert_eq!(http.post(gateway.address(), "/ingest", BODY).await.status, 500);
     let errors = r#"gateway_upstream_requests_total{service="ingest",status="error"}"#;
@@ -312,7 +313,7 @@ async fn rates_are_limited_per_client_and_in_total() {
 async fn a_client_behind_a_trusted_proxy_has_a_rate_of_its_own() {
     let (pipeline, http) = (pipeline().await, Http::new());
     let ingest = format!("http://{}", pipeline.ingest.address());
-    // So slow that nothing comes back during the test.
+    // The rate is so low that no token is refilled during the test.
     let limits = GatewayConfig {
         rate_limit_client_per_s: 0.001,
         rate_limit_burst_s: 2_000.0,
@@ -325,7 +326,7 @@ async fn a_client_behind_a_trusted_proxy_has_a_rate_of_its_own() {
             let mut answers = Vec::new();
             for attempt in 0..4 {
                 let request = Request::post(format!("http://{}/ingest", gateway.address()))
-                    // What the client made up itself changes nothing.
+                    // Addresses forged by the client are ignored.
                     .header("x-forwarded-for", format!("1.1.1.{attempt}, {client}"))
                     .body(Full::new(Bytes::from_static(BODY.as_bytes())))
                     .unwrap();
@@ -379,7 +380,7 @@ async fn a_bearer_token_is_asked_for_everywhere_but_at_probes() {
 }
 
 #[tokio::test]
-async fn answers_find_their_requests_whatever_travels_together() {
+async fn batched_responses_match_their_requests() {
     let (pipeline, http) = (pipeline().await, Http::new());
     let to = pipeline.address();
     // Good and bad requests at once share writes between the services; each must get its own answer.

@@ -1,4 +1,4 @@
-//! The gRPC way in, section 3 of the interface.
+//! The gRPC server, section 3 of the interface.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -102,7 +102,7 @@ async fn connections_are_bounded_and_silent_ones_cut_off() {
     let server = grpc::start(config).await.unwrap();
     let mut silent = TcpStream::connect(server.address()).await.unwrap();
     let connections = || async { Http::new().metric(server.http_address(), "grpc_connections").await };
-    // The server says its settings first.
+    // The server sends its SETTINGS frame first.
     assert!(read_to_end(&mut silent, limit).await.1, "a client that says nothing");
     eventually("its place to come back", connections, |open| *open == Some(0.0)).await;
     let _there = channel(&server).await;
@@ -114,7 +114,7 @@ async fn connections_are_bounded_and_silent_ones_cut_off() {
 }
 
 #[tokio::test]
-async fn calls_over_the_bound_of_work_are_refused() {
+async fn calls_over_the_in_flight_limit_are_refused() {
     let mut config = config(&format!("http://{}", free_port().await));
     config.http.max_in_flight_bytes = 100;
     let server = grpc::start(config).await.unwrap();
@@ -245,11 +245,11 @@ async fn request_ids_and_traces_reach_the_queue() {
 }
 
 #[tokio::test]
-async fn the_gateways_token_and_rate_hold_here_too() {
+async fn the_token_and_rate_limit_apply_to_grpc() {
     let pipeline = pipeline().await;
     let config = GrpcConfig {
         bearer_token: Some("secret".into()),
-        // So slow that nothing comes back during the test.
+        // The rate is so low that no token is refilled during the test.
         rate_limit_client_per_s: 0.001,
         rate_limit_burst_s: 3_000.0,
         ..config(&format!("http://{}", pipeline.processor.address()))
@@ -292,7 +292,7 @@ async fn a_second_port_speaks_tls() {
     let config = GrpcConfig { tls, ..config(&format!("http://{}", pipeline.processor.address())) };
     let server = grpc::start(config).await.unwrap();
     let address = server.tls_address().unwrap();
-    // One that says nothing must not keep others waiting for their handshake.
+    // A silent client must not delay the handshakes of others.
     let _silent = TcpStream::connect(address).await.unwrap();
 
     let identity = std::sync::Arc::new(identity);

@@ -1,4 +1,4 @@
-//! Services that neither answer nor refuse, and clients who do not wait for them.
+//! Services that hang, and clients that give up waiting.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::client::{Http, eventually, free_port, ingest_config};
 
-/// What nobody takes part in: the kernel accepts connections for a process that stands still.
+/// Simulates a frozen process: the kernel accepts connections, but nothing reads them.
 async fn frozen() -> (TcpListener, String) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -28,7 +28,7 @@ async fn a_breaker_stays_open_until_a_probe_was_answered() {
     let ingest = UpstreamConfig { timeout_ms: 100, ..UpstreamConfig::to(&url) };
     let gateway = gateway_to(ingest, ServerConfig::loopback()).await;
     let http = Http::new();
-    // Refused at once, and told when to come back; else it waited for an answer.
+    // Either refused at once with `Retry-After`, or the request waited for the upstream.
     let is_refused = async || {
         let answer = http.post(gateway.address(), "/ingest", "{}").await;
         answer.assert_plain(503, "Service unavailable");
@@ -43,7 +43,7 @@ async fn a_breaker_stays_open_until_a_probe_was_answered() {
     }
 }
 
-/// A client that leaves after it has sent all this.
+/// Sends the bytes and disconnects.
 async fn leave(to: SocketAddr, body: &str) -> TcpStream {
     let mut stream = TcpStream::connect(to).await.unwrap();
     let head = format!("POST /ingest HTTP/1.1\r\nhost: x\r\ncontent-length: {}\r\n\r\n", body.len());
@@ -74,8 +74,8 @@ async fn clients_who_give_up_are_counted() {
     assert_eq!(stats["TotalReceived"], stats["TotalFailed"], "each that was received has a fate");
 }
 
-/// Takes a stream, and then reads nothing that comes over it.
-async fn deaf() -> String {
+/// Accepts a stream and never reads from it.
+async fn never_reads() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
@@ -93,9 +93,9 @@ async fn deaf() -> String {
 }
 
 #[tokio::test]
-async fn what_waits_counts_until_it_is_gone_though_its_client_has_left() {
+async fn queued_requests_stay_in_flight_after_their_client_disconnects() {
     let server = ServerConfig { max_in_flight_bytes: 100_000, ..ServerConfig::loopback() };
-    let ingest = UpstreamConfig { timeout_ms: 60_000, ..UpstreamConfig::to(&deaf().await) };
+    let ingest = UpstreamConfig { timeout_ms: 60_000, ..UpstreamConfig::to(&never_reads().await) };
     let gateway = gateway_to(ingest, server).await;
     let (http, body) = (Http::new(), "x".repeat(40_000));
     let gone = r#"http_requests_total{method="POST",endpoint="/ingest",status="499"}"#;
@@ -113,14 +113,14 @@ async fn what_waits_counts_until_it_is_gone_though_its_client_has_left() {
 }
 
 #[tokio::test]
-async fn front_doors_stay_open_when_the_queue_is_away() {
+async fn entry_points_stay_ready_during_a_queue_outage() {
     let http = Http::new();
     let nowhere = format!("http://{}", free_port().await);
     let ingest = ingest::start(ingest_config(&nowhere)).await.unwrap();
     assert_eq!(http.get(ingest.address(), "/ready").await.status, 503);
     let url = format!("http://{}", ingest.address());
     let gateway = gateway_to(UpstreamConfig::to(&url), ServerConfig::loopback()).await;
-    // Whatever answers will do for the gRPC server.
+    // Any service that responds will do as the gRPC server's upstream.
     let grpc = grpc::start(crate::grpc::config(&url)).await.unwrap();
     for door in [gateway.address(), grpc.http_address()] {
         assert_eq!(http.get(door, "/ready").await.status, 200);

@@ -13,7 +13,7 @@ use crate::tls::TlsEdge;
 
 const LIMIT: Duration = Duration::from_secs(8);
 
-/// Timeouts short enough for a test, all else as delivered.
+/// Short timeouts, defaults otherwise.
 async fn guarded() -> Embedded {
     let mut settings = settings();
     for server in [&mut settings.gateway.server, &mut settings.ingest.server, &mut settings.processor.server]
@@ -31,7 +31,7 @@ async fn serves_others(pipeline: &Embedded) {
 }
 
 #[tokio::test]
-async fn a_body_over_the_limit_is_413_however_it_comes() {
+async fn a_body_over_the_limit_is_413_with_any_framing() {
     let pipeline = guarded().await;
     for to in [pipeline.address(), pipeline.ingest.address()] {
         let declared =
@@ -57,7 +57,7 @@ async fn a_body_over_the_limit_is_413_however_it_comes() {
     serves_others(&pipeline).await;
 }
 
-/// What a client is told that writes all of its request before it reads.
+/// Writes the whole request before reading, and returns the response.
 async fn after_all_is_sent(to: std::net::SocketAddr, request: &[u8]) -> String {
     let mut stream = TcpStream::connect(to).await.unwrap();
     stream.write_all(request).await.expect("the server reads all");
@@ -66,7 +66,7 @@ async fn after_all_is_sent(to: std::net::SocketAddr, request: &[u8]) -> String {
 }
 
 #[tokio::test]
-async fn a_large_body_that_nobody_wants_does_not_hide_the_answer() {
+async fn a_large_unread_body_does_not_lose_the_response() {
     let pipeline = pipeline().await;
     // More than the buffers of a connection hold.
     let body = vec![b'x'; 12 << 20];
@@ -147,7 +147,7 @@ async fn beginning(stream: &mut TcpStream) -> [u8; 16] {
     bytes
 }
 
-/// How the answer begins that comes first.
+/// The first bytes of whichever response arrives first.
 async fn either(one: &mut TcpStream, two: &mut TcpStream) -> [u8; 16] {
     tokio::select! {
         bytes = beginning(one) => bytes,
@@ -156,7 +156,7 @@ async fn either(one: &mut TcpStream, two: &mut TcpStream) -> [u8; 16] {
 }
 
 #[tokio::test]
-async fn a_stream_keeps_its_place_among_the_connections() {
+async fn a_stream_counts_towards_the_connection_limit() {
     let server = ServerConfig { max_connections: 1, ..ServerConfig::loopback() };
     let processor = processor::start(ProcessorConfig { server, ..processor_config() }).await.unwrap();
     let first = stream(processor.address()).await;
@@ -182,7 +182,7 @@ async fn a_stream_that_stalls_or_is_not_used_is_ended() {
 }
 
 #[tokio::test]
-async fn a_large_request_on_a_stream_counts_among_the_bytes_in_work_before_it_is_whole() {
+async fn a_partial_stream_request_counts_towards_the_bytes_in_flight() {
     let server = ServerConfig { max_in_flight_bytes: 300_000, ..ServerConfig::loopback() };
     let processor = processor::start(ProcessorConfig { server, ..processor_config() }).await.unwrap();
     let begin = |id: u64| [&200_000_u32.to_be_bytes()[..], &id.to_be_bytes()].concat();
@@ -233,7 +233,7 @@ async fn a_client_that_says_nothing_over_tls_is_cut_off() {
         silent.write_all(begins).await.unwrap();
         silent.flush().await.unwrap();
         let mut nothing = Vec::new();
-        // The end may come without TLS's own farewell, which is an error.
+        // The server may close without TLS `close_notify`, which shows as an error.
         let ended = tokio::time::timeout(LIMIT, silent.read_to_end(&mut nothing)).await;
         assert!(ended.is_ok(), "{} is still open", begins.escape_ascii());
     }
@@ -330,7 +330,7 @@ async fn connections_over_the_bounds_are_refused_with_503() {
 }
 
 #[tokio::test]
-async fn requests_over_the_bound_of_work_are_refused_with_503() {
+async fn requests_over_the_in_flight_limit_are_refused_with_503() {
     let mut settings = settings();
     settings.gateway.server.max_in_flight = 1;
     let pipeline = embedded::start(settings).await.unwrap();

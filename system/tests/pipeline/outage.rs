@@ -7,7 +7,7 @@ use crate::nats_server::Server;
 use crate::programs::{Running, command};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_its_queue_a_processor_refuses_at_once_says_so_once_and_ends_promptly() {
+async fn without_its_queue_a_processor_fails_fast_logs_once_and_exits_promptly() {
     let Some(mut nats) = Server::start("") else { return };
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("log");
@@ -32,6 +32,6 @@ async fn without_its_queue_a_processor_refuses_at_once_says_so_once_and_ends_pro
     let asked = Instant::now();
     processor.signal("-TERM");
     assert_eq!(processor.ended().await.code(), Some(0));
-    // Its deadline is 30 s.
+    // The shutdown deadline is 30 s.
     assert!(asked.elapsed() < Duration::from_secs(10), "{:?}", asked.elapsed());
 }

@@ -34,12 +34,12 @@ impl Processing for Gated {
     }
 }
 
-/// Fails by what the payload says.
-struct Moody {
+/// Fails as the payload instructs.
+struct FailsOnDemand {
     attempts: Arc<AtomicU32>,
 }
 
-impl Processing for Moody {
+impl Processing for FailsOnDemand {
     async fn process(&self, message: &DataMessage) -> Result<Vec<u8>, ProcessingError> {
         let attempt = self.attempts.fetch_add(1, Ordering::SeqCst) + 1;
         match message.payload.as_slice() {
@@ -160,7 +160,7 @@ async fn a_full_queue_is_503_and_its_bound_is_exact() {
 #[tokio::test]
 async fn failures_are_tried_again_and_end_as_dead_letters_without_holding_up_others() {
     let attempts = Arc::new(AtomicU32::new(0));
-    let processing = Moody { attempts: Arc::clone(&attempts) };
+    let processing = FailsOnDemand { attempts: Arc::clone(&attempts) };
     let parts = Parts { queue: memory(1000), processing, dead_letters: None, results: None };
     // One worker: if a failing message held it, nothing else would get through.
     let config = ProcessorConfig { workers: 1, retry_delay_ms: 5, max_attempts: 3, ..processor_config() };
@@ -205,7 +205,7 @@ async fn failures_are_tried_again_and_end_as_dead_letters_without_holding_up_oth
 }
 
 #[tokio::test]
-async fn what_the_queue_holds_that_cannot_be_read_becomes_a_dead_letter_at_once() {
+async fn an_unparsable_message_becomes_a_dead_letter_at_once() {
     let queue = memory(10);
     let parts = Parts { queue: queue.clone(), processing: Prefix, dead_letters: None, results: None };
     let processor = processor::start_with(processor_config(), parts).await.unwrap();
@@ -235,7 +235,7 @@ async fn a_message_that_was_delivered_often_and_never_tried_is_processed() {
         prefetch: 1,
         acknowledge: Acknowledge::Explicit,
     };
-    // As processors do that are stopped while it waits for a worker.
+    // Simulates processors that stop while the message waits for a worker.
     let mut subscriber = queue.subscriber(options).await.unwrap();
     for attempt in 1..=config.max_attempts + 2 {
         let delivery = subscriber.recv().await.unwrap();
@@ -285,7 +285,7 @@ async fn an_embedded_pipeline_takes_free_ports_whatever_its_settings_say() {
 }
 
 #[tokio::test]
-async fn shutting_down_works_off_everything_that_was_acknowledged() {
+async fn shutdown_processes_every_acknowledged_message() {
     let gate = Arc::new(Semaphore::new(0));
     let done = Arc::new(AtomicU32::new(0));
     let counted = Arc::clone(&done);
@@ -314,7 +314,7 @@ async fn shutting_down_works_off_everything_that_was_acknowledged() {
 }
 
 #[tokio::test]
-async fn shutting_down_is_bounded_and_says_what_was_left() {
+async fn shutdown_is_bounded_and_reports_unfinished_work() {
     let gate = Arc::new(Semaphore::new(0));
     let parts = Parts { queue: memory(1000), processing: Gated(gate), dead_letters: None, results: None };
     let processor = processor::start_with(processor_config(), parts).await.unwrap();

@@ -38,7 +38,7 @@ pub(crate) struct Running {
 }
 
 /// Whether the process has a handler for SIGTERM.
-fn heeds_sigterm(process: u32) -> bool {
+fn handles_sigterm(process: u32) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap();
     let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:")).unwrap();
     u64::from_str_radix(caught.trim(), 16).unwrap() & (1 << 14) != 0
@@ -58,7 +58,7 @@ impl Running {
         self.address
     }
 
-    /// Where the gateway speaks TLS, if it does.
+    /// The gateway's TLS address, if it has one.
     pub(crate) fn tls_address(&self) -> Option<SocketAddr> {
         self.tls_address
     }
@@ -183,7 +183,7 @@ async fn the_soft_limit_on_open_files_does_not_bound_the_connections() {
 
 #[tokio::test]
 async fn a_program_that_waits_for_its_broker_ends_when_asked() {
-    // Accepts connections and says nothing.
+    // Accepts connections and never responds.
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = silent.local_addr().unwrap();
     for (queue_type, variable, value) in
@@ -192,7 +192,7 @@ async fn a_program_that_waits_for_its_broker_ends_when_asked() {
         let mut command = command("processor");
         command.env("PROCESSOR_PORT", "0").env("QUEUE_TYPE", queue_type).env(variable, value);
         let mut waiting = Running { child: command.spawn().unwrap(), address, tls_address: None };
-        eventually("a handler", async || heeds_sigterm(waiting.child.id()), |heeds| *heeds).await;
+        eventually("a handler", async || handles_sigterm(waiting.child.id()), |heeds| *heeds).await;
         waiting.signal("-TERM");
         assert_eq!(waiting.ended().await.code(), Some(0), "{queue_type}");
     }
@@ -216,7 +216,7 @@ async fn three_programs_serve_and_end_on_either_signal() {
     let mut gateway = Running::start({
         let mut command = command("api-gateway");
         command.env("API_PORT", "0").env("INGEST_URL", ingest.url()).env("PROCESSOR_URL", processor.url());
-        // Whoever starts it takes the first address that it names.
+        // Callers use the first address that the program prints.
         command.env("METRICS_PORT", "0");
         command
     });

@@ -1,4 +1,4 @@
-//! Services that are added under a name that is known already.
+//! Scaling out: new instances appear under an existing host name.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -89,7 +89,7 @@ async fn processors_that_are_added_under_one_name_share_the_work() {
     .await;
     assert_eq!(status["processor"]["stats"]["pool"]["workers"], 12, "{status}");
 
-    // One that is gone from the name gets no more, and nobody notices.
+    // An instance removed from the name gets no more requests, and clients see no errors.
     known.lock().retain(|address| *address != host(1));
     let addresses =
         format!(r#"upstream_addresses{{service="processor",target="http://processors.test:{port}"}}"#);

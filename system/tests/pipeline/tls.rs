@@ -34,7 +34,7 @@ impl Identity {
         self.try_connect(to, alpn).await.unwrap()
     }
 
-    /// Fails where the server shows another certificate.
+    /// Fails if the server presents another certificate.
     pub(crate) async fn try_connect(
         &self,
         to: SocketAddr,

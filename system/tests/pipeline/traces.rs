@@ -121,7 +121,7 @@ async fn a_collector_that_never_answers_holds_up_no_shutdown() {
     let asked = Instant::now();
     processor.signal("-TERM");
     assert_eq!(processor.ended().await.code(), Some(0));
-    // The exporter's own patience is 5 s and more.
+    // The exporter's own timeout is at least 5 s.
     assert!(asked.elapsed() < Duration::from_secs(4), "{:?}", asked.elapsed());
 }
 

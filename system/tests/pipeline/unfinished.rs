@@ -1,4 +1,4 @@
-//! Messages over gRPC whose end does not come: they take no more than a client's share of the room, and only so long.
+//! Incomplete gRPC messages use at most one client's share of the memory budget, and time out.
 
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ use crate::grpc::{channel, config, request};
 
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// A call that sends these bytes and then nothing, not even its end.
+/// A call that sends these bytes and then stalls without ending the stream.
 fn unfinished(method: &str, begin: Bytes) -> http::Request<tonic::body::Body> {
     let body = Body::from_stream(stream::iter([Ok::<_, Infallible>(begin)]).chain(stream::pending()));
     let request = http::Request::post(format!("/diplom.v1.IngestService/{method}"));
@@ -26,7 +26,7 @@ fn unfinished(method: &str, begin: Bytes) -> http::Request<tonic::body::Body> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn they_take_no_more_than_a_share_of_the_room() {
+async fn incomplete_messages_use_at_most_a_share_of_the_budget() {
     let processor = processor::start(processor_config()).await.unwrap();
     let mut config = config(&format!("http://{}", processor.address()));
     config.http.max_in_flight_bytes = 1 << 20;
@@ -34,7 +34,7 @@ async fn they_take_no_more_than_a_share_of_the_room() {
     let server = grpc::start(config).await.unwrap();
     let mut client = IngestServiceClient::new(channel(&server).await);
     let large = || request(&[7; 100_000]);
-    // Each gives its room back before the next one comes.
+    // Each releases its share before the next one arrives.
     let many = client.ingest_stream(tokio_stream::iter((0..20).map(move |_| large()))).await.unwrap();
     assert_eq!(many.into_inner().message_id, "batch-20");
 
@@ -45,14 +45,14 @@ async fn they_take_no_more_than_a_share_of_the_room() {
     for method in ["Ingest", "IngestStream"].repeat(10) {
         calls.spawn(hostile.clone().oneshot(unfinished(method, begin.clone())));
     }
-    // Five of them fit into half the room.
+    // Five of them fit into half the budget.
     for _ in 0..15 {
         let refused = tokio::time::timeout(LIMIT, calls.join_next()).await.expect("one more is refused");
         let refused = refused.unwrap().unwrap().unwrap();
         assert_eq!(refused.headers()["grpc-status"], "13");
     }
     client.ingest(request(b"small")).await.unwrap();
-    // What is still on its way to the server leaves room for a moment, so more follows.
+    // Bytes still in transit are not charged yet, so send more.
     let began = Instant::now();
     let refused = loop {
         calls.spawn(hostile.clone().oneshot(unfinished("Ingest", begin.clone())));
@@ -72,7 +72,7 @@ async fn they_take_no_more_than_a_share_of_the_room() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn they_are_ended_while_a_stream_without_a_message_stays() {
+async fn incomplete_messages_time_out_but_an_idle_stream_stays_open() {
     let processor = processor::start(processor_config()).await.unwrap();
     let mut config = config(&format!("http://{}", processor.address()));
     config.http.body_timeout_ms = 300;

@@ -60,7 +60,7 @@ impl SharedBreaker {
         let since = state.since.take();
         drop(state);
         if let Some(since) = since {
-            tracing::info!(at = self.name, after = ?since.elapsed(), "answers again: circuit breaker closed");
+            tracing::info!(at = self.name, after = ?since.elapsed(), "upstream recovered: circuit breaker closed");
         }
     }
 
@@ -81,7 +81,7 @@ impl SharedBreaker {
             tracing::warn!(
                 at = self.name,
                 %reason,
-                "no answer: circuit breaker open, calls are refused at once until a probe is answered"
+                "no response: circuit breaker open, calls fail fast until a probe succeeds"
             );
         }
     }
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn callers_in_a_hurry_open_nothing_and_patient_ones_do() {
+    fn only_callers_that_waited_long_open_the_breaker() {
         let config = BreakerConfig { failures: 2, cool_down: Duration::from_secs(60) };
         let opened = Counter::default();
         let breaker = SharedBreaker::new("x".into(), config, Duration::from_secs(60), opened.clone());

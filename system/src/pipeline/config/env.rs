@@ -16,7 +16,7 @@ use super::ConfigError;
 /// Valid ports, for error messages.
 const PORT: &str = "a port from 0 to 65535";
 /// Valid values of a number without a range of its own, for error messages.
-const NUMBER: &str = "a smaller number, and none below 0";
+const NUMBER: &str = "a non-negative number that is not too large";
 /// Valid rate limits, for error messages.
 pub(super) const LIMIT: &str = "a number from 0 (no limit) to 1e9";
 /// Variables that the programs read outside their settings.
@@ -57,9 +57,9 @@ impl Env {
         self.variables.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
-    /// Records a warning that `value` is ignored and `holds` is used instead.
-    fn ignore(&self, name: &str, value: &str, wanted: &str, holds: &dyn Display) {
-        let complaint = format!("{name} is `{value}`, which is not {wanted}: {holds} holds");
+    /// Records a warning that `value` is ignored and `fallback` is used instead.
+    fn ignore(&self, name: &str, value: &str, wanted: &str, fallback: &dyn Display) {
+        let complaint = format!("{name} is `{value}`, which is not {wanted}: using {fallback}");
         self.notes.lock().ignored.push(complaint);
     }
 
@@ -69,7 +69,7 @@ impl Env {
         let mistyped = self.variables.keys().filter(|name| !known.contains(&name.as_str()));
         let mistyped = mistyped.filter_map(|name| {
             let meant = known.iter().find(|known| is_misspelling_of(name, known))?;
-            Some(format!("{name} is set, and nobody reads it: {meant} is what is known here"))
+            Some(format!("{name} is not a known variable: did you mean {meant}?"))
         });
         self.notes.lock().ignored.iter().cloned().chain(mistyped).collect()
     }
@@ -115,19 +115,19 @@ impl Env {
         name: &'static str,
         into: &mut Option<u16>,
     ) -> Result<(), ConfigError> {
-        let holds = into.map_or_else(|| "none".to_owned(), |port| port.to_string());
-        if let Some(port) = self.integer(name, PORT, &holds)? {
+        let fallback = into.map_or_else(|| "none".to_owned(), |port| port.to_string());
+        if let Some(port) = self.integer(name, PORT, &fallback)? {
             *into = Some(port);
         }
         Ok(())
     }
 
-    /// Parses an integer. Ignores a non-integer, so that `holds` stays in effect. An integer out of range is an error.
+    /// Parses an integer. Ignores a non-integer, so `fallback` stays in effect. An integer out of range is an error.
     fn integer<T: FromStr>(
         &self,
         name: &'static str,
         wanted: &'static str,
-        holds: &dyn Display,
+        fallback: &dyn Display,
     ) -> Result<Option<T>, ConfigError> {
         let Some(value) = self.get(name) else { return Ok(None) };
         let digits = value.strip_prefix(['+', '-']).unwrap_or(value);
@@ -137,7 +137,7 @@ impl Env {
                 Err(ConfigError::Value { name, value: value.to_owned(), wanted })
             }
             Err(_) => {
-                self.ignore(name, value, "a whole number", holds);
+                self.ignore(name, value, "a whole number", fallback);
                 Ok(None)
             }
         }

@@ -44,7 +44,7 @@ impl GuardConfig {
         // A configured token must neither admit everybody nor lock everybody out.
         if bearer_token.as_ref().is_some_and(|token| token.trim().is_empty()) {
             let (name, value) = ("API_BEARER_TOKEN", "blank".to_owned());
-            return Err(ConfigError::Value { name, value, wanted: "a token that clients can carry" });
+            return Err(ConfigError::Value { name, value, wanted: "a non-blank token" });
         }
         if let Some(path) = bearer_token_file {
             read_tokens(path).map_err(|source| ConfigError::Read { path: path.clone(), source })?;
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_a_trusted_proxy_says_counts() {
+    fn only_trusted_proxies_can_name_the_client() {
         for (proxies, peer, forwarded, expected) in [
             // No proxy is trusted, or this peer is not.
             ("", "10.0.0.1", &["1.1.1.1"][..], "10.0.0.1"),
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_network_is_named() {
+    fn an_invalid_network_is_named_in_the_error() {
         let error = "10.0.0.0/8, ingress".parse::<TrustedProxies>().unwrap_err().to_string();
         assert!(error.starts_with("`ingress` is neither"), "{error}");
         assert!("10.0.0.0/33".parse::<TrustedProxies>().is_err());

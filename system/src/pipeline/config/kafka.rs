@@ -66,11 +66,11 @@ impl KafkaAccess {
         if (has_login && !login) || (has_files && !encryption) {
             let (name, value) =
                 ("KAFKA_SECURITY_PROTOCOL", self.security_protocol.clone().unwrap_or_default());
-            let wanted = "one that uses the log-in and the certificates that are set";
+            let wanted = "a protocol that uses the configured credentials and certificates";
             return Err(ConfigError::Value { name, value, wanted });
         }
         match (&self.username, &self.password) {
-            (None, _) if login => missing("KAFKA_SASL_USERNAME", "who logs in to Kafka"),
+            (None, _) if login => missing("KAFKA_SASL_USERNAME", "a user name is required for SASL"),
             (_, None) if login => missing("KAFKA_SASL_PASSWORD", "the password of KAFKA_SASL_USERNAME"),
             _ => match (&self.certificate, &self.key) {
                 (Some(_), None) => missing("KAFKA_SSL_KEY", "certificate and key are needed together"),
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_asked_for_is_given_or_refused_by_name() {
+    fn security_settings_are_applied_or_refused_by_name() {
         let of = |variables: &[(&str, &str)]| {
             let mut access = KafkaAccess::default();
             access.apply(&Env::of(variables));

@@ -72,7 +72,7 @@ impl ServerConfig {
             self.host = resolve_host(&host).ok_or(ConfigError::Value {
                 name: "BIND_HOST",
                 value: host,
-                wanted: "an address such as 127.0.0.1, or a name that this machine knows",
+                wanted: "an address such as 127.0.0.1, or a host name that resolves",
             })?;
         }
         env.number("MAX_CONNECTIONS", &mut self.max_connections)?;

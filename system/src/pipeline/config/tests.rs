@@ -66,8 +66,8 @@ fn integers_out_of_range_are_refused_by_name() {
         ("API_PORT", "65536", "a port from 0 to 65535"),
         ("INGEST_PORT", "-1", "a port from 0 to 65535"),
         ("METRICS_PORT", "90000", "a port from 0 to 65535"),
-        ("MAX_BODY_BYTES", "-1", "a smaller number, and none below 0"),
-        ("PROCESSOR_WORKERS", "99999999999999999999", "a smaller number, and none below 0"),
+        ("MAX_BODY_BYTES", "-1", "a non-negative number that is not too large"),
+        ("PROCESSOR_WORKERS", "99999999999999999999", "a non-negative number that is not too large"),
     ] {
         let error = Settings::load(None, &Env::of(&[(name, value)])).unwrap_err();
         assert_eq!(error.to_string(), format!("{name} is {value}: {wanted}"));
@@ -119,7 +119,7 @@ fn deadlines_grow_from_the_inside_out() {
 }
 
 #[test]
-fn what_is_ignored_is_named_with_what_holds_instead() {
+fn ignored_values_are_reported_with_their_fallback() {
     let env = Env::of(&[
         ("API_PORT", "2208O"),
         ("QUEUE_SIZE", "10k"),
@@ -134,18 +134,18 @@ fn what_is_ignored_is_named_with_what_holds_instead() {
     assert_eq!(
         complaints[..],
         [
-            "API_PORT is `2208O`, which is not a whole number: 8080 holds",
-            "METRICS_PORT is `x`, which is not a whole number: none holds",
-            "VALIDATE_MESSAGES is `ja`, which is not true or false: false holds",
-            "QUEUE_SIZE is `10k`, which is not a whole number: 1000 holds",
-            "VALIDATE_MESSAGES is `ja`, which is not true or false: false holds",
-            "RATE_LIMIT_PERS is set, and nobody reads it: RATE_LIMIT_PER_S is what is known here",
+            "API_PORT is `2208O`, which is not a whole number: using 8080",
+            "METRICS_PORT is `x`, which is not a whole number: using none",
+            "VALIDATE_MESSAGES is `ja`, which is not true or false: using false",
+            "QUEUE_SIZE is `10k`, which is not a whole number: using 1000",
+            "VALIDATE_MESSAGES is `ja`, which is not true or false: using false",
+            "RATE_LIMIT_PERS is not a known variable: did you mean RATE_LIMIT_PER_S?",
         ]
     );
 }
 
 #[test]
-fn a_wrong_line_of_the_file_is_placed_and_never_shown() {
+fn file_errors_give_the_position_but_not_the_content() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("pipeline.toml");
     for line in ["bearer_token = 1234567", "bearer_token = \"1234567", "metrics_port = \"1234567\""] {

@@ -61,7 +61,7 @@ impl UpstreamConfig {
             Some(url) => Err(ConfigError::Value {
                 name,
                 value: url.trim().to_owned(),
-                wanted: "an http:// URL, since the services speak without TLS to one another",
+                wanted: "an http:// URL, since the services do not use TLS internally",
             }),
         }
     }

@@ -13,7 +13,7 @@ impl UpstreamCounters {
     fn new(registry: &Registry, service: &'static str) -> Self {
         let counter = |status| {
             let labels = [("service", service), ("status", status)];
-            registry.counter("gateway_upstream_requests_total", "Calls to the services behind.", &labels)
+            registry.counter("gateway_upstream_requests_total", "Calls to upstream services.", &labels)
         };
         Self { success: counter("success"), error: counter("error") }
     }
@@ -40,7 +40,11 @@ pub(super) struct Counters {
 impl Counters {
     pub(super) fn new(registry: &Registry) -> Self {
         let refused = |reason| {
-            registry.counter("gateway_refused_total", "Requests refused at the door.", &[("reason", reason)])
+            registry.counter(
+                "gateway_refused_total",
+                "Requests refused by the gateway itself.",
+                &[("reason", reason)],
+            )
         };
         Self {
             ingest: UpstreamCounters::new(registry, "ingest"),

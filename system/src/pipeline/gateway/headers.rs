@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connection_headers_stay_and_others_go_on() {
+    fn hop_by_hop_headers_are_not_forwarded() {
         let mut headers = HeaderMap::new();
         for (name, value) in [
             ("connection", "close, X-Mine"),

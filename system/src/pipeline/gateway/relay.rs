@@ -130,7 +130,7 @@ fn in_plain_http(counters: &UpstreamCounters, answer: Response<Bytes>) -> Answer
 
 fn unavailable(counters: &UpstreamCounters, error: &CallError) -> Answer {
     counters.record(None);
-    tracing::debug!(%error, "no answer from the service behind");
+    tracing::debug!(%error, "no response from the upstream service");
     match error {
         CallError::InvalidUrl => respond::plain(StatusCode::INTERNAL_SERVER_ERROR, "Invalid target URL"),
         CallError::UnusableUrl => {

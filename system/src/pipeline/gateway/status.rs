@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn many_questions_are_few_to_the_services_and_none_gets_an_old_answer() {
+    async fn concurrent_status_requests_are_coalesced_and_never_stale() {
         let (status_queries, asked) = (StatusQueries::default(), Cell::new(0_u8));
         let ask = || async {
             asked.set(asked.get() + 1);

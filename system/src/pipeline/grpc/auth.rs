@@ -17,7 +17,7 @@ pub(super) struct Authenticator {
 impl Authenticator {
     pub(super) fn new(guard: &Arc<Guard>, registry: &Registry) -> Self {
         let labels = [("reason", "unauthorized")];
-        let refused = registry.counter("grpc_refused_total", "Calls refused at the door.", &labels);
+        let refused = registry.counter("grpc_refused_total", "Calls refused before processing.", &labels);
         Self { guard: Arc::clone(guard), refused }
     }
 }

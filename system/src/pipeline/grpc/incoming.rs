@@ -29,7 +29,7 @@ pub(super) fn accept(
     registry: &Registry,
 ) -> impl Stream<Item = io::Result<PrefaceTimeout<Connection>>> + use<> {
     let slots = ConnectionSlots::new(config.max_connections, config.max_connections_per_client);
-    let refused = registry.counter("grpc_connections_refused_total", "Connections over the bounds.", &[]);
+    let refused = registry.counter("grpc_connections_refused_total", "Connections refused at a limit.", &[]);
     let limit = config.header_timeout();
     let counted = Arc::clone(&slots);
     #[expect(clippy::cast_precision_loss, reason = "Prometheus numbers are floats")]

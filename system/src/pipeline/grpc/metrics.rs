@@ -20,6 +20,6 @@ impl CallMetrics {
         let code = format!("{code:?}");
         let labels = [("method", method), ("code", code.as_str())];
         self.0.counter("grpc_requests_total", "Calls by method and code.", &labels).increment();
-        self.0.histogram("grpc_request_duration_seconds", "Time to the answer.", &labels).observe(took);
+        self.0.histogram("grpc_request_duration_seconds", "Response time.", &labels).observe(took);
     }
 }

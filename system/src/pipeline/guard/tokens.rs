@@ -50,7 +50,7 @@ impl Tokens {
         }
         let file = file.map(|path| {
             let tokens = read(path).unwrap_or_else(|error| {
-                tracing::error!(file = %path.display(), %error, "no token can be right");
+                tracing::error!(file = %path.display(), %error, "cannot load the token file");
                 Vec::new()
             });
             (path.to_owned(), Mutex::new(Read { at: Instant::now(), tokens }))
@@ -71,7 +71,7 @@ impl Tokens {
                         known.tokens = tokens;
                     }
                     Ok(_) => {}
-                    Err(error) => tracing::debug!(%error, "the tokens before go on"),
+                    Err(error) => tracing::debug!(%error, "token reload failed; keeping the old tokens"),
                 }
             }
             for token in &known.tokens {

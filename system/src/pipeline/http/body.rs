@@ -23,9 +23,9 @@ pub(crate) enum BodyError {
     TooLarge,
     #[error("request body did not arrive in time")]
     TimedOut,
-    #[error("request body broke off")]
+    #[error("request body is incomplete")]
     Broken,
-    #[error("too many bytes are in work")]
+    #[error("too many bytes are in flight")]
     Busy,
 }
 

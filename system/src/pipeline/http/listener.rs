@@ -88,7 +88,7 @@ pub(crate) async fn listen<S: Handler>(
     let shared = Arc::new(Shared {
         config: config.clone(),
         slots: ConnectionSlots::new(config.max_connections, config.max_connections_per_client),
-        refused: registry.counter("http_connections_refused_total", "Connections over the bounds.", &[]),
+        refused: registry.counter("http_connections_refused_total", "Connections refused at a limit.", &[]),
     });
     let slots = Arc::clone(&shared.slots);
     #[expect(clippy::cast_precision_loss, reason = "Prometheus numbers are floats")]

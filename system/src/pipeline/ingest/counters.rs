@@ -36,13 +36,13 @@ pub(super) struct Counters {
 impl Counters {
     pub(super) fn new(registry: &Registry) -> Self {
         let message = |status| {
-            registry.counter("ingest_messages_processed_total", "Messages by fate.", &[("status", status)])
+            registry.counter("ingest_messages_processed_total", "Messages by outcome.", &[("status", status)])
         };
         let by_outcome = OUTCOMES.map(|(_, status)| {
             let labels = [("status", status)];
             (
                 registry.counter("ingest_requests_total", "Ingest requests by outcome.", &labels),
-                registry.histogram("ingest_request_duration_seconds", "Time to the answer.", &labels),
+                registry.histogram("ingest_request_duration_seconds", "Response time.", &labels),
             )
         });
         Self {
@@ -51,7 +51,7 @@ impl Counters {
             failed: message("failed"),
             overloaded: registry.counter(
                 "ingest_overloaded_total",
-                "Requests refused because too many were in work.",
+                "Requests refused because too many were in flight.",
                 &[],
             ),
             by_outcome: by_outcome.into(),

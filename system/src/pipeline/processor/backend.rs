@@ -70,7 +70,7 @@ pub(super) async fn open(config: &ProcessorConfig) -> Result<Parts<AnyQueue, Pre
         Ok(dead) => Ok(Parts { dead_letters: Some(Arc::new(dead)), ..Parts::over(queue) }),
         Err(error) => {
             if let Err(close) = queue.close(CLOSE).await {
-                tracing::warn!(error = %close, "closing the queue after its dead letters' could not be opened");
+                tracing::warn!(error = %close, "cannot close the queue after the dead-letter queue failed to open");
             }
             Err(error.into())
         }
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_words_are_refused_with_what_would_be_right() {
+    fn invalid_values_are_refused_with_the_valid_ones() {
         for (queue_type, providers, strategy, name) in [
             ("rabbit", "memory", "fail-fast", "QUEUE_TYPE is rabbit: memory"),
             (

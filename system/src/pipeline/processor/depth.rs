@@ -44,7 +44,7 @@ impl KnownDepth {
         let depth = match tokio::time::timeout(LIMIT, queue.depth()).await {
             Ok(Ok(depth)) => Ok(depth.total()),
             Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err(format!("{} did not tell its depth within {LIMIT:?}", queue.backend())),
+            Err(_) => Err(format!("{} did not report its depth within {LIMIT:?}", queue.backend())),
         };
         let known = depth.as_ref().ok().copied().flatten();
         self.known.store(known.unwrap_or(UNKNOWN), Ordering::Relaxed);

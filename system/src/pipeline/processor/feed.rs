@@ -120,7 +120,7 @@ impl Feed {
                 () = of_task.abort.cancelled() => Ok(()),
             };
             if let Err(error) = ended {
-                tracing::debug!(%error, "a listener to the results left");
+                tracing::debug!(%error, "result feed client disconnected");
             }
             feed.listeners.write().retain(|other| !Arc::ptr_eq(other, &outbox));
             outbox.close();
@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn listeners_share_the_results_and_one_that_is_over_takes_none() {
+    fn listeners_share_the_results_and_a_closed_one_gets_none() {
         let feed = Feed::default();
         let (first, second) = (Arc::new(Outbox::default()), Arc::new(Outbox::default()));
         feed.listeners.write().extend([Arc::clone(&first), Arc::clone(&second)]);

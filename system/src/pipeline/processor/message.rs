@@ -41,7 +41,7 @@ mod tests {
     use crate::http::respond::X_REQUEST_ID;
 
     #[test]
-    fn a_body_in_any_form_lies_in_the_queue_in_one_form() {
+    fn bodies_are_queued_in_canonical_form() {
         assert_eq!(X_REQUEST_ID.as_str(), X_REQUEST_ID_NAME);
         let context = RequestContext::of_parts(Bytes::from_static(b"r-1"), None, Bytes::new());
         let body = br#"{"PAYLOAD":"YQ==","extra":[1],"ID":"m-1","source":"a\nb"} tail"#;

@@ -44,7 +44,7 @@ pub(super) struct PoolCounters {
 
 impl PoolCounters {
     fn new(registry: &Registry) -> Self {
-        let messages = "Messages by fate.";
+        let messages = "Messages by outcome.";
         let durations = "Time of one attempt.";
         let attempt = |status| {
             registry.histogram("processor_processing_duration_seconds", durations, &[("status", status)])
@@ -54,9 +54,9 @@ impl PoolCounters {
             errors: registry.counter("processor_messages_total", messages, &[("status", "error")]),
             duration_ns: Counter::default(),
             retries: registry.counter("processor_retries_total", "Attempts after the first.", &[]),
-            dead_letters: registry.counter("processor_dead_letters_total", "Messages given up.", &[]),
+            dead_letters: registry.counter("processor_dead_letters_total", "Dead-lettered messages.", &[]),
             logical: registry.counter("messages_processed_total", "Messages processed.", &[]),
-            active: registry.gauge("worker_pool_active", "Workers at work.", &[]),
+            active: registry.gauge("worker_pool_active", "Busy workers.", &[]),
             succeeded: Some(attempt("success")),
             failed: Some(attempt("error")),
         }
@@ -210,7 +210,7 @@ async fn take<Q: Queue, P>(
         match subscriber.recv_batch(max, batch).await {
             Ok(_) => return Ok(()),
             Err(SubscribeError::Closed) => return Err(QueueClosed),
-            Err(error) => tracing::warn!(%error, "subscription failed and is made anew"),
+            Err(error) => tracing::warn!(%error, "subscription failed; resubscribing"),
         }
         *subscriber = resubscribe(shared).await?;
     }
@@ -222,7 +222,7 @@ async fn resubscribe<Q: Queue, P>(shared: &Shared<Q, P>) -> Result<Q::Subscriber
         match shared.queue.subscriber(shared.options.clone()).await {
             Ok(new) => return Ok(new),
             Err(QueueError::Closed(_)) => return Err(QueueClosed),
-            Err(error) => tracing::warn!(%error, "no subscription yet"),
+            Err(error) => tracing::warn!(%error, "cannot resubscribe; retrying"),
         }
     }
 }

@@ -151,7 +151,7 @@ impl<Q: Queue> Inner<Q> {
         );
         let capacity = self.queue.statistics().capacity;
         #[expect(clippy::cast_precision_loss, reason = "Prometheus numbers are floats")]
-        registry.gauge_fn("queue_capacity", "Messages that fit, where there is a bound.", &[], move || {
+        registry.gauge_fn("queue_capacity", "Queue capacity in messages, if bounded.", &[], move || {
             capacity.map(|capacity| capacity as f64)
         });
     }
@@ -223,7 +223,7 @@ impl<Q: Queue> Inner<Q> {
                 body: b"Request body too large\n",
             },
             Err(error) => {
-                tracing::debug!(%error, "message not in the queue");
+                tracing::debug!(%error, "cannot enqueue the message");
                 let body = b"Failed to enqueue message\n";
                 // Send `Retry-After` only if a retry cannot create a duplicate.
                 let retry_after_s = u16::from(error.can_be_sent_again());
@@ -257,14 +257,14 @@ struct EnqueueAnswer {
 /// A circuit breaker that refuses messages while the queue acknowledges none, so that clients fail fast.
 fn queue_breaker(backend: &str, timeout: Duration, registry: &Registry) -> SharedBreaker {
     let config = BreakerConfig { failures: 5, cool_down: Duration::from_millis(500) };
-    let opened = registry.counter("queue_breaker_opened_total", "Times the queue took no messages.", &[]);
+    let opened = registry.counter("queue_breaker_opened_total", "Times the queue's breaker opened.", &[]);
     SharedBreaker::new(format!("queue {backend}"), config, timeout, opened)
 }
 
 /// Closes the queue after the service failed to start.
 async fn abandon<Q: Queue>(queue: &Q) {
     if let Err(error) = queue.close(CLOSE).await {
-        tracing::warn!(%error, "closing the queue after a failed start");
+        tracing::warn!(%error, "cannot close the queue after a failed start");
     }
 }
 

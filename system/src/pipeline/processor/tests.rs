@@ -142,7 +142,7 @@ async fn overdue_messages_are_answered_in_time_while_the_broker_does_not_tell_it
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_subscription_that_fails_is_made_anew_once_and_not_by_every_worker() {
+async fn a_failed_subscription_is_recreated_once_and_not_by_every_worker() {
     let config =
         ProcessorConfig { server: ServerConfig::loopback(), workers: 8, ..ProcessorConfig::default() };
     let parts = Parts { queue: Silent::new(1), processing: Prefix, dead_letters: None, results: None };

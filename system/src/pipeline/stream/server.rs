@@ -177,7 +177,7 @@ async fn read<S: StreamService>(
             return Ok(());
         }
         if answers.0.is_closed() {
-            return Err(io::Error::other("answers are not read"));
+            return Err(io::Error::other("the peer does not read responses"));
         }
         let mut is_new = is_between;
         loop {

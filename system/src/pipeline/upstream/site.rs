@@ -54,20 +54,20 @@ impl Site {
             base,
             url: url.to_owned(),
             targets: Mutex::default(),
-            opened: registry.counter("upstream_breaker_opened_total", "Times it opened.", &labels),
+            opened: registry.counter("upstream_breaker_opened_total", "Times the breaker opened.", &labels),
             config: config.clone(),
             tasks: tasks.clone(),
             stop: stop.clone(),
         });
         site.targets.lock().push(site.target(None));
         let shown = Arc::clone(&site);
-        registry.gauge_fn("upstream_breaker_open", "1 while calls fail at once.", &labels, move || {
+        registry.gauge_fn("upstream_breaker_open", "1 while a breaker is open.", &labels, move || {
             let is_open = shown.targets.lock().iter().any(|target| target.breaker_is_open());
             Some(if is_open { 1.0 } else { 0.0 })
         });
         let counted = Arc::clone(&site);
         #[expect(clippy::cast_precision_loss, reason = "Prometheus numbers are floats")]
-        registry.gauge_fn("upstream_addresses", "Addresses that share the work.", &labels, move || {
+        registry.gauge_fn("upstream_addresses", "Upstream addresses in use.", &labels, move || {
             Some(counted.targets.lock().len() as f64)
         });
         site
@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_service_with_an_address_of_each_version_is_one() {
+    fn a_dual_stack_service_counts_once() {
         let of = |addresses: &[&str]| wanted(addresses.iter().map(|text| text.parse().unwrap()).collect());
         let some = |text: &str| Some(text.parse().unwrap());
         assert_eq!(of(&["::1", "127.0.0.1"]), [None]);

@@ -38,7 +38,7 @@ pub enum LoggingError {
     #[error("OTEL_EXPORTER_OTLP_ENDPOINT is {0}: an http:// URL, since traces are exported without TLS")]
     Encrypted(String),
     /// A subscriber is already installed.
-    #[error("log output was installed before")]
+    #[error("logging is already initialised")]
     Installed(#[from] tracing_subscriber::util::TryInitError),
 }
 
@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn contents_of_messages_cannot_be_asked_for() {
+    fn no_filter_can_enable_logging_of_message_contents() {
         let mut file = tempfile::tempfile().unwrap();
         let output = tracing_subscriber::fmt::layer().with_writer(Arc::new(file.try_clone().unwrap()));
         let log = tracing_subscriber::registry().with(output.with_filter(filter_fn(may_be_logged)));

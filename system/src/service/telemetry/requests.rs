@@ -39,7 +39,8 @@ impl RequestMetrics {
         }
         let labels = [("method", key.0), ("endpoint", route), ("status", status.as_str())];
         let counter = self.registry.counter(self.total, "Requests by method, route and status.", &labels);
-        let histogram = self.registry.histogram(self.duration, "Time from head to answer.", &labels);
+        let histogram =
+            self.registry.histogram(self.duration, "Time from request head to response.", &labels);
         counter.increment();
         histogram.observe(took);
         self.handles.write().insert(key, (counter, histogram));

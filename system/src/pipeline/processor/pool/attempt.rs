@@ -142,10 +142,10 @@ async fn dead_letter<Q: Queue, P: Processing, D: Delivery>(
     span.failed("dead_letter");
     let letter = DeadLetter { message, reason: reason.clone(), attempts, at: unix_seconds() };
     if let Err(error) = shared.dead_letters.put(letter).await {
-        tracing::warn!(%error, "dead letter not taken; the message stays in the queue");
+        tracing::warn!(%error, "cannot store the dead letter; the message stays in the queue");
         let pause = shared.retry_delay * MAX_BACK_OFF;
         if let Err(error) = delivery.nack(pause).await {
-            tracing::debug!(%error, "message not given back; it is delivered again later");
+            tracing::debug!(%error, "nack failed; the message will be redelivered later");
         }
         return;
     }

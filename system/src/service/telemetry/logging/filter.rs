@@ -25,7 +25,7 @@ impl Asked {
             return Self { filter: DEFAULT.to_owned(), complaint: None };
         }
         if let Err(error) = EnvFilter::try_new(text) {
-            let complaint = format!("{name} is `{text}`: {error}; `{DEFAULT}` holds");
+            let complaint = format!("{name} is `{text}`: {error}; using `{DEFAULT}`");
             return Self { filter: DEFAULT.to_owned(), complaint: Some(complaint) };
         }
         let directives = text.split(',').map(str::trim).filter(|directive| !directive.is_empty());
@@ -35,7 +35,7 @@ impl Asked {
         match modules.first() {
             Some(module) if levels.is_empty() => {
                 let complaint = format!(
-                    "{name}: `{module}` is no level ({}), so it is taken for a module; `{DEFAULT}` holds for others",
+                    "{name}: `{module}` is not a level ({}), so it is read as a module; others use `{DEFAULT}`",
                     LEVELS.join(", ")
                 );
                 Self { filter: format!("{DEFAULT},{text}"), complaint: Some(complaint) }
@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_cannot_be_meant_is_named_and_silences_nothing() {
+    fn a_mistyped_filter_is_reported_and_silences_nothing() {
         for (text, filter, complains) in [
             ("", "info", false),
             ("debug", "debug", false),

@@ -27,7 +27,7 @@ impl<E: SpanExporter> SpanExporter for Reporting<E> {
         let endpoint = self.endpoint.as_str();
         match (&exported, self.failing.swap(exported.is_err(), Ordering::Relaxed)) {
             (Err(error), false) => {
-                tracing::warn!(endpoint, %error, "traces are lost: no collector takes them");
+                tracing::warn!(endpoint, %error, "traces are lost: the export to the collector failed");
             }
             (Ok(()), true) => tracing::info!(endpoint, "traces are exported again"),
             _ => {}
