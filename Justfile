@@ -4,11 +4,11 @@
 compare-queues *ARGS:
     cargo compare-queues {{ARGS}}
 
-# All tests that need no more than this machine.
+# All tests that need only this machine.
 test *ARGS:
     cargo test --workspace {{ARGS}}
 
-# The long form of the kills of key-value nodes: 200 of them.
+# The long kill test of key-value nodes: 200 kills.
 test-faults *ARGS:
     QUEUEBENCH_KV_KILLS=200 cargo test -p queuebench-system --test kv_cluster {{ARGS}} -- --nocapture
 
@@ -17,17 +17,17 @@ test-production *ARGS:
     for fault in kill-leader kill-follower pause-leader cut-leader slow-link slow-disk full-disk power-cut rolling-restart; do cargo compare-queues --backends nats,kafka,rabbitmq,postgres --replicas 3 --profile failover --trials 1 --require all --faults $fault {{ARGS}} || exit; done
     QUEUEBENCH_POWER_CUTS=50 cargo test -p queuebench --test cli all_members_lose_power
 
-# What the link proxies and the FUSE disk cost while nothing is broken; three minutes.
+# Overhead of the link proxies and the FUSE disk without faults; three minutes.
 fault-costs ROUNDS="3":
     cargo build --release
     benches/fault_costs.sh {{ROUNDS}}
 
-# 50 fail-overs of the key-value store and 20 transfers of leadership, held to the targets; on an idle machine.
+# 50 fail-overs of the key-value store and 20 leadership transfers, checked against the targets; needs an idle machine.
 test-failover *ARGS:
     QUEUEBENCH_KV_FAILOVERS=50 cargo test --release -p queuebench-system --test kv_cluster failover {{ARGS}} -- --nocapture
 
-# Memory of three nodes, idle and with so many keys of 256 B, and how soon they serve them after a stop and a kill,
-# held to the targets.
+# Memory of three nodes, idle and with the given number of 256 B keys, and recovery time after a stop and a kill,
+# checked against the targets.
 test-restart KEYS="1000000" *ARGS:
     QUEUEBENCH_KV_KEYS={{KEYS}} cargo test --release -p queuebench-system --test kv_cluster members_serve {{ARGS}} -- --nocapture
 
@@ -66,12 +66,12 @@ verify:
     RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
     INSTA_UPDATE=no PROPTEST_DISABLE_FAILURE_PERSISTENCE=true cargo test --workspace --locked
 
-# Mend what can be mended by machine.
+# Apply automatic fixes.
 fix:
     cargo fmt --all
     cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 
-# Draw a run again: `just report reports/runs/latest`.
+# Regenerate a run's report: `just report reports/runs/latest`.
 report RUN="reports/runs/latest" *ARGS:
     cargo queuebench report {{RUN}} {{ARGS}}
 

@@ -24,7 +24,7 @@ RUN cargo build --release --locked -p queuebench-system --bin "$PROGRAM" \
     && cp "target/release/$PROGRAM" /program
 
 FROM debian:bookworm-slim
-# The authorities that have signed a broker's or collector's certificate.
+# CA certificates, to verify brokers and collectors.
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates && rm -rf /var/lib/apt/lists/*
 RUN useradd --system --uid 10001 pipeline && install -d -o 10001 /data
 COPY --from=build /program /usr/local/bin/program

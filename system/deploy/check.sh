@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Holds the deployment files against the real tools: promtool (configuration, rules, a test that lets every alert
-# fire), amtool, compose, helm (lint, and a chart rendered for every queue and held against the schemas of Kubernetes),
+# Checks the deployment files with the real tools: promtool (configuration, rules, a test that fires every alert),
+# amtool, compose, helm (lint, and the chart rendered for every queue and validated against the Kubernetes schemas),
 # just (recipes*.sh), and a live Prometheus that scrapes the real programs and a node-exporter: every series that a rule
-# or a panel names must be in it, and every panel's expression must give a value. A real OpenTelemetry collector must be
-# told of a record by every service, in one trace.
+# or a panel names must be in it, and every panel's expression must give a value. A real OpenTelemetry collector must
+# receive a span for one record from every service, in one trace.
 #
 # Programs are looked for in $PROGRAMS (target/debug). A tool that is not there is named and left out; with
 # QUEUEBENCH_REQUIRE_TOOLS="promtool prometheus helm" its absence is a failure.
@@ -34,7 +34,7 @@ if have promtool; then
     echo "== promtool"
     promtool check config "$here/prometheus/prometheus.yaml"
     promtool test rules "$here/prometheus/rules_test.yaml"
-    # An alert without a test is one that nobody has seen fire.
+    # Every alert needs a test that fires it.
     for alert in $(sed -n 's/.*- alert: //p' "$here/prometheus/rules.yaml"); do
         grep -q "alertname: $alert$" "$here/prometheus/rules_test.yaml" || { echo "error: no test lets $alert fire" >&2; exit 1; }
     done
@@ -51,14 +51,14 @@ if have helm; then
             grep -q "^kind: $kind$" "$work/$queue.yaml" || { echo "error: no $kind over $queue" >&2; exit 1; }
         done
     done
-    # A mistyped key would leave its default, which is a queue that forgets.
+    # A mistyped key would leave the default, the non-durable memory queue.
     for wrong in queue.type=rabbit queue.typ=nats gateway.replicas=two processor.wrokers=3 replicas=1; do
         if helm template check "$here/helm" --kube-version 1.34.0 --set "$wrong" >/dev/null 2>&1; then
             echo "error: the chart takes $wrong" >&2
             exit 1
         fi
     done
-    # Both doors ask for the token and have the certificate; scrapers, who know no token, are sent to a port for them.
+    # The gateway and the gRPC server get the token and the certificate; scrapers use a port that needs no token.
     helm template check "$here/helm" --kube-version 1.34.0 --set gateway.bearerTokenSecret.name=edge \
         --set gateway.tlsSecret=edge >"$work/locked.yaml"
     for wanted in "2 name: API_BEARER_TOKEN_FILE" "4 secretName: edge" '1 METRICS_PORT, value: "9080"' \
@@ -66,7 +66,7 @@ if have helm; then
         (($(grep -c -- "${wanted#* }" "$work/locked.yaml") == ${wanted%% *})) ||
             { echo "error: with token and certificate, the chart should have ${wanted%% *} of: ${wanted#* }" >&2; exit 1; }
     done
-    # Passwords come from secrets and stand in no template; further variables reach every pod.
+    # Passwords come from secrets and appear in no template; extra variables reach every pod.
     printf 'extraEnv: [{ name: MAX_CONNECTIONS, value: "99" }]\ngateway: { extraEnv: [{ name: API_ONLY, value: "1" }] }\n' >"$work/extra"
     helm template check "$here/helm" --kube-version 1.34.0 --values "$work/extra" --set queue.type=composite \
         --set queue.natsUrlSecret.name=nats-login --set queue.kafkaLoginSecret.name=kafka-login >"$work/secret.yaml"
@@ -79,7 +79,7 @@ if have helm; then
         echo "error: the disruption budget of a single replica blocks the draining of its node" >&2
         exit 1
     fi
-    # Notes are shown by an installation alone, which wants a cluster; so they are rendered as something else.
+    # Helm shows the notes only on install, which needs a cluster, so render them as an ordinary template.
     cp -r "$here/helm" "$work/noted"
     mv "$work/noted/templates/NOTES.txt" "$work/noted/notes"
     printf 'kind: ConfigMap\ndata: { notes: {{ tpl (.Files.Get "notes") . | quote }} }\n' >"$work/noted/templates/notes.yaml"
@@ -93,11 +93,11 @@ if have helm; then
     fi
 fi
 
-# Docker's own plugin or, where that is not, Debian's package, which is too old to know a file's `name`.
+# Docker's compose plugin, or else Debian's package, which is too old for the top-level `name`.
 compose_config() { # FILE FLAG…
     local file=$1
     shift
-    # With nothing set, as everybody starts it.
+    # With no variables set, the usual way to start it.
     if docker compose version >/dev/null 2>&1; then
         env -i PATH="$PATH" HOME="$HOME" docker compose -f "$file" "$@" config --quiet
     else
@@ -113,8 +113,8 @@ if docker compose version >/dev/null 2>&1 || have docker-compose; then
             compose_config "$file" --profile "$profile"
         done
     done < <(find "$here" -name '*compose.yaml')
-    # The images themselves are not built here: each takes a release build of minutes, from bases that only a registry
-    # has. What they are made of exists.
+    # The images are not built here: each takes minutes and needs base images from a registry. This only checks
+    # that their inputs exist.
     for program in $(sed -n 's/.*PROGRAM: \([a-z-]*\).*/\1/p' "$here/compose.yaml" | sort -u); do
         [[ -x ${PROGRAMS:-$root/target/debug}/$program ]] || { echo "error: compose builds $program, which is no program" >&2; exit 1; }
     done
@@ -128,7 +128,7 @@ fi
 
 if have just; then
     echo "== recipes"
-    # One of the recipes is made of it.
+    # One of the recipes needs ab.
     have ab || true
     "$here/recipes.sh"
     "$here/recipes_live.sh"

@@ -30,13 +30,13 @@ x-processor-environment: &processor-environment
   PROCESSOR_WORKERS: "${PROCESSOR_WORKERS:-4}"
   QUEUE_SIZE: "${QUEUE_SIZE:-1000}"
 
-# Who logs in to a Kafka of yours. Empty means unset.
+# Credentials for your own Kafka. Empty means unset.
 x-kafka-login: &kafka-login
   KAFKA_SASL_USERNAME: "${KAFKA_SASL_USERNAME:-}"
   KAFKA_SASL_PASSWORD: "${KAFKA_SASL_PASSWORD:-}"
   KAFKA_SASL_MECHANISM: "${KAFKA_SASL_MECHANISM:-}"
 
-# What clients are asked for at both front doors. Empty means unset.
+# Client authentication at the gateway and the gRPC server. Empty means unset.
 # TLS_DIR may hold a file of tokens too: API_BEARER_TOKEN_FILE=/tls/tokens.
 # TLS: TLS_DIR=/a/folder that user 10001 may read, API_TLS_CERT=/tls/tls.crt and API_TLS_KEY=/tls/tls.key.
 x-door: &door
@@ -70,7 +70,7 @@ services:
     environment:
       KAFKA_NODE_ID: "1"
       KAFKA_PROCESS_ROLES: broker,controller
-      # Clients are sent on to the address that the broker advertises, which differs inside and outside.
+      # Clients connect to the broker's advertised address, which differs inside and outside the network.
       KAFKA_LISTENERS: PLAINTEXT://:29092,HOST://:9092,CONTROLLER://:29093
       KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://kafka:29092,HOST://localhost:9092
       KAFKA_CONTROLLER_LISTENER_NAMES: CONTROLLER
@@ -115,7 +115,7 @@ services:
       QUEUE_TYPE: kafka
       KAFKA_BROKERS: "${KAFKA_BROKERS:-kafka:29092}"
       KAFKA_TOPIC: "${KAFKA_TOPIC:-diplom-messages}"
-      # More processors than that do not share the work.
+      # Processors beyond this number get no work.
       KAFKA_PARTITIONS: "${KAFKA_PARTITIONS:-8}"
       KAFKA_CONSUMER_GROUP: "${KAFKA_CONSUMER_GROUP:-processor-group}"
     depends_on:
@@ -132,7 +132,7 @@ services:
       NATS_URL: "${NATS_URL:-nats://nats:4222}"
       KAFKA_BROKERS: "${KAFKA_BROKERS:-kafka:29092}"
       KAFKA_TOPIC: "${KAFKA_TOPIC:-diplom-messages}"
-      # More processors than that do not share the work.
+      # Processors beyond this number get no work.
       KAFKA_PARTITIONS: "${KAFKA_PARTITIONS:-8}"
       KAFKA_CONSUMER_GROUP: "${KAFKA_CONSUMER_GROUP:-processor-group}"
     depends_on:
@@ -205,7 +205,7 @@ services:
     ports: ["127.0.0.1:9090:9090"]
     networks: [pipeline]
 
-  # Alerts on the machine and on containers need to see them; nothing else does.
+  # Only the host and container alerts need these exporters.
   node-exporter:
     profiles: [monitoring]
     image: prom/node-exporter:v1.9.1

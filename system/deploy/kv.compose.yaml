@@ -4,9 +4,8 @@
 #   docker compose -f system/deploy/kv.compose.yaml exec kv1 kvctl put greeting hello
 #   curl -L http://localhost:8081/kv/greeting
 #
-# Nodes are known by the addresses that clients on the host reach them under, on the loopback interface only, and
-# meet on a network of their own by detours. kvctl inside a container reaches any node by name, and that one passes its
-# writes on.
+# Nodes advertise the loopback addresses that clients on the host use, and reach each other on a private network
+# through KV_DETOURS. kvctl inside a container reaches any node by name, and that node forwards its writes.
 name: queuebench-kv
 
 x-node: &node
@@ -16,7 +15,7 @@ x-node: &node
   restart: on-failure
   stop_grace_period: 10s
   healthcheck:
-    # A node that knows a leader; kvctl answers 1 where the key is missing, 3 where nobody leads.
+    # Healthy if the node knows a leader; kvctl exits with 1 for a missing key and 3 if there is no leader.
     test: ["CMD-SHELL", "kvctl --seeds http://127.0.0.1:8080 --timeout 2 get health; test $$? -lt 2"]
     interval: 5s
     timeout: 3s

@@ -3,7 +3,7 @@
 
 pids=()
 
-# Asks all that was started to end, and waits for it.
+# Stops all started programs and waits for them.
 stop_all() {
     for pid in "${pids[@]}"; do kill -TERM "$pid" 2>/dev/null || true; done
     for pid in "${pids[@]}"; do wait "$pid" 2>/dev/null || true; done
@@ -19,7 +19,7 @@ start() {
     env BIND_HOST=127.0.0.1 RUST_LOG=warn "$@" "${PROGRAMS:-$root/target/debug}/$name" >"$log" 2>&1 &
     pids+=($!)
     for _ in $(seq 300); do
-        # The first of those that speak HTTP.
+        # The first HTTP address.
         address=$(awk -v name="$name" '$1 == name && $2 == "listening" {
             for (i = 4; i <= NF; i++) if (sub("^http://", "", $i)) { print $i; exit }
         }' "$log")

@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# Every recipe of the Justfile can be run and names only files and targets that exist, and what the documents call a
-# recipe is one. Starts nothing; recipes_live.sh runs some.
+# Checks that every Justfile recipe can run and names only existing files and targets, and that every recipe named in
+# the docs exists. Starts nothing; recipes_live.sh runs some.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 fail() { echo "error: $*" >&2; exit 1; }
 
-# Each with something for what it must be given.
+# Lists each recipe with a placeholder for each required argument.
 just --dump --dump-format json | python3 -c '
 import json, sys
 for name, recipe in json.load(sys.stdin)["recipes"].items():

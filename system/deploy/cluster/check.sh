@@ -19,7 +19,7 @@ finish() {
 }
 trap finish EXIT
 
-# Version 1 knows no name of a project; ports that are published are any free ones.
+# Compose v1 does not support a project name in the file. Ports are published on any free host port.
 sed -e '/^name:/d' -e 's/"127.0.0.1:[0-9]*:/"127.0.0.1::/g' -e "s|image: .*|image: $project|" \
     "$here/compose.yaml" >"$work/compose.yaml"
 env -i PATH="$PATH" HOME="$HOME" "${compose[@]}" config --quiet
@@ -38,7 +38,7 @@ tar -C "$work/root" -c . |
         - "$project" >/dev/null
 
 "${compose[@]}" up --detach --no-build >"$work/up.log" 2>&1 || { cat "$work/up.log" >&2; exit 1; }
-# Until it holds; a cluster that forms takes some seconds.
+# Retries until it succeeds; a cluster takes some seconds to form.
 wait_for() {
     for _ in $(seq 300); do
         "${@:2}" >/dev/null 2>&1 && return

@@ -39,7 +39,7 @@ services:
       <<: *environment
       NODE_ID: node-1
       BOOTSTRAP: "true"
-      # Asked first: a node that has lost its volume joins again instead of beginning a second cluster.
+      # Tries to join first, so that a node that lost its volume rejoins instead of starting a second cluster.
       JOIN_ADDR: "node2:8080,node3:8080"
       ADVERTISE_ADDR: "node1:8080"
       ADVERTISE_RAFT_ADDR: "node1:9001"

@@ -71,7 +71,7 @@ spec:
       containers:
         - name: clusternode
           image: queuebench/clusternode
-          # The pod numbered 0 begins the cluster, unless the others already are one.
+          # Pod 0 bootstraps the cluster, unless the other pods already form one.
           command: ["bash", "-c"]
           args:
             - |

@@ -1,5 +1,5 @@
-# Which queue the processors use: memory, nats, kafka or composite. With memory each processor has a queue of
-# its own in its memory, so a lost pod loses what waits in it.
+# Which queue the processors use: memory, nats, kafka or composite. With memory each processor has its own
+# queue, so losing a pod loses its queued messages.
 queue:
   type: memory
   size: 1000
@@ -9,7 +9,7 @@ queue:
   kafkaLoginSecret: { name: "", usernameKey: username, passwordKey: password }
   kafkaTopic: diplom-messages
   kafkaConsumerGroup: processor-group
-  kafkaPartitions: 8   # of a new topic; more processors than that do not share the work
+  kafkaPartitions: 8   # of a new topic; processors beyond this number get no work
   compositeProviders: nats,kafka
   compositeStrategy: fail-fast
 
@@ -20,28 +20,28 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# Of every pod.
+# Applies to every pod.
 logFormat: json
 logLevel: info
-otlpEndpoint: ""       # where traces go, such as http://collector:4317; nowhere when empty
+otlpEndpoint: ""       # trace collector, such as http://collector:4317; empty disables export
 prometheusScrape: true # annotations that scrapers look for
 extraEnv: []           # further variables of every pod, as Kubernetes writes them; each service has its own list too
 
 # The memory of each service is for maxInFlightBytes of bodies, three times over, and 30 kB for each of 4,096 connections.
 #
-# The names of ingest service and processor stand for the addresses of all their pods (headless services), to each of
-# which the service before keeps a stream.
+# Ingest and the processor are headless services: their names resolve to all their pods, and the calling service
+# keeps a stream to each.
 gateway:
   replicas: 2
   port: 8080
   service: { type: ClusterIP, annotations: {} }
-  # These hold for the gRPC server too: what clients are asked for, whichever door they take.
+  # These client access settings apply to the gRPC server too.
   rateLimitPerS: 0
   rateLimitClientPerS: 0
   trustedProxies: ""   # networks of an ingress whose X-Forwarded-For names the client, such as 10.0.0.0/8
-  bearerTokenSecret: { name: "", key: token } # a token a line; may change while the pods run
+  bearerTokenSecret: { name: "", key: token } # one token per line; may change while the pods run
   tlsSecret: ""        # a kubernetes.io/tls secret; adds HTTPS and gRPC over TLS on each one's tlsPort
-  metricsPort: 9080    # with a token, where scrapers find the gateway's metrics without it; in no Service
+  metricsPort: 9080    # if a token is set, serves the gateway's metrics without it; in no Service
   tlsPort: 8443
   shutdownSeconds: 5
   maxInFlightBytes: 33554432

@@ -19,7 +19,7 @@ export function stages(plan) {
   }));
 }
 
-// The most iterations a second that the plan can make: mean users over mean sleep. k6 starts from one user.
+// Maximum iterations per second of the plan: mean users divided by mean sleep. k6 starts from one user.
 export function ceiling(plan, meanSleep) {
   let users = 1;
   let area = 0;
@@ -100,7 +100,7 @@ export function one(list) {
   return list[Math.floor(Math.random() * list.length)];
 }
 
-// The best of four grades whose limit the value keeps.
+// The best of four grades whose limit the value meets.
 function grade(value, limits, better) {
   const names = ['excellent', 'good', 'fair'];
   const at = limits.findIndex((limit) => better(value, limit));

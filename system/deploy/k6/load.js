@@ -21,7 +21,7 @@ export const options = {
       errors: ['rate<0.05'],
       processing_latency: ['p(95)<50'],
     },
-    // The plan makes at most 179 a second, so a threshold of 500 could never hold.
+    // The plan makes at most 179 per second, so a threshold of 500 could never pass.
     q.rates({ requests_total: ['rate>100'] }, plan, meanSleep),
   ),
 };

@@ -1,9 +1,9 @@
 # shellcheck shell=bash
-# Sourced by run.sh: watches a suite, and ends with it unless KEEP_MONITORING=true.
+# Sourced by run.sh: monitors a suite, and stops with it unless KEEP_MONITORING=true.
 #
-# A compose deployment gets the Prometheus and the Grafana of its own. Programs of this machine get a Prometheus beside
-# them, if one is installed: it finds whatever runs at the time by $out/targets.json and keeps its data in
-# $out/prometheus, so that a run can be looked at later.
+# A compose deployment uses its own Prometheus and Grafana. Local programs get a local Prometheus, if one is
+# installed: it reads the current targets from $out/targets.json and keeps its data in $out/prometheus for later
+# analysis.
 
 prometheus_pid= prometheus_address=127.0.0.1:${PROMETHEUS_PORT:-9090}
 
@@ -25,13 +25,13 @@ answers() {
     done
 }
 
-# What runs now, as JOB=ADDRESS.
+# Sets the current targets, given as JOB=ADDRESS.
 watch_services() {
     local service entries=()
     for service in "$@"; do
         entries+=("{\"targets\":[\"${service#*=}\"],\"labels\":{\"job\":\"${service%%=*}\"}}")
     done
-    # In one step, since Prometheus reads it whenever it changes.
+    # Replaced atomically, since Prometheus reloads it on every change.
     (IFS=,; echo "[${entries[*]}]") >"$out/targets.new"
     mv "$out/targets.new" "$out/targets.json"
 }

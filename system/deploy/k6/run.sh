@@ -34,7 +34,7 @@ fi
 ((${#tests[@]})) || tests=(smoke load simple-load scaled-load quick-4x quick-8x quick-demo spike soak)
 k6=${K6:-k6}
 mkdir -p "$out"
-# Others are told of it.
+# Made absolute, because other programs receive this path.
 out=$(cd "$out" && pwd)
 
 logs=$out
@@ -67,7 +67,7 @@ start_pipeline() {
     [[ -z $suite ]] || watch_services "${services[@]}" "api-gateway=$address"
 }
 
-# What has just started or just been under load is not what the next test is to measure.
+# Keeps start-up and the previous load out of the next measurement.
 rest() { [[ -z $suite || -n $short ]] || sleep "$1"; }
 
 [[ -z $short ]] || export K6_SHORT=1

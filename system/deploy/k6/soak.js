@@ -15,7 +15,7 @@ export const options = {
   stages: q.stages(plan),
   thresholds: Object.assign(
     { http_req_failed: ['rate<0.02'], system_health_checks: ['rate>0.95'] },
-    // Ten seconds are too few to tell a slower system from a moment in which the machine was busy.
+    // Ten seconds are too short to distinguish a slowdown from a briefly busy machine.
     q.short
       ? {}
       : {
@@ -29,7 +29,7 @@ export const options = {
 export function setup() {
   q.requireHealth([q.gateway]);
   if (q.status().answer.status !== 200) throw new Error('the status route does not answer');
-  // The median of a few: a single first answer pays for connections that later ones find open.
+  // The median of several, since the first response includes connection set-up.
   const first = Array.from({ length: 21 }, () => q.post(`${q.gateway}/api/v1/ingest`, { source: 'soak' }).timings.duration);
   return { baseline: Math.max(1, first.sort((a, b) => a - b)[10]), backlog: q.backlog() };
 }
@@ -43,7 +43,7 @@ function body(hour) {
   return { source: 'batch', data: JSON.stringify(Array.from({ length: 20 }, (_, i) => metric(i))), metadata };
 }
 
-// Each user looks when its clock comes to another hour; the short form looks every minute.
+// Each user checks once an hour, or once a minute in the short form.
 let looked;
 
 export default function (start) {
@@ -77,7 +77,7 @@ export function handleSummary(data) {
   const out = q.summary(data);
   const errors = 100 * data.metrics.long_run_errors.values.rate;
   const grown = data.metrics.queue_growth.values.value;
-  // Each grade wants both.
+  // A grade requires both limits.
   const at = [[2, 50], [5, 200], [10, 500]].findIndex(([failed, growth]) => errors < failed && grown < growth);
   const grade = ['best', 'good', 'fair'][at] || 'worst';
   out.stdout += `errors ${errors.toFixed(2)} %, queue grew by ${grown}: ${grade}\n`;

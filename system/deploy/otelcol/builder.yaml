@@ -1,4 +1,4 @@
-# What the collector's own builder puts together: enough to take spans and write them down.
+# Components for the collector builder: just enough to receive spans and write them to a file.
 dist:
   name: otelcol
   output_path: target/otelcol

@@ -19,7 +19,7 @@ scrape_configs:
     scrape_interval: 30s
     static_configs:
       - targets: ["localhost:9090"]
-  # Its METRICS_PORT: the public one may want a token.
+  # Its METRICS_PORT, since the public port may require a token.
   - job_name: api-gateway
     scrape_interval: 10s
     scrape_timeout: 5s

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# What load tests said: analyze.sh DIR [--test NAME | --compare NAME… | --all]. One test is shown; several, or all,
+# Summarises load tests: analyze.sh DIR [--test NAME | --compare NAME… | --all]. One test is shown; several, or all,
 # which is the default, are also written into DIR as comparison_report.md.
 set -euo pipefail
 cd "${1:?a folder of results}"

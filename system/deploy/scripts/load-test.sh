@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# ApacheBench at a gateway that runs: load-test.sh [REQUESTS] [CONCURRENCY]. Fails if an answer was not 2xx or if
+# ApacheBench at a running gateway: load-test.sh [REQUESTS] [CONCURRENCY]. Fails if an answer was not 2xx or if
 # what was accepted is not processed.
 set -euo pipefail
 gateway=${BASE_URL:-http://127.0.0.1:8080}

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# curl at a gateway that runs: load_test.sh [REQUESTS] [CONCURRENCY] [DIR]. Writes into DIR each answer's status and
+# curl at a running gateway: load_test.sh [REQUESTS] [CONCURRENCY] [DIR]. Writes into DIR each answer's status and
 # time (results.csv), those that were refused (errors.csv) and the figures (summary.txt). Fails if one was refused.
 set -euo pipefail
 gateway=${BASE_URL:-http://127.0.0.1:8080}

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Whether this machine can carry the load scenarios: cores, memory, disk, tools, files, ports. Ends with 1 if not.
+# Checks that this machine can run the load scenarios: cores, memory, disk, tools, files, ports. Exits with 1 if not.
 set -u
 cd "$(dirname "$0")/../../.." || exit 1
 bad=0

@@ -40,12 +40,12 @@ curl -fsS -o /dev/null -H "traceparent: 00-$over_http-$client-01" -d '{"source":
 printf '\0\0\0\0\012\012\005check\022\001x' |
     curl -fsS -o /dev/null --http2-prior-knowledge -H 'content-type: application/grpc' -H 'te: trailers' \
         -H "traceparent: 00-$over_grpc-$client-01" --data-binary @- "http://$grpc/diplom.v1.IngestService/Ingest"
-# A broker delivers when it likes, and a processor that ends leaves it what is not in hand.
+# Broker delivery is asynchronous, and a stopping processor leaves undelivered messages in the broker.
 for _ in $(seq 100); do
     curl -fsS "http://$processor/stats" | grep -q '"processed":\([2-9]\|[1-9][0-9]\)' && break
     sleep 0.1
 done
-# What is still buffered is sent when a program ends, and written when the collector does.
+# Programs send buffered spans when they exit, and the collector writes them when it exits.
 stop_all
 kill -TERM "$collecting"
 wait "$collecting" || true

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Posts to a gateway that runs, a hundred at a time, before a load is measured: warmup.sh [REQUESTS].
+# Posts to a running gateway, a hundred at a time, before a load is measured: warmup.sh [REQUESTS].
 set -euo pipefail
 gateway=${BASE_URL:-http://127.0.0.1:8080} left=${1:-1000}
 while ((left > 0)); do

@@ -20,7 +20,7 @@ helm.sh/chart: {{ printf "%s-%s" .root.Chart.Name .root.Chart.Version }}
 {{- if $image.registry }}{{ $image.registry }}/{{ end }}{{ $image.prefix }}/{{ .name }}:{{ $image.tag | default .root.Chart.AppVersion }}
 {{- end -}}
 
-{{/* What both front doors ask of their clients, as variables in JSON. */}}
+{{/* Client access settings of the gateway and the gRPC server, as variables in JSON. */}}
 {{- define "pipeline.door" -}}
 {{- $gateway := .Values.gateway -}}
 {{- $env := list
@@ -51,7 +51,7 @@ spec:
   {{- if not .config.autoscaling.enabled }}
   replicas: {{ .config.replicas }}
   {{- end }}
-  # A new pod is ready before an old one goes, so no request finds nobody.
+  # A new pod is ready before an old one stops, so requests always have a backend.
   strategy: { type: RollingUpdate, rollingUpdate: { maxSurge: 1, maxUnavailable: 0 } }
   selector:
     matchLabels: {{- include "pipeline.selector" . | nindent 6 }}
@@ -72,7 +72,7 @@ spec:
       # Variables such as PROCESSOR_PORT=tcp://… for every service would be taken for settings.
       enableServiceLinks: false
       securityContext: {{- toYaml .root.Values.podSecurityContext | nindent 8 }}
-      # The time to be taken out of the endpoints, the drain, and some room.
+      # Covers endpoint removal, the drain and a margin.
       terminationGracePeriodSeconds: {{ add .config.shutdownSeconds 10 }}
       containers:
         - name: {{ .name }}
@@ -83,7 +83,7 @@ spec:
             - { name: RUST_LOG, value: {{ .root.Values.logLevel | quote }} }
             - { name: LOG_FORMAT, value: {{ .root.Values.logFormat | quote }} }
             {{- with .config.maxInFlightBytes }}
-            # What waits is bounded, so that it fits into the memory below.
+            # Bounds the bytes in flight, so that they fit into the memory below.
             - { name: MAX_IN_FLIGHT_BYTES, value: {{ printf "%.0f" (float64 .) | quote }} }
             {{- end }}
             - { name: SHUTDOWN_DEADLINE_S, value: {{ .config.shutdownSeconds | quote }} }
@@ -163,8 +163,8 @@ spec:
   type: {{ (.config.service | default dict).type | default "ClusterIP" }}
   {{- if .headless }}
   clusterIP: None
-  # Those who call them pass over pods that do not answer, and tell clients when none does; without addresses they could
-  # not even try.
+  # Callers skip unresponsive pods and tell clients when all are down. That needs the addresses of unready
+  # pods too.
   publishNotReadyAddresses: true
   {{- end }}
   selector: {{- include "pipeline.selector" . | nindent 4 }}
