@@ -1,9 +1,9 @@
-//! The answer in sentences that a person would say, made from the comparisons of the record.
+//! Summarizes a run's comparisons in plain sentences.
 //!
-//! It fits the load: after a fault it speaks of the recovery, after a backlog of the drain, after a search of the
-//! limit, else of response time and throughput. A difference is stated only where the verdict of its interval allows
-//! it. Every subject is in it, with its figure or the reason why it has none. Broken promises come first: a fast queue
-//! that loses messages has not won.
+//! The headline depends on the load: recovery after a fault, drain time after a backlog, the limit after a capacity
+//! search, otherwise response time and throughput. It states a difference only if the interval's verdict supports it.
+//! Every subject appears, with its figure or the reason why it has none. Broken promises come first: a fast queue that
+//! loses messages has not won.
 
 mod capacity;
 mod clients;
@@ -13,7 +13,7 @@ mod load;
 mod standing;
 
 pub(crate) use capacity::slo_words;
-pub(crate) use faults::done_to;
+pub(crate) use faults::describe_fault;
 pub(crate) use load::{headline_phase, load_of, phases_of, planned, rate_varies, throughput_phase};
 
 use crate::{
@@ -22,19 +22,19 @@ use crate::{
     words::{Counted, and},
 };
 
-/// Of what was sent, above which response times say too little to be ranked.
-const REFUSED_SHARE: f64 = 0.01;
+/// The error share above which a subject's response times are not ranked.
+const MAX_ERROR_SHARE: f64 = 0.01;
 
 /// The answer of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
     /// One or two sentences for the top of a page.
     pub headline: String,
-    /// What else belongs to it, sentence by sentence.
+    /// The supporting sentences.
     pub details: Vec<String>,
 }
 
-/// The answer of a run whose statistics are filled.
+/// Builds the answer. The run's statistics must be filled in.
 pub fn answer(run: &Run) -> Answer {
     if let Some(search) = &run.capacity {
         return capacity::answer(run, search);
@@ -43,10 +43,10 @@ pub fn answer(run: &Run) -> Answer {
         let details = unmeasured(run).into_iter().chain(skipped(run)).collect();
         return Answer { headline: "Nothing was measured.".to_owned(), details };
     }
-    let (events, usual) = yardsticks(run);
-    let told = |(metric, phase): &(Metric, String)| standing::standing(run, phase, *metric);
+    let (events, usual) = ranking_metrics(run);
+    let rank = |(metric, phase): &(Metric, String)| standing::standing(run, phase, *metric);
     let (events, usual): (Vec<_>, Vec<_>) =
-        (events.iter().map(told).collect(), usual.iter().map(told).collect());
+        (events.iter().map(rank).collect(), usual.iter().map(rank).collect());
     let outage = faults::outage(run).filter(|_| events.is_empty());
     let (main, others) = if events.is_empty() { (usual, events) } else { (events, usual) };
     let statement = main.iter().map(|one| one.headline.as_str()).collect::<Vec<_>>().join(" ");
@@ -78,25 +78,25 @@ pub fn answer(run: &Run) -> Answer {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Undecided {
-    /// Places in the run's list of subjects.
+    /// Indices into the run's list of subjects.
     pub subjects: [usize; 2],
-    /// In words, like `nats and kafka in response p95 at 2,000 messages/s`.
+    /// A description, like `nats and kafka in response p95 at 2,000 messages/s`.
     pub what: String,
 }
 
-/// What the headline would have to leave open, of a run whose statistics are filled: subjects that may be ranked and
-/// that neither differ for certain nor are within 10 % of each other.
+/// Lists the pairs of rankable subjects that neither differ for certain nor are within 10 % of each other. The run's
+/// statistics must be filled in.
 pub fn undecided(run: &Run) -> Vec<Undecided> {
     pairs(run, standing::undecided)
 }
 
-/// The headline's ratios that are not yet known within a factor of 2.
+/// Lists the headline's ratios that are not yet known within a factor of 2.
 pub fn imprecise(run: &Run) -> Vec<Undecided> {
     pairs(run, |run, phase, metric| standing::imprecise(run, phase, metric).into_iter().collect())
 }
 
 fn pairs(run: &Run, find: fn(&Run, &str, Metric) -> Vec<[usize; 2]>) -> Vec<Undecided> {
-    let (events, usual) = yardsticks(run);
+    let (events, usual) = ranking_metrics(run);
     let open = |(metric, phase): &(Metric, String)| -> Vec<Undecided> {
         let named = |[a, b]: [usize; 2]| {
             let (a_name, b_name) = (&run.subjects[a].name, &run.subjects[b].name);
@@ -109,10 +109,11 @@ fn pairs(run: &Run, find: fn(&Run, &str, Metric) -> Vec<[usize; 2]>) -> Vec<Unde
 }
 
 /// A metric in a phase.
-type Yardstick = (Metric, String);
+type PhaseMetric = (Metric, String);
 
-/// What the subjects are held against: what happened to them, and how they work otherwise.
-pub(crate) fn yardsticks(run: &Run) -> (Vec<Yardstick>, Vec<Yardstick>) {
+/// Returns the metrics to rank by: those of events (recovery, drain time), and those of normal operation (response
+/// time, throughput).
+pub(crate) fn ranking_metrics(run: &Run) -> (Vec<PhaseMetric>, Vec<PhaseMetric>) {
     let has = |metric: Metric, phase: &str| {
         let mut summaries = run.subjects.iter().filter_map(|subject| subject.summary.get(phase));
         summaries.any(|summary| summary.contains_key(metric.key()))
@@ -126,11 +127,10 @@ pub(crate) fn yardsticks(run: &Run) -> (Vec<Yardstick>, Vec<Yardstick>) {
     (events, latency.into_iter().chain(throughput).collect())
 }
 
-/// Whether more than a hundredth had no answer that has a response time: the quick refusals of a full queue must not
-/// win.
-fn refuses(subject: &Subject, phase: &str) -> bool {
+/// Whether more than 1 % of the requests have no response time. A full queue must not win by rejecting quickly.
+fn has_high_error_share(subject: &Subject, phase: &str) -> bool {
     let share = subject.summary.get(phase).and_then(|figures| figures.get(Metric::ErrorShare.key()));
-    share.is_some_and(|share| share.median > REFUSED_SHARE)
+    share.is_some_and(|share| share.median > MAX_ERROR_SHARE)
 }
 
 fn broken_promises(run: &Run) -> String {
@@ -184,11 +184,15 @@ fn fell_behind(run: &Run) -> Vec<String> {
 }
 
 fn refused(run: &Run, phase: &str) -> Option<String> {
-    let names: Vec<&str> =
-        run.subjects.iter().filter(|s| refuses(s, phase)).map(|subject| subject.name.as_str()).collect();
+    let names: Vec<&str> = run
+        .subjects
+        .iter()
+        .filter(|s| has_high_error_share(s, phase))
+        .map(|subject| subject.name.as_str())
+        .collect();
     let sentence = || {
         format!(
-            "{} did not accept all {}: response times there are of the rest and are not ranked.",
+            "{} did not accept all requests {}: the response times cover only accepted requests and are not ranked.",
             and(&names),
             load_of(run, phase)
         )
@@ -196,10 +200,10 @@ fn refused(run: &Run, phase: &str) -> Option<String> {
     (!names.is_empty()).then(sentence)
 }
 
-/// Subjects that were started and of which nothing is known.
+/// Names the subjects that started but completed no trial.
 fn unmeasured(run: &Run) -> Vec<String> {
     let without = run.subjects.iter().filter(|subject| subject.trials.is_empty());
-    without.map(|subject| format!("No trial of {} came to an end.", subject.name)).collect()
+    without.map(|subject| format!("{} completed no trial.", subject.name)).collect()
 }
 
 fn skipped(run: &Run) -> Vec<String> {

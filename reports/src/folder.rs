@@ -60,7 +60,7 @@ pub enum FolderError {
         path: PathBuf,
     },
     /// A folder without a record.
-    #[error("{} holds no result.json, so it is no run's folder (or the run was killed before its first trial)", path.display())]
+    #[error("{} holds no result.json, so it is not a run folder (or the run was killed before its first trial)", path.display())]
     NoRecord {
         /// The folder.
         path: PathBuf,
@@ -100,7 +100,7 @@ pub enum FolderError {
         path: PathBuf,
     },
     /// A file name that points outside the folder.
-    #[error("\"{name}\" is no file name inside a run's folder")]
+    #[error("\"{name}\" is not a valid file name inside a run folder")]
     Name {
         /// The name.
         name: String,

@@ -249,7 +249,7 @@ pub enum GateError {
     },
     /// The baseline has a different load, machine or durability class.
     #[error(
-        "the baseline is no match for this run: {differences}. --any-baseline compares them nevertheless"
+        "the baseline is not comparable with this run: {differences}. Pass --any-baseline to compare them anyway"
     )]
     OtherBaseline {
         /// The differences.

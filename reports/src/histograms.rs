@@ -302,7 +302,7 @@ impl Histograms {
 
 /// A histogram with an incompatible range or precision.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the histogram of {key} has another range or precision than three digits up to one hour")]
+#[error("the histogram of {key} has the wrong range or precision; expected three digits up to one hour")]
 pub struct RangeError {
     /// The tag.
     pub key: String,

@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slower_release_is_marked_where_it_came() {
+    fn a_regression_is_marked_at_its_first_run() {
         let runs = runs(&[1.0, 1.02, 0.99, 1.01, 1.5, 1.52, 1.49, 1.51]);
         let mut wanted = Wanted::of(Metric::ResponseP95);
         assert_eq!(history(&runs, &wanted).len(), 4 * 3, "every subject and phase");

@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wide_interval_is_said_by_what_is_certain() {
+    fn a_wide_interval_is_stated_as_its_certain_bound() {
         assert_eq!(said(12.9, 40.0, 81.0), "at least 12 times");
         assert_eq!(said(6.7, 20.0, 81.0), "at least 6 times");
         assert_eq!(said(1.96, 3.0, 4.0), "at least 1.9 times");
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn figures_are_held_against_each_other_in_words() {
+    fn figures_are_compared_in_words() {
         let all = [0.145, 0.8, 0.998, 1.0, 1.25, 1.5, 61.0, 1.0 / 61.0, 0.0].map(against);
         assert_eq!(
             all,

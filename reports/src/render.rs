@@ -52,7 +52,7 @@ pub enum RenderError {
     #[error("a chart could not be drawn: {0}")]
     Chart(String),
     /// The template failed.
-    #[error("the page could not be put together: {0}")]
+    #[error("the page could not be rendered: {0}")]
     Template(#[from] minijinja::Error),
     /// The record cannot be embedded.
     #[error("the record could not be embedded: {0}")]

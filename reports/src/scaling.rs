@@ -210,7 +210,7 @@ impl Scaling {
         let (few, many) = (processors(first), processors(best));
         let (few_per_s, many_per_s) = (rate(first.per_s), rate(best.per_s));
         let mut words = if best.processors == first.processors {
-            format!("{backend}: more than {few} carry no more than its {few_per_s}/s.")
+            format!("{backend}: throughput does not rise above the {few_per_s}/s of {few}.")
         } else if grown < GROWTH {
             format!("{backend}: {many} carry {many_per_s}/s, hardly more than {few} with {few_per_s}/s.")
         } else {
@@ -229,7 +229,7 @@ impl Scaling {
                 significant(law.coherency * 100.0, 2)
             ));
             match law.best_count().filter(|count| *count <= 2.0 * f64::from(measured)) {
-                Some(count) => words.push_str(&format!("; by the law {count:.0} carry the most.")),
+                Some(count) => words.push_str(&format!("; the fit peaks at {count:.0} processors.")),
                 None => words.push('.'),
             }
         }
@@ -249,14 +249,14 @@ impl Scaling {
                 significant(used, 2)
             ),
             Some(_) if self.disturbed => {
-                "What limits it cannot be told, since others used the machine's cores as well.".to_owned()
+                "The bottleneck is unknown, because other processes also used the machine's cores.".to_owned()
             }
             Some(used) => format!(
                 "The machine's {all} are not the limit ({} busy at its best): requests wait for each other elsewhere, \
-                 in the hops before the processors, in the broker or for a place in flight.",
+                 in the hops before the processors, in the broker or for an in-flight slot.",
                 significant(used, 2)
             ),
-            None => "What the services used could not be watched, so the limit is not known.".to_owned(),
+            None => "The services' CPU use could not be sampled, so the bottleneck is unknown.".to_owned(),
         }
     }
 }
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn the_law_that_made_the_points_is_found_again() {
+    fn the_fit_recovers_the_generating_parameters() {
         let law = Law { one_per_s: 2_000.0, contention: 0.08, coherency: 0.004 };
         let found = Law::fit(&curve(&law)).unwrap();
         assert!((found.one_per_s - 2_000.0).abs() < 1e-3, "{found:?}");
@@ -326,7 +326,7 @@ mod tests {
             (
                 [1_700.0, 1_600.0],
                 false,
-                "nats: more than 1 processor carry no more than its 1,700/s. The machine's 4",
+                "nats: throughput does not rise above the 1,700/s of 1 processor. The machine's 4",
             ),
             (
                 [1_700.0, 1_800.0],
@@ -336,7 +336,7 @@ mod tests {
             (
                 [1_700.0, 3_400.0],
                 true,
-                "nats: 2 processors carry 3,400/s, 2.0 times what 1 processor does. What limits it",
+                "nats: 2 processors carry 3,400/s, 2.0 times what 1 processor does. The bottleneck is unknown",
             ),
         ] {
             let words = scaling(rates, disturbed);

@@ -1,7 +1,7 @@
 //! Wording and column choices that the report, the summaries and the terminal share.
 
 use crate::{
-    answer::{headline_phase, throughput_phase, yardsticks},
+    answer::{headline_phase, ranking_metrics, throughput_phase},
     figures::{Scale, count, rate},
     record::{Capacity, CapacityLimit, Durability, Provisioner, Run, Subject},
     statistics::{Metric, Unit},
@@ -131,7 +131,7 @@ pub(crate) fn survives(durability: Durability) -> &'static str {
 pub(crate) fn answer_columns(run: &Run) -> Vec<(Metric, String)> {
     let latency = headline_phase(run).or_else(|| throughput_phase(run));
     let highest = throughput_phase(run).or_else(|| headline_phase(run));
-    let (mut columns, _) = yardsticks(run);
+    let (mut columns, _) = ranking_metrics(run);
     if let Some(phase) = latency {
         columns.extend([(Metric::ResponseP95, phase.clone()), (Metric::ResponseP99, phase)]);
     }

@@ -1,4 +1,4 @@
-//! What users and other tools see of a record: stored ones of every format version, summaries, exports.
+//! Tests the external view of a record: stored records of every format version, summaries and exports.
 
 #[path = "support/sample.rs"]
 mod sample;
@@ -30,7 +30,7 @@ fn a_stored_record_of_format_1_is_read_and_written_without_loss() {
     let mut after = without_nulls(serde_json::to_value(&run).unwrap());
     for subject in after["subjects"].as_array_mut().unwrap() {
         for trial in subject["trials"].as_array_mut().unwrap() {
-            // The subject's own figures stand there twice since; the earlier record has them in one place.
+            // The current format writes the subject's figures in two places; the stored record has them in one.
             let resources = trial["resources"].as_object_mut().unwrap();
             for (key, value) in resources["subject"].as_object().unwrap().clone() {
                 assert_eq!(resources.remove(&key), Some(value), "{key}");
@@ -43,7 +43,7 @@ fn a_stored_record_of_format_1_is_read_and_written_without_loss() {
     assert_eq!(folder.histograms().unwrap().iter().count(), 16);
 }
 
-/// What a record says, whether or not it names what could not be told.
+/// Removes null values, so that a null and a missing key compare equal.
 fn without_nulls(value: serde_json::Value) -> serde_json::Value {
     match value {
         serde_json::Value::Object(entries) => {
@@ -88,7 +88,7 @@ fn the_subjects_resources_are_read_from_either_place() {
 }
 
 #[test]
-fn keys_of_later_minor_versions_are_passed_over() {
+fn keys_of_later_minor_versions_are_ignored() {
     let text = fs::read_to_string(stored().path().join("result.json")).unwrap();
     let mut value: serde_json::Value = serde_json::from_str(&text).unwrap();
     value["later"] = 1.into();
@@ -113,25 +113,25 @@ fn a_stored_run_draws_into_its_folder() {
     assert!(fs::read_dir(target.join("charts")).unwrap().count() > 5);
 }
 
-/// Seconds that this thread has had a processor, which a busy machine does not lengthen.
-fn worked_s() -> f64 {
+/// This thread's CPU time in seconds, which other load on the machine does not increase.
+fn cpu_time_s() -> f64 {
     let figures = fs::read_to_string("/proc/thread-self/schedstat").expect("a Linux system");
     let nanoseconds = figures.split(' ').next().and_then(|first| first.parse::<f64>().ok());
     nanoseconds.expect("a number comes first") / 1e9
 }
 
 #[test]
-fn a_standard_run_is_drawn_soon_and_small() {
+fn a_standard_run_renders_within_time_and_size_limits() {
     let root = tempfile::TempDir::new().unwrap();
     let (run, histograms) = sample::run();
     let folder = RunFolder::create(root.path(), &run.id).unwrap();
     folder.write_record(&run).unwrap();
     folder.write_histograms(&histograms, run.started_at.parse().unwrap()).unwrap();
     let folder = folder.finish().unwrap();
-    let before = worked_s();
+    let before = cpu_time_s();
     let report = write_all(&folder).unwrap();
     // The limit for users is 2 s; this is a build without optimisation.
-    let took = worked_s() - before;
+    let took = cpu_time_s() - before;
     assert!(took < 12.0, "{took} s");
     let bytes = fs::metadata(report).unwrap().len();
     assert!(bytes < 2_000_000, "{bytes} bytes");
@@ -191,7 +191,7 @@ fn a_subject_that_was_never_tried_has_no_verdict() {
 }
 
 #[test]
-fn a_format_is_known_by_its_name_and_others_are_told_the_list() {
+fn formats_parse_by_name_and_an_unknown_name_lists_them() {
     for format in Format::ALL {
         assert_eq!(format.as_str().parse(), Ok(format));
     }

@@ -1,4 +1,4 @@
-//! The answer of a search for the highest rate.
+//! The answer of a capacity search.
 
 use super::{Answer, broken_promises, skipped};
 use crate::{
@@ -7,24 +7,24 @@ use crate::{
     words::{and, is_unfinished},
 };
 
-/// Who carries how much while the objective holds.
+/// States the highest rate at which each subject meets the objective.
 pub(super) fn answer(run: &Run, search: &CapacitySearch) -> Answer {
     let slo = slo_words(search);
     let mut found: Vec<(&Capacity, f64)> =
         search.subjects.iter().filter_map(|c| Some((c, c.highest_per_s?))).collect();
     found.sort_by(|a, b| b.1.total_cmp(&a.1));
-    let said: Vec<String> = found.iter().map(|(capacity, highest)| carries(capacity, *highest)).collect();
-    let said: Vec<&str> = said.iter().map(String::as_str).collect();
+    let clauses: Vec<String> = found.iter().map(|(capacity, highest)| carries(capacity, *highest)).collect();
+    let clauses: Vec<&str> = clauses.iter().map(String::as_str).collect();
     let (unfinished, none): (Vec<&Capacity>, Vec<&Capacity>) =
         search.subjects.iter().filter(|c| c.highest_per_s.is_none()).partition(|c| is_unfinished(c));
     let (unfinished, none) = (names(&unfinished), names(&none));
     let mut sentences = vec![broken_promises(run)];
-    if !said.is_empty() {
-        sentences.push(format!("With {slo}, {}.", and(&said)));
+    if !clauses.is_empty() {
+        sentences.push(format!("With {slo}, {}.", and(&clauses)));
     }
     if !none.is_empty() {
         let verb = if none.len() == 1 { "holds" } else { "hold" };
-        let it = if said.is_empty() { slo.as_str() } else { "it" };
+        let it = if clauses.is_empty() { slo.as_str() } else { "it" };
         sentences.push(format!("{} {verb} {it} at no rate that was tried.", and(&none)));
     }
     if !unfinished.is_empty() {
@@ -44,7 +44,7 @@ pub(super) fn answer(run: &Run, search: &CapacitySearch) -> Answer {
     Answer { headline, details }
 }
 
-/// The conditions as one would say them.
+/// Formats the objective's conditions as a phrase.
 pub(crate) fn slo_words(search: &CapacitySearch) -> String {
     let words: Vec<String> = search
         .slo
@@ -64,7 +64,7 @@ fn carries(capacity: &Capacity, highest: f64) -> String {
     if capacity.limited_by != CapacityLimit::Slo {
         return format!("{} carries at least {found} messages/s", capacity.subject);
     }
-    let doubt =
+    let interval =
         capacity.limit_ci95.map(|[low, high]| format!(" (limit between {} and {})", rate(low), rate(high)));
-    format!("{} carries {found} messages/s{}", capacity.subject, doubt.unwrap_or_default())
+    format!("{} carries {found} messages/s{}", capacity.subject, interval.unwrap_or_default())
 }

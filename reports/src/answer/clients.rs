@@ -1,4 +1,4 @@
-//! Which subjects used a stock client library, and what our adapter gains beside it.
+//! Names the subjects that used a stock client library, and compares their CPU cost with the tuned client's.
 
 use crate::{
     figures::significant,
@@ -14,7 +14,7 @@ pub(super) fn sentences(run: &Run) -> Vec<String> {
         let cost = || {
             let (tuned, ours, theirs) = (&tuned?.name, client_cpu(tuned?)?, client_cpu(stock)?);
             Some(format!(
-                ": the load took {theirs} µs of CPU a message, and {ours} µs with the tuned client of {tuned}"
+                ": the load took {theirs} µs of CPU per message, and {ours} µs with the tuned client of {tuned}"
             ))
         };
         format!("{} used the stock client library{}.", stock.name, cost().unwrap_or_default())

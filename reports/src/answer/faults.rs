@@ -1,4 +1,4 @@
-//! What faults did to each subject, in a line, and which subjects went through the same.
+//! Describes the effect of faults on each subject, and finds the subjects that the same faults hit.
 
 use crate::{
     figures::count,
@@ -7,16 +7,16 @@ use crate::{
     words::{Counted, and, plural},
 };
 
-/// Two faults of a kind that begin within this time are one, done to several servers or in several trials.
+/// Faults of one kind that start within this time count as one fault, across servers and trials.
 const SAME_WITHIN_S: f64 = 1.0;
-/// A shorter outage would read as 0.0 s.
-const FELT_S: f64 = 0.05;
+/// The shortest outage to report. A shorter one would print as 0.0 s.
+const MIN_OUTAGE_S: f64 = 0.05;
 
-/// The faults that a subject felt in a phase: kind and second of each.
+/// The faults that affected a subject in a phase, each as its kind and start time in seconds.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Marks(Vec<(String, f64)>);
+pub(super) struct FaultSet(Vec<(String, f64)>);
 
-impl Marks {
+impl FaultSet {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -26,37 +26,37 @@ impl Marks {
     }
 }
 
-impl PartialEq for Marks {
+impl PartialEq for FaultSet {
     fn eq(&self, other: &Self) -> bool {
         let within = |a: &Self, b: &Self| a.0.iter().all(|(kind, at_s)| b.contains(kind, *at_s));
         within(self, other) && within(other, self)
     }
 }
 
-pub(super) fn marks(subject: &Subject, phase: &str) -> Marks {
-    let mut marks = Marks::default();
+pub(super) fn fault_set(subject: &Subject, phase: &str) -> FaultSet {
+    let mut fault_set = FaultSet::default();
     for trial in &subject.trials {
         let Some(phase) = trial.phases.iter().find(|candidate| candidate.name == phase) else { continue };
-        for fault in trial.faults.iter().filter(|fault| felt_in(trial, fault, phase)) {
-            // A client dies as soon as it has messages, which takes each subject its own time.
+        for fault in trial.faults.iter().filter(|fault| affects(trial, fault, phase)) {
+            // A client is killed as soon as it has messages, so the start time differs between subjects.
             let start_s = if fault.hit_client() { 0.0 } else { fault.start_s };
-            if !marks.contains(&fault.kind, start_s) {
-                marks.0.push((fault.kind.clone(), start_s));
+            if !fault_set.contains(&fault.kind, start_s) {
+                fault_set.0.push((fault.kind.clone(), start_s));
             }
         }
     }
-    marks
+    fault_set
 }
 
-/// A fault is felt while it lasts, and until all is as before.
-fn felt_in(trial: &Trial, fault: &Fault, phase: &Phase) -> bool {
+/// Whether a fault affects a phase. The effect lasts until the fault has ended and the subject has recovered.
+fn affects(trial: &Trial, fault: &Fault, phase: &Phase) -> bool {
     let recovered_s = match aftermath(trial, fault) {
         Some(after) => after.recovery_s().map(|seconds| fault.start_s + seconds),
         None => Some(fault.start_s),
     };
     let until_s = fault.end_s.unwrap_or(fault.start_s).max(recovered_s.unwrap_or(fault.start_s));
     let overlaps = fault.start_s < phase.end_s && until_s >= phase.start_s;
-    // What had not recovered when its phase ended takes its trouble into the next.
+    // If the subject had not recovered by the end of the fault's phase, the next phase is affected too.
     let is_next = || {
         let home = trial.phases.iter().position(|home| phase_of(trial, fault) == Some(home));
         home.and_then(|home| trial.phases.get(home + 1)) == Some(phase)
@@ -64,7 +64,7 @@ fn felt_in(trial: &Trial, fault: &Fault, phase: &Phase) -> bool {
     overlaps || recovered_s.is_none() && is_next()
 }
 
-/// After a power cut the first question is who lost acknowledged messages, whether that breaks a promise or not.
+/// Names the subjects that lost acknowledged messages in a power cut, whether or not that breaks their promise.
 pub(super) fn power_cut(run: &Run) -> Option<String> {
     let was_cut = |trial: &Trial| trial.faults.iter().any(|fault| fault.kind.ends_with("power-cut"));
     let hit = run.subjects.iter().filter(|subject| subject.trials.iter().any(was_cut));
@@ -83,57 +83,58 @@ pub(super) fn power_cut(run: &Run) -> Option<String> {
     Some(format!("In a power cut, {outcome}."))
 }
 
-/// How long subjects gave no answers. It leads where no recovery time can, as on a ramp, whose old p95 never returns.
+/// States how long the subjects were unavailable. This is the headline when there is no recovery time, as on a ramp,
+/// where p95 never returns to its earlier level.
 pub(super) fn outage(run: &Run) -> Option<String> {
     let of_subject = |subject: &Subject| {
         let phases = subject.summary.values().filter_map(|figures| figures.get(Metric::Unavailable.key()));
         let seconds = phases.map(|figure| figure.median).sum::<f64>() / 1e6;
-        (seconds >= FELT_S).then(|| format!("{} was unavailable for {seconds:.1} s", subject.name))
+        (seconds >= MIN_OUTAGE_S).then(|| format!("{} was unavailable for {seconds:.1} s", subject.name))
     };
     let outages: Vec<String> = run.subjects.iter().filter_map(of_subject).collect();
     let outages: Vec<&str> = outages.iter().map(String::as_str).collect();
     (!outages.is_empty()).then(|| format!("After the fault, {}.", and(&outages)))
 }
 
-/// A line for each subject that was hit.
+/// Returns one line for each subject that a fault hit.
 pub(super) fn lines(run: &Run) -> Vec<String> {
     run.subjects.iter().filter_map(|subject| line(run, subject)).collect()
 }
 
 fn line(run: &Run, subject: &Subject) -> Option<String> {
-    // What a cluster made of dead nodes is said in its own words.
+    // The `deaths` module describes a cluster's node failures.
     if subject.trials.iter().any(|trial| !trial.deaths.is_empty()) {
         return None;
     }
     let hit: Vec<&Trial> = subject.trials.iter().filter(|trial| !trial.faults.is_empty()).collect();
-    let mut done: Vec<String> = Vec::new();
+    let mut descriptions: Vec<String> = Vec::new();
     for fault in hit.iter().flat_map(|trial| &trial.faults) {
-        let said = done_to(subject, fault);
-        if !done.contains(&said) {
-            done.push(said);
+        let text = describe_fault(subject, fault);
+        if !descriptions.contains(&text) {
+            descriptions.push(text);
         }
     }
-    if done.is_empty() {
+    if descriptions.is_empty() {
         return None;
     }
-    let done: Vec<&str> = done.iter().map(String::as_str).collect();
+    let descriptions: Vec<&str> = descriptions.iter().map(String::as_str).collect();
     let after: Vec<Vec<Aftermath>> = hit
         .iter()
         .filter_map(|trial| trial.faults.iter().map(|fault| aftermath(trial, fault)).collect())
         .collect();
     let only_clients = hit.iter().flat_map(|trial| &trial.faults).all(Fault::hit_client);
     let effect = if only_clients { longest_delay(&hit)? } else { recovery(&after) };
-    let mut said = format!("{} ({}): {effect}", subject.name, and(&done));
-    said.push_str(&format!("; {}", fate(run, subject)));
+    let mut text = format!("{} ({}): {effect}", subject.name, and(&descriptions));
+    text.push_str(&format!("; {}", delivery_counts(run, subject)));
     if hit.len() > 1 {
-        said.push_str(&format!(" in {}", plural(hit.len(), "trial")));
+        text.push_str(&format!(" in {}", plural(hit.len(), "trial")));
     }
-    said.push('.');
-    Some(said)
+    text.push('.');
+    Some(text)
 }
 
-/// `killed for 1.0 s`, `leader killed`, `kafka paused` of a composite.
-pub(crate) fn done_to(subject: &Subject, fault: &Fault) -> String {
+/// Describes a fault, like `killed`, `leader killed`, or `kafka paused` for a composite.
+pub(crate) fn describe_fault(subject: &Subject, fault: &Fault) -> String {
     let verb = match fault.kind.as_str() {
         "kill-consumer" => return "a consumer killed".to_owned(),
         "kill-producer" => return "a producer killed".to_owned(),
@@ -155,21 +156,22 @@ pub(crate) fn done_to(subject: &Subject, fault: &Fault) -> String {
     }
 }
 
-/// The slowest delivery of all trials.
+/// Describes the slowest delivery of all trials.
 fn longest_delay(trials: &[&Trial]) -> Option<String> {
     let phases = trials.iter().flat_map(|trial| &trial.phases);
     let seconds = phases.map(|phase| phase.end_to_end_us.max).reduce(f64::max)? / 1e6;
     Some(format!("every delivery came within {:.1} s", (seconds * 10.0).ceil() / 10.0))
 }
 
-/// Medians over trials; of several faults in a trial the longest time, and all of what was missing.
+/// Describes the recovery with medians over trials. With several faults in a trial, it takes the longest recovery time
+/// and the total unavailable time.
 fn recovery(trials: &[Vec<Aftermath>]) -> String {
     if trials.is_empty() {
-        return "too little came before to tell when all was as before".to_owned();
+        return "too little data before the fault to measure recovery".to_owned();
     }
     let over = |of: &dyn Fn(&[Aftermath]) -> Option<f64>| {
         let values: Vec<f64> = trials.iter().filter_map(|found| of(found)).collect();
-        // What did not come back in most trials did not come back.
+        // Report a time only if most trials have one.
         (values.len() * 2 > trials.len()).then(|| median(&values)).flatten()
     };
     let worst = |found: &[Aftermath], of: fn(&Aftermath) -> Option<f64>| {
@@ -183,8 +185,8 @@ fn recovery(trials: &[Vec<Aftermath>]) -> String {
         None => format!("{what} not back when the phase ended"),
         Some(after_s) => format!("{what} back after {after_s:.1} s"),
     };
-    if unavailable_s < FELT_S && rate_s == Some(0.0) && p95_s == Some(0.0) {
-        return "nothing of it was felt".to_owned();
+    if unavailable_s < MIN_OUTAGE_S && rate_s == Some(0.0) && p95_s == Some(0.0) {
+        return "no measurable effect".to_owned();
     }
     let several = match trials[0].len() {
         1 => String::new(),
@@ -197,20 +199,20 @@ fn recovery(trials: &[Vec<Aftermath>]) -> String {
     )
 }
 
-/// `none lost, 12 duplicated, 3 reordered`.
-fn fate(run: &Run, subject: &Subject) -> String {
+/// Formats the delivery counts, like `none lost, 12 duplicated, 3 reordered`.
+fn delivery_counts(run: &Run, subject: &Subject) -> String {
     let sum = |of: fn(&Delivery) -> u64| subject.trials.iter().map(|trial| of(&trial.delivery)).sum::<u64>();
-    let mut fates = vec![(sum(|delivery| delivery.lost), "lost")];
+    let mut counts = vec![(sum(|delivery| delivery.lost), "lost")];
     if Counted::of(run) == Counted::Messages {
-        fates.push((sum(|delivery| delivery.duplicated), "duplicated"));
-        fates.push((sum(|delivery| delivery.reordered), "reordered"));
+        counts.push((sum(|delivery| delivery.duplicated), "duplicated"));
+        counts.push((sum(|delivery| delivery.reordered), "reordered"));
     }
-    let said: Vec<String> = fates
+    let text: Vec<String> = counts
         .into_iter()
-        .map(|(messages, fate)| match messages {
-            0 => format!("none {fate}"),
-            messages => format!("{} {fate}", count(messages)),
+        .map(|(messages, label)| match messages {
+            0 => format!("none {label}"),
+            messages => format!("{} {label}", count(messages)),
         })
         .collect();
-    said.join(", ")
+    text.join(", ")
 }

@@ -1,4 +1,4 @@
-//! Which phases tell most, and the load in them in words.
+//! Selects the phases for the headline and describes their load.
 
 use super::faults;
 use crate::{
@@ -8,33 +8,34 @@ use crate::{
     words::Counted,
 };
 
-/// The measured open phase in which the subjects are told apart: the one with the highest rate that all of them
-/// carried, else the first. One without faults, if there is any.
+/// Selects the measured open phase for comparing latency: the one with the highest rate that all subjects sustained, or
+/// else the first. Phases without faults take precedence.
 pub(crate) fn headline_phase(run: &Run) -> Option<String> {
     let open = |name: &String| phases_of(run, name).all(|phase| phase.model == Model::Open);
     let mut candidates: Vec<String> = measured_phases(run).into_iter().filter(open).collect();
-    let is_calm = |name: &String| run.subjects.iter().all(|subject| faults::marks(subject, name).is_empty());
-    if candidates.iter().any(is_calm) {
-        candidates.retain(is_calm);
+    let is_fault_free =
+        |name: &String| run.subjects.iter().all(|subject| faults::fault_set(subject, name).is_empty());
+    if candidates.iter().any(is_fault_free) {
+        candidates.retain(is_fault_free);
     }
     candidates
         .iter()
-        .filter(|name| run.subjects.iter().all(|subject| carried(subject, name)))
+        .filter(|name| run.subjects.iter().all(|subject| kept_up(subject, name)))
         .max_by(|a, b| offered(run, a).total_cmp(&offered(run, b)))
         .or(candidates.first())
         .cloned()
 }
 
 /// Whether a subject kept up in every trial that the harness did not disturb.
-fn carried(subject: &Subject, phase: &str) -> bool {
+fn kept_up(subject: &Subject, phase: &str) -> bool {
     let mut phases =
         subject.trials.iter().flat_map(|trial| &trial.phases).filter(|other| other.name == phase);
     !is_limited(subject, phase)
         && phases.all(|phase| phase.load_verdict != LoadVerdict::OfferedRateNotReached)
 }
 
-/// The phase that shows the highest rate: the first closed one, else the open one that offered most. A store or
-/// a cluster goes through several numbers of clients, of which the highest tells most.
+/// Selects the phase for comparing throughput: the first closed one, or else the last one in which a subject fell
+/// behind. For a store or a cluster, it takes the closed phase with the most clients.
 pub(crate) fn throughput_phase(run: &Run) -> Option<String> {
     let measured = measured_phases(run);
     let closed: Vec<_> = measured
@@ -42,15 +43,15 @@ pub(crate) fn throughput_phase(run: &Run) -> Option<String> {
         .filter(|name| phases_of(run, name).any(|phase| phase.model == Model::Closed))
         .collect();
     let clients = |name: &str| phases_of(run, name).filter_map(|phase| phase.in_flight).max();
-    let telling = match Counted::of(run) {
+    let selected = match Counted::of(run) {
         Counted::Messages => closed.first(),
-        // The first of equal ones.
+        // On a tie, take the first.
         Counted::Operations => closed.iter().rev().max_by_key(|name| clients(name)),
     };
-    telling
+    selected
         .copied()
         .or_else(|| {
-            // In an open phase that all carried, throughput is the plan's, not the subject's.
+            // If all subjects kept up in an open phase, its throughput only reflects the offered rate.
             measured.iter().rev().find(|name| {
                 phases_of(run, name).any(|phase| phase.load_verdict == LoadVerdict::OfferedRateNotReached)
             })
@@ -58,7 +59,8 @@ pub(crate) fn throughput_phase(run: &Run) -> Option<String> {
         .cloned()
 }
 
-/// "at 2,000 messages/s", "with 256 in flight", or the phase's name, which alone says what was done to a store.
+/// Describes a phase's load: "at 2,000 messages/s", "with 256 in flight", or the phase's name. A store's phases always
+/// use the name, because only the name identifies the operations.
 pub(crate) fn load_of(run: &Run, phase: &str) -> String {
     if run.capacity.is_some() {
         return "at each one's highest rate".to_owned();
@@ -75,12 +77,12 @@ pub(crate) fn load_of(run: &Run, phase: &str) -> String {
     }
 }
 
-/// Whether the plan gave the phase a ramp, steps, a spike or a trace, of which a mean rate says little.
+/// Whether the phase has a ramp, steps, a spike or a trace, which a mean rate describes poorly.
 pub(crate) fn rate_varies(run: &Run, phase: &str) -> bool {
     planned(run, phase).is_some_and(|planned| planned["rate"].is_object() || planned["rate"].is_array())
 }
 
-/// A phase as the profile has it.
+/// Returns a phase's definition in the profile.
 pub(crate) fn planned<'r>(run: &'r Run, phase: &str) -> Option<&'r serde_json::Value> {
     let phases = run.profile.get("phase").and_then(serde_json::Value::as_array);
     phases.into_iter().flatten().find(|planned| planned["name"] == phase)
@@ -90,7 +92,7 @@ fn offered(run: &Run, phase: &str) -> f64 {
     phases_of(run, phase).filter_map(|phase| phase.offered_per_s).fold(0.0, f64::max)
 }
 
-/// The phases of that name, of all subjects and trials.
+/// Returns the phases of that name from all subjects and trials.
 pub(crate) fn phases_of<'a>(run: &'a Run, name: &'a str) -> impl Iterator<Item = &'a Phase> {
     run.subjects
         .iter()

@@ -1,12 +1,12 @@
-//! Who is best by one figure, how sure that is, and what is said of everybody else.
+//! Ranks the subjects by one metric and describes the result and its certainty.
 //!
-//! Only those are ranked that went through the same: of one durability, all servers or all embedded, and hit by the
-//! same faults. Where the harness was the limit, a subject is at least as good as its figure: that may win, but
-//! nobody wins against it.
+//! Subjects are ranked together only under the same conditions: the same durability, all servers or all embedded, and
+//! the same faults. If the harness limited a subject, the subject is at least as good as its figure, so it can win but
+//! cannot be beaten.
 
 use std::cmp::Reverse;
 
-use super::{faults, load::load_of, refuses};
+use super::{faults, has_high_error_share, load::load_of};
 use crate::{
     figures::with_unit,
     ratio::{Amount, Ratio, Share},
@@ -15,23 +15,23 @@ use crate::{
     words::{Counted, and, capitalized, column_scale, survives},
 };
 
-/// What one figure says of all subjects.
+/// The ranking of all subjects by one metric, in sentences.
 pub(super) struct Standing {
-    /// Who is best, and against whom.
+    /// Compares the best subject with the runner-up.
     pub(super) headline: String,
-    /// Whom else the best one beats, and the figure of every subject or why it has none.
+    /// The other subjects that the best one beats, and each subject's figure or the reason why it has none.
     pub(super) more: Vec<String>,
 }
 
 /// A subject with its figure.
 #[derive(Clone, Copy)]
-struct Placed<'r> {
+struct Entry<'r> {
     subject: &'r Subject,
     interval: Interval,
     is_limited: bool,
 }
 
-impl<'r> Placed<'r> {
+impl<'r> Entry<'r> {
     fn name(&self) -> &'r str {
         &self.subject.name
     }
@@ -39,73 +39,75 @@ impl<'r> Placed<'r> {
 
 /// What subjects must have in common to be ranked.
 #[derive(Clone, Debug, PartialEq)]
-struct Terms {
+struct Conditions {
     is_embedded: bool,
     durability: Durability,
-    faults: faults::Marks,
+    faults: faults::FaultSet,
 }
 
-/// One figure of a run in one of its phases.
-struct Yardstick<'r> {
+/// Ranks a run's subjects by one metric in one phase.
+struct Ranker<'r> {
     run: &'r Run,
     phase: &'r str,
     metric: Metric,
 }
 
 /// Subjects that may be ranked against each other, the best first.
-type Group<'r> = (Terms, Vec<Placed<'r>>);
+type Group<'r> = (Conditions, Vec<Entry<'r>>);
 
 pub(super) fn standing(run: &Run, phase: &str, metric: Metric) -> Standing {
-    let yardstick = Yardstick { run, phase, metric };
-    let (groups, mut unranked) = yardstick.groups();
-    let Some(((terms, main), others)) = groups.split_first() else {
-        let headline = format!("{} no subject has a {}.", yardstick.load(), metric.title());
-        return Standing { headline, more: vec![yardstick.line(&[], &unranked)] };
+    let ranker = Ranker { run, phase, metric };
+    let (groups, mut unranked) = ranker.groups();
+    let Some(((conditions, main), others)) = groups.split_first() else {
+        let headline = format!("{} no subject has a {}.", ranker.load(), metric.title());
+        return Standing { headline, more: vec![ranker.line(&[], &unranked)] };
     };
-    for (other_terms, group) in others {
-        let why = other_terms.unlike(terms);
-        let apart =
-            group.iter().map(|placed| format!("{} {} ({why})", placed.name(), yardstick.figure(placed)));
+    for (other_conditions, group) in others {
+        let why = other_conditions.why_not_comparable(conditions);
+        let apart = group.iter().map(|entry| format!("{} {} ({why})", entry.name(), ranker.figure(entry)));
         unranked.extend(apart);
     }
-    let (headline, more) =
-        if main.len() == 1 && !others.is_empty() { yardstick.apart(&groups) } else { yardstick.rank(main) };
+    let (headline, more) = if main.len() == 1 && !others.is_empty() {
+        ranker.describe_separately(&groups)
+    } else {
+        ranker.rank(main)
+    };
     let mut more: Vec<String> = more.into_iter().collect();
     if run.subjects.len() > 1 {
-        more.push(yardstick.line(main, &unranked));
+        more.push(ranker.line(main, &unranked));
     }
     Standing { headline, more }
 }
 
-/// Pairs of a best subject and another of its group that nothing tells apart yet, by their places in the run.
+/// Lists the undecided pairs of a group's best subject and another member, as indices into the run's subjects.
 pub(super) fn undecided(run: &Run, phase: &str, metric: Metric) -> Vec<[usize; 2]> {
-    let yardstick = Yardstick { run, phase, metric };
-    let place =
-        |placed: &Placed<'_>| run.subjects.iter().position(|subject| std::ptr::eq(subject, placed.subject));
-    let (groups, _) = yardstick.groups();
+    let ranker = Ranker { run, phase, metric };
+    let index_of =
+        |entry: &Entry<'_>| run.subjects.iter().position(|subject| std::ptr::eq(subject, entry.subject));
+    let (groups, _) = ranker.groups();
     let mut open = Vec::new();
     for (_, group) in &groups {
         let Some((best, others)) = group.split_first() else { continue };
-        for other in others.iter().filter(|other| !yardstick.is_decided(best, other)) {
-            open.extend(place(best).zip(place(other)).map(|(best, other)| [best, other]));
+        for other in others.iter().filter(|other| !ranker.is_decided(best, other)) {
+            open.extend(index_of(best).zip(index_of(other)).map(|(best, other)| [best, other]));
         }
     }
     open
 }
 
-/// The winner and the runner-up of the headline, while the interval of their ratio spans a factor of 2 or more.
+/// Returns the headline's winner and runner-up if the interval of their ratio spans a factor of 2 or more.
 pub(super) fn imprecise(run: &Run, phase: &str, metric: Metric) -> Option<[usize; 2]> {
-    let yardstick = Yardstick { run, phase, metric };
-    let (groups, _) = yardstick.groups();
+    let ranker = Ranker { run, phase, metric };
+    let (groups, _) = ranker.groups();
     let [best, next, ..] = &groups.first()?.1[..] else { return None };
-    let [low, high] = yardstick.comparison(best.name(), next.name())?.ci95?;
-    let place = |placed: &Placed<'_>| run.subjects.iter().position(|subject| subject.name == placed.name());
-    (high >= 2.0 * low && !best.is_limited && !next.is_limited).then_some([place(best)?, place(next)?])
+    let [low, high] = ranker.comparison(best.name(), next.name())?.ci95?;
+    let index_of = |entry: &Entry<'_>| run.subjects.iter().position(|subject| subject.name == entry.name());
+    (high >= 2.0 * low && !best.is_limited && !next.is_limited).then_some([index_of(best)?, index_of(next)?])
 }
 
-impl Terms {
-    /// Why a subject under these terms is not ranked with those under others.
-    fn unlike(&self, others: &Self) -> String {
+impl Conditions {
+    /// Explains why a subject under these conditions is not ranked with those under `others`.
+    fn why_not_comparable(&self, others: &Self) -> String {
         if self.is_embedded != others.is_embedded {
             return if self.is_embedded { "runs in this process" } else { "is a server" }.to_owned();
         }
@@ -116,8 +118,8 @@ impl Terms {
     }
 }
 
-impl<'r> Yardstick<'r> {
-    /// The groups, the one that tells most first, and what is said of subjects that are in none.
+impl<'r> Ranker<'r> {
+    /// Returns the groups, largest first, and a description of each subject that is in no group.
     fn groups(&self) -> (Vec<Group<'r>>, Vec<String>) {
         let Self { run, phase, metric } = *self;
         let mut groups: Vec<Group<'r>> = Vec::new();
@@ -128,21 +130,27 @@ impl<'r> Yardstick<'r> {
                 unranked.push(format!("{} ({})", subject.name, self.why_missing(subject)));
                 continue;
             };
-            let placed = Placed { subject, interval, is_limited: is_limited(subject, phase) };
-            // Both count acknowledgements only, so refusals gain nothing there.
-            if !matches!(metric, Metric::Throughput | Metric::Recovery) && refuses(subject, phase) {
-                unranked.push(format!("{} {} (did not accept all)", subject.name, self.figure(&placed)));
+            let entry = Entry { subject, interval, is_limited: is_limited(subject, phase) };
+            // Throughput and recovery count only acknowledgements, so rejections cannot improve them.
+            if !matches!(metric, Metric::Throughput | Metric::Recovery)
+                && has_high_error_share(subject, phase)
+            {
+                unranked.push(format!(
+                    "{} {} (did not accept all requests)",
+                    subject.name,
+                    self.figure(&entry)
+                ));
                 continue;
             }
-            let terms = Terms {
-                // A queue inside the process crosses no network: it is no match for a server, whatever it promises.
+            let conditions = Conditions {
+                // An embedded queue uses no network, so it is never comparable with a server.
                 is_embedded: subject.provisioner == Provisioner::Embedded,
                 durability: subject.durability,
-                faults: faults::marks(subject, phase),
+                faults: faults::fault_set(subject, phase),
             };
-            match groups.iter_mut().find(|(known, _)| *known == terms) {
-                Some((_, group)) => group.push(placed),
-                None => groups.push((terms, vec![placed])),
+            match groups.iter_mut().find(|(known, _)| *known == conditions) {
+                Some((_, group)) => group.push(entry),
+                None => groups.push((conditions, vec![entry])),
             }
         }
         for (_, group) in &mut groups {
@@ -151,14 +159,14 @@ impl<'r> Yardstick<'r> {
                 Direction::Higher => b.interval.median.total_cmp(&a.interval.median),
             });
         }
-        groups.sort_by_key(|(terms, group)| {
-            (Reverse(group.len()), terms.is_embedded, Reverse(terms.durability))
+        groups.sort_by_key(|(conditions, group)| {
+            (Reverse(group.len()), conditions.is_embedded, Reverse(conditions.durability))
         });
         (groups, unranked)
     }
 
-    /// Whether two differ, or are so close that it does not matter.
-    fn is_decided(&self, best: &Placed<'_>, other: &Placed<'_>) -> bool {
+    /// Whether two subjects differ for certain, or are so close that the difference does not matter.
+    fn is_decided(&self, best: &Entry<'_>, other: &Entry<'_>) -> bool {
         if best.is_limited && other.is_limited {
             // More trials would not help.
             return true;
@@ -171,10 +179,10 @@ impl<'r> Yardstick<'r> {
         capitalized(&load_of(self.run, self.phase))
     }
 
-    fn figure(&self, placed: &Placed<'_>) -> String {
+    fn figure(&self, entry: &Entry<'_>) -> String {
         let scale = column_scale(self.run, self.phase, self.metric);
-        let figure = with_unit(&scale.figure(&placed.interval).value, scale.word);
-        match (placed.is_limited, self.metric.better()) {
+        let figure = with_unit(&scale.figure(&entry.interval).value, scale.word);
+        match (entry.is_limited, self.metric.better()) {
             (false, _) => figure,
             (true, Direction::Lower) => format!("{figure} or less"),
             (true, Direction::Higher) => format!("{figure} or more"),
@@ -183,22 +191,22 @@ impl<'r> Yardstick<'r> {
 
     fn why_missing(&self, subject: &Subject) -> &'static str {
         match self.metric {
-            _ if subject.trials.is_empty() => "no trial of it came to an end",
-            Metric::Recovery if faults::marks(subject, self.phase).is_empty() => "no fault hit it",
-            Metric::Recovery => "not as before when the phase ended",
+            _ if subject.trials.is_empty() => "completed no trial",
+            Metric::Recovery if faults::fault_set(subject, self.phase).is_empty() => "no fault hit it",
+            Metric::Recovery => "had not recovered when the phase ended",
             Metric::DrainTime => "did not catch up",
-            _ => "nothing was answered",
+            _ => "no responses",
         }
     }
 
-    /// The figure of everybody.
-    fn line(&self, ranked: &[Placed<'_>], unranked: &[String]) -> String {
+    /// Lists every subject's figure.
+    fn line(&self, ranked: &[Entry<'_>], unranked: &[String]) -> String {
         let title = match self.metric {
             Metric::ResponseP95 => "p95".to_owned(),
             metric => capitalized(metric.title()),
         };
         let ranked: Vec<String> =
-            ranked.iter().map(|placed| format!("{} {}", placed.name(), self.figure(placed))).collect();
+            ranked.iter().map(|entry| format!("{} {}", entry.name(), self.figure(entry))).collect();
         let mut parts = Vec::new();
         if !ranked.is_empty() {
             parts.push(ranked.join(", "));
@@ -209,21 +217,21 @@ impl<'r> Yardstick<'r> {
         format!("{title} {}: {}.", load_of(self.run, self.phase), parts.join("; "))
     }
 
-    /// Nobody is like another, so each stands alone.
-    fn apart(&self, groups: &[Group<'_>]) -> (String, Option<String>) {
+    /// Describes each subject separately, because no two are comparable.
+    fn describe_separately(&self, groups: &[Group<'_>]) -> (String, Option<String>) {
         let facts: Vec<String> =
-            groups.iter().flat_map(|(_, group)| group).map(|placed| self.fact(placed)).collect();
+            groups.iter().flat_map(|(_, group)| group).map(|entry| self.fact(entry)).collect();
         let facts: Vec<&str> = facts.iter().map(String::as_str).collect();
         let (first, second) = (&groups[0].0, &groups[1].0);
-        let names = |is: fn(&Terms) -> bool| -> Vec<&str> {
-            let those = groups.iter().filter(|(terms, _)| is(terms));
-            those.flat_map(|(_, group)| group.iter().map(Placed::name)).collect()
+        let names = |is: fn(&Conditions) -> bool| -> Vec<&str> {
+            let those = groups.iter().filter(|(conditions, _)| is(conditions));
+            those.flat_map(|(_, group)| group.iter().map(Entry::name)).collect()
         };
         let why = if first.is_embedded != second.is_embedded {
-            let embedded = names(|terms| terms.is_embedded);
+            let embedded = names(|conditions| conditions.is_embedded);
             format!("{} {} in this process", and(&embedded), if embedded.len() == 1 { "runs" } else { "run" })
         } else if first.faults != second.faults {
-            match &names(|terms| !terms.faults.is_empty())[..] {
+            match &names(|conditions| !conditions.faults.is_empty())[..] {
                 hit if hit.len() == facts.len() => "different faults hit them".to_owned(),
                 hit => format!("a fault hit only {}", and(hit)),
             }
@@ -233,17 +241,18 @@ impl<'r> Yardstick<'r> {
         (format!("{} {}. They are not ranked, as {why}.", self.load(), and(&facts)), None)
     }
 
-    /// Who is best, how sure that is, and against whom else.
-    fn rank(&self, ordered: &[Placed<'_>]) -> (String, Option<String>) {
+    /// Names the best subject, the certainty of its lead, and the other subjects that it beats.
+    fn rank(&self, ordered: &[Entry<'_>]) -> (String, Option<String>) {
         let load = self.load();
         let (best, rest) = ordered.split_first().expect("a group has a subject");
-        // A subject that may be better than its figure cannot be beaten by it.
-        let rest: Vec<&Placed<'_>> = rest.iter().filter(|other| !other.is_limited).collect();
+        // A subject that the harness limited may be better than its figure, so it cannot be beaten.
+        let rest: Vec<&Entry<'_>> = rest.iter().filter(|other| !other.is_limited).collect();
         if rest.is_empty() {
             if best.is_limited && ordered.len() > 1 {
-                let said =
-                    format!("{load} the harness itself was the limit: no figure there is a subject's.");
-                return (said, None);
+                let text = format!(
+                    "{load} the harness itself was the limit: the figures do not measure the subjects."
+                );
+                return (text, None);
             }
             return (format!("{load} {}.", self.fact(best)), None);
         }
@@ -251,7 +260,7 @@ impl<'r> Yardstick<'r> {
         let mut beaten = Vec::new();
         let mut unknown = false;
         for other in &rest {
-            match self.held_against(best, other) {
+            match self.compare_with_best(best, other) {
                 Some((ratio, ComparisonVerdict::Better)) => beaten.push((other.name(), ratio)),
                 Some((_, ComparisonVerdict::NotEnoughData)) | None => unknown = true,
                 Some(_) => equal.push(other.name()),
@@ -259,23 +268,23 @@ impl<'r> Yardstick<'r> {
         }
         let noun = noun(self.metric);
         if unknown {
-            // A subject outside this group may have a better figure, so the sentence says whom the best one leads.
-            let said = format!(
+            // A subject outside this group may have a better figure, so name the subjects that the best one leads.
+            let text = format!(
                 "{load} {} is ahead of {} in {noun}, but there are too few trials to tell.",
                 best.name(),
                 and(&rest.iter().map(|other| other.name()).collect::<Vec<_>>())
             );
-            return (said, None);
+            return (text, None);
         }
         let leads = |(name, ratio): &(&str, Ratio)| self.lead(*ratio, name);
         if equal.is_empty() {
             let (next, others) =
                 beaten.split_first().expect("the rest is not empty and nothing in it is equal");
-            let said = format!("{load} {} {}.", best.name(), leads(next));
+            let text = format!("{load} {} {}.", best.name(), leads(next));
             let others: Vec<String> = others.iter().map(leads).collect();
             let others: Vec<&str> = others.iter().map(String::as_str).collect();
             let more = (!others.is_empty()).then(|| format!("{} {}.", best.name(), and(&others)));
-            return (said, more);
+            return (text, more);
         }
         let tie =
             format!("{load} no difference in {noun} could be shown between {}", self.peers(best, &equal));
@@ -284,11 +293,11 @@ impl<'r> Yardstick<'r> {
         }
         let behind: Vec<&str> = beaten.iter().map(|(name, _)| *name).collect();
         // Only the best is known to beat the rest; its peers are not judged here.
-        (format!("{tie}; {} {} {}.", best.name(), outdoes(self.metric), and(&behind)), None)
+        (format!("{tie}; {} {} {}.", best.name(), comparative(self.metric), and(&behind)), None)
     }
 
-    /// The best and those that are no different from it; they may well differ from one another.
-    fn peers(&self, best: &Placed<'_>, equal: &[&str]) -> String {
+    /// Names the best subject and those tied with it. The tied subjects may differ from one another.
+    fn peers(&self, best: &Entry<'_>, equal: &[&str]) -> String {
         let differ = equal.iter().enumerate().any(|(at, a)| {
             equal[at + 1..].iter().any(|b| {
                 let verdict = self.find(a, b).map(|(_, verdict)| verdict);
@@ -303,10 +312,10 @@ impl<'r> Yardstick<'r> {
         and(&peers)
     }
 
-    fn held_against(&self, best: &Placed<'_>, other: &Placed<'_>) -> Option<(Ratio, ComparisonVerdict)> {
+    fn compare_with_best(&self, best: &Entry<'_>, other: &Entry<'_>) -> Option<(Ratio, ComparisonVerdict)> {
         let (mut ratio, verdict) = self.find(best.name(), other.name())?;
         if best.is_limited {
-            // It may be better still.
+            // The harness limited the best subject, so its lead has no upper bound.
             ratio.ci95[1] = f64::INFINITY;
         }
         Some((ratio, verdict))
@@ -319,7 +328,7 @@ impl<'r> Yardstick<'r> {
         })
     }
 
-    /// The comparison of two subjects, turned so that the first is the one in question and more is better.
+    /// Returns the comparison of `a` with `b`, oriented so that a ratio above 1 means that `a` is better.
     fn find(&self, a: &str, b: &str) -> Option<(Ratio, ComparisonVerdict)> {
         let comparison = self.comparison(a, b)?;
         let swapped = comparison.a != a;
@@ -329,7 +338,7 @@ impl<'r> Yardstick<'r> {
             (verdict, _) => verdict,
         };
         let [low, high] = comparison.ci95.unwrap_or([comparison.ratio; 2]);
-        // Fewer microseconds are more speed, so a latency's ratio is turned over, and so is that of a swapped pair.
+        // Invert the ratio if lower is better, and invert it again for a swapped pair.
         let invert = swapped != (self.metric.better() == Direction::Lower);
         let ratio = if invert {
             Ratio { median: 1.0 / comparison.ratio, ci95: [1.0 / high, 1.0 / low] }
@@ -339,7 +348,7 @@ impl<'r> Yardstick<'r> {
         Some((ratio, verdict))
     }
 
-    /// `answers 7 times faster than kafka at p95`.
+    /// Describes a lead, like `answers 7 times faster than kafka at p95`.
     fn lead(&self, ratio: Ratio, other: &str) -> String {
         let share = if self.metric == Metric::Throughput { Share::More } else { Share::Less };
         match (self.metric, ratio.amount(share)) {
@@ -362,9 +371,9 @@ impl<'r> Yardstick<'r> {
         }
     }
 
-    /// `nats answers within 0.735 ms at p95`.
-    fn fact(&self, placed: &Placed<'_>) -> String {
-        let (name, figure) = (placed.name(), self.figure(placed));
+    /// Describes one subject's figure, like `nats answers within 0.735 ms at p95`.
+    fn fact(&self, entry: &Entry<'_>) -> String {
+        let (name, figure) = (entry.name(), self.figure(entry));
         match self.metric {
             Metric::Throughput => {
                 let figure = figure.replacen("/s", &format!(" {}/s", Counted::of(self.run).many()), 1);
@@ -386,7 +395,7 @@ fn noun(metric: Metric) -> &'static str {
     }
 }
 
-fn outdoes(metric: Metric) -> &'static str {
+fn comparative(metric: Metric) -> &'static str {
     match metric {
         Metric::Throughput => "carries more than",
         Metric::DrainTime => "drains the backlog faster than",

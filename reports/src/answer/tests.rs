@@ -10,7 +10,7 @@ use crate::{
     statistics::summarize,
 };
 
-/// The sample with chosen p95 per round in the phase that the headline is about.
+/// The sample run with the given p95 per round in the headline's phase.
 fn with_p95(figures: &[(usize, [f64; 3])]) -> Run {
     let (mut run, _) = sample::raw(3);
     for (subject, values) in figures {
@@ -22,8 +22,8 @@ fn with_p95(figures: &[(usize, [f64; 3])]) -> Run {
     run
 }
 
-/// Everything that is said, a sentence a line.
-fn said(run: &Run) -> String {
+/// The whole answer: the headline, then one line per detail.
+fn answer_text(run: &Run) -> String {
     let answer = answer(run);
     let mut text = format!("{}\n", answer.headline);
     for detail in answer.details {
@@ -32,7 +32,7 @@ fn said(run: &Run) -> String {
     text
 }
 
-/// nats and kafka alone.
+/// The sample run with only nats and kafka.
 fn pair(trials: u32) -> Run {
     let (mut run, _) = sample::raw(trials);
     run.subjects.retain(|subject| ["nats", "kafka"].contains(&subject.name.as_str()));
@@ -40,7 +40,7 @@ fn pair(trials: u32) -> Run {
     run
 }
 
-/// A server that is killed at 14 s and answers again a second later.
+/// Adds a fault: the server is killed at 14 s and responds again a second later.
 fn kill(subject: &mut Subject) {
     for trial in &mut subject.trials {
         let target = subject.name.clone();
@@ -59,18 +59,18 @@ fn kill(subject: &mut Subject) {
 }
 
 #[test]
-fn a_fault_that_hit_one_makes_no_winner_of_the_other() {
+fn subjects_are_not_ranked_if_a_fault_hit_only_one() {
     let mut run = pair(3);
     run.subjects.iter_mut().for_each(|subject| {
         subject.trials.iter_mut().for_each(|trial| trial.phases[1].measured = false);
     });
     kill(&mut run.subjects[0]);
     summarize(&mut run);
-    insta::assert_snapshot!(said(&run));
+    insta::assert_snapshot!(answer_text(&run));
 }
 
 #[test]
-fn the_outage_leads_where_the_old_p95_never_returns() {
+fn the_outage_is_the_headline_if_p95_never_recovers() {
     let mut run = pair(3);
     kill(&mut run.subjects[0]);
     for trial in &mut run.subjects[0].trials {
@@ -93,9 +93,9 @@ fn after_a_consumer_died_the_slowest_delivery_decides() {
         }
     }
     summarize(&mut run);
-    let said = said(&run);
-    assert!(said.contains("kafka recovers from the fault 3 times faster than nats"), "{said}");
-    assert!(said.contains("nats (a consumer killed): every delivery came within 90.0 s"), "{said}");
+    let text = answer_text(&run);
+    assert!(text.contains("kafka recovers from the fault 3 times faster than nats"), "{text}");
+    assert!(text.contains("nats (a consumer killed): every delivery came within 90.0 s"), "{text}");
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn refusals_during_an_outage_do_not_hide_the_recovery() {
 }
 
 #[test]
-fn what_the_same_fault_hit_is_ranked_by_its_recovery() {
+fn subjects_with_the_same_fault_are_ranked_by_recovery() {
     let mut run = pair(3);
     run.subjects.iter_mut().for_each(kill);
     for trial in &mut run.subjects[1].trials {
@@ -119,11 +119,11 @@ fn what_the_same_fault_hit_is_ranked_by_its_recovery() {
         }
     }
     summarize(&mut run);
-    insta::assert_snapshot!(said(&run));
+    insta::assert_snapshot!(answer_text(&run));
 }
 
 #[test]
-fn an_uncertain_lead_names_whom_it_is_over() {
+fn an_uncertain_lead_names_the_other_subject() {
     let mut run = pair(1);
     summarize(&mut run);
     let headline = answer(&run).headline;
@@ -131,7 +131,7 @@ fn an_uncertain_lead_names_whom_it_is_over() {
 }
 
 #[test]
-fn a_disturbed_trial_is_left_out_and_not_its_subject() {
+fn a_disturbed_trial_is_excluded_but_its_subject_is_ranked() {
     let mut run = pair(4);
     for phase in &mut run.subjects[0].trials[1].phases {
         phase.load_verdict = LoadVerdict::GeneratorLimited;
@@ -139,17 +139,17 @@ fn a_disturbed_trial_is_left_out_and_not_its_subject() {
     }
     summarize(&mut run);
     assert_eq!(run.subjects[0].summary["steady-10k"]["response_p95_us"].trials, 3);
-    insta::assert_snapshot!(said(&run));
+    insta::assert_snapshot!(answer_text(&run));
 }
 
 #[test]
-fn a_subject_that_warms_up_is_beaten_by_what_is_certain() {
+fn a_lead_over_a_warming_subject_is_stated_as_a_lower_bound() {
     let mut run = pair(3);
     for (trial, p95) in run.subjects[1].trials.iter_mut().zip([56_000.0, 40_000.0, 22_000.0]) {
         trial.phases[2].response_us.p95 = p95;
     }
     summarize(&mut run);
-    insta::assert_snapshot!(said(&run));
+    insta::assert_snapshot!(answer_text(&run));
 }
 
 #[test]
@@ -168,29 +168,29 @@ fn after_a_backlog_the_answer_is_about_the_drain() {
         }
     }
     summarize(&mut run);
-    insta::assert_snapshot!(said(&run));
+    insta::assert_snapshot!(answer_text(&run));
 }
 
 #[test]
-fn the_best_is_set_against_the_next_and_the_rest_follows() {
+fn the_headline_compares_the_best_with_the_runner_up() {
     let run = with_p95(&[(1, [1_000.0; 3]), (2, [4_500.0, 4_400.0, 4_600.0]), (3, [9_000.0; 3])]);
-    let said = answer(&run);
+    let result = answer(&run);
     assert_eq!(
-        said.headline,
+        result.headline,
         "At 10,000 messages/s nats answers 4.5 times faster than kafka at p95. With 256 in flight kafka carries 1.9 \
          times as much as nats."
     );
-    assert_eq!(said.details[0], "nats answers 9 times faster than composite at p95.");
+    assert_eq!(result.details[0], "nats answers 9 times faster than composite at p95.");
     assert_eq!(
-        said.details[1],
+        result.details[1],
         "p95 at 10,000 messages/s: nats 1.00 ms, kafka 4.50 ms, composite 9.00 ms; not ranked: memory 0.0439 ms (runs \
          in this process)."
     );
-    assert_eq!(said.details.last().unwrap(), "redpanda could not be started and is missing here.");
+    assert_eq!(result.details.last().unwrap(), "redpanda could not be started and is missing here.");
 }
 
 #[test]
-fn a_wide_interval_is_said_by_its_safe_end() {
+fn a_wide_interval_is_stated_as_its_lower_bound() {
     let run = with_p95(&[(1, [1_000.0; 3]), (2, [4_000.0, 5_000.0, 6_000.0]), (3, [9_000.0; 3])]);
     let headline = answer(&run).headline;
     assert!(
@@ -227,16 +227,16 @@ fn quick_refusals_do_not_win() {
         trial.phases[2].errors = trial.phases[2].response_us.count;
     }
     summarize(&mut run);
-    let said = answer(&run);
-    assert!(!said.headline.starts_with("At 10,000 messages/s nats"), "{}", said.headline);
+    let result = answer(&run);
+    assert!(!result.headline.starts_with("At 10,000 messages/s nats"), "{}", result.headline);
     assert!(
-        said.details.iter().any(|text| text.starts_with("nats did not accept all at 10,000")),
-        "{said:?}"
+        result.details.iter().any(|text| text.starts_with("nats did not accept all requests at 10,000")),
+        "{result:?}"
     );
 }
 
 #[test]
-fn a_changing_rate_is_not_called_by_its_mean() {
+fn a_varying_rate_is_described_by_its_phase_name() {
     let (mut run, _) = sample::raw(3);
     summarize(&mut run);
     let phase = headline_phase(&run).unwrap();
@@ -261,10 +261,10 @@ fn a_broken_promise_comes_before_any_figure() {
     delivery.lost = 1_234;
     delivery.verdict = DeliveryVerdict::Violated;
     summarize(&mut run);
-    let said = answer(&run);
-    assert!(said.headline.starts_with("kafka lost 1,234 of 3,"), "{}", said.headline);
-    assert!(said.headline.ends_with(" acknowledged messages."), "{}", said.headline);
-    assert!(said.details[0].starts_with("At 10,000 messages/s"), "{}", said.details[0]);
+    let result = answer(&run);
+    assert!(result.headline.starts_with("kafka lost 1,234 of 3,"), "{}", result.headline);
+    assert!(result.headline.ends_with(" acknowledged messages."), "{}", result.headline);
+    assert!(result.details[0].starts_with("At 10,000 messages/s"), "{}", result.details[0]);
 }
 
 #[test]
@@ -281,7 +281,7 @@ fn subjects_of_unequal_durability_are_not_ranked() {
 }
 
 #[test]
-fn what_the_harness_limited_is_not_ranked_and_who_fell_behind_is_named() {
+fn harness_limited_subjects_are_not_beaten_and_lagging_ones_are_named() {
     let (mut run, _) = sample::raw(3);
     for trial in &mut run.subjects[1].trials {
         trial.phases[1].load_verdict = LoadVerdict::GeneratorLimited;
@@ -289,13 +289,16 @@ fn what_the_harness_limited_is_not_ranked_and_who_fell_behind_is_named() {
     }
     run.subjects[3].trials[0].phases[2].load_verdict = LoadVerdict::OfferedRateNotReached;
     summarize(&mut run);
-    let said = answer(&run);
-    assert!(said.headline.contains("With 256 in flight kafka carries 3."), "{}", said.headline);
-    assert!(said.details.contains(&"composite did not keep up at 10,000 messages/s.".to_owned()), "{said:?}");
+    let result = answer(&run);
+    assert!(result.headline.contains("With 256 in flight kafka carries 3."), "{}", result.headline);
+    assert!(
+        result.details.contains(&"composite did not keep up at 10,000 messages/s.".to_owned()),
+        "{result:?}"
+    );
 }
 
 #[test]
-fn one_subject_is_described_and_none_is_nothing() {
+fn runs_with_one_or_no_subject_have_a_headline() {
     let mut run = pair(3);
     run.subjects.truncate(1);
     summarize(&mut run);
@@ -307,7 +310,7 @@ fn one_subject_is_described_and_none_is_nothing() {
 
 /// A subject of a generated run.
 #[derive(Clone, Debug)]
-struct Drawn {
+struct GeneratedSubject {
     trials: usize,
     p95_us: [f64; 4],
     per_s: f64,
@@ -318,13 +321,13 @@ struct Drawn {
     durability: Durability,
 }
 
-fn drawn() -> impl Strategy<Value = Drawn> {
+fn generated() -> impl Strategy<Value = GeneratedSubject> {
     let sometimes = || prop::bool::weighted(0.2);
     let durability = prop::sample::select(vec![Durability::ProcessCrash, Durability::PowerLoss]);
     let figures = (0_usize..=4, prop::array::uniform4(50.0_f64..1e6), 10.0_f64..1e6);
     let troubles = (prop::array::uniform4(sometimes()), sometimes(), sometimes());
     (figures, troubles, sometimes(), durability).prop_map(
-        |((trials, p95_us, per_s), (limited, refuses, is_hit), is_embedded, durability)| Drawn {
+        |((trials, p95_us, per_s), (limited, refuses, is_hit), is_embedded, durability)| GeneratedSubject {
             trials,
             p95_us,
             per_s,
@@ -337,25 +340,25 @@ fn drawn() -> impl Strategy<Value = Drawn> {
     )
 }
 
-/// The sample with its open phase of 10,000/s and its closed one, as drawn.
-fn run_of(subjects: &[Drawn]) -> Run {
+/// Applies the generated subjects to the sample's open phase at 10,000/s and its closed phase.
+fn run_of(subjects: &[GeneratedSubject]) -> Run {
     let (mut run, _) = sample::raw(4);
-    for (subject, drawn) in run.subjects.iter_mut().zip(subjects) {
-        subject.durability = drawn.durability;
-        subject.provisioner = if drawn.is_embedded { Provisioner::Embedded } else { Provisioner::Native };
-        if drawn.is_hit {
+    for (subject, generated) in run.subjects.iter_mut().zip(subjects) {
+        subject.durability = generated.durability;
+        subject.provisioner = if generated.is_embedded { Provisioner::Embedded } else { Provisioner::Native };
+        if generated.is_hit {
             kill(subject);
         }
-        subject.trials.truncate(drawn.trials);
+        subject.trials.truncate(generated.trials);
         for (at, trial) in subject.trials.iter_mut().enumerate() {
             trial.phases.drain(..2);
-            trial.phases[0].response_us.p95 = drawn.p95_us[at];
-            trial.phases[1].achieved_per_s = drawn.per_s * (1.0 + 0.01 * f64::from(trial.index));
+            trial.phases[0].response_us.p95 = generated.p95_us[at];
+            trial.phases[1].achieved_per_s = generated.per_s * (1.0 + 0.01 * f64::from(trial.index));
             for phase in &mut trial.phases {
-                if drawn.limited[at] {
+                if generated.limited[at] {
                     phase.load_verdict = LoadVerdict::GeneratorLimited;
                 }
-                phase.errors = if drawn.refuses { phase.response_us.count } else { 0 };
+                phase.errors = if generated.refuses { phase.response_us.count } else { 0 };
             }
         }
     }
@@ -367,20 +370,20 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
 
     #[test]
-    fn every_answer_is_one_that_can_be_signed(subjects in prop::collection::vec(drawn(), 4)) {
+    fn every_answer_agrees_with_the_figures(subjects in prop::collection::vec(generated(), 4)) {
         let run = run_of(&subjects);
         let answer = answer(&run);
-        let text = said(&run);
+        let text = answer_text(&run);
         for name in run.subjects.iter().map(|s| &s.name).chain(run.skipped.iter().map(|s| &s.subject)) {
             prop_assert!(text.contains(name.as_str()), "{name} is in it: {text}");
         }
-        for unsaid in ["×", " 1/", "(1/", "NaN", "inf", " 0 times"] {
-            prop_assert!(!text.contains(unsaid), "{unsaid} is not said: {text}");
+        for forbidden in ["×", " 1/", "(1/", "NaN", "inf", " 0 times"] {
+            prop_assert!(!text.contains(forbidden), "{forbidden} is not said: {text}");
         }
         let known = |name: &str| run.subjects.iter().position(|subject| subject.name == name);
         // By the last phase all have recovered.
         let terms = |at: usize, metric: Metric| {
-            let Drawn { is_embedded, durability, is_hit, .. } = subjects[at];
+            let GeneratedSubject { is_embedded, durability, is_hit, .. } = subjects[at];
             (is_embedded, durability, is_hit && metric != Metric::Throughput)
         };
         let sentences = answer.headline.split_inclusive(". ").chain(answer.details.iter().map(String::as_str));
@@ -411,7 +414,7 @@ proptest! {
 }
 
 #[test]
-fn a_certain_winner_needs_more_trials_while_its_lead_is_vague() {
+fn a_certain_winner_needs_more_trials_while_its_ratio_is_imprecise() {
     let open_in_p95 = |nats: [f64; 3]| {
         let mut run = with_p95(&[(1, nats), (2, [9_000.0; 3])]);
         run.subjects.retain(|subject| ["nats", "kafka"].contains(&subject.name.as_str()));

@@ -50,7 +50,7 @@ fn cell(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn a_name_is_no_formula() {
+    fn a_name_is_not_exported_as_a_formula() {
         let (mut run, _) = crate::sample::run();
         run.subjects[0].name = "=1+1\u{1b}[2J".to_owned();
         assert!(super::summary(&run).unwrap().contains(",'=1+1 [2J,"));

@@ -52,7 +52,7 @@ fn a_finished_folder_has_its_name_and_latest_points_at_it() {
 }
 
 #[test]
-fn what_a_killed_run_left_behind_opens_and_is_marked_partial() {
+fn a_killed_runs_folder_opens_and_is_marked_partial() {
     let root = TempDir::new().unwrap();
     let folder = RunFolder::create(root.path(), &id()).unwrap();
     folder.write_record(&sample::run().0).unwrap();
@@ -94,7 +94,7 @@ fn error_of(content: &str) -> String {
 }
 
 #[test]
-fn what_cannot_be_read_says_where_and_why() {
+fn a_read_error_names_the_location_and_cause() {
     let root = TempDir::new().unwrap();
     let missing = RunFolder::open(&root.path().join("nothing")).unwrap_err().to_string();
     assert!(missing.ends_with("nothing does not exist; give a run's folder or its result.json"), "{missing}");

@@ -42,7 +42,7 @@ pub(super) fn slo(text: &str) -> Result<Slo, ParseGateError> {
         Limit::Baseline(_) => Err(ParseGateError {
             gate: text.to_owned(),
             column: text.chars().count(),
-            expected: "expected a figure: a search has no baseline".to_owned(),
+            expected: "expected a figure: a capacity search has no baseline".to_owned(),
         }),
     }
 }
@@ -119,7 +119,7 @@ fn metric(key: &str) -> Result<Metric, String> {
 fn limit(text: &str, unit: Unit, needs_unit: bool) -> Result<Limit, SyntaxError> {
     let end = text.find(|c: char| !matches!(c, '0'..='9' | '.' | '_')).unwrap_or(text.len());
     let number: f64 = text[..end].replace('_', "").parse().map_err(|_| {
-        (0, format!("expected a number, with {} if you like, or 1.1x baseline", unit_words(unit)))
+        (0, format!("expected a number, optionally with {}, or 1.1x baseline", unit_words(unit)))
     })?;
     let word = text[end..].trim();
     let word_at = end + (text[end..].len() - text[end..].trim_start().len());
@@ -130,7 +130,7 @@ fn limit(text: &str, unit: Unit, needs_unit: bool) -> Result<Limit, SyntaxError>
         };
     }
     if needs_unit && word.is_empty() && !matches!(unit, Unit::Messages | Unit::Share) {
-        return Err((end, format!("expected a unit behind the number: {}", unit_words(unit))));
+        return Err((end, format!("expected a unit after the number: {}", unit_words(unit))));
     }
     let factor = unit_factor(unit, word).ok_or_else(|| {
         (word_at, format!("\"{word}\" is no unit of this metric; expected {}", unit_words(unit)))

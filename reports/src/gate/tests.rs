@@ -27,7 +27,7 @@ fn a_gate_compares_a_median_in_any_unit() {
 }
 
 #[test]
-fn a_share_of_errors_counts_what_has_no_clear_answer() {
+fn the_error_share_includes_unknown_outcomes() {
     let (mut run, _) = sample::run();
     for trial in &mut run.subjects[2].trials {
         let phase = trial.phases.iter_mut().find(|phase| phase.name == "steady-2k").unwrap();
@@ -51,7 +51,7 @@ fn a_star_means_every_subject_or_phase() {
 }
 
 #[test]
-fn what_one_trial_refused_no_other_makes_good() {
+fn errors_in_one_trial_are_not_hidden_by_other_trials() {
     let (mut run, _) = sample::raw(3);
     run.subjects[1].trials[1].phases[2].errors = 5_000;
     crate::statistics::summarize(&mut run);
@@ -117,7 +117,7 @@ fn the_comparison_page_says_the_same_as_the_gate() {
 }
 
 #[test]
-fn one_trial_decides_only_what_is_far_off() {
+fn one_trial_decides_only_large_differences() {
     let (baseline, run) = (slower(1.0, 1), slower(1.5, 1));
     let outcome = |gate: &str| against(&baseline, &run, gate).outcome();
     assert_eq!(outcome(NO_SLOWER), GateOutcome::NotEnoughData);
@@ -127,7 +127,7 @@ fn one_trial_decides_only_what_is_far_off() {
 }
 
 #[test]
-fn a_baseline_of_another_load_machine_or_promise_is_told() {
+fn baseline_differences_in_load_machine_and_durability_are_listed() {
     let (run, _) = sample::run();
     let mut other = run.clone();
     other.profile["trials"] = 9.into();
@@ -159,7 +159,7 @@ fn names_may_hold_dots() {
 }
 
 #[test]
-fn what_was_not_measured_fails_and_what_does_not_exist_is_an_error() {
+fn an_unmeasured_metric_fails_and_an_unknown_name_is_an_error() {
     let (mut run, _) = sample::run();
     run.subjects[1].summary["steady-2k"].shift_remove("cpu_us_per_message");
     let gate: Gate = "nats.steady-2k.cpu_us_per_message < 1s".parse().unwrap();
@@ -173,7 +173,7 @@ fn what_was_not_measured_fails_and_what_does_not_exist_is_an_error() {
     );
 }
 
-fn offence(text: &str) -> (usize, String) {
+fn parse_error(text: &str) -> (usize, String) {
     let error = text.parse::<Gate>().unwrap_err();
     (error.column, error.expected)
 }
@@ -181,27 +181,30 @@ fn offence(text: &str) -> (usize, String) {
 #[test]
 fn an_error_points_at_the_column_and_says_what_would_be_right() {
     assert_eq!(
-        offence("kafka.steady.response_p95_us"),
+        parse_error("kafka.steady.response_p95_us"),
         (29, "expected <, <=, >, >=, == or != and a value".into())
     );
-    assert_eq!(offence("kafka.steady.errors = 0"), (21, "expected <, <=, >, >=, == or !=".into()));
-    let (column, expected) = offence("  kafka < 5ms");
+    assert_eq!(parse_error("kafka.steady.errors = 0"), (21, "expected <, <=, >, >=, == or !=".into()));
+    let (column, expected) = parse_error("  kafka < 5ms");
     assert_eq!((column, expected.starts_with("expected subject.phase.metric")), (3, true));
-    let (column, expected) = offence("kafka.steady.p95 < 5ms");
+    let (column, expected) = parse_error("kafka.steady.p95 < 5ms");
     assert_eq!(
         (column, expected.starts_with("there is no metric \"p95\"; there are throughput_per_s")),
         (14, true)
     );
     assert_eq!(
-        offence("kafka.steady.response_p95_us < 5 minutes"),
+        parse_error("kafka.steady.response_p95_us < 5 minutes"),
         (34, "\"minutes\" is no unit of this metric; expected ns, us, ms or s".into())
     );
-    let (column, _) = offence("kafka.steady.response_p95_us < fast");
+    let (column, _) = parse_error("kafka.steady.response_p95_us < fast");
     assert_eq!(column, 32);
-    assert_eq!(offence("a.b.errors <= 1.1x best"), (18, "expected x baseline after the factor".into()));
-    assert_eq!(offence(".steady.errors == 0"), (1, "expected the name of a subject, or * for all".into()));
-    assert!(offence("a.delivery.late == 0").1.starts_with("the ledger has no \"late\"; it has lost"));
-    assert_eq!(offence("").0, 1);
+    assert_eq!(parse_error("a.b.errors <= 1.1x best"), (18, "expected x baseline after the factor".into()));
+    assert_eq!(
+        parse_error(".steady.errors == 0"),
+        (1, "expected the name of a subject, or * for all".into())
+    );
+    assert!(parse_error("a.delivery.late == 0").1.starts_with("the ledger has no \"late\"; it has lost"));
+    assert_eq!(parse_error("").0, 1);
 }
 
 #[test]
@@ -216,8 +219,8 @@ fn an_objective_is_a_condition_on_one_metric() {
         ("response_p99_us", "expected <"),
         ("nats.steady.response_p99_us < 5ms", "there is no metric"),
         ("response_p99_us < 5 parsecs", "is no unit of this metric"),
-        ("response_p99_us < 10", "expected a unit behind the number: ns, us, ms or s"),
-        ("response_p99_us < 2x baseline", "a search has no baseline"),
+        ("response_p99_us < 10", "expected a unit after the number: ns, us, ms or s"),
+        ("response_p99_us < 2x baseline", "a capacity search has no baseline"),
     ] {
         let error = text.parse::<Slo>().unwrap_err().to_string();
         assert!(error.contains(wants), "{text}: {error}");
@@ -225,7 +228,7 @@ fn an_objective_is_a_condition_on_one_metric() {
 }
 
 #[test]
-fn a_gate_is_held_against_names_before_the_run() {
+fn gate_names_are_validated_before_the_run() {
     let gate: Gate = "nats.steady.response_p95_us < 5ms".parse().unwrap();
     gate.check_names(&["memory", "nats"], &["steady"]).unwrap();
     let error = gate.check_names(&["memory"], &["steady"]).unwrap_err().to_string();

@@ -116,7 +116,7 @@ fn trials_that_only_one_shard_made_are_kept() {
 }
 
 #[test]
-fn mixtures_are_refused_with_the_field_that_differs() {
+fn shards_of_different_runs_are_refused_with_the_field_that_differs() {
     let refused = |change: fn(&mut Run)| {
         let mut two = shards(2);
         change(&mut two[1].0);

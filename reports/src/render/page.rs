@@ -272,8 +272,8 @@ fn interval_note(run: &Run) -> String {
     let mut note = match trials {
         0..3 => "Medians over trials, without intervals: those need three trials.".to_owned(),
         3..6 => format!(
-            "Medians over {trials} trials; below each the lowest and the highest of them, which with so few trials \
-             is all that can be said."
+            "Medians over {trials} trials; below each is the range from lowest to highest, as there are too few \
+             trials for a tighter interval."
         ),
         _ => format!("Medians over {trials} trials; below each its 95 % bootstrap interval."),
     };
@@ -286,7 +286,7 @@ fn interval_note(run: &Run) -> String {
         ));
     }
     if run.subjects.iter().any(|subject| subject.provisioner == Provisioner::Embedded) {
-        note.push_str(" CPU and memory of an embedded subject contain the harness.");
+        note.push_str(" CPU and memory of an embedded subject include the harness.");
     }
     note
 }

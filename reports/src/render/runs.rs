@@ -251,7 +251,7 @@ fn sections(
     sections.push(Section {
         id: "percentiles",
         title: "By percentile".to_owned(),
-        text: "All trials of a run together; A pale, the last run strong. Lower is better.".to_owned(),
+        text: "All trials of a run together; later runs have stronger colours. Lower is better.".to_owned(),
         layout: "one",
         charts,
     });

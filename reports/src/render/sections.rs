@@ -157,8 +157,8 @@ impl Sections<'_> {
             "response",
             "Response time, p95",
             &format!(
-                "From the moment {} was due until its {}, waiting in line included. Lower is better. Bars are \
-                 intervals over trials; all pictures share one scale.",
+                "From the moment {} was due until its {}, including queueing time. Lower is better. Bars are \
+                 intervals over trials; all charts share one scale.",
                 self.counted.a(),
                 self.counted.answer()
             ),
@@ -180,7 +180,7 @@ impl Sections<'_> {
             Counted::Messages => {
                 "Messages per second, acknowledged to the producers and received by the consumers. Higher is better."
             }
-            Counted::Operations => "Operations per second that were done. Higher is better.",
+            Counted::Operations => "Completed operations per second. Higher is better.",
         }
         .to_owned();
         let shown = if telling.is_empty() { measured.clone() } else { telling };
@@ -239,7 +239,7 @@ impl Sections<'_> {
             "cost",
             "What it costs",
             "CPU and memory of the subject's processes over a whole trial. Lower is better. An embedded subject's \
-             figures contain the harness.",
+             figures include the harness.",
             "three",
             charts,
         ))

@@ -155,7 +155,7 @@ fn picture(at: usize, row: &Row, palette: &Palette) -> Result<Chart, RenderError
         [low, point.interval.median, high]
     }));
     let (id, title) = (format!("chart-history-{at}"), row.title());
-    let description = "A dot for each run with its interval; a line where the figure changed for good.";
+    let description = "A dot for each run with its interval; a line marks a lasting change.";
     let svg = chart(&Caption { id: &id, title: &title, description }, SIZE, MARGIN, (x, y), |sheet| {
         sheet.y_axis(&sheet.y().ticks(5), tick)?;
         sheet.x_axis(&sheet.x().ticks(5), day_tick)?;

@@ -118,7 +118,7 @@ fn the_embedded_record_is_the_record() {
 }
 
 #[test]
-fn whatever_a_record_contains_stays_text() {
+fn record_contents_are_escaped() {
     let hostile = "</script><script>alert(1)</script>\"'><img src=x onerror=alert(1)>{{ 7777*9999 }}\u{1}";
     let (mut run, _) = sample::raw(1);
     run.subjects.truncate(1);
@@ -154,7 +154,7 @@ fn whatever_a_record_contains_stays_text() {
 }
 
 #[test]
-fn records_with_little_in_them_still_draw() {
+fn sparse_records_still_render() {
     let none = Histograms::default();
     let (mut empty, _) = sample::raw(0);
     summarize(&mut empty);
@@ -203,7 +203,7 @@ fn faults_and_backlogs_are_drawn() {
 }
 
 #[test]
-fn deaths_of_nodes_are_drawn_and_said() {
+fn node_deaths_are_drawn_and_described() {
     let (mut run, histograms) = sample::raw(3);
     let death = |index: u32, agreed_s| Death {
         node: "node-2".into(),
@@ -226,7 +226,7 @@ fn deaths_of_nodes_are_drawn_and_said() {
     assert_sound(&page);
     assert!(page.contains("id=\"deaths\"") && page.contains("41 of 64") && page.contains("Hooks delivered"));
     let said = crate::answer::answer(&run).details.join("\n");
-    assert!(said.contains("known after 1.50 s and agreed on after 2.25 s, 41 partitions moved"), "{said}");
+    assert!(said.contains("detected after 1.50 s and agreed on after 2.25 s, 41 partitions moved"), "{said}");
     assert!(said.contains("in 1 the others did not agree"), "{said}");
 }
 

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn an_outage_is_as_long_as_what_is_missing() {
+    fn outage_length_follows_from_missing_acknowledgements() {
         let found = after_a_kill(&[
             (5.0, 0.4, 900.0),
             (5.5, 0.0, 0.0),
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_felt_takes_no_time_and_what_stays_has_no_end() {
+    fn recovery_is_zero_without_an_effect_and_absent_after_a_lasting_one() {
         let unfelt = after_a_kill(&[(10.0, 0.1, 9e5)]).unwrap();
         assert_eq!((unfelt.unavailable_s, unfelt.recovery_s()), (0.0, Some(0.0)));
         let gone: Vec<(f64, f64, f64)> = (11..22).map(|at| (f64::from(at) / 2.0, 0.0, 0.0)).collect();

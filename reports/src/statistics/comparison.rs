@@ -195,7 +195,7 @@ mod tests {
 
     /// The figures of `docs/statistics.md`.
     #[test]
-    fn trials_until_it_is_decided_rarely_err_and_find_ten_percent() {
+    fn sequential_trials_rarely_err_and_detect_ten_percent() {
         let report = |what: &str, tally: &Tally| {
             println!(
                 "{what}: {} different, {} alike, {} open of {RUNS}, {:.1} trials each",

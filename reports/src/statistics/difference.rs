@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn students_points_are_those_of_the_tables() {
+    fn student_t_quantiles_match_the_tables() {
         for (freedom, point) in [(2.0, 4.303), (11.0, 2.201), (25.0, 2.060), (50.0, 2.009), (1e9, 1.960)] {
             assert!((student(freedom) - point).abs() < 2e-3, "{freedom}: {}", student(freedom));
         }

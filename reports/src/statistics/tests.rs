@@ -107,7 +107,7 @@ fn two_trials_give_figures_but_neither_interval_nor_verdict() {
 }
 
 #[test]
-fn the_sample_has_the_warnings_of_its_nature_and_no_other() {
+fn the_sample_has_exactly_the_expected_warnings() {
     let (run, _) = sample::run();
     assert_eq!(
         codes(&run),
@@ -117,7 +117,7 @@ fn the_sample_has_the_warnings_of_its_nature_and_no_other() {
 }
 
 #[test]
-fn every_code_is_found_in_a_record_that_deserves_it() {
+fn every_warning_code_is_raised_by_its_condition() {
     let (mut run, _) = sample::raw(2);
     run.partial = true;
     run.environment.load_average_1m = Some(1.9);

@@ -311,7 +311,7 @@ fn trial(plan: &Plan, index: u32, position: u32, histograms: &mut Histograms) ->
     }
 }
 
-/// A ledger without a blemish.
+/// A ledger without losses or other anomalies.
 pub(crate) fn delivery(messages: u64) -> Delivery {
     Delivery {
         attempted: messages,

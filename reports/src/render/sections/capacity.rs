@@ -51,9 +51,9 @@ impl Sections<'_> {
             .collect::<Result<_, RenderError>>()?;
         let charts = vec![Chart { caption: String::new(), variants, table: table(search, metric) }];
         let text = format!(
-            "Each point is a trial of its own at an offered rate, the median where a rate was tried again; {}, and \
-             every message had to arrive. Hollow: it did not hold. A rate counts once most of {} further trials held \
-             at it. Further right is better.",
+            "Each point is one trial at an offered rate, or the median if the rate was repeated. The objective: {}, \
+             and every message arrives. Hollow points missed it. A rate is confirmed once most of {} further trials \
+             meet the objective. Further right is better.",
             slo_words(search),
             search.confirmations
         );

@@ -24,10 +24,10 @@ impl Sections<'_> {
         Ok(section(
             "deaths",
             "When a node dies",
-            "Each death is a kill of a node's process under load; it is started again after a while. Its removal \
-             is seen when the first of the others lists it no more; they agree when all show the same assignment \
-             without it; it is back when all, itself included, show the same with it. Views are compared every \
-             20 ms. Dots are medians over all deaths, bars their intervals.",
+            "The harness kills a node's process under load and restarts it later. The death is detected when the \
+             first other node stops listing it. The others agree when all show the same assignment without the node. \
+             The node is back when all nodes, itself included, show the same assignment with it. Views are compared \
+             every 20 ms. Dots are medians over all deaths, bars their intervals.",
             "two",
             charts,
         ))

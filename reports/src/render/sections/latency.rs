@@ -45,8 +45,8 @@ impl Sections<'_> {
             "percentiles",
             "By percentile",
             &format!(
-                "Response time of all trials together: the share of {} on the bottom line was answered within the \
-                 time on the left. Each step to the right is ten times rarer. Lower is better.",
+                "Response time of all trials together: the share of {} on the horizontal axis was answered within the \
+                 time on the vertical axis. Each step to the right is ten times rarer. Lower is better.",
                 self.counted.many()
             ),
             "one",
@@ -126,7 +126,7 @@ impl Sections<'_> {
         if self.counted == Counted::Messages {
             kinds.push(("end to end", Kind::EndToEnd));
             explained = explained.replace("answered", "acknowledged");
-            explained = explained.replace("share.", "share; end to end = due to the consumer's hands.");
+            explained = explained.replace("share.", "share; end to end = due to received by the consumer.");
         }
         let all: Vec<(&Subject, Vec<Part>)> = self
             .run

@@ -96,7 +96,7 @@ impl Sections<'_> {
         })?;
         let window = shown.iter().map(|(_, trial)| trial.series.window_s).fold(0.0, f64::max);
         let which = match shown.iter().map(|(subject, _)| subject.trials.len()).max() {
-            Some(trials) if trials > 1 => " Of each subject the trial with the middle p95 is shown.",
+            Some(trials) if trials > 1 => " Each subject's trial with the median p95 is shown.",
             _ => "",
         };
         Ok(section(

@@ -35,14 +35,14 @@ impl Sections<'_> {
         let mut text = "p95 at the rate that was carried. Further right and lower is better.".to_owned();
         if charts.len() > before {
             text.push_str(
-                " Each point is a phase, and only phases that do the same are joined. Hollow: a closed phase, whose \
-                 latency is that of the chosen number in flight.",
+                " Each point is a phase, and only phases with the same workload are joined. Hollow: a closed phase, \
+                 whose latency is that of the chosen number in flight.",
             );
         }
         if windows {
             text.push_str(
-                " Where the offered rate changed, each point is an interval of the trial with the middle p95, joined in \
-                 the order of time.",
+                " Where the offered rate changed, each point is an interval of the trial with the median p95, joined \
+                 in the order of time.",
             );
         }
         let layout = if kinds.len() > 1 && !windows { "three" } else { "one" };

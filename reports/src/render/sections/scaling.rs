@@ -34,7 +34,7 @@ impl Sections<'_> {
             if scalings.iter().any(|scaling| scaling.law.is_some()) {
                 "; the line is the universal scalability law fitted to them"
             } else {
-                ". Three numbers would be enough to fit the universal scalability law"
+                ". Fitting the universal scalability law needs three processor counts"
             }
         );
         text.push_str(&scalings.iter().map(Scaling::words).collect::<Vec<_>>().join(" "));

@@ -1,7 +1,7 @@
 //! The effect of each fault on each subject.
 
 use crate::{
-    answer::done_to,
+    answer::describe_fault,
     figures::{count, significant},
     record::{Delivery, Fault, Run, Trial, Window},
     render::page::Table,
@@ -120,7 +120,7 @@ pub(in crate::render) fn faults(run: &Run) -> Option<Table> {
                 _ => String::new(),
             });
             rows.push(
-                [format!("{}: {}", subject.name, done_to(subject, first))]
+                [format!("{}: {}", subject.name, describe_fault(subject, first))]
                     .into_iter()
                     .chain(counts)
                     .chain(cells)
@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_tells_the_outage_and_the_latency_around_it() {
+    fn a_row_shows_the_outage_and_the_latency_around_it() {
         let (mut run, _) = crate::sample::raw(1);
         assert!(faults(&run).is_none());
         let trial = &mut run.subjects[1].trials[0];
