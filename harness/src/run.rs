@@ -152,6 +152,7 @@ pub async fn run(spec: RunSpec, ui: &Ui, stop: &CancellationToken) -> anyhow::Re
         unsaved: Histograms::default(),
         failures: Vec::new(),
         missing: Vec::new(),
+        trials_begun: 0,
         short_id,
         started_at,
         started_ns,
@@ -177,6 +178,7 @@ struct Work {
     unsaved: Histograms,
     failures: Vec<String>,
     missing: Vec<Skipped>,
+    trials_begun: usize,
     short_id: String,
     started_at: jiff::Timestamp,
     /// The start of the run on the trials' monotonic clock.

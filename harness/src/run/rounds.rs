@@ -135,7 +135,8 @@ impl Work {
         let rounds = Some(self.spec.profile.trials).filter(|trials| *trials != Profile::AUTO_TRIALS);
         // With `auto`, the number of trials is not known in advance.
         let total = rounds.map_or(0, |rounds| rounds as usize * round_size);
-        let number = round as usize * round_size + position + 1;
+        self.trials_begun += 1;
+        let number = self.trials_begun;
         let bar = ui.trial(&request.name, round + 1, number, total, self.spec.profile.planned_duration());
         let left = self.spec.profile.budget.0.saturating_sub(self.begun.elapsed());
         let bar = if rounds.is_none() { bar.within(left) } else { bar };
