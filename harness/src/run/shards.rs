@@ -137,6 +137,7 @@ pub(super) async fn run_shards(
                             sampler.follow(pids());
                             sampler.begin();
                             let _ = origin.send(at_ns);
+                            bar.event(&event);
                         }
                     }
                     // Take a last sample while the connections that carried the load are still open.
