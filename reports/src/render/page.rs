@@ -217,10 +217,19 @@ fn load(run: &Run) -> String {
     facts.join(" · ")
 }
 
+/// The fewest and the most trials of the subjects that have any, and both in words: `3`, or `3 to 6`.
+fn trial_counts(run: &Run) -> (usize, usize, String) {
+    let counts = run.subjects.iter().map(|subject| subject.trials.len()).filter(|count| *count > 0);
+    let (fewest, most) = (counts.clone().min().unwrap_or(0), counts.max().unwrap_or(0));
+    (fewest, most, if fewest == most { most.to_string() } else { format!("{fewest} to {most}") })
+}
+
 fn meta(run: &Run) -> Vec<String> {
     let mut meta = Vec::new();
-    let trials = run.subjects.iter().map(|subject| subject.trials.len()).max().unwrap_or(0);
-    meta.push(if trials > 1 { format!("{trials} interleaved trials") } else { plural(trials, "trial") });
+    meta.push(match trial_counts(run) {
+        (_, most @ 0..2, _) => plural(most, "trial"),
+        (.., trials) => format!("{trials} interleaved trials"),
+    });
     meta.push(plural(run.subjects.len(), "subject"));
     let environment = &run.environment;
     meta.push(format!(
@@ -268,14 +277,17 @@ fn duration(run: &Run) -> Option<String> {
 }
 
 fn interval_note(run: &Run) -> String {
-    let trials = run.subjects.iter().map(|subject| subject.trials.len()).min().unwrap_or(0);
-    let mut note = match trials {
-        0..3 => "Medians over trials, without intervals: those need three trials.".to_owned(),
-        3..6 => format!(
+    let mut note = match trial_counts(run) {
+        (_, 0..3, _) => "Medians over trials, without intervals: those need three trials.".to_owned(),
+        (_, 3..6, trials) => format!(
             "Medians over {trials} trials; below each is the range from lowest to highest, as there are too few \
              trials for a tighter interval."
         ),
-        _ => format!("Medians over {trials} trials; below each its 95 % bootstrap interval."),
+        (0..6, _, trials) => format!(
+            "Medians over {trials} trials; below each is its 95 % bootstrap interval, or with fewer than six trials \
+             the range from lowest to highest."
+        ),
+        (.., trials) => format!("Medians over {trials} trials; below each is its 95 % bootstrap interval."),
     };
     if let Some(phase) = answer::headline_phase(run) {
         note.push_str(&format!(
@@ -289,4 +301,19 @@ fn interval_note(run: &Run) -> String {
         note.push_str(" CPU and memory of an embedded subject include the harness.");
     }
     note
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn subjects_with_different_numbers_of_trials_are_described_as_such() {
+        let (mut run, _) = crate::sample::run();
+        assert_eq!(meta(&run)[0], "3 interleaved trials");
+        run.subjects[1].trials.extend_from_within(..);
+        assert_eq!(meta(&run)[0], "3 to 6 interleaved trials");
+        let note = interval_note(&run);
+        assert!(note.starts_with("Medians over 3 to 6 trials") && note.contains("bootstrap"), "{note}");
+    }
 }
