@@ -62,7 +62,7 @@ impl Found {
             self.push(
                 WarningCode::Partial,
                 None,
-                "The run ended early or a part of it failed: what was measured is here, the rest is not."
+                "The run ended early, or a part of it failed. The report has the trials that finished."
                     .to_owned(),
             );
         }
@@ -84,8 +84,8 @@ impl Found {
                 WarningCode::ClosedModelPercentiles,
                 None,
                 format!(
-                    "In a closed phase the next {} waits for an earlier answer, so its latencies say how long the \
-                     chosen number in flight takes, not what a client with a schedule of its own would see.",
+                    "In a closed phase each {} waits for an earlier response. Its latencies therefore depend on the \
+                     number in flight, and do not show what a client with its own schedule would see.",
                     Counted::of(run).one()
                 ),
             );
@@ -246,7 +246,7 @@ impl Found {
                 WarningCode::OfferedRateNotReached,
                 Some(subject),
                 format!(
-                    "{} in {}: it fell behind the offered rate: its response times grow with the length of the phase.",
+                    "{} fell behind the offered rate in {}, so its response times grow with the length of the phase.",
                     subject.name,
                     and(&behind)
                 ),
@@ -258,7 +258,7 @@ impl Found {
                 WarningCode::OfferedRateNotReached,
                 Some(subject),
                 format!(
-                    "{}: {unsent} that were due were never sent, as their phase had ended long before. They have no \
+                    "{}: {unsent} of the scheduled sends were still waiting when their phase gave up. They have no \
                      response time, so the high percentiles are lower bounds.",
                     subject.name
                 ),
