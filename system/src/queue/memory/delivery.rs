@@ -89,7 +89,8 @@ impl<T: Clone> MemoryDelivery<T> {
         }
         let subscription = &self.subscription;
         let Some(back) = self.envelope.take() else { return true };
-        let due = if delay.is_zero() { None } else { Instant::now().checked_add(delay) };
+        // `Instant` cannot hold every delay, and thirty years are as good as for ever.
+        let due = (!delay.is_zero()).then(|| Instant::now() + delay.min(Duration::from_hours(30 * 365 * 24)));
         let dropped = subscription
             .shared
             .step(|state, counters, wakes| state.nack(subscription.place, back, due, counters, wakes));

@@ -81,6 +81,15 @@ async fn a_delayed_message_comes_after_its_delay_to_whoever_waits() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_longest_delay_is_not_taken_for_none() {
+    let queue = open(10, FullPolicy::Reject);
+    let (sender, mut receiver) = (queue.sender().unwrap(), queue.receiver(&explicit("g")).unwrap());
+    send(&sender, 1).unwrap();
+    assert!(take(&mut receiver).give_back(Duration::MAX));
+    assert!(tokio::time::timeout(Duration::from_hours(1), receiver.receive()).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_subscriber_served_by_its_timer_does_not_take_the_next_wake_up() {
     let queue = open(10, FullPolicy::Reject);
     let (sender, mut busy) = (queue.sender().unwrap(), queue.receiver(&explicit("g")).unwrap());
