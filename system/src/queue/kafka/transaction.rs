@@ -364,7 +364,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_commit_that_is_answered_too_late_does_not_end_the_publisher() {
-        let (broker, core, publisher, outcomes) = slow_commit(1_000, Duration::from_millis(1_500)).await;
+        // The timeout is noticed up to two steps late, and the response must not arrive before that.
+        let (broker, core, publisher, outcomes) = slow_commit(1_000, Duration::from_secs(4)).await;
         let unknown = Outcome::Unknown(UnknownReason::TimedOut);
         assert_eq!(outcomes.recv_timeout(PATIENCE).unwrap(), (Token(0), unknown));
         broker.delay(Duration::ZERO);
