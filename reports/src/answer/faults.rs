@@ -120,7 +120,12 @@ fn line(run: &Run, subject: &Subject) -> Option<String> {
     let descriptions: Vec<&str> = descriptions.iter().map(String::as_str).collect();
     let after: Vec<Vec<Aftermath>> = hit
         .iter()
-        .filter_map(|trial| trial.faults.iter().map(|fault| aftermath(trial, fault)).collect())
+        .filter_map(|trial| {
+            // A fault that had to wait for its servers may have come after the load.
+            let under_load = trial.faults.iter().filter(|fault| phase_of(trial, fault).is_some());
+            under_load.map(|fault| aftermath(trial, fault)).collect()
+        })
+        .filter(|after: &Vec<_>| !after.is_empty())
         .collect();
     let only_clients = hit.iter().flat_map(|trial| &trial.faults).all(Fault::hit_client);
     let effect = if only_clients { longest_delay(&hit)? } else { recovery(&after) };

@@ -1,8 +1,8 @@
 //! Recovery after a fault, from the windows of a trial: how long the outage lasted, and when rate and latency were back
 //! to normal.
 //!
-//! The reference is the windows of the same phase that ended before the fault. Times have the resolution of a window,
-//! except the outage, which is computed from the number of missing acknowledgements.
+//! The reference is the windows of the same phase that ended before its first fault. Times have the resolution of a
+//! window, except the outage, which is computed from the number of missing acknowledgements.
 
 use super::bootstrap::median;
 use crate::record::{Fault, Phase, Trial, Window};
@@ -45,8 +45,12 @@ pub(crate) fn phase_of<'t>(trial: &'t Trial, fault: &Fault) -> Option<&'t Phase>
 pub(crate) fn aftermath(trial: &Trial, fault: &Fault) -> Option<Aftermath> {
     let phase = phase_of(trial, fault)?;
     let length_s = trial.series.window_s;
-    let (before, after): (Vec<&Window>, Vec<&Window>) =
-        trial.windows_within(phase).partition(|window| window.start_s + length_s <= fault.start_s);
+    let starts = || trial.faults.iter().map(|other| other.start_s).filter(|at_s| *at_s >= phase.start_s);
+    // Windows after an earlier fault would make an outage look normal.
+    let first_s = starts().fold(fault.start_s, f64::min);
+    let windows = || trial.windows_within(phase);
+    let before: Vec<&Window> = windows().filter(|window| window.start_s + length_s <= first_s).collect();
+    let after: Vec<&Window> = windows().filter(|window| window.start_s + length_s > fault.start_s).collect();
     if before.len() < BEFORE_MIN || after.is_empty() {
         return None;
     }
@@ -66,8 +70,12 @@ pub(crate) fn aftermath(trial: &Trial, fault: &Fault) -> Option<Aftermath> {
     };
     let rate_back_s = back_s(&|window| answered(window) >= RATE_BACK * usual);
     let p95_back_s = back_s(&|window| window.response_p95_us.is_some_and(|p95| p95 <= P95_BACK * slowest_us));
+    // An outage that lasts into the next fault counts for that one from then on.
+    let next_s =
+        starts().filter(|at_s| *at_s > fault.start_s + EFFECT_WITHIN_S).fold(f64::INFINITY, f64::min);
     let until_s = fault.start_s + rate_back_s.unwrap_or(f64::INFINITY);
-    let missing = after.iter().take_while(|window| window.start_s < until_s);
+    let missing =
+        after.iter().take_while(|window| window.start_s < until_s && window.start_s + length_s <= next_s);
     let unavailable_s = missing.map(|window| (1.0 - answered(window) / usual).max(0.0) * length_s).sum();
     Some(Aftermath { unavailable_s, rate_back_s, p95_back_s })
 }
@@ -114,6 +122,27 @@ mod tests {
         assert!((found.rate_back_s.unwrap() - 1.3).abs() < 1e-9, "{found:?}");
         assert!((found.p95_back_s.unwrap() - 2.3).abs() < 1e-9, "{found:?}");
         assert_eq!(found.recovery_s(), found.p95_back_s);
+    }
+
+    #[test]
+    fn an_earlier_outage_is_neither_normal_nor_counted_twice() {
+        let (mut run, _) = sample::raw(1);
+        let trial = &mut run.subjects[1].trials[0];
+        for window in &mut trial.series.windows {
+            let is_down = (4.0..9.0).contains(&window.start_s);
+            (window.acknowledged, window.response_p95_us) =
+                if is_down { (0, None) } else { (1_000, Some(900.0)) };
+        }
+        let kill = |start_s| Fault {
+            kind: "kill".into(),
+            target: "nats".into(),
+            start_s,
+            end_s: Some(start_s + 1.0),
+        };
+        trial.faults = vec![kill(4.0), kill(8.0)];
+        let found = trial.faults.iter().map(|fault| aftermath(trial, fault).unwrap());
+        let found: Vec<_> = found.map(|after| (after.unavailable_s, after.recovery_s())).collect();
+        assert_eq!(found, [(4.0, Some(5.0)), (1.0, Some(1.0))]);
     }
 
     #[test]
