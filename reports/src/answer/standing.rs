@@ -59,7 +59,17 @@ pub(super) fn standing(run: &Run, phase: &str, metric: Metric) -> Standing {
     let ranker = Ranker { run, phase, metric };
     let (groups, mut unranked) = ranker.groups();
     let Some(((conditions, main), others)) = groups.split_first() else {
-        let headline = format!("{} no subject has a {}.", ranker.load(), metric.title());
+        let has_figure =
+            |subject: &Subject| subject.summary.get(phase).is_some_and(|of| of.contains_key(metric.key()));
+        let headline = if run.subjects.iter().any(has_figure) {
+            format!(
+                "{} no subject accepted all requests, so none is ranked by {}.",
+                ranker.load(),
+                noun(metric)
+            )
+        } else {
+            format!("{} no subject has a {}.", ranker.load(), metric.title())
+        };
         return Standing { headline, more: vec![ranker.line(&[], &unranked)] };
     };
     for (other_conditions, group) in others {

@@ -220,6 +220,17 @@ fn two_that_differ_are_not_said_to_be_equal() {
 }
 
 #[test]
+fn where_all_subjects_refuse_the_headline_says_so() {
+    let mut run = pair(3);
+    for trial in run.subjects.iter_mut().flat_map(|subject| &mut subject.trials) {
+        trial.phases[2].errors = trial.phases[2].response_us.count;
+    }
+    summarize(&mut run);
+    let headline = answer(&run).headline;
+    assert!(headline.starts_with("At 10,000 messages/s no subject accepted all requests"), "{headline}");
+}
+
+#[test]
 fn quick_refusals_do_not_win() {
     let (mut run, _) = sample::raw(3);
     for trial in &mut run.subjects[1].trials {
