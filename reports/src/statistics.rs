@@ -94,11 +94,16 @@ fn summarize_phase(seed: u64, subject: &Subject, phase: &str) -> PhaseSummary {
 /// trial is no reason to doubt a subject. Error metrics always include every round.
 pub(crate) fn by_round(subject: &Subject, phase: &str, metric: Metric) -> BTreeMap<u32, f64> {
     let all = matches!(metric, Metric::Errors | Metric::ErrorShare) || !can_spare_limited(subject, phase);
-    measured_as(subject, phase)
+    let values: BTreeMap<u32, f64> = measured_as(subject, phase)
         .filter(|(_, phase)| all || phase.load_verdict != LoadVerdict::GeneratorLimited)
         .filter_map(|(trial, phase)| Some((trial.index, metric.of(subject.provisioner, trial, phase)?)))
         .filter(|(_, value)| value.is_finite())
-        .collect()
+        .collect();
+    // A subject that did not recover in most trials has no median time to recover. The other trials would flatter it.
+    if metric == Metric::Recovery && values.len() * 2 <= by_round(subject, phase, Metric::Unavailable).len() {
+        return BTreeMap::new();
+    }
+    values
 }
 
 /// Whether enough trials remain without those in which the harness was the limit.

@@ -83,6 +83,19 @@ fn the_outage_is_the_headline_if_p95_never_recovers() {
 }
 
 #[test]
+fn one_trial_of_three_that_recovers_is_no_recovery() {
+    let mut run = pair(3);
+    kill(&mut run.subjects[0]);
+    for trial in &mut run.subjects[0].trials[1..] {
+        for window in trial.series.windows.iter_mut().filter(|window| window.start_s >= 15.0) {
+            window.response_p95_us = Some(900_000.0);
+        }
+    }
+    summarize(&mut run);
+    assert_eq!(answer(&run).headline, "After the fault, nats was unavailable for 1.0 s.");
+}
+
+#[test]
 fn after_a_consumer_died_the_slowest_delivery_decides() {
     let mut run = pair(3);
     for (subject, (start_s, waited_us)) in run.subjects.iter_mut().zip([(13.0, 30e6), (16.0, 10e6)]) {
