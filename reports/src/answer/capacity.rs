@@ -36,7 +36,7 @@ pub(super) fn answer(run: &Run, search: &CapacitySearch) -> Answer {
     let mut details: Vec<String> = Vec::new();
     if search.subjects.iter().any(|c| c.highest_per_s.is_some() && c.limited_by != CapacityLimit::Slo) {
         details.push(
-            "Where it says \u{201c}at least\u{201d}, the objective still held at the highest rate that could be tried."
+            "Where it says \u{201c}at least\u{201d}, the search ended before it located the limit, which may be higher."
                 .to_owned(),
         );
     }
