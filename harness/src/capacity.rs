@@ -3,8 +3,8 @@
 //! The search does no I/O: [`Search::next`] returns the rate to try, and [`Search::tell`] takes the result. The rate
 //! grows by a factor until a trial fails (or shrinks by it until one holds). Each further trial runs at the median
 //! estimate of the limit, until the limit is known within the precision (`limit`). Then the search repeats a rate just
-//! below the limit. It accepts that rate if most of those trials hold, and otherwise tries a lower one. Every stage is
-//! bounded, so the search ends.
+//! below the limit. It accepts that rate if most of those trials hold, and otherwise tries a lower one. If the limit
+//! moves during the search, the search starts again from the current rate. Every stage is bounded, so the search ends.
 
 mod limit;
 
@@ -16,6 +16,10 @@ use limit::Limit;
 const STEPS_BACK: i32 = 5;
 /// The most trials spent on bisection.
 const BISECTIONS_MAX: u32 = 40;
+/// A bisection trial is as likely to hold as to fail. So many equal results in a row show that the limit has moved.
+const STREAK_MAX: u32 = 9;
+/// How often the search starts again after the limit has moved, at most.
+const RESTARTS_MAX: u32 = 2;
 /// The probability that the limit is below the rate chosen for confirmation.
 const CONFIRM_QUANTILE: f64 = 0.25;
 /// Below the first rate, the search goes down by this factor at most before it gives up.
@@ -64,6 +68,9 @@ pub struct Search {
     limit: Limit,
     /// Bisection trials so far.
     bisections: u32,
+    /// Whether the latest bisection trials held, and how many in a row had that result.
+    streak: (bool, u32),
+    restarts: u32,
     stage: Stage,
     hurried: bool,
 }
@@ -85,6 +92,8 @@ impl Search {
             bad: None,
             limit: Limit::between(bounds.floor_per_s().min(first), bounds.to_per_s),
             bisections: 0,
+            streak: (false, 0),
+            restarts: 0,
             stage: Stage::Search(first, ProbeKind::Growth),
             hurried: false,
         }
@@ -104,9 +113,16 @@ impl Search {
         match self.stage {
             Stage::Done(_) => {}
             Stage::Search(rate, kind) => {
-                self.limit.tell(rate, verdict == Verdict::Held);
-                self.bisections += u32::from(kind == ProbeKind::Bisection);
-                if verdict == Verdict::Held {
+                let held = verdict == Verdict::Held;
+                if kind == ProbeKind::Bisection {
+                    self.bisections += 1;
+                    self.streak = (held, if self.streak.0 == held { self.streak.1 + 1 } else { 1 });
+                    if self.streak.1 >= STREAK_MAX {
+                        self.restart();
+                    }
+                }
+                self.limit.tell(rate, held);
+                if held {
                     self.good = Some(self.good.map_or(rate, |good| good.max(rate)));
                 } else {
                     self.bad = Some((rate, verdict));
@@ -124,17 +140,37 @@ impl Search {
                     Stage::Confirm { rate, held, tried, steps_back }
                 } else {
                     self.bad = Some((rate, verdict));
-                    self.step_back(rate, steps_back + 1)
+                    match self.step_back(rate, steps_back + 1) {
+                        Some(stage) => stage,
+                        None if self.restart() => {
+                            self.stage = Stage::Search(rate, ProbeKind::Growth);
+                            return self.tell(verdict);
+                        }
+                        None => Stage::Done(None),
+                    }
                 };
             }
         }
     }
 
-    /// Stops searching and goes on to confirm the best rate that held so far.
+    /// Forgets all results, because they describe a limit that no longer applies. Returns `false`, and changes nothing,
+    /// if no restart or no time is left.
+    fn restart(&mut self) -> bool {
+        let may_restart = self.restarts < RESTARTS_MAX;
+        if may_restart {
+            *self = Self { restarts: self.restarts + 1, ..Self::new(self.bounds) };
+        }
+        may_restart
+    }
+
+    /// Stops searching and goes on to confirm the best rate so far.
     pub fn hurry(&mut self) {
+        self.restarts = RESTARTS_MAX;
         if let Stage::Search(..) = self.stage {
             self.hurried = true;
-            self.stage = self.good.map_or(Stage::Done(None), confirm);
+            // The highest rate that held may have held by luck.
+            let best = |good: f64| if self.bad.is_some() { good.min(self.safe_rate()) } else { good };
+            self.stage = self.good.map(best).map_or(Stage::Done(None), confirm);
         }
     }
 
@@ -197,13 +233,11 @@ impl Search {
     }
 
     /// Picks the next rate to confirm: below the new estimate of the limit, and lower by a growing minimum step.
-    fn step_back(&self, rate: f64, steps: i32) -> Stage {
+    fn step_back(&self, rate: f64, steps: i32) -> Option<Stage> {
         let least = rate / (1.0 + self.bounds.precision / 10.0 * 4_f64.powi(steps - 1));
         let lower = self.safe_rate().min(round_rate(least));
-        if steps > STEPS_BACK || lower < self.bounds.floor_per_s() || lower >= rate {
-            return Stage::Done(None);
-        }
-        Stage::Confirm { rate: lower, held: 0, tried: 0, steps_back: steps }
+        (steps <= STEPS_BACK && (self.bounds.floor_per_s()..rate).contains(&lower))
+            .then_some(Stage::Confirm { rate: lower, held: 0, tried: 0, steps_back: steps })
     }
 }
 
@@ -312,6 +346,19 @@ mod tests {
             if held { Verdict::Held } else { Verdict::Broke }
         });
         assert!(search.found().0.unwrap() <= 5_000.0);
+    }
+
+    #[test]
+    fn a_limit_that_moves_during_the_search_is_found_where_it_is_now() {
+        for (after, moved) in [(7, 3_000.0), (10, 3_000.0), (14, 500.0), (7, 90_000.0)] {
+            let mut trials = 0;
+            let (search, tried) = run(BOUNDS, |rate, kind| {
+                trials += 1;
+                up_to(if trials <= after { 26_000.0 } else { moved })(rate, kind)
+            });
+            let found = search.found().0.unwrap_or(0.0);
+            assert!((moved / 1.06..=moved).contains(&found), "{found} for {moved}: {tried:?}");
+        }
     }
 
     #[test]

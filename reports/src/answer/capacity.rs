@@ -4,8 +4,11 @@ use super::{Answer, broken_promises, skipped};
 use crate::{
     figures::rate,
     record::{Capacity, CapacityLimit, CapacitySearch, Run},
-    words::{and, is_unfinished},
+    words::{and, highest_held, is_unfinished},
 };
+
+/// A trial that held at so many times the confirmed rate is mentioned.
+const MOVED_RATIO: f64 = 1.5;
 
 /// States the highest rate at which each subject meets the objective.
 pub(super) fn answer(run: &Run, search: &CapacitySearch) -> Answer {
@@ -17,6 +20,8 @@ pub(super) fn answer(run: &Run, search: &CapacitySearch) -> Answer {
     let clauses: Vec<&str> = clauses.iter().map(String::as_str).collect();
     let (unfinished, none): (Vec<&Capacity>, Vec<&Capacity>) =
         search.subjects.iter().filter(|c| c.highest_per_s.is_none()).partition(|c| is_unfinished(c));
+    let (unsteady, none): (Vec<&Capacity>, Vec<&Capacity>) =
+        none.into_iter().partition(|c| highest_held(c).is_some());
     let (unfinished, none) = (names(&unfinished), names(&none));
     let mut sentences = vec![broken_promises(run)];
     if !clauses.is_empty() {
@@ -26,6 +31,14 @@ pub(super) fn answer(run: &Run, search: &CapacitySearch) -> Answer {
         let verb = if none.len() == 1 { "holds" } else { "hold" };
         let it = if clauses.is_empty() { slo.as_str() } else { "it" };
         sentences.push(format!("{} {verb} {it} at no rate that was tried.", and(&none)));
+    }
+    for capacity in unsteady {
+        let it = if clauses.is_empty() { slo.as_str() } else { "it" };
+        sentences.push(format!(
+            "{} held {it} at up to {} messages/s in single trials, but at no rate in repeated ones.",
+            capacity.subject,
+            rate(highest_held(capacity).unwrap_or_default())
+        ));
     }
     if !unfinished.is_empty() {
         sentences.push(format!("The search ended before a rate was found for {}.", and(&unfinished)));
@@ -39,6 +52,15 @@ pub(super) fn answer(run: &Run, search: &CapacitySearch) -> Answer {
             "Where it says \u{201c}at least\u{201d}, the search ended before it located the limit, which may be higher."
                 .to_owned(),
         );
+    }
+    for (capacity, highest) in found {
+        if let Some(held) = highest_held(capacity).filter(|held| *held > MOVED_RATIO * highest) {
+            details.push(format!(
+                "{} held the objective at {} messages/s in a single trial, so its limit varied during the search.",
+                capacity.subject,
+                rate(held)
+            ));
+        }
     }
     details.extend(skipped(run));
     Answer { headline, details }

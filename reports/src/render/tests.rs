@@ -367,6 +367,18 @@ fn a_search_for_the_highest_rate_is_answered_drawn_and_tabled() {
     let headline = crate::answer::answer(&run).headline;
     assert!(headline.ends_with("The search ended before a rate was found for kafka."), "{headline}");
 
+    // Neither does a search whose confirmations all failed, and its interval describes nothing.
+    let unsteady = &mut run.capacity.as_mut().unwrap().subjects[2];
+    (unsteady.limited_by, unsteady.limit_ci95) = (CapacityLimit::Slo, Some([7_770.0, 8_880.0]));
+    let headline = crate::answer::answer(&run).headline;
+    let wanted = "kafka held it at up to 1,000 messages/s in single trials, but at no rate in repeated ones.";
+    assert!(headline.ends_with(wanted), "{headline}");
+    assert!(!crate::terminal::summary(&run, None).contains("7,770"));
+
+    run.capacity.as_mut().unwrap().subjects[2].highest_per_s = Some(500.0);
+    let details = crate::answer::answer(&run).details.join(" ");
+    assert!(details.contains("kafka held the objective at 1,000 messages/s in a single trial"), "{details}");
+
     // A violation in any trial of the search counts for the whole run.
     run.capacity.as_mut().unwrap().subjects[1].probes[1].violations.push("1 message was lost".to_owned());
     summarize(&mut run);
