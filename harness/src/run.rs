@@ -153,6 +153,7 @@ pub async fn run(spec: RunSpec, ui: &Ui, stop: &CancellationToken) -> anyhow::Re
         failures: Vec::new(),
         missing: Vec::new(),
         trials_begun: 0,
+        shares_of_others: Vec::new(),
         short_id,
         started_at,
         started_ns,
@@ -179,6 +180,8 @@ struct Work {
     failures: Vec<String>,
     missing: Vec<Skipped>,
     trials_begun: usize,
+    /// The share of the cores that other processes used, in each trial that shows it.
+    shares_of_others: Vec<f64>,
     short_id: String,
     started_at: jiff::Timestamp,
     /// The start of the run on the trials' monotonic clock.
@@ -225,6 +228,7 @@ impl Work {
             }
         }
         self.record.environment.cpu_stolen_share = ticks.and_then(CpuTicks::stolen_since);
+        self.record.warnings.extend(conditions::other_processes(&self.shares_of_others));
         Ok(())
     }
 

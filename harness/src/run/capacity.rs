@@ -108,6 +108,7 @@ impl Work {
                 let bar = ui.work(title, profile.planned_duration());
                 match self.pass(request, &pass, servers, &bar, stop).await {
                     Ok(finished) => {
+                        self.shares_of_others.extend(finished.usage.share_of_others());
                         let provisioner = self.record.subjects[at].provisioner;
                         let (probe, verdict) = judge(task, provisioner, rate, kind, &finished);
                         bar.end(&outcome_line(&probe, &task.slo));

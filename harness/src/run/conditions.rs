@@ -7,6 +7,27 @@ use crate::profile::Fault;
 use crate::subject::{Backend, SubjectRequest};
 use crate::victim::Victim;
 
+/// A trial was disturbed if other processes used more than this share of all cores.
+const OTHERS_SHARE_MAX: f64 = 0.2;
+
+/// The warning about other processes, given their share of the cores in each trial. One disturbed trial in five is
+/// tolerated: the medians absorb it, and the previous subject's servers may still be cleaning up.
+pub(super) fn other_processes(shares: &[f64]) -> Option<Warning> {
+    let disturbed: Vec<f64> = shares.iter().copied().filter(|share| *share > OTHERS_SHARE_MAX).collect();
+    let most = disturbed.iter().copied().reduce(f64::max).filter(|_| disturbed.len() * 5 > shares.len())?;
+    Some(Warning {
+        code: "other-processes".to_owned(),
+        subject: None,
+        text: format!(
+            "Other processes used up to {:.0} % of the CPU during {} of {} trials: figures are lower, and differ \
+             more, than on an idle machine.",
+            most * 100.0,
+            disturbed.len(),
+            shares.len()
+        ),
+    })
+}
+
 impl Work {
     pub(super) fn warn_of_conditions(&mut self, request: &SubjectRequest, servers: &Servers) {
         self.warn_of_faults_left_out(request, servers);
@@ -67,5 +88,21 @@ impl Work {
                 ),
             });
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::other_processes;
+
+    #[test]
+    fn other_processes_are_mentioned_when_they_disturb_more_than_one_trial_in_five() {
+        assert_eq!(other_processes(&[]), None);
+        assert_eq!(other_processes(&[0.01, 0.5, 0.02, 0.0, 0.1]), None);
+        let text = other_processes(&[0.01, 0.45, 0.3, 0.0, 0.1]).unwrap().text;
+        assert!(
+            text.starts_with("Other processes used up to 45 % of the CPU during 2 of 5 trials"),
+            "{text}"
+        );
     }
 }

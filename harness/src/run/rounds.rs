@@ -144,6 +144,7 @@ impl Work {
         let pass = Pass { label: round.to_string(), index: round, position, profile: &self.spec.profile };
         match self.pass(request, &pass, servers, &bar, stop).await {
             Ok(finished) => {
+                self.shares_of_others.extend(finished.usage.share_of_others());
                 let trial = &finished.result.record.trial;
                 bar.finish(trial);
                 // A trial that was interrupted during its warm-up has no measurements.
