@@ -4,7 +4,7 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, Subcommand, ValueEnum};
 use queuebench_reports::folder::FolderError;
 use queuebench_reports::gate::GateError;
 use queuebench_reports::statistics::AUTO;
@@ -26,7 +26,6 @@ mod profiles;
 mod remote_servers;
 mod report;
 mod runs;
-mod serve;
 mod servers;
 mod shard;
 mod signals;
@@ -35,17 +34,10 @@ mod verify;
 
 use servers::{DurabilityArg, ServerOptions};
 
-/// Compares message queues on this machine: starts the real systems, replays load, verifies delivery.
-#[derive(Debug, Parser)]
-#[command(name = "queuebench", version, max_term_width = 100)]
-pub struct Cli {
-    /// The subcommand.
-    #[command(subcommand)]
-    command: Command,
-}
-
+// Every subcommand that is not one of our servers. A doc comment here would replace the program's help text.
 #[derive(Debug, Subcommand)]
-enum Command {
+#[expect(missing_docs, private_interfaces, reason = "only clap looks inside")]
+pub enum Command {
     /// Compare systems of one kind under the same load
     #[command(subcommand)]
     Compare(Compare),
@@ -74,8 +66,6 @@ enum Command {
     #[command(subcommand)]
     Profiles(profiles::Profiles),
     #[command(hide = true)]
-    Serve(serve::Serve),
-    #[command(hide = true)]
     Victim,
     /// Print a trial's specification, for a scheduler that starts `shard` processes
     Plan(plan::Plan),
@@ -83,31 +73,6 @@ enum Command {
     Shard(shard::Shard),
     /// Merge the output of all shards of a trial into one result
     Merge(shard::Merge),
-    /// A node of our own store, for comparisons that start one
-    #[command(hide = true)]
-    Kvnode(Box<queuebench_system::kv::program::Args>),
-    /// A node of our own cluster, for runs that start one
-    #[command(hide = true)]
-    Clusternode(Box<queuebench_system::cluster::program::Args>),
-}
-
-/// A node of our own store or cluster. It sets up its own logging and returns its own exit code.
-#[derive(Debug)]
-pub enum Node {
-    /// A node of the key-value store.
-    Store(Box<queuebench_system::kv::program::Args>),
-    /// A node of a coordination cluster.
-    Cluster(Box<queuebench_system::cluster::program::Args>),
-}
-
-impl Node {
-    /// Runs the node until it is asked to stop or fails.
-    pub fn run(self) -> std::process::ExitCode {
-        match self {
-            Self::Store(args) => queuebench_system::kv::program::run(*args),
-            Self::Cluster(args) => queuebench_system::cluster::program::run(*args),
-        }
-    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -219,55 +184,33 @@ impl From<ViaArg> for Via {
     }
 }
 
-impl Cli {
-    /// Whether the command sets up its own logging, as a pipeline service does.
-    #[must_use]
-    pub fn logs_itself(&self) -> bool {
-        matches!(self.command, Command::Serve(_))
-    }
-
-    /// Returns the node to run if the command is `kvnode` or `clusternode`.
-    ///
-    /// # Errors
-    /// Returns the command line unchanged for any other command.
-    pub fn node(self) -> Result<Node, Box<Self>> {
-        match self.command {
-            Command::Kvnode(args) => Ok(Node::Store(args)),
-            Command::Clusternode(args) => Ok(Node::Cluster(args)),
-            command => Err(Box::new(Self { command })),
-        }
-    }
-
+impl Command {
     /// Runs the command. Errors are printed here, so that the program has one exit path.
     #[must_use]
     pub fn run(self) -> Exit {
-        let result = match self.command {
-            Command::Compare(Compare::Queues { backends, profile, options }) => {
+        let result = match self {
+            Self::Compare(Compare::Queues { backends, profile, options }) => {
                 compare::queues(&backends, &profile, options)
             }
-            Command::Compare(Compare::Pipeline { backends, profile, shape, options }) => {
+            Self::Compare(Compare::Pipeline { backends, profile, shape, options }) => {
                 pipeline::compare(&backends, &profile, &shape, options)
             }
-            Command::Compare(Compare::Kv { backends, profile, options }) => {
+            Self::Compare(Compare::Kv { backends, profile, options }) => {
                 compare::stores(&backends, &profile, options)
             }
-            Command::Run { file, options } => compare::file(&file, options),
-            Command::Verify(verify) => verify.run(),
-            Command::Capacity(capacity) => capacity.run(),
-            Command::Report(report) => report.run(),
-            Command::Runs(runs) => runs.run(),
-            Command::History(history) => history.run(),
-            Command::Backends(backends) => backends.run(),
-            Command::Up(up) => up.run(),
-            Command::Profiles(profiles) => profiles.run(),
-            Command::Serve(serve) => serve.run(),
-            Command::Victim => shard::victim(),
-            Command::Plan(plan) => plan.run(),
-            Command::Shard(shard) => shard.run(),
-            Command::Merge(merge) => merge.run(),
-            Command::Kvnode(_) | Command::Clusternode(_) => {
-                Err(anyhow::anyhow!("a node runs instead of the command line"))
-            }
+            Self::Run { file, options } => compare::file(&file, options),
+            Self::Verify(verify) => verify.run(),
+            Self::Capacity(capacity) => capacity.run(),
+            Self::Report(report) => report.run(),
+            Self::Runs(runs) => runs.run(),
+            Self::History(history) => history.run(),
+            Self::Backends(backends) => backends.run(),
+            Self::Up(up) => up.run(),
+            Self::Profiles(profiles) => profiles.run(),
+            Self::Victim => shard::victim(),
+            Self::Plan(plan) => plan.run(),
+            Self::Shard(shard) => shard.run(),
+            Self::Merge(merge) => merge.run(),
         };
         result.unwrap_or_else(|error| {
             say(&format!("error: {error:#}"));

@@ -1,25 +1,10 @@
-//! The harness: loads, trials, runs and the `queuebench` program.
+//! Loads, trials and runs of queuebench. Use the crate `queuebench`, which exports these modules and adds the program.
 //!
-//! To compare a queue of your own, implement a [`queue::driver::Driver`] and hand it to [`Harness`].
-//!
-//! The modules, in the order in which a message meets them:
-//!
-//! - [`profile`] and [`units`]: a load, in TOML.
-//! - [`plan`]: the schedule and content of every message, fixed before the start.
-//! - [`subject`]: what is measured.
-//! - [`clock`], [`envelope`], [`ledger`], [`recorder`]: time, proof and latencies.
-//! - [`trial`]: one pass of a profile over one queue, in this process.
-//! - [`operation`]: the same for subjects that are operated on rather than published to.
-//! - [`store`], [`cluster`]: key-value stores and coordination clusters as such subjects.
-//! - [`shard`]: a trial, or a part of one, as a process; [`event`]: its progress reports; [`merge`]: the
-//!   parts joined.
-//! - [`consistency`]: judges the recorded history of a store.
-//! - [`run`]: all trials of all subjects, into one folder; [`capacity`]: which rate a search tries next.
-//! - [`cli`], [`ui`], [`exit`]: the program.
-//!
-//! Nothing here averages percentiles, and no wall clock enters a result.
+//! This crate does not depend on the key-value store, the cluster library or the pipeline. It starts them as
+//! processes, so a comparison of queues does not have to compile them.
 
 pub mod capacity;
+#[doc(hidden)]
 pub mod cli;
 pub mod clock;
 pub mod cluster;
@@ -31,10 +16,10 @@ pub mod ledger;
 mod line;
 pub mod merge;
 pub mod operation;
-mod own;
 pub mod plan;
 pub mod profile;
-mod program;
+#[doc(hidden)]
+pub mod program;
 pub mod recorder;
 pub mod run;
 mod runtime;
@@ -47,6 +32,6 @@ pub mod ui;
 pub mod units;
 mod victim;
 
-pub use program::Harness;
-#[doc(no_inline)]
-pub use queuebench_system::queue;
+extern crate self as queuebench_system;
+use queuebench_queue as queue;
+use queuebench_queue::message;

@@ -1,75 +1,114 @@
-//! The whole `queuebench` program as a value, to which a user's program can add backends.
+//! The running program: how it was built, and how it starts itself and our own servers.
+//!
+//! Our servers are subcommands of the program, or programs that cargo builds beside it. Either way a run measures the
+//! code that is checked out.
 
 use std::io::IsTerminal as _;
-use std::process::ExitCode;
+use std::path::PathBuf;
+use std::sync::OnceLock;
 
-use clap::Parser as _;
-use queuebench_system::queue::Client;
+use anyhow::Context as _;
+use queuebench_testcontainers::{Server, StartOptions};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing_subscriber::EnvFilter;
 
-use crate::cli::Cli;
-use crate::exit::Exit;
 use crate::subject::Backend;
-use crate::subject::custom::Custom;
+pub use crate::subject::custom::Custom;
 
-/// The command line of `queuebench`, with backends of your own beside the built-in ones.
-///
-/// ```no_run
-/// # type Mine = queuebench::queue::Memory<queuebench::queue::message::Message>;
-/// fn main() -> std::process::ExitCode {
-///     queuebench::Harness::new().with::<Mine>().main()
-/// }
-/// ```
-///
-/// Each trial starts the program again, so `main` should do nothing else.
-#[derive(Debug, Default)]
-#[must_use]
-pub struct Harness {
-    backends: Vec<Custom>,
+/// The programs of a pipeline subject.
+const PIPELINE_SERVICES: [&str; 3] = ["api-gateway", "ingest", "processor"];
+
+static BUILD: OnceLock<Build> = OnceLock::new();
+
+/// Builds the named programs into the directory of the running one.
+pub type BuildServers = fn(&[&str]) -> anyhow::Result<()>;
+
+/// What only the package of the program knows.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Build {
+    /// The commit that it was built from.
+    pub commit: Option<&'static str>,
+    /// `None` if our servers are subcommands of the program.
+    pub build_servers: Option<BuildServers>,
 }
 
-impl Harness {
-    /// With the built-in backends.
-    pub fn new() -> Self {
-        Self::default()
+impl Build {
+    /// Makes this the description of the running program. Only the first call counts.
+    pub fn install(self) {
+        let _ = BUILD.set(self);
     }
 
-    /// Adds a backend under the name [`Client::NAME`].
-    pub fn with<C: Client>(mut self) -> Self {
-        self.backends.push(Custom::of::<C>());
-        self
+    pub(crate) fn current() -> Self {
+        BUILD.get().copied().unwrap_or_default()
     }
+}
 
-    /// Reads the process's arguments and does what they say.
-    pub fn main(self) -> ExitCode {
-        for backend in self.backends {
-            if backend.name.parse::<Backend>().is_ok() || ["store", "pipeline"].contains(&backend.name) {
-                crate::ui::plain(&format!(
-                    "error: the name `{}` is taken: give the backend another",
-                    backend.name
-                ));
-                return Exit::Usage.into();
-            }
-            backend.register();
+/// Sets up logging and the limit on open files, for every command that is not a server.
+pub fn prepare_process() {
+    // Silence noisy dependencies: client libraries log an error for every unreachable server, and FUSE logs one for
+    // every reply to a killed server. Our own errors report what matters.
+    let filter = EnvFilter::try_from_env("QUEUEBENCH_LOG").unwrap_or_else(|_| {
+        EnvFilter::new("error,rdkafka=off,librdkafka=off,async_nats::connector=off,fuser::reply=off")
+    });
+    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    // A trial's log ends up in the record, so it has no colours. A user's program may have its own subscriber.
+    let _ = if std::io::stderr().is_terminal() { log } else { log.with_ansi(false) }.try_init();
+    // Hundreds of consumers, or a thousand clients of a store, need more than the usual 1,024 open files.
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
+        tracing::warn!(%error, "limit on open files cannot be raised");
+    }
+}
+
+/// This program's path. A build may replace the file during a run; the kernel then still has the old one.
+pub(crate) fn path() -> std::io::Result<PathBuf> {
+    let path = std::env::current_exe()?;
+    Ok(if path.exists() { path } else { format!("/proc/{}/exe", std::process::id()).into() })
+}
+
+/// The name of the program that `server` is, if it is one of our nodes.
+pub(crate) fn node_name(server: Server) -> Option<&'static str> {
+    match server {
+        Server::Kv => Some("kvnode"),
+        Server::Cluster => Some("clusternode"),
+        _ => None,
+    }
+}
+
+/// Builds those of our servers that `backends` need, unless the program contains them.
+pub(crate) fn build_servers_for(backends: impl Iterator<Item = Backend>) -> anyhow::Result<()> {
+    let Some(build) = Build::current().build_servers else { return Ok(()) };
+    let mut names = Vec::new();
+    for backend in backends {
+        match backend {
+            Backend::Kv => names.extend(node_name(Server::Kv)),
+            Backend::Cluster => names.extend(node_name(Server::Cluster)),
+            _ if backend.of_pipeline().is_some() => names.extend(PIPELINE_SERVICES),
+            _ => {}
         }
-        // `cargo bench` adds this flag. Clap prints usage errors itself and ends with 2.
-        let cli = match Cli::parse_from(std::env::args_os().filter(|word| word != "--bench")).node() {
-            Ok(node) => return node.run(),
-            Err(cli) => cli,
-        };
-        if !cli.logs_itself() {
-            // Silence noisy dependencies: client libraries log an error for every unreachable server, and FUSE logs one
-            // for every reply to a killed server. Our own errors report what matters.
-            let filter = EnvFilter::try_from_env("QUEUEBENCH_LOG").unwrap_or_else(|_| {
-                EnvFilter::new("error,rdkafka=off,librdkafka=off,async_nats::connector=off,fuser::reply=off")
-            });
-            // A user's program may have installed its own subscriber.
-            let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
-            // A trial's log ends up in its error, and so in the record.
-            let _ = if std::io::stderr().is_terminal() { log } else { log.with_ansi(false) }.try_init();
-            // Hundreds of consumers, or a thousand clients of a store, need more than the usual 1,024 open files.
-            queuebench_system::open_files::raise_limit();
+    }
+    names.sort_unstable();
+    names.dedup();
+    if names.is_empty() { Ok(()) } else { build(&names) }
+}
+
+/// The program and the first arguments that start our server `name`.
+pub(crate) fn server_command(name: &str) -> anyhow::Result<(PathBuf, Vec<String>)> {
+    const NOT_FOUND: &str = "cannot find the current executable";
+    if Build::current().build_servers.is_some() {
+        return Ok((std::env::current_exe().context(NOT_FOUND)?.with_file_name(name), Vec::new()));
+    }
+    let serve = PIPELINE_SERVICES.contains(&name).then_some("serve");
+    Ok((path().context(NOT_FOUND)?, serve.into_iter().chain([name]).map(str::to_owned).collect()))
+}
+
+/// Makes `options` start our own build of `server`, if it is one of our nodes and no other program was given.
+pub(crate) fn with_own_program(server: Server, options: StartOptions) -> StartOptions {
+    match node_name(server).map(server_command) {
+        Some(Ok((program, program_args))) if options.program.is_none() => {
+            StartOptions { program: Some(program), program_args, ..options }
         }
-        cli.run().into()
+        // Without our own path, the provisioner searches for the program as usual.
+        _ => options,
     }
 }

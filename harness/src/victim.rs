@@ -45,7 +45,7 @@ impl Victim {
 
     /// Starts the victim's process and waits until it holds messages. Dropping the child kills it.
     pub(crate) async fn start(&self, kind: FaultKind) -> anyhow::Result<Child> {
-        let mut child = Command::new(crate::own::program()?)
+        let mut child = Command::new(crate::program::path()?)
             .arg("victim")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

@@ -1,11 +1,11 @@
 //! `queuebench backends`: lists which backends can start here, with which provisioner, and why others cannot.
 
 use clap::Args;
-use queuebench_testcontainers::{Availability, Server, StartOptions, survey};
+use queuebench_testcontainers::{Availability, Provisioner, Server, StartOptions, survey};
 
 use super::{print, runtime};
 use crate::exit::Exit;
-use crate::own::with_own_program;
+use crate::program::with_own_program;
 use crate::subject::Backend;
 
 /// Arguments of `queuebench backends`.
@@ -21,8 +21,24 @@ impl Backends {
         let runtime = runtime()?;
         let mut ways = Vec::new();
         for server in Server::ALL {
-            let options = with_own_program(server, StartOptions::from_env(server));
-            ways.extend(runtime.block_on(survey(server, &options)));
+            let given = StartOptions::from_env(server);
+            let is_ours = given.program.is_none();
+            let mut options = with_own_program(server, given);
+            let is_unbuilt = is_ours && options.program.as_ref().is_some_and(|program| !program.exists());
+            if is_unbuilt {
+                // The survey needs a file. Ours will have the same requirements as this program.
+                options.program = crate::program::path().ok();
+            }
+            ways.extend(runtime.block_on(survey(server, &options)).into_iter().map(|mut way| {
+                if let Availability::Available { version, .. } = &mut way.availability
+                    && is_unbuilt
+                    && way.provisioner != Provisioner::External
+                {
+                    let how = "cargo builds it on first use".to_owned();
+                    way.availability = Availability::Obtainable { version: version.take(), how };
+                }
+                way
+            }));
         }
         if self.json {
             print(&serde_json::to_string_pretty(&ways)?);

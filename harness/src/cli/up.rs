@@ -7,7 +7,7 @@ use queuebench_testcontainers::{Provisioner, Running, Server, StartOptions, star
 
 use super::{DurabilityArg, Usage, ViaArg, print, runtime, say, stop_on_signal};
 use crate::exit::Exit;
-use crate::own::with_own_program;
+use crate::program::with_own_program;
 use crate::subject::Backend;
 use crate::ui::Ui;
 
@@ -71,7 +71,10 @@ impl Up {
                 Err(Usage("--port applies to a single server; each member gets a free port".to_owned())
                     .into())
             }
-            Some(backend) => crate::runtime::block_on(&runtime()?, self.run_members(backend)),
+            Some(backend) => {
+                crate::program::build_servers_for([self.subject].into_iter())?;
+                crate::runtime::block_on(&runtime()?, self.run_members(backend))
+            }
             None if servers.is_empty() => {
                 print(&format!("{} needs no server", self.subject));
                 Ok(Exit::Done)

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::StatusCode;
-use queuebench_system::cluster::placement::partition_of;
+use md5::{Digest as _, Md5};
 use serde::Deserialize;
 
 use super::client::{Call, Client, Failure};
@@ -76,6 +76,12 @@ pub(super) struct ClusterWorker {
     next: std::cell::Cell<u64>,
 }
 
+/// The partition of `key`, computed as any client would, independently of the nodes whose answers it checks.
+fn partition_of(key: &[u8], partitions: u32) -> String {
+    let digest = Md5::digest(key);
+    format!("partition-{}", u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]) % partitions)
+}
+
 impl Operate for Cluster {
     type Worker = ClusterWorker;
 
@@ -83,7 +89,7 @@ impl Operate for Cluster {
         let timeout = Duration::from_millis(self.config.timeout_ms);
         let key = |name: &Bytes| Key {
             path: format!("/partitions/key?key={}", escaped(name)),
-            partition: partition_of(name, self.config.partitions).to_string(),
+            partition: partition_of(name, self.config.partitions),
         };
         Ok(ClusterWorker {
             client: Client::new(&self.config.endpoints, lanes, timeout),

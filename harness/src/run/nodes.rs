@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::cluster::ClusterConfig;
 use crate::cluster::view::{self, View};
-use crate::own::with_own_program;
+use crate::program::with_own_program;
 
 const BACKEND: containers::Server = containers::Server::Cluster;
 

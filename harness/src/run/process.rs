@@ -43,7 +43,7 @@ impl ShardProcess {
         std::fs::create_dir_all(&out).with_context(|| format!("cannot create {}", out.display()))?;
         let spec_path = out.join("spec.json");
         write_private(&spec_path, &serde_json::to_vec(spec)?)?;
-        let program = crate::own::program().context("cannot find the current executable")?;
+        let program = crate::program::path().context("cannot find the current executable")?;
         let mut command = Command::new(program);
         command
             .arg("shard")

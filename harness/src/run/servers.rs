@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::RunSpec;
 use super::nemesis::ServerSet;
-use crate::own::with_own_program;
+use crate::program::with_own_program;
 use crate::subject::{Backend, Deployment, Endpoints, SubjectRequest};
 use crate::ui::Ui;
 

@@ -1,9 +1,8 @@
 //! The services of a pipeline subject: three kinds of process, fresh for every trial. They start from the back to the
 //! front and stop from the front to the back.
 //!
-//! They run as subcommands of this program (`queuebench serve …`), so a run measures exactly what was built and needs
-//! no other binary. Stopping is part of the trial: a service that does not drain in time, or reports unfinished work,
-//! causes a warning in the record.
+//! Stopping is part of the trial: a service that does not drain in time, or reports unfinished work, causes a warning
+//! in the record.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,7 +11,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use queuebench_system::pipeline::config::ProcessorConfig;
 use queuebench_system::queue::nats::with_login;
 use queuebench_testcontainers::{Server, Service, ServiceSpec};
 use tokio::task::JoinHandle;
@@ -28,6 +26,8 @@ const TASKS_INTERVAL: Duration = Duration::from_secs(1);
 const TASKS_LIMIT: Duration = Duration::from_secs(2);
 /// How long a service may take to drain.
 const STOP_LIMIT: Duration = Duration::from_secs(40);
+/// The processor's own default.
+const KAFKA_PARTITIONS_MIN: u32 = 4;
 
 /// Environment variables that configure a deployment and its clients, and must not leak into a trial. An empty variable
 /// counts as unset.
@@ -169,10 +169,11 @@ async fn start(
     env: BTreeMap<String, String>,
     logs: &Path,
 ) -> anyhow::Result<Service> {
+    let (program, args) = crate::program::server_command(service)?;
     let spec = ServiceSpec {
         name,
-        program: crate::own::program().context("cannot find the current executable")?,
-        args: vec!["serve".to_owned(), service.to_owned()],
+        program,
+        args,
         env: DEPLOYMENT_VARS.iter().map(|name| ((*name).to_owned(), String::new())).chain(env).collect(),
         log_dir: logs.to_owned(),
         time_limit: START_LIMIT,
@@ -213,7 +214,7 @@ fn processor_env(
         }
         env.insert("KAFKA_TOPIC", name.to_owned());
         // A processor without a partition would have no work.
-        let partitions = ProcessorConfig::default().kafka_partitions.max(config.processors.into());
+        let partitions = KAFKA_PARTITIONS_MIN.max(config.processors.into());
         env.insert("KAFKA_PARTITIONS", partitions.to_string());
         env.insert("KAFKA_CONSUMER_GROUP", format!("{name}-group"));
     }

@@ -1,4 +1,4 @@
-//! Backends that a user's program adds through [`Harness::with`](crate::Harness::with).
+//! Backends that a user's program adds through `Harness::with`.
 //!
 //! The list is global, because the parsers of flags and profiles that read backend names take no context. A trial's
 //! process runs the same program and so has the same list.
@@ -9,14 +9,15 @@ use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::overrides::Source;
-use super::{Opening, SettingsError};
+use super::{Backend, Opening, SettingsError};
+use crate::exit::Exit;
 use crate::shard::{Pass, PassResult};
 
 static ADDED: Mutex<Vec<Custom>> = Mutex::new(Vec::new());
 
 /// A custom backend's entry points, monomorphized for its types.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Custom {
+pub struct Custom {
     pub(crate) name: &'static str,
     pub(crate) knows_ids: bool,
     pub(super) configure: fn(Source<'_>, &Place<'_>) -> Result<Value, SettingsError>,
@@ -24,7 +25,8 @@ pub(crate) struct Custom {
 }
 
 impl Custom {
-    pub(crate) fn of<C: Client>() -> Self {
+    /// The entry points of `C`.
+    pub fn of<C: Client>() -> Self {
         Self {
             name: C::NAME,
             knows_ids: C::KNOWS_IDS,
@@ -37,8 +39,14 @@ impl Custom {
         }
     }
 
-    pub(crate) fn register(self) {
+    /// Adds the backend to the list. If its name is taken, prints the error and returns the exit code.
+    pub fn register(self) -> Result<(), Exit> {
+        if self.name.parse::<Backend>().is_ok() || ["store", "pipeline"].contains(&self.name) {
+            crate::ui::plain(&format!("error: the name `{}` is taken: give the backend another", self.name));
+            return Err(Exit::Usage);
+        }
         ADDED.lock().push(self);
+        Ok(())
     }
 }
 

@@ -1,6 +1,5 @@
 //! The longest message that a subject accepts, as far as that is known before its servers start.
 
-use queuebench_system::kv::service::REQUEST_BYTES_MAX;
 use queuebench_testcontainers::{MAX_PAYLOAD_BYTES, Server};
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -8,6 +7,8 @@ use serde_json::Value;
 use super::pipeline::PipelinePublisher;
 use super::{Backend, SubjectConfig};
 
+/// The longest request that both stores accept by default.
+const REQUEST_BYTES_MAX: usize = 1_572_864;
 /// The allowance for everything but the value in a store's request, mostly the key.
 const REQUEST_OVERHEAD_BYTES: usize = 1024;
 
@@ -16,7 +17,6 @@ const REQUEST_OVERHEAD_BYTES: usize = 1024;
 pub fn longest_message(backend: Backend, config: &Value, is_given: impl Fn(Server) -> bool) -> Option<usize> {
     let of_ours = |server, limit| (!is_given(server)).then_some(limit);
     match backend {
-        // Both stores have the same default limit.
         Backend::Kv => return of_ours(Server::Kv, REQUEST_BYTES_MAX - REQUEST_OVERHEAD_BYTES),
         Backend::Etcd => return of_ours(Server::Etcd, REQUEST_BYTES_MAX - REQUEST_OVERHEAD_BYTES),
         _ => {}
@@ -27,5 +27,13 @@ pub fn longest_message(backend: Backend, config: &Value, is_given: impl Fn(Serve
             let of_server = backend.servers().iter().find_map(|&server| of_ours(server, MAX_PAYLOAD_BYTES));
             other.queue()?.longest_payload().into_iter().chain(of_server).min()
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_request_limit_is_that_of_our_store() {
+        assert_eq!(super::REQUEST_BYTES_MAX, ::queuebench_system_::kv::service::REQUEST_BYTES_MAX);
     }
 }

@@ -1,18 +1,18 @@
-//! `queuebench serve`: runs one pipeline service from this binary.
-//!
-//! `compare pipeline` starts its services this way. They behave like the standalone programs of the same names.
+//! Our servers as subcommands. They behave like the standalone programs of the same names.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
+use queuebench_harness::program::BuildServers;
+pub(crate) use queuebench_system::cluster::program::{Args as ClusterArgs, run as clusternode};
+pub(crate) use queuebench_system::kv::program::{Args as KvArgs, run as kvnode};
 use queuebench_system::pipeline::program::{self, Program};
 
-use crate::exit::Exit;
+pub(crate) const BUILD: Option<BuildServers> = None;
 
-/// Run one pipeline service, configured by the environment (used by `compare pipeline`)
 #[derive(Debug, Args)]
-pub(super) struct Serve {
+pub(crate) struct Serve {
     /// The service to run
     #[arg(value_enum)]
     service: ServiceName,
@@ -26,7 +26,7 @@ enum ServiceName {
 }
 
 impl Serve {
-    pub(super) fn run(self) -> anyhow::Result<Exit> {
+    pub(crate) fn run(self) -> ExitCode {
         let (name, shutdown_s, run): (_, _, fn(Program, std::iter::Once<OsString>) -> ExitCode) =
             match self.service {
                 ServiceName::ApiGateway => ("api-gateway", 5, program::gateway_with),
@@ -35,7 +35,6 @@ impl Serve {
             };
         let about = "One service of the pipeline";
         let program = Program { name, about, environment: "", shutdown_s };
-        let code = run(program, std::iter::once(OsString::from(name)));
-        Ok(if code == ExitCode::SUCCESS { Exit::Done } else { Exit::Failed })
+        run(program, std::iter::once(OsString::from(name)))
     }
 }

@@ -1,0 +1,22 @@
+//! Notes which commit the program was built from, for the record of every run.
+
+use std::process::Command;
+
+fn main() {
+    if let Some(commit) = git(&["rev-parse", "--short=12", "HEAD"]) {
+        let changed = git(&["status", "--porcelain"]).is_some_and(|s| !s.is_empty());
+        println!("cargo::rustc-env=QUEUEBENCH_COMMIT={commit}{}", if changed { "-dirty" } else { "" });
+    }
+    println!("cargo::rerun-if-changed=program/build.rs");
+    // A path that is not there would make every build a rebuild.
+    for path in ["../.git/HEAD", "../.git/refs/heads"] {
+        if std::path::Path::new(path).exists() {
+            println!("cargo::rerun-if-changed={path}");
+        }
+    }
+}
+
+fn git(arguments: &[&str]) -> Option<String> {
+    let output = Command::new("git").args(arguments).output().ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}

@@ -1,0 +1,40 @@
+//! The harness: loads, trials, runs and the `queuebench` program.
+//!
+//! To compare a queue of your own, implement a [`queue::driver::Driver`] and hand it to [`Harness`].
+//!
+//! The modules, in the order in which a message meets them:
+//!
+//! - [`profile`] and [`units`]: a load, in TOML.
+//! - [`plan`]: the schedule and content of every message, fixed before the start.
+//! - [`subject`]: what is measured.
+//! - [`clock`], [`envelope`], [`ledger`], [`recorder`]: time, proof and latencies.
+//! - [`trial`]: one pass of a profile over one queue, in this process.
+//! - [`operation`]: the same for subjects that are operated on rather than published to.
+//! - [`store`], [`cluster`]: key-value stores and coordination clusters as such subjects.
+//! - [`shard`]: a trial, or a part of one, as a process; [`event`]: its progress reports; [`merge`]: the
+//!   parts joined.
+//! - [`consistency`]: judges the recorded history of a store.
+//! - [`run`]: all trials of all subjects, into one folder; [`capacity`]: which rate a search tries next.
+//! - [`cli`], [`ui`], [`exit`]: the program.
+//!
+//! Nothing here averages percentiles, and no wall clock enters a result.
+
+#[cfg(any(test, not(feature = "servers")))]
+mod cargo;
+pub mod cli;
+mod harness;
+#[cfg(feature = "servers")]
+#[path = "servers/built_in.rs"]
+mod servers;
+#[cfg(not(feature = "servers"))]
+#[path = "servers/on_demand.rs"]
+mod servers;
+
+pub use harness::Harness;
+#[doc(inline)]
+pub use queuebench_harness::{
+    capacity, clock, cluster, consistency, envelope, event, exit, ledger, merge, operation, plan, profile,
+    recorder, run, shard, store, subject, trial, ui, units,
+};
+#[doc(no_inline)]
+pub use queuebench_queue as queue;
