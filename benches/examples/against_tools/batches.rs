@@ -23,11 +23,17 @@ impl Bench {
         size: usize,
         theirs: fn(&Self, usize, u32) -> Times,
     ) -> Result<(), Failure> {
-        let [mut publish, mut drain, mut cpu] = [(); 3].map(|()| Row::default());
+        let [mut publish, mut drain, mut cpu, mut floor] = [(); 4].map(|()| Row::default());
         // Single messages would weigh on our CPU a message, and the tools send none.
         let load =
             profile(size, BATCH, "absent", "", &format!("[subjects.{system}]")).replace("\"2s\"", "\"10ms\"");
+        // The null subject has no client and no server, so no backend can cost less.
+        let null = format!(
+            "name = 'null'\ntrials = 1\n[workload]\npayload = '{size}B'\nkeys = {{ kind = 'none' }}\n\
+             [[phase]]\nname = 'closed'\nmodel = 'closed'\nin_flight = {BATCH}\nduration = '1s'\n[subjects.null]"
+        );
         for _ in 0..self.rounds {
+            let harness_us = self.trial("null", &null)?.resources.harness.cpu_us_per_message;
             let ours = self.ours(system, &load)?;
             // A longer backlog drains more slowly, so the tool gets as long a one as we had.
             let messages = ours.messages.next_multiple_of(BATCH);
@@ -36,14 +42,14 @@ impl Bench {
                 theirs(self, size, messages)?.map(|seconds| f64::from(messages) / seconds);
             publish.push(ours.publish_per_s, published);
             drain.push(ours.drain_per_s, drained);
-            cpu.push(
-                ours.cpu_us_per_message * 1e3,
-                (children_cpu_s()? - before_s) * 1e9 / f64::from(messages),
-            );
+            let tool_ns = (children_cpu_s()? - before_s) * 1e9 / f64::from(messages);
+            cpu.push(ours.cpu_us_per_message * 1e3, tool_ns);
+            floor.push(harness_us * 1e3, tool_ns);
         }
         publish.print("publish, /s");
         drain.print("drain, /s");
         cpu.print("client CPU for both, ns a message");
+        floor.print("the same with the null subject");
         Ok(())
     }
 

@@ -77,12 +77,8 @@ impl Bench {
         std::fs::write(&file, profile)?;
         let out = self.scratch.join("runs");
         let mut run = Command::new(beside("queuebench")?);
-        output_of(
-            run.args(["run", "--at", &format!("{system}={}", self.address)])
-                .arg(&file)
-                .arg("--out")
-                .arg(&out),
-        )?;
+        run.arg("run").args((system != "null").then(|| format!("--at={system}={}", self.address)));
+        output_of(run.arg(&file).arg("--out").arg(&out))?;
         let trial = trial(&out)?;
         std::fs::remove_dir_all(&out)?;
         Ok(trial)

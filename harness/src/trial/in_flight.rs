@@ -118,8 +118,17 @@ impl InFlight {
 
     /// Gives a slot back.
     pub(super) fn free(&self, slot: u32) {
-        self.free.push(slot).expect("a slot is given back once");
-        if self.taken.fetch_sub(1, Ordering::AcqRel) - 1 <= self.wake_below() {
+        self.free_all([slot]);
+    }
+
+    /// Gives slots back, and wakes the producer at most once.
+    pub(super) fn free_all(&self, slots: impl IntoIterator<Item = u32>) {
+        let mut count = 0;
+        for slot in slots {
+            self.free.push(slot).expect("a slot is given back once");
+            count += 1;
+        }
+        if self.taken.fetch_sub(count, Ordering::AcqRel) - count <= self.wake_below() {
             self.freed.wake();
         }
     }

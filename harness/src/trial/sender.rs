@@ -56,8 +56,11 @@ impl Settlement {
     }
 
     fn settle(&self, message: Sent, outcome: Outcome, now: Nanos) {
+        self.record(&mut self.records.lock(), message, outcome, now);
+    }
+
+    fn record(&self, records: &mut Records, message: Sent, outcome: Outcome, now: Nanos) {
         let phase = usize::from(message.phase);
-        let mut records = self.records.lock();
         match outcome {
             Outcome::Acknowledged => {
                 records.ledger.acknowledge(message.sequence);
@@ -90,9 +93,22 @@ impl Settlement {
 
 impl Completions for Settlement {
     fn complete(&self, token: Token, outcome: Outcome) {
-        let place = u32::try_from(token.0).expect("tokens are slots of our table");
-        self.complete_at(place, outcome, clock::now());
+        self.complete_at(slot_of(token), outcome, clock::now());
     }
+
+    /// The outcomes arrived together, so they share one reading of the clock and one lock.
+    fn complete_all(&self, outcomes: &mut dyn Iterator<Item = (Token, Outcome)>) {
+        let now = clock::now();
+        let mut records = self.records.lock();
+        self.in_flight.free_all(outcomes.map(|(token, outcome)| {
+            self.record(&mut records, self.in_flight.read(slot_of(token)), outcome, now);
+            slot_of(token)
+        }));
+    }
+}
+
+fn slot_of(token: Token) -> u32 {
+    u32::try_from(token.0).expect("tokens are slots of our table")
 }
 
 /// The sending side of one producer.

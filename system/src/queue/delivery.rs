@@ -3,7 +3,7 @@
 //!
 //! Acknowledgements go to the subscriber's task, which sends them to the server in batches.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::hash::Hash;
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering, Ordering::
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use slab::Slab;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -31,6 +32,14 @@ pub(crate) struct Entry<I> {
     pub(crate) message: Message,
     /// The delivery attempt, counted from 1; `None` if the server does not report it.
     pub(crate) attempt: Option<u32>,
+    /// Its key in [`DeliveryContext::held`], while it is tracked there.
+    key: Option<u32>,
+}
+
+impl<I> Entry<I> {
+    pub(crate) fn new(id: I, message: Message, attempt: Option<u32>) -> Self {
+        Self { id, message, attempt, key: None }
+    }
 }
 
 /// An acknowledgement or release that the subscriber's task sends to the server.
@@ -51,15 +60,17 @@ pub(crate) struct DeliveryContext<I> {
     /// Whether the server waits for acknowledgements.
     pub(crate) needs_acks: bool,
     /// Unacknowledged messages, each with the round in which it arrived or was last reported as in progress.
-    pub(crate) held: Mutex<HashMap<I, u32, foldhash::fast::RandomState>>,
+    held: Mutex<Slab<(I, u32)>>,
     /// The current round: the number of calls to `in_progress`.
     pub(crate) round: AtomicU32,
     /// Messages that the subscriber did not request itself: prefetched, claimed or nacked ones.
     pub(crate) returned: Mutex<VecDeque<Entry<I>>>,
-    /// Notified when a message is added to `returned`, or a delivery is settled.
+    /// Notified when a message is added to `returned`, or `count` falls below `wake_at`.
     pub(crate) changed: Notify,
     /// The number of deliveries that consumers hold.
     pub(crate) count: AtomicUsize,
+    /// The prefetch of a subscriber that requests messages itself, and so waits for room; otherwise 0.
+    pub(crate) wake_at: AtomicUsize,
     /// Whether the subscriber has ended.
     pub(crate) is_over: AtomicBool,
     pub(crate) runtime: Handle,
@@ -83,6 +94,7 @@ impl<I: Name> DeliveryContext<I> {
             returned: Mutex::default(),
             changed: Notify::new(),
             count: AtomicUsize::new(0),
+            wake_at: AtomicUsize::new(0),
             is_over: AtomicBool::new(false),
             runtime: Handle::current(),
         };
@@ -90,10 +102,13 @@ impl<I: Name> DeliveryContext<I> {
     }
 
     /// Tracks received messages until they are acknowledged or released.
-    pub(crate) fn arrived<'a>(&self, entries: impl IntoIterator<Item = &'a Entry<I>>) {
+    pub(crate) fn arrived<'a>(&self, entries: impl IntoIterator<Item = &'a mut Entry<I>>) {
         if self.needs_acks {
             let round = self.round.load(Relaxed);
-            self.held.lock().extend(entries.into_iter().map(|entry| (entry.id, round)));
+            let mut held = self.held.lock();
+            for entry in entries {
+                entry.key = u32::try_from(held.insert((entry.id, round))).ok();
+            }
         }
     }
 
@@ -102,7 +117,7 @@ impl<I: Name> DeliveryContext<I> {
     pub(crate) fn in_progress(&self) -> Vec<I> {
         let round = self.round.fetch_add(1, Relaxed);
         let mut held = self.held.lock();
-        let old = held.iter_mut().filter(|(_, seen)| **seen < round);
+        let old = held.iter_mut().map(|(_, message)| message).filter(|(_, seen)| *seen < round);
         old.map(|(id, seen)| {
             *seen = round;
             *id
@@ -111,9 +126,9 @@ impl<I: Name> DeliveryContext<I> {
     }
 
     /// Tracks `entries` and queues them for the subscriber.
-    pub(crate) fn hand_over(&self, entries: Vec<Entry<I>>) {
+    pub(crate) fn hand_over(&self, mut entries: Vec<Entry<I>>) {
         if !entries.is_empty() {
-            self.arrived(&entries);
+            self.arrived(&mut entries);
             self.push(entries);
         }
     }
@@ -139,20 +154,46 @@ impl<I: Name> DeliveryContext<I> {
         self.is_over.store(true, Ordering::Release);
         let returned = std::mem::take(&mut *self.returned.lock());
         for entry in fetched.chain(returned) {
-            self.give_up(entry.id);
+            self.give_up(&entry);
         }
     }
 
-    fn give_up(&self, id: I) {
-        self.held.lock().remove(&id);
+    /// Passes up to `max` entries of `from` to `sink` as deliveries, and returns their number. The counters change once
+    /// for all of them.
+    pub(crate) fn deliver(
+        self: &Arc<Self>,
+        from: &mut VecDeque<Entry<I>>,
+        max: usize,
+        sink: impl FnMut(TrackedDelivery<I>),
+    ) -> usize {
+        let count = max.min(from.len());
+        if count > 0 {
+            let again = from.iter().take(count).filter(|entry| entry.attempt != Some(1)).count();
+            self.counters.delivered.fetch_add(count as u64, Relaxed);
+            self.counters.redelivered.fetch_add(again as u64, Relaxed);
+            self.count.fetch_add(count, Ordering::AcqRel);
+            let delivery = |entry| TrackedDelivery { entry: Some(entry), context: Arc::clone(self) };
+            from.drain(..count).map(delivery).for_each(sink);
+        }
+        count
+    }
+
+    fn forget(&self, entry: &Entry<I>) {
+        if let Some(key) = entry.key {
+            self.held.lock().remove(key as usize);
+        }
+    }
+
+    fn give_up(&self, entry: &Entry<I>) {
+        self.forget(entry);
         // The task lives as long as the queue. After that, the server redelivers the message by itself.
-        let _ = self.answers.send(Answer::GivenUp(id));
+        let _ = self.answers.send(Answer::GivenUp(entry.id));
     }
 
     /// Requeues a message for this subscriber, or releases it to the group if the subscriber has ended.
     fn give_back(&self, mut entry: Entry<I>) {
         if self.is_over.load(Ordering::Acquire) {
-            return self.give_up(entry.id);
+            return self.give_up(&entry);
         }
         entry.attempt = entry.attempt.map(|attempt| attempt + 1);
         self.returned.lock().push_back(entry);
@@ -168,15 +209,6 @@ pub struct TrackedDelivery<I: Name> {
 }
 
 impl<I: Name> TrackedDelivery<I> {
-    pub(crate) fn new(entry: Entry<I>, context: &Arc<DeliveryContext<I>>) -> Self {
-        context.counters.delivered.fetch_add(1, Relaxed);
-        if entry.attempt != Some(1) {
-            context.counters.redelivered.fetch_add(1, Relaxed);
-        }
-        context.count.fetch_add(1, Ordering::AcqRel);
-        Self { entry: Some(entry), context: Arc::clone(context) }
-    }
-
     fn entry(&self) -> &Entry<I> {
         self.entry.as_ref().expect("only ack and nack take the entry, and they consume the delivery")
     }
@@ -187,11 +219,12 @@ impl<I: Name> TrackedDelivery<I> {
         let context = &self.context;
         let counter = if is_processed { &context.counters.acked } else { &context.counters.nacked };
         counter.fetch_add(1, Relaxed);
-        if is_processed && context.needs_acks {
-            context.held.lock().remove(&entry.id);
+        if is_processed {
+            context.forget(&entry);
         }
-        context.count.fetch_sub(1, Ordering::AcqRel);
-        context.changed.notify_one();
+        if context.count.fetch_sub(1, Ordering::SeqCst) == context.wake_at.load(Ordering::SeqCst) {
+            context.changed.notify_one();
+        }
         Some(entry)
     }
 }
@@ -267,10 +300,12 @@ impl<I: Name> Subscriber for PrefetchSubscriber<I> {
         }
         while !self.closed.is_cancelled() {
             {
+                // The list stays locked until the deliveries are counted, so that `room` never overestimates.
                 let mut returned = self.context.returned.lock();
-                let count = max.min(returned.len());
-                // Count them while the list is locked, so that `room` never overestimates.
-                into.extend(returned.drain(..count).map(|entry| TrackedDelivery::new(entry, &self.context)));
+                let count = self.context.deliver(&mut returned, max, |delivery| into.push(delivery));
+                if self.is_shared && !returned.is_empty() {
+                    self.context.changed.notify_one();
+                }
                 if count > 0 {
                     return Ok(count);
                 }

@@ -272,6 +272,11 @@ pub struct Position {
 pub trait Completions: Send + Sync + 'static {
     /// Called exactly once for every token that was [`Submitted::Pending`].
     fn complete(&self, token: Token, outcome: Outcome);
+
+    /// Takes the outcomes that one response of the server brought. An implementation must exhaust `outcomes`.
+    fn complete_all(&self, outcomes: &mut dyn Iterator<Item = (Token, Outcome)>) {
+        outcomes.for_each(|(token, outcome)| self.complete(token, outcome));
+    }
 }
 
 /// The options of a subscription.

@@ -105,7 +105,10 @@ impl Outbox {
             self.counters.refused.fetch_add(1, Ordering::Relaxed);
             return Err(error);
         }
-        let Ok(permit) = self.room.acquire().await else { return Err(self.closed()) };
+        let permit = match self.room.try_acquire() {
+            Ok(permit) => permit,
+            Err(_) => self.room.acquire().await.map_err(|_| self.closed())?,
+        };
         let mut waiting = self.waiting.lock();
         if waiting.is_closed {
             return Err(self.closed());
@@ -167,11 +170,11 @@ impl Outbox {
     /// Reports the outcomes of messages that were taken, and frees their slots.
     pub(crate) fn settle(&self, outcomes: impl IntoIterator<Item = (Token, Outcome)>) {
         let mut count = 0;
-        for (token, outcome) in outcomes {
-            self.counters.settle(outcome);
-            self.completions.complete(token, outcome);
+        let mut outcomes = outcomes.into_iter().inspect(|(_, outcome)| {
+            self.counters.settle(*outcome);
             count += 1;
-        }
+        });
+        self.completions.complete_all(&mut outcomes);
         if count == 0 {
             return;
         }

@@ -184,5 +184,5 @@ fn entry(row: &Row, buffer: &mut BytesMut) -> Result<Entry<i64>, tokio_postgres:
         headers: sql::unpack(row.try_get(4)?),
         payload: bytes(5)?,
     };
-    Ok(Entry { id: row.try_get(0)?, message, attempt: u32::try_from(row.try_get::<_, i32>(1)?).ok() })
+    Ok(Entry::new(row.try_get(0)?, message, u32::try_from(row.try_get::<_, i32>(1)?).ok()))
 }

@@ -119,7 +119,7 @@ impl Consumer {
                 if redelivered && self.drops_redelivered {
                     answers.push(Answer::Done(id));
                 } else {
-                    entries.push(Entry { id, message: whole.message, attempt: (!redelivered).then_some(1) });
+                    entries.push(Entry::new(id, whole.message, (!redelivered).then_some(1)));
                 }
             }
             if !entries.is_empty()

@@ -55,5 +55,5 @@ pub(super) fn read(reply: &mut Reply, attempt: Option<u32>) -> Result<Option<Ent
             }
         }
     }
-    Ok(Some(Entry { id, message, attempt }))
+    Ok(Some(Entry::new(id, message, attempt)))
 }

@@ -44,11 +44,21 @@ pub struct RedisSubscriber {
 }
 
 impl RedisSubscriber {
-    /// The next buffered message.
-    fn next(&mut self) -> Option<RedisDelivery> {
-        let returned = self.context.returned.lock().pop_front();
-        let entry = returned.or_else(|| self.fetched.pop_front())?;
-        Some(RedisDelivery::new(entry, &self.context))
+    /// Waits for a message, and passes up to `max` to `sink`. `max` is at least 1.
+    async fn receive(
+        &mut self,
+        max: usize,
+        mut sink: impl FnMut(RedisDelivery),
+    ) -> Result<usize, SubscribeError> {
+        while !self.closed.is_cancelled() {
+            let returned = self.context.deliver(&mut self.context.returned.lock(), max, &mut sink);
+            let taken = returned + self.context.deliver(&mut self.fetched, max - returned, &mut sink);
+            if taken > 0 {
+                return Ok(taken);
+            }
+            self.fetch().await?;
+        }
+        Err(SubscribeError::Closed)
     }
 
     /// Takes one step: reconnects, requests and reads messages, or waits for a change.
@@ -74,7 +84,8 @@ impl RedisSubscriber {
         }
         let Some(connection) = &mut self.connection else { return Ok(()) };
         if !self.has_request {
-            let room = self.prefetch.saturating_sub(context.count.load(Ordering::Acquire)).min(BATCH);
+            context.wake_at.store(self.prefetch, Ordering::SeqCst);
+            let room = self.prefetch.saturating_sub(context.count.load(Ordering::SeqCst)).min(BATCH);
             if room == 0 {
                 tokio::select! {
                     () = self.closed.cancelled() => {}
@@ -133,7 +144,7 @@ impl RedisSubscriber {
                 self.fetched.extend(entry::read(&mut reply, Some(1))?);
             }
         }
-        self.context.arrived(&self.fetched);
+        self.context.arrived(&mut self.fetched);
         Ok(())
     }
 }
@@ -142,15 +153,9 @@ impl Subscriber for RedisSubscriber {
     type Delivery = RedisDelivery;
 
     async fn recv(&mut self) -> Result<RedisDelivery, SubscribeError> {
-        loop {
-            if self.closed.is_cancelled() {
-                return Err(SubscribeError::Closed);
-            }
-            if let Some(delivery) = self.next() {
-                return Ok(delivery);
-            }
-            self.fetch().await?;
-        }
+        let mut one = None;
+        self.receive(1, |delivery| one = Some(delivery)).await?;
+        Ok(one.expect("`receive` succeeds only after a delivery"))
     }
 
     async fn recv_batch(
@@ -161,15 +166,7 @@ impl Subscriber for RedisSubscriber {
         if max == 0 {
             return Ok(0);
         }
-        into.push(self.recv().await?);
-        let mut taken = 1;
-        while taken < max
-            && let Some(delivery) = self.next()
-        {
-            into.push(delivery);
-            taken += 1;
-        }
-        Ok(taken)
+        self.receive(max, |delivery| into.push(delivery)).await
     }
 }
 
