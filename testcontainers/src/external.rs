@@ -5,9 +5,10 @@
 
 use std::env;
 use std::fmt;
+use std::path::PathBuf;
 
 pub use queuebench_queue::Credentials;
-use queuebench_queue::address::without_login;
+use queuebench_queue::address::{Url, without_login};
 
 use crate::server::Server;
 
@@ -56,6 +57,31 @@ impl External {
         let recipe = server.recipe();
         let address = lookup(recipe.address_variable()?)?;
         Some(recipe.external(address, &lookup))
+    }
+}
+
+/// Adds the default port to `host` or `host/path`, unless it has a port.
+pub(crate) fn with_default_port(place: &str, port: u16) -> String {
+    let (host, path) = place.split_once('/').unwrap_or((place, ""));
+    let host = if host.contains(':') { host.to_owned() } else { format!("{host}:{port}") };
+    if path.is_empty() { host } else { format!("{host}/{path}") }
+}
+
+/// The credentials in a URL, completed from the named environment variables.
+pub(crate) fn url_credentials(
+    url: &Url,
+    is_encrypted: bool,
+    [user, password, ca, certificate, key]: [&str; 5],
+    lookup: &dyn Fn(&str) -> Option<String>,
+) -> Credentials {
+    Credentials {
+        user: url.user.clone().or_else(|| lookup(user)),
+        password: url.password.as_ref().map(|it| it.reveal().to_owned()).or_else(|| lookup(password)),
+        security_protocol: is_encrypted.then(|| "TLS".to_owned()),
+        tls_ca: lookup(ca).map(PathBuf::from),
+        tls_certificate: lookup(certificate).map(PathBuf::from),
+        tls_key: lookup(key).map(PathBuf::from),
+        ..Credentials::default()
     }
 }
 

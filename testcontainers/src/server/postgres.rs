@@ -4,16 +4,16 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
+use queuebench_queue::Durability;
 use queuebench_queue::address::Url;
 use queuebench_queue::client::{Client as _, Place};
 use queuebench_queue::postgres::{Postgres as Queue, PostgresConfig, inspect};
-use queuebench_queue::{Credentials, Durability};
 use rustix::process::Signal;
 
 use super::{Contained, Layout, Recipe, Replicas};
 use crate::docker::{CONFIG_DIR, DATA_DIR};
 use crate::error::StartError;
-use crate::external::External;
+use crate::external::{External, url_credentials, with_default_port};
 use crate::native::{Invocation, Program, build};
 use crate::options::StartOptions;
 use crate::probe::{NotReady, Ready, Target, repeat};
@@ -29,7 +29,7 @@ const PROGRAM: &str = "postgres";
 const IMAGE: &str = "postgres:18";
 const CONFIG_FILE: &str = "postgresql.conf";
 /// The default port.
-const PORT: &str = "5432";
+const PORT: u16 = 5432;
 
 /// The server.
 #[derive(Debug)]
@@ -61,23 +61,11 @@ impl Recipe for Postgres {
     fn external(&self, address: String, lookup: &dyn Fn(&str) -> Option<String>) -> External {
         let url = Url::read(&address);
         let (place, options) = url.place.split_once('?').unwrap_or((&url.place, ""));
-        let (host, database) = place.split_once('/').unwrap_or((place, ""));
-        let host = if host.contains(':') { host.to_owned() } else { format!("{host}:{PORT}") };
         let is_encrypted = ["sslmode=require", "sslmode=verify"].iter().any(|mode| options.contains(mode));
-        let path_of = |name| lookup(name).map(PathBuf::from);
-        let credentials = Credentials {
-            user: url.user.or_else(|| lookup("POSTGRES_USER")),
-            password: url.password.map(|it| it.reveal().to_owned()).or_else(|| lookup("POSTGRES_PASSWORD")),
-            security_protocol: is_encrypted.then(|| "TLS".to_owned()),
-            tls_ca: path_of("POSTGRES_CA"),
-            tls_certificate: path_of("POSTGRES_CERT"),
-            tls_key: path_of("POSTGRES_KEY"),
-            ..Credentials::default()
-        };
-        External {
-            address: if database.is_empty() { host } else { format!("{host}/{database}") },
-            credentials,
-        }
+        let variables =
+            ["POSTGRES_USER", "POSTGRES_PASSWORD", "POSTGRES_CA", "POSTGRES_CERT", "POSTGRES_KEY"];
+        let credentials = url_credentials(&url, is_encrypted, variables, lookup);
+        External { address: with_default_port(place, PORT), credentials }
     }
 
     fn replicas(&self) -> Option<&dyn Replicas> {

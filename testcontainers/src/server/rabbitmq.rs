@@ -13,11 +13,11 @@ use queuebench_queue::address::Url;
 use queuebench_queue::client::{Client as _, Place};
 use queuebench_queue::message::Message;
 use queuebench_queue::rabbitmq::{Rabbitmq as Queue, RabbitmqConfig, inspect};
-use queuebench_queue::{Credentials, Outcome, Producer, Queue as _};
+use queuebench_queue::{Outcome, Producer, Queue as _};
 
 use super::{Contained, Layout, Peer, Recipe, Replicas};
 use crate::error::StartError;
-use crate::external::External;
+use crate::external::{External, url_credentials, with_default_port};
 use crate::native::{Invocation, Program, build, is_executable, on_path};
 use crate::options::StartOptions;
 use crate::probe::{NotReady, Ready, Target, repeat};
@@ -47,20 +47,10 @@ impl Recipe for Rabbitmq {
         let url = Url::read(&address);
         let is_encrypted = url.scheme == "amqps";
         let place = url.place.split('?').next().unwrap_or_default();
-        let (host, vhost) = place.split_once('/').unwrap_or((place, ""));
         let port = if is_encrypted { 5671 } else { 5672 };
-        let host = if host.contains(':') { host.to_owned() } else { format!("{host}:{port}") };
-        let path_of = |name| lookup(name).map(PathBuf::from);
-        let credentials = Credentials {
-            user: url.user.or_else(|| lookup("AMQP_USER")),
-            password: url.password.map(|it| it.reveal().to_owned()).or_else(|| lookup("AMQP_PASSWORD")),
-            security_protocol: is_encrypted.then(|| "TLS".to_owned()),
-            tls_ca: path_of("AMQP_CA"),
-            tls_certificate: path_of("AMQP_CERT"),
-            tls_key: path_of("AMQP_KEY"),
-            ..Credentials::default()
-        };
-        External { address: if vhost.is_empty() { host } else { format!("{host}/{vhost}") }, credentials }
+        let variables = ["AMQP_USER", "AMQP_PASSWORD", "AMQP_CA", "AMQP_CERT", "AMQP_KEY"];
+        let credentials = url_credentials(&url, is_encrypted, variables, lookup);
+        External { address: with_default_port(place, port), credentials }
     }
 
     fn replicas(&self) -> Option<&dyn Replicas> {

@@ -4,14 +4,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
+use queuebench_queue::Durability;
 use queuebench_queue::address::Url;
 use queuebench_queue::redis::{Redis as Queue, RedisConfig, inspect};
-use queuebench_queue::{Credentials, Durability};
 
 use super::{Contained, Layout, Recipe};
 use crate::docker::CONFIG_DIR;
 use crate::error::StartError;
-use crate::external::External;
+use crate::external::{External, url_credentials, with_default_port};
 use crate::native::{Invocation, Program, build};
 use crate::options::StartOptions;
 use crate::probe::{NotReady, Ready, Target, repeat};
@@ -26,7 +26,7 @@ const PROGRAM: &str = "redis-server";
 const IMAGE: &str = "redis:8";
 const CONFIG_FILE: &str = "redis.conf";
 /// The default port.
-const PORT: &str = "6379";
+const PORT: u16 = 6379;
 
 /// The server.
 #[derive(Debug)]
@@ -39,19 +39,9 @@ impl Recipe for Redis {
 
     fn external(&self, address: String, lookup: &dyn Fn(&str) -> Option<String>) -> External {
         let url = Url::read(&address);
-        let (host, path) = url.place.split_once('/').unwrap_or((&url.place, ""));
-        let host = if host.contains(':') { host.to_owned() } else { format!("{host}:{PORT}") };
-        let path_of = |name| lookup(name).map(PathBuf::from);
-        let credentials = Credentials {
-            user: url.user.or_else(|| lookup("REDIS_USERNAME")),
-            password: url.password.map(|it| it.reveal().to_owned()).or_else(|| lookup("REDIS_PASSWORD")),
-            security_protocol: (url.scheme == "rediss").then(|| "TLS".to_owned()),
-            tls_ca: path_of("REDIS_CA"),
-            tls_certificate: path_of("REDIS_CERT"),
-            tls_key: path_of("REDIS_KEY"),
-            ..Credentials::default()
-        };
-        External { address: if path.is_empty() { host } else { format!("{host}/{path}") }, credentials }
+        let variables = ["REDIS_USERNAME", "REDIS_PASSWORD", "REDIS_CA", "REDIS_CERT", "REDIS_KEY"];
+        let credentials = url_credentials(&url, url.scheme == "rediss", variables, lookup);
+        External { address: with_default_port(&url.place, PORT), credentials }
     }
 
     fn version(&self) -> &'static str {
