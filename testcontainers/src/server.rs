@@ -232,7 +232,9 @@ pub(crate) trait Recipe: Sync {
     }
 
     /// The program that the caller named.
-    fn given(&self, program: &Path, options: &StartOptions) -> Result<Program, StartError>;
+    fn given(&self, program: &Path, _options: &StartOptions) -> Result<Program, StartError> {
+        Program::given(program)
+    }
 
     /// Finds the program on this machine.
     fn find<'a>(
@@ -247,7 +249,9 @@ pub(crate) trait Recipe: Sync {
     fn build<'a>(&'a self, options: &'a StartOptions) -> LocalBoxFuture<'a, Result<Program, StartError>>;
 
     /// The program's version, if it can be read without starting the server.
-    fn version_of<'a>(&'a self, program: &'a Program) -> LocalBoxFuture<'a, Option<String>>;
+    fn version_of<'a>(&'a self, program: &'a Program) -> LocalBoxFuture<'a, Option<String>> {
+        Box::pin(program.stated_version())
+    }
 
     /// The command that initializes an empty data directory before the first start.
     fn prepare(&self, _program: &Program, _config_dir: &Path, _layout: &Layout) -> Option<Invocation> {

@@ -61,10 +61,6 @@ impl Recipe for Etcd {
         Box::pin(repeat(limit, async move || attempt(target).await))
     }
 
-    fn given(&self, program: &Path, _: &StartOptions) -> Result<Program, StartError> {
-        Program::given(program)
-    }
-
     fn find<'a>(
         &'a self,
         options: &'a StartOptions,
@@ -96,10 +92,6 @@ impl Recipe for Etcd {
             });
             built.await.map(Program::at)
         })
-    }
-
-    fn version_of<'a>(&'a self, program: &'a Program) -> LocalBoxFuture<'a, Option<String>> {
-        Box::pin(program.stated_version())
     }
 
     fn serve(&self, program: &Program, config_dir: &Path) -> Invocation {

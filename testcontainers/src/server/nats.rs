@@ -131,10 +131,6 @@ impl Recipe for Nats {
         true
     }
 
-    fn given(&self, program: &Path, _: &StartOptions) -> Result<Program, StartError> {
-        Program::given(program)
-    }
-
     fn find<'a>(
         &'a self,
         options: &'a StartOptions,
@@ -164,10 +160,6 @@ impl Recipe for Nats {
             });
             built.await.map(Program::at)
         })
-    }
-
-    fn version_of<'a>(&'a self, program: &'a Program) -> LocalBoxFuture<'a, Option<String>> {
-        Box::pin(program.stated_version())
     }
 
     fn serve(&self, program: &Program, config_dir: &Path) -> Invocation {

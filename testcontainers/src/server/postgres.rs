@@ -88,10 +88,6 @@ impl Recipe for Postgres {
         Box::pin(repeat(limit, async move || attempt(target).await))
     }
 
-    fn given(&self, program: &Path, _: &StartOptions) -> Result<Program, StartError> {
-        Program::given(program)
-    }
-
     fn find<'a>(
         &'a self,
         options: &'a StartOptions,
@@ -108,10 +104,6 @@ impl Recipe for Postgres {
 
     fn build<'a>(&'a self, options: &'a StartOptions) -> LocalBoxFuture<'a, Result<Program, StartError>> {
         Box::pin(async move { build::package(options, PACKAGE, VERSION, PROGRAM).await.map(Program::at) })
-    }
-
-    fn version_of<'a>(&'a self, program: &'a Program) -> LocalBoxFuture<'a, Option<String>> {
-        Box::pin(program.stated_version())
     }
 
     fn prepare(&self, program: &Program, _: &Path, layout: &Layout) -> Option<Invocation> {

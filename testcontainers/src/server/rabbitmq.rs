@@ -136,10 +136,6 @@ impl Recipe for Rabbitmq {
         }))
     }
 
-    fn given(&self, program: &Path, _: &StartOptions) -> Result<Program, StartError> {
-        Program::given(program)
-    }
-
     fn find<'a>(
         &'a self,
         options: &'a StartOptions,

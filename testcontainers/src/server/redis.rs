@@ -60,10 +60,6 @@ impl Recipe for Redis {
         Box::pin(repeat(limit, async move || attempt(target).await))
     }
 
-    fn given(&self, program: &Path, _: &StartOptions) -> Result<Program, StartError> {
-        Program::given(program)
-    }
-
     fn find<'a>(
         &'a self,
         options: &'a StartOptions,
@@ -83,10 +79,6 @@ impl Recipe for Redis {
 
     fn build<'a>(&'a self, options: &'a StartOptions) -> LocalBoxFuture<'a, Result<Program, StartError>> {
         Box::pin(async move { build::package(options, PROGRAM, VERSION, PROGRAM).await.map(Program::at) })
-    }
-
-    fn version_of<'a>(&'a self, program: &'a Program) -> LocalBoxFuture<'a, Option<String>> {
-        Box::pin(program.stated_version())
     }
 
     fn serve(&self, program: &Program, config_dir: &Path) -> Invocation {
