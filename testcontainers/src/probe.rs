@@ -11,7 +11,6 @@ use queuebench_queue::client::{Client, Place};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::external::Credentials;
-use crate::server::Server;
 
 /// Between two attempts.
 const INTERVAL: Duration = Duration::from_millis(50);
@@ -40,7 +39,6 @@ pub(crate) enum NotReady {
 /// The server to probe.
 #[derive(Clone, Debug)]
 pub(crate) struct Target<'a> {
-    pub(crate) server: Server,
     pub(crate) address: &'a str,
     /// The name that our server was given; none for an external one.
     pub(crate) identity: Option<&'a str>,
@@ -73,11 +71,6 @@ impl From<String> for NotReady {
     fn from(reason: String) -> Self {
         Self::Yet(reason)
     }
-}
-
-/// Probes until the server is ready, fails permanently, or `limit` expires.
-pub(crate) async fn until_ready(target: &Target<'_>, limit: Duration) -> Result<Ready, NotReady> {
-    target.server.recipe().until_ready(target, limit).await
 }
 
 /// Retries until an attempt succeeds, fails permanently, or `limit` expires.

@@ -12,7 +12,7 @@ use crate::native::{NativeServer, Program};
 use crate::options::StartOptions;
 use crate::orphans;
 use crate::ports::{Port, Ports};
-use crate::probe::{self, NotReady, Target};
+use crate::probe::{NotReady, Target};
 use crate::running::{Facts, Running};
 use crate::server::Server;
 use crate::way::{Provisioner, Via};
@@ -101,13 +101,8 @@ pub(crate) async fn connect(
     external: External,
     limit: Duration,
 ) -> Result<Running, StartError> {
-    let target = Target {
-        server: backend,
-        address: &external.address,
-        identity: None,
-        credentials: &external.credentials,
-    };
-    let ready = probe::until_ready(&target, limit).await.map_err(|not_ready| {
+    let target = Target { address: &external.address, identity: None, credentials: &external.credentials };
+    let ready = backend.recipe().until_ready(&target, limit).await.map_err(|not_ready| {
         let address = external.shown();
         match not_ready {
             NotReady::Never(reason) => StartError::Unsuitable { backend, address, reason },

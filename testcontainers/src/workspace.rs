@@ -10,10 +10,13 @@ use tokio::time::{Instant, sleep};
 
 use crate::disk::Mount;
 use crate::error::{LogTail, StartError};
+use crate::external::Credentials;
 use crate::log;
 use crate::options::StartOptions;
 use crate::orphans::Record;
-use crate::server::{Layout, Server};
+use crate::ports::Ports;
+use crate::probe::{NotReady, Ready, Target};
+use crate::server::{Layout, Membership, Server};
 use crate::way::Provisioner;
 
 /// How long to wait, once a server is ready, for its version to appear in the log.
@@ -85,6 +88,27 @@ impl Workspace {
         })
     }
 
+    /// The layout of a server on this host. A server without a `membership` is standalone.
+    pub(crate) fn layout(
+        &self,
+        options: &StartOptions,
+        ports: &Ports,
+        membership: Option<Membership>,
+    ) -> Layout {
+        let (port, side_port, peer_port) = (ports.0.number(), ports.1.number(), ports.2.number());
+        let alone = || Membership::alone(self.identity.clone(), port, side_port, peer_port);
+        Layout {
+            bind: "127.0.0.1",
+            port,
+            side_port,
+            peer_port,
+            data_dir: self.data_dir.display().to_string(),
+            durability: options.durability,
+            membership: membership.unwrap_or_else(alone),
+            arguments: options.arguments.clone(),
+        }
+    }
+
     /// Writes the configuration and returns it, file by file.
     pub(crate) fn configure(&self, layout: &Layout) -> Result<Vec<(String, String)>, StartError> {
         let files = self.backend.recipe().configuration(layout);
@@ -100,8 +124,26 @@ impl Workspace {
         fs::metadata(&self.log).map_or(0, |metadata| metadata.len())
     }
 
-    /// The version that the server wrote into its log after `from`; empty if it does not.
-    pub(crate) async fn version_in_log(&self, from: u64) -> String {
+    /// Probes until the server is ready, fails permanently, or `limit` expires.
+    pub(crate) async fn until_ready(&self, layout: &Layout, limit: Duration) -> Result<Ready, StartError> {
+        let address = layout.address();
+        let target = Target {
+            address: &address,
+            identity: Some(layout.identity()),
+            credentials: &Credentials::default(),
+        };
+        let answer = self.backend.recipe().until_ready(&target, limit).await;
+        answer.map_err(|not_ready| match not_ready {
+            NotReady::Yet(last) => self.not_ready(address, limit, &last),
+            NotReady::Never(reason) => StartError::Unsuitable { backend: self.backend, address, reason },
+        })
+    }
+
+    /// The version that the server reported, else the one that it wrote into its log after `from`, else nothing.
+    pub(crate) async fn version(&self, ready: Ready, from: u64) -> String {
+        if let Some(version) = ready.version {
+            return version;
+        }
         let deadline = Instant::now() + VERSION_LIMIT;
         loop {
             let bytes = fs::read(&self.log).unwrap_or_default();

@@ -18,12 +18,10 @@ use super::logs::LogCopy;
 use super::peers::NetworkEndpoint;
 use super::{container, image, sweep};
 use crate::error::{FaultError, StartError};
-use crate::external::Credentials;
 use crate::native::MemberLinks;
 use crate::options::StartOptions;
 use crate::orphans::descendants;
 use crate::ports::Ports;
-use crate::probe::{self, NotReady, Target};
 use crate::running::Facts;
 use crate::server::{Layout, Membership, Server};
 use crate::way::Provisioner;
@@ -80,20 +78,14 @@ impl DockerServer {
             Some((_, Some(endpoint), _)) => Network::Members(endpoint.clone()),
             _ => Network::Standalone(engine.network(options.container_network)),
         };
-        let (port, side_port, peer_port) = (ports.0.number(), ports.1.number(), ports.2.number());
         let (membership, endpoint, link) = match member {
-            Some(member) => member,
-            None => (Membership::alone(workspace.identity.clone(), port, side_port, peer_port), None, None),
+            Some((membership, endpoint, link)) => (Some(membership), endpoint, link),
+            None => (None, None, None),
         };
         let layout = Layout {
             bind: if network.is_host() { "127.0.0.1" } else { "0.0.0.0" },
-            port,
-            side_port,
-            peer_port,
             data_dir: container::DATA_DIR.to_owned(),
-            durability: options.durability,
-            membership,
-            arguments: options.arguments.clone(),
+            ..workspace.layout(options, &ports, membership)
         };
         let configuration = workspace.configure(&layout)?;
         let started = Instant::now();
@@ -175,34 +167,17 @@ impl DockerServer {
         }
         let log_start = workspace.log_length();
         let copy = LogCopy::start(self.engine.docker.clone(), id.clone(), self.log.clone(), state.printed);
-        let address = self.layout.address();
-        let target = Target {
-            server: self.backend,
-            address: &address,
-            identity: Some(self.layout.identity()),
-            credentials: &Credentials::default(),
-        };
         let answer = tokio::select! {
             status = self.ended(&id) => {
                 state.printed = copy.finish().await;
                 return Err(workspace.exited(status));
             }
-            answer = probe::until_ready(&target, limit) => answer,
+            answer = workspace.until_ready(&self.layout, limit) => answer,
         };
         state.log = Some(copy);
-        match answer {
-            Ok(ready) => {
-                self.pid.store(self.find_pid(&id).await, Ordering::Relaxed);
-                Ok(match ready.version {
-                    Some(version) => version,
-                    None => workspace.version_in_log(log_start).await,
-                })
-            }
-            Err(NotReady::Yet(last)) => Err(workspace.not_ready(address, limit, &last)),
-            Err(NotReady::Never(reason)) => {
-                Err(StartError::Unsuitable { backend: self.backend, address, reason })
-            }
-        }
+        let ready = answer?;
+        self.pid.store(self.find_pid(&id).await, Ordering::Relaxed);
+        Ok(workspace.version(ready, log_start).await)
     }
 
     /// Waits for the container to exit; returns a description of the exit.

@@ -13,11 +13,9 @@ use super::process::Process;
 use super::program::{Invocation, Program};
 
 use crate::error::{FaultError, StartError};
-use crate::external::Credentials;
 use crate::options::StartOptions;
 use crate::orphans::{ProcessId, descendants, is_stopped};
 use crate::ports::Ports;
-use crate::probe::{self, NotReady, Target};
 use crate::running::Facts;
 use crate::server::{Layout, Membership, Server};
 use crate::way::Provisioner;
@@ -63,20 +61,8 @@ impl NativeServer {
         member: Option<(Membership, Option<MemberLinks>)>,
     ) -> Result<(Self, Facts), StartError> {
         let workspace = Workspace::new(server, Provisioner::Native, options)?;
-        let (port, side_port, peer_port) = (ports.0.number(), ports.1.number(), ports.2.number());
-        let (membership, link) = member.unwrap_or_else(|| {
-            (Membership::alone(workspace.identity.clone(), port, side_port, peer_port), None)
-        });
-        let layout = Layout {
-            bind: "127.0.0.1",
-            port,
-            side_port,
-            peer_port,
-            data_dir: workspace.data_dir.display().to_string(),
-            durability: options.durability,
-            membership,
-            arguments: options.arguments.clone(),
-        };
+        let (membership, link) = member.map_or((None, None), |(membership, link)| (Some(membership), link));
+        let layout = workspace.layout(options, &ports, membership);
         let configuration = workspace.configure(&layout)?;
         let begin = Instant::now();
         if let Some(invocation) = server.recipe().prepare(program, &workspace.config_dir, &layout) {
@@ -117,30 +103,11 @@ impl NativeServer {
             link.runs_as(process.pid());
         }
         workspace.record.set_server(process.pid()).map_err(StartError::io("write the server's record"))?;
-        let address = self.layout.address();
-        let target = Target {
-            server: self.server,
-            address: &address,
-            identity: Some(self.layout.identity()),
-            credentials: &Credentials::default(),
-        };
-        let answer = tokio::select! {
+        let ready = tokio::select! {
             status = process.exited() => return Err(workspace.exited(status.to_string())),
-            answer = probe::until_ready(&target, limit) => answer,
+            ready = workspace.until_ready(&self.layout, limit) => ready?,
         };
-        match answer {
-            Ok(ready) => {
-                let version = match ready.version {
-                    Some(version) => version,
-                    None => workspace.version_in_log(log_start).await,
-                };
-                Ok((process, version))
-            }
-            Err(NotReady::Yet(last)) => Err(workspace.not_ready(address, limit, &last)),
-            Err(NotReady::Never(reason)) => {
-                Err(StartError::Unsuitable { backend: self.server, address, reason })
-            }
-        }
+        Ok((process, workspace.version(ready, log_start).await))
     }
 
     pub(crate) fn address(&self) -> String {
