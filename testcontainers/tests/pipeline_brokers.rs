@@ -7,6 +7,9 @@
 //! started the test prints why and is left out; with `QUEUEBENCH_REQUIRE` it fails.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
+#[path = "support/skip.rs"]
+mod skip;
+
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -23,9 +26,11 @@ use queuebench_system::pipeline::grpc::proto::IngestRequest;
 use queuebench_system::pipeline::grpc::proto::ingest_service_client::IngestServiceClient;
 use queuebench_system::pipeline::processor::{Parts, Prefix, Processing, ProcessingError, ProcessingResult};
 use queuebench_system::pipeline::wire::DataMessage;
-use queuebench_testcontainers::{Running, Server, StartError, StartOptions, require, start};
+use queuebench_testcontainers::{Running, Server, StartOptions, start};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
+
+use crate::skip::unless_unavailable;
 
 /// No single step takes this long unless it hangs: longer than a broker waits before it delivers again.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -40,19 +45,7 @@ async fn broker(backend: Server) -> Option<Running> {
         time_limit: Duration::from_secs(240),
         ..StartOptions::from_env(backend)
     };
-    match start(backend, options).await {
-        Ok(running) => Some(running),
-        Err(
-            error @ (StartError::NoWay { .. }
-            | StartError::MissingToolchain { .. }
-            | StartError::Engine { .. }
-            | StartError::Image { .. }),
-        ) => {
-            require::skip(&[backend.name()], &error);
-            None
-        }
-        Err(error) => panic!("{error}"),
-    }
+    unless_unavailable(&[backend.name()], start(backend, options).await)
 }
 
 /// A message that fails on every attempt.

@@ -3,6 +3,9 @@
 //! `QUEUEBENCH_REQUIRE` it is a failure.
 #![expect(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
 
+#[path = "support/skip.rs"]
+mod skip;
+
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -15,7 +18,9 @@ use queuebench_system::queue::{
     Acknowledge, Delivery, Durability, Outcome, Producer, Queue, QueueError, SubscribeError,
     SubscribeOptions, Subscriber,
 };
-use queuebench_testcontainers::{Running, Server, StartError, StartOptions, Via, require, start};
+use queuebench_testcontainers::{Running, Server, StartOptions, Via, start};
+
+use crate::skip::unless_unavailable;
 
 struct Streams {
     server: Running,
@@ -62,20 +67,7 @@ impl Factory for Streams {
 
 /// The server, or `None` if its provisioner is unavailable.
 async fn open(options: StartOptions) -> Option<Running> {
-    let via = options.via;
-    match start(Server::Nats, options).await {
-        Ok(running) => Some(running),
-        Err(
-            error @ (StartError::NoWay { .. }
-            | StartError::MissingToolchain { .. }
-            | StartError::Engine { .. }
-            | StartError::Image { .. }),
-        ) => {
-            require::skip(&["nats", &via.to_string()], &error);
-            None
-        }
-        Err(error) => panic!("{error}"),
-    }
+    unless_unavailable(&["nats", &options.via.to_string()], start(Server::Nats, options).await)
 }
 
 async fn conforms(via: Via) {

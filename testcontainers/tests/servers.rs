@@ -22,3 +22,5 @@ mod external;
 mod failures;
 #[path = "servers/native.rs"]
 mod native;
+#[path = "support/skip.rs"]
+mod skip;

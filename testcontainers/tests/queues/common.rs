@@ -7,24 +7,19 @@ use std::time::Duration;
 use queuebench_queue::client::{Client, Place};
 use queuebench_queue::conformance::{self, Capabilities, Factory, Wanted};
 use queuebench_queue::{Credentials, Durability, QueueError};
-use queuebench_testcontainers::{Running, StartOptions, Via, require, start};
+use queuebench_testcontainers::{Running, StartOptions, Via, start};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::{TlsAcceptor, rustls};
 
+use crate::skip::unless_unavailable;
+
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
 pub(crate) async fn server(name: &str, durability: Durability) -> Option<Running> {
     let options = StartOptions { via: Via::Native, durability, ..StartOptions::default() };
-    match start(name.parse().unwrap(), options).await {
-        Ok(server) => Some(server),
-        Err(error) if error.is_unavailable() => {
-            require::skip(&[name, "native"], &error);
-            None
-        }
-        Err(error) => panic!("{error}"),
-    }
+    unless_unavailable(&[name, "native"], start(name.parse().unwrap(), options).await)
 }
 
 /// Opens a new queue with `settings` over the defaults.

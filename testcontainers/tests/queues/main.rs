@@ -6,4 +6,6 @@ mod common;
 mod postgres;
 mod rabbitmq;
 mod redis;
+#[path = "../support/skip.rs"]
+mod skip;
 mod stock;

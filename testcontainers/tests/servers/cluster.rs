@@ -3,27 +3,15 @@
 
 use std::process::Command;
 
-use queuebench_testcontainers::{
-    Cluster, Provisioner, Server, StartError, StartOptions, Via, require, start_cluster,
-};
+use queuebench_testcontainers::{Cluster, Provisioner, Server, StartOptions, Via, start_cluster};
 
 use crate::common;
 use crate::death::{containers, networks};
+use crate::skip::unless_unavailable;
 
 /// The cluster, or `None` if its provisioner is unavailable.
 async fn open(backend: Server, options: &StartOptions) -> Option<Cluster> {
-    match start_cluster(backend, 3, options).await {
-        Ok(cluster) => Some(cluster),
-        Err(
-            error @ (StartError::MissingToolchain { .. }
-            | StartError::Engine { .. }
-            | StartError::Image { .. }),
-        ) => {
-            require::skip(&[backend.name(), &options.via.to_string()], &error);
-            None
-        }
-        Err(error) => panic!("{error}"),
-    }
+    unless_unavailable(&[backend.name(), &options.via.to_string()], start_cluster(backend, 3, options).await)
 }
 
 /// The answer to a request, if it is a success.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use async_nats::jetstream;
-use queuebench_testcontainers::{Running, Server, StartError, StartOptions, Via, require, start};
+use queuebench_testcontainers::{Running, Server, StartOptions, Via, start};
 use rdkafka::ClientConfig;
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
@@ -12,25 +12,14 @@ use rdkafka::message::Message;
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
+use crate::skip::unless_unavailable;
+
 pub(crate) const STOP: Duration = Duration::from_secs(20);
 const ANSWER: Duration = Duration::from_secs(20);
 
 /// The server, or `None` if its provisioner is unavailable.
 pub(crate) async fn open(backend: Server, options: StartOptions) -> Option<Running> {
-    let via = options.via;
-    match start(backend, options).await {
-        Ok(running) => Some(running),
-        Err(
-            error @ (StartError::NoWay { .. }
-            | StartError::MissingToolchain { .. }
-            | StartError::Engine { .. }
-            | StartError::Image { .. }),
-        ) => {
-            require::skip(&[backend.name(), &via.to_string()], &error);
-            None
-        }
-        Err(error) => panic!("{error}"),
-    }
+    unless_unavailable(&[backend.name(), &options.via.to_string()], start(backend, options).await)
 }
 
 pub(crate) fn options(via: Via) -> StartOptions {
