@@ -4,8 +4,6 @@
 
 #[path = "queue_nats/access.rs"]
 mod access;
-#[path = "queue_nats/block_on.rs"]
-mod block_on;
 #[path = "queue_nats/conforms.rs"]
 mod conforms;
 #[path = "queue_nats/connections.rs"]

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::Duration;
 
+use futures_executor::block_on;
 use futures_util::FutureExt;
 use queuebench_system::message::Message;
 use queuebench_system::queue::nats::{Nats, NatsConfig};
@@ -11,7 +12,6 @@ use queuebench_system::queue::{
     Delivery, Outcome, Publisher, Queue, QueueError, RejectReason, Subscriber, Token, UnknownReason,
 };
 
-use crate::block_on::block_on;
 use crate::server::Server;
 use crate::sink::Sink;
 use crate::{numbered, options, publish, take};

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::task::{Context, Poll, Wake};
-use std::thread;
 use std::time::{Duration, Instant};
 
+use futures_executor::block_on;
 use queuebench_system::message::Message;
 use queuebench_system::queue::{
     Acknowledge, Delivery, Outcome, PublishError, Publisher, Queue, RejectReason, Subscriber, Token,
@@ -15,24 +14,6 @@ use super::common::{
     Outcomes, PATIENCE, eventually, fresh, number_of, numbered, open, options, publish_all, receive,
     shared_broker, stays_silent,
 };
-
-/// Drives a future on an ordinary thread.
-fn block_on<F: Future>(future: F) -> F::Output {
-    struct Unpark(thread::Thread);
-    impl Wake for Unpark {
-        fn wake(self: Arc<Self>) {
-            self.0.unpark();
-        }
-    }
-    let waker = Arc::new(Unpark(thread::current())).into();
-    let mut future = std::pin::pin!(future);
-    loop {
-        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
-            Poll::Ready(output) => return output,
-            Poll::Pending => thread::park(),
-        }
-    }
-}
 
 #[test]
 fn everything_works_on_a_thread_without_a_runtime_and_at_the_bound() {

@@ -164,26 +164,9 @@ mod tests {
     use std::sync::Arc;
     use std::thread;
 
-    use super::*;
+    use futures_executor::block_on;
 
-    /// Drives a future on this thread without a runtime, as a user's own thread would.
-    fn block_on<F: Future>(future: F) -> F::Output {
-        struct Unpark(thread::Thread);
-        impl std::task::Wake for Unpark {
-            fn wake(self: Arc<Self>) {
-                self.0.unpark();
-            }
-        }
-        let waker = Arc::new(Unpark(thread::current())).into();
-        let mut context = std::task::Context::from_waker(&waker);
-        let mut future = std::pin::pin!(future);
-        loop {
-            match future.as_mut().poll(&mut context) {
-                std::task::Poll::Ready(output) => return output,
-                std::task::Poll::Pending => thread::park(),
-            }
-        }
-    }
+    use super::*;
 
     #[test]
     fn never_more_than_the_bound_is_in_flight_and_every_waiter_gets_in() {
