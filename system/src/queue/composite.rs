@@ -29,10 +29,10 @@ use super::{
     Completions, DeliveryPromise, Depth, Promise, Queue, QueueError, Statistics, SubscribeOptions,
     Subscriber, Token,
 };
+use crate::counters::Counters;
 use crate::message::MessageId;
 
 mod config;
-mod counters;
 mod delivery;
 mod health;
 mod merge;
@@ -49,7 +49,6 @@ pub use publisher::CompositePublisher;
 pub use strategy::{Answers, ChildSet, Strategy};
 pub use subscriber::CompositeSubscriber;
 
-use counters::Counters;
 use health::Health;
 use merge::Merge;
 use table::{Common, Table};
@@ -307,7 +306,7 @@ impl<Q: Queue> Queue for Composite<Q> {
             Strategy::BestEffort | Strategy::Quorum => None,
         };
         let reconnects = children.iter().map(|(_, child)| child.reconnects).sum();
-        Statistics { capacity, reconnects, children, ..common.counters.snapshot() }
+        Statistics { reconnects, children, ..common.counters.read(capacity) }
     }
 
     /// Each child's settings, under its name.

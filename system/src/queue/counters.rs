@@ -17,6 +17,7 @@ pub(crate) struct Counters {
     pub(crate) acked: AtomicU64,
     pub(crate) nacked: AtomicU64,
     pub(crate) reconnects: AtomicU64,
+    pub(crate) partial: AtomicU64,
 }
 
 impl Counters {
@@ -46,6 +47,7 @@ impl Counters {
             acknowledged: self.acknowledged.load(Relaxed),
             rejected: self.rejected.load(Relaxed),
             unknown: self.unknown.load(Relaxed),
+            partial: self.partial.load(Relaxed),
             refused: self.refused.load(Relaxed),
             deduplicated: self.deduplicated.load(Relaxed),
             delivered: self.delivered.load(Relaxed),

@@ -2,12 +2,13 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
-use super::counters::Counters;
 use super::merge::Merge;
+use crate::counters::Counters;
 use crate::message::{Message, MessageId};
 use crate::{AckError, Delivery};
 
@@ -54,7 +55,7 @@ impl<D: Delivery> CompositeDelivery<D> {
     pub(super) fn handed_out(&mut self) {
         self.handed_out = true;
         if self.context.on_receive {
-            self.context.counters.acked.add();
+            self.context.counters.acked.fetch_add(1, Relaxed);
             self.context.permits.add_permits(1);
             // The children need no ack. Only remember the id, so that later copies are dropped.
             drop(self.settled());
@@ -75,7 +76,7 @@ impl<D: Delivery> CompositeDelivery<D> {
         let copies =
             if self.id.is_empty() { Vec::new() } else { context.merge.give_back(&self.id, self.handed_out) };
         if self.handed_out {
-            context.counters.nacked.add();
+            context.counters.nacked.fetch_add(1, Relaxed);
         }
         context.permits.add_permits(1);
         (Some(delivery), copies)
@@ -114,7 +115,7 @@ impl<D: Delivery> Delivery for CompositeDelivery<D> {
             return Ok(());
         }
         let copies = self.settled();
-        self.context.counters.acked.add();
+        self.context.counters.acked.fetch_add(1, Relaxed);
         self.context.permits.add_permits(1);
         let mut result = delivery.ack().await;
         for copy in copies {

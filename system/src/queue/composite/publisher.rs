@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::fmt;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -173,7 +174,7 @@ impl<Q: Queue> Publisher for CompositePublisher<Q> {
     async fn publish(&self, mut message: Message, token: Token) -> Result<Submitted, PublishError> {
         let Core { inner, table, .. } = &*self.0;
         if inner.is_closed() {
-            inner.common.counters.refused.add();
+            inner.common.counters.refused.fetch_add(1, Relaxed);
             return Err(PublishError::Closed);
         }
         ensure_id(&mut message);
@@ -181,7 +182,7 @@ impl<Q: Queue> Publisher for CompositePublisher<Q> {
         let plan = inner.common.health.plan(all_needed);
         let left_out = ChildSet::all(inner.children.len()).without(plan.tried);
         if plan.tried.is_empty() || (all_needed && !left_out.is_empty()) {
-            inner.common.counters.refused.add();
+            inner.common.counters.refused.fetch_add(1, Relaxed);
             return Err(PublishError::Client { backend: BACKEND, reason: inner.down_reason(left_out) });
         }
         let slot = table.reserve(token, message.id.clone(), plan).await;

@@ -2,15 +2,16 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use tokio::sync::{Semaphore, mpsc};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::counters::Counters;
 use super::delivery::{AckContext, CompositeDelivery};
 use super::merge::{Disposition, Merge};
 use super::{ChildDelivery, Inner};
+use crate::counters::Counters;
 use crate::{Acknowledge, Delivery, Queue, QueueError, SubscribeError, SubscribeOptions, Subscriber};
 
 /// The most messages taken from a child at once, before another subscriber of the group has its turn.
@@ -82,9 +83,9 @@ impl<Q: Queue> CompositeSubscriber<Q> {
     }
 
     fn hand_out(&self, delivery: &mut CompositeDelivery<ChildDelivery<Q>>) {
-        self.counters.delivered.add();
+        self.counters.delivered.fetch_add(1, Relaxed);
         if delivery.attempt() > Some(1) {
-            self.counters.redelivered.add();
+            self.counters.redelivered.fetch_add(1, Relaxed);
         }
         delivery.handed_out();
     }
@@ -204,7 +205,7 @@ impl<Q: Queue> Puller<Q> {
         match disposition {
             Disposition::Passed | Disposition::Wanted(_) => {}
             Disposition::Kept(displaced) => {
-                self.inner.common.counters.copies.add();
+                self.inner.common.counters.deduplicated.fetch_add(1, Relaxed);
                 if let Some(copy) = displaced
                     && let Err(error) = copy.nack(COPY_REDELIVERY_DELAY).await
                 {
@@ -212,7 +213,7 @@ impl<Q: Queue> Puller<Q> {
                 }
             }
             Disposition::Late(copy) => {
-                self.inner.common.counters.copies.add();
+                self.inner.common.counters.deduplicated.fetch_add(1, Relaxed);
                 if let Err(error) = copy.ack().await {
                     tracing::debug!(%error, "cannot acknowledge a late copy; the child will redeliver it");
                 }

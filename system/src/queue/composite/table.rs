@@ -3,15 +3,16 @@
 //! The token given to a child holds a slot index and the slot's generation, so a response to an abandoned message
 //! changes nothing. The lock is held for a few loads and stores; outcomes are reported outside it.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::counters::Counters;
 use super::health::{Health, Plan};
 use super::strategy::{Answers, Strategy};
 use super::{Partial, Partials};
+use crate::counters::Counters;
 use crate::message::MessageId;
 use crate::slot_pool::{SlotPool, split, token_of};
 use crate::{Completions, Outcome, PublishError, RejectReason, Submitted, Token, UnknownReason};
@@ -72,6 +73,7 @@ pub(super) struct Table {
 pub(super) struct Common {
     pub(super) children: usize,
     pub(super) strategy: Strategy,
+    /// Counts logical messages. `deduplicated` counts the copies that are dropped or held beside the delivered one.
     pub(super) counters: Arc<Counters>,
     pub(super) health: Arc<Health>,
     pub(super) partials: Arc<OnceLock<Arc<dyn Partials>>>,
@@ -147,10 +149,10 @@ impl Table {
     ) -> Result<Submitted, PublishError> {
         if let Some(error) = refusal {
             self.give_up(slot);
-            self.counters.refused.add();
+            self.counters.refused.fetch_add(1, Relaxed);
             return Err(error);
         }
-        self.counters.accepted.add();
+        self.counters.accepted.fetch_add(1, Relaxed);
         let submitted = self.change(slot, |message, tick| {
             message.submitting = false;
             message.tick = tick;
@@ -159,7 +161,7 @@ impl Table {
         let at_once = matches!(notifications.outcome, Some((_, Outcome::Acknowledged)));
         if at_once {
             notifications.outcome = None;
-            self.counters.acknowledged.add();
+            self.counters.acknowledged.fetch_add(1, Relaxed);
         }
         self.notify(notifications);
         Ok(if at_once { Submitted::Acknowledged } else { Submitted::Pending })
@@ -225,15 +227,11 @@ impl Table {
             self.pool.release(index);
         }
         if let Some((token, outcome)) = notifications.outcome {
-            match outcome {
-                Outcome::Acknowledged => self.counters.acknowledged.add(),
-                Outcome::Rejected(_) => self.counters.rejected.add(),
-                Outcome::Unknown(_) => self.counters.unknown.add(),
-            }
+            self.counters.settle(outcome);
             self.completions.complete(token, outcome);
         }
         if let Some((token, id, answers)) = notifications.partial {
-            self.counters.partial.add();
+            self.counters.partial.fetch_add(1, Relaxed);
             if let Some(partials) = self.partials.get() {
                 partials.partial(&Partial { token, id, answers });
             }
