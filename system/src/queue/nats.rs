@@ -17,7 +17,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use async_nats::jetstream::consumer::AckPolicy;
@@ -88,9 +88,8 @@ pub(crate) struct Inner {
     groups: Mutex<BTreeMap<String, Group>>,
     /// Stops the connections' tasks.
     stop: CancellationToken,
-    /// Stops the subscribers from receiving.
+    /// Stops the subscribers from receiving, and refuses new publishers and subscribers.
     closed: CancellationToken,
-    closing: AtomicBool,
     tasks: TaskTracker,
 }
 
@@ -142,7 +141,6 @@ impl Nats {
                 groups: Mutex::default(),
                 stop: CancellationToken::new(),
                 closed: CancellationToken::new(),
-                closing: AtomicBool::new(false),
                 tasks: TaskTracker::new(),
             }),
         })
@@ -151,7 +149,7 @@ impl Nats {
 
 impl Inner {
     fn refuse_when_closed(&self) -> Result<(), QueueError> {
-        if self.closing.load(Relaxed) { Err(QueueError::Closed(BACKEND)) } else { Ok(()) }
+        if self.closed.is_cancelled() { Err(QueueError::Closed(BACKEND)) } else { Ok(()) }
     }
 
     /// Cancels `connecting` when the queue is closed. `close` waits for the lock on the connection list, which the
@@ -351,7 +349,9 @@ impl Queue for Nats {
                         ready: Some(info.num_pending),
                         unacknowledged: u64::try_from(info.num_ack_pending).ok(),
                     };
-                    deepest = deepest.max_by_total(depth);
+                    if deepest.is_none_or(|deepest| depth.total() > deepest.total()) {
+                        deepest = Some(depth);
+                    }
                 }
             }
             match deepest {
@@ -377,7 +377,6 @@ impl Queue for Nats {
     async fn close(&self, deadline: Duration) -> Result<(), QueueError> {
         let inner = &self.inner;
         let until = Instant::now() + deadline;
-        inner.closing.store(true, Relaxed);
         inner.closed.cancel();
         let links: Vec<_> = inner.links.lock().await.clone();
         for link in &links {
@@ -431,19 +430,6 @@ impl Queue for Nats {
                     .map_err(|error| failed(&format!("deleting consumer `{group}`: {}", chain(&error))))?;
             }
             Ok(())
-        })
-    }
-}
-
-trait MaxByTotal {
-    fn max_by_total(self, other: Depth) -> Option<Depth>;
-}
-
-impl MaxByTotal for Option<Depth> {
-    fn max_by_total(self, other: Depth) -> Option<Depth> {
-        Some(match self {
-            Some(depth) if depth.total() >= other.total() => depth,
-            _ => other,
         })
     }
 }
