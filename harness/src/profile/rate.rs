@@ -72,6 +72,26 @@ struct Table {
     repeat: Option<bool>,
 }
 
+impl Table {
+    /// `None` if the table mixes forms or lacks a key that its form requires.
+    fn into_shape(self) -> Option<RateShape> {
+        let Self { from, to, steps, base, peak, at, lasts, trace, speed, repeat } = self;
+        let is_ramp = from.is_some() || to.is_some();
+        let is_spike = base.is_some() || peak.is_some() || at.is_some() || lasts.is_some();
+        let is_trace = trace.is_some() || speed.is_some() || repeat.is_some();
+        let pace = TracePace { speed: speed.unwrap_or(1.0), repeat: repeat.unwrap_or(false) };
+        match (is_ramp, steps, is_spike, is_trace) {
+            (true, None, false, false) => Some(RateShape::Ramp { from: from?, to: to? }),
+            (false, Some(steps), false, false) => Some(RateShape::Steps(steps)),
+            (false, None, true, false) => {
+                Some(RateShape::Spike { base: base?, peak: peak?, at: at?, lasts: lasts? })
+            }
+            (false, None, false, true) => trace.map(|_| RateShape::Trace(pace)),
+            _ => None,
+        }
+    }
+}
+
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 enum OwnPace {
@@ -96,60 +116,8 @@ impl<'de> Deserialize<'de> for RateShape {
             }
 
             fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<RateShape, A::Error> {
-                match Table::deserialize(MapAccessDeserializer::new(map))? {
-                    Table {
-                        from: Some(from),
-                        to: Some(to),
-                        steps: None,
-                        base: None,
-                        peak: None,
-                        at: None,
-                        lasts: None,
-                        trace: None,
-                        speed: None,
-                        repeat: None,
-                    } => Ok(RateShape::Ramp { from, to }),
-                    Table {
-                        from: None,
-                        to: None,
-                        steps: Some(steps),
-                        base: None,
-                        peak: None,
-                        at: None,
-                        lasts: None,
-                        trace: None,
-                        speed: None,
-                        repeat: None,
-                    } => Ok(RateShape::Steps(steps)),
-                    Table {
-                        from: None,
-                        to: None,
-                        steps: None,
-                        base: Some(base),
-                        peak: Some(peak),
-                        at: Some(at),
-                        lasts: Some(lasts),
-                        trace: None,
-                        speed: None,
-                        repeat: None,
-                    } => Ok(RateShape::Spike { base, peak, at, lasts }),
-                    Table {
-                        from: None,
-                        to: None,
-                        steps: None,
-                        base: None,
-                        peak: None,
-                        at: None,
-                        lasts: None,
-                        trace: Some(OwnPace::OwnPace),
-                        speed,
-                        repeat,
-                    } => Ok(RateShape::Trace(TracePace {
-                        speed: speed.unwrap_or(1.0),
-                        repeat: repeat.unwrap_or(false),
-                    })),
-                    _ => Err(serde::de::Error::custom(FORMS)),
-                }
+                let table = Table::deserialize(MapAccessDeserializer::new(map))?;
+                table.into_shape().ok_or_else(|| serde::de::Error::custom(FORMS))
             }
         }
 
