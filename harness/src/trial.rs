@@ -170,4 +170,4 @@ pub(crate) fn run_erased(
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

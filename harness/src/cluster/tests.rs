@@ -12,10 +12,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::ClusterConfig;
 use crate::event::Event;
-use crate::plan::{Plan, Shard};
-use crate::profile::MessageIds;
-use crate::profile::Profile;
+use crate::plan::Plan;
 use crate::trial::TrialSpec;
+use crate::trial::tests::spec;
 
 const PROFILE: &str = r#"
 name = "liar"
@@ -130,20 +129,8 @@ fn trial(lies: &[Lie]) -> (Delivery, Vec<String>) {
         catch_up_ms: 300,
         ..ClusterConfig::default()
     };
-    let profile = Arc::new(Profile::parse(PROFILE, "test").expect("a profile"));
-    let plan = Arc::new(Plan::new(&profile, 1, Shard::WHOLE).expect("a plan"));
-    let spec = TrialSpec {
-        subject: "liar".to_owned(),
-        index: 0,
-        position: 0,
-        profile,
-        seed: 1,
-        shard: Shard::WHOLE,
-        first_topic: 0,
-        trial_id: 1,
-        message_ids: MessageIds::None,
-        embedded: true,
-    };
+    let spec = TrialSpec { subject: "liar".to_owned(), trial_id: 1, ..spec(PROFILE) };
+    let plan = Arc::new(Plan::new(&spec.profile, spec.seed, spec.shard).expect("a plan"));
     let mut warnings = Vec::new();
     let mut hear = |event| {
         if let Event::Warning { text } = event {

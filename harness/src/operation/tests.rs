@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 
 use super::*;
-use crate::plan::{Plan, Shard};
-use crate::profile::{MessageIds, Profile};
+use crate::plan::Plan;
+use crate::trial::tests::spec;
 
 /// Answers after a while; refuses every 10th slot and leaves every 100th unanswered.
 #[derive(Default)]
@@ -62,21 +62,9 @@ impl Worker for SlowWorker {
 }
 
 fn trial(text: &str, delay: Duration) -> (OperationOutcome<u32>, Arc<Slow>) {
-    let profile = Arc::new(Profile::parse(text, "test").unwrap());
-    let plan = Arc::new(Plan::new(&profile, 1, Shard::WHOLE).unwrap());
+    let spec = TrialSpec { subject: "slow".to_owned(), trial_id: 1, ..spec(text) };
+    let plan = Arc::new(Plan::new(&spec.profile, spec.seed, spec.shard).unwrap());
     let subject = Arc::new(Slow { delay, ..Slow::default() });
-    let spec = TrialSpec {
-        subject: "slow".to_owned(),
-        index: 0,
-        position: 0,
-        profile,
-        seed: 1,
-        shard: Shard::WHOLE,
-        first_topic: 0,
-        trial_id: 1,
-        message_ids: MessageIds::None,
-        embedded: true,
-    };
     let operated = Arc::new(Shared(Arc::clone(&subject)));
     let outcome = run(&operated, &plan, &spec, &CancellationToken::new(), &mut |_| {}).unwrap();
     (outcome, subject)

@@ -9,7 +9,7 @@ use crate::ledger::{Ledger, ProducerLedger};
 use crate::recorder::{AckRecorder, SendRecorder, WindowClock, Windows};
 use crate::subject::null::Null;
 
-fn spec(profile: &str) -> TrialSpec {
+pub(crate) fn spec(profile: &str) -> TrialSpec {
     TrialSpec {
         subject: "null".to_owned(),
         index: 0,
