@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use queuebench_system::message::Message;
 use queuebench_system::queue::{
-    Acknowledge, Completions, Delivery as _, Memory, MemoryConfig, Outcome, Publisher as _, Queue as _,
-    SubscribeOptions, Subscriber as _, Token,
+    Acknowledge, Delivery as _, Memory, MemoryConfig, Publisher as _, Queue as _, SubscribeOptions,
+    Subscriber as _, Token,
 };
 
 const MESSAGES: u64 = 1_000;
@@ -50,12 +50,6 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-struct IgnoreOutcomes;
-
-impl Completions for IgnoreOutcomes {
-    fn complete(&self, _: Token, _: Outcome) {}
-}
-
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let payload = bytes::Bytes::from(vec![7; 14]);
@@ -67,7 +61,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
 async fn show(what: &str, message: impl Fn() -> Message) -> Result<(), Box<dyn std::error::Error>> {
     let queue = Memory::<Message>::open(MemoryConfig::default())?;
-    let publisher = queue.publisher(Arc::new(IgnoreOutcomes)).await?;
+    let publisher = queue.publisher(Arc::new(())).await?;
     let options =
         SubscribeOptions { group: "bench".to_owned(), prefetch: 100, acknowledge: Acknowledge::Explicit };
     let mut subscriber = queue.subscriber(options).await?;

@@ -21,20 +21,14 @@ use futures_util::FutureExt as _;
 use queuebench_system::message::Message;
 use queuebench_system::queue::memory::{MemoryPublisher, MemorySubscriber};
 use queuebench_system::queue::{
-    Acknowledge, Completions, Delivery as _, Memory, MemoryConfig, Outcome, Publisher as _, Queue as _,
-    QueueConfig, SubscribeOptions, Subscriber as _, Token,
+    Acknowledge, Delivery as _, Memory, MemoryConfig, Publisher as _, Queue as _, QueueConfig,
+    SubscribeOptions, Subscriber as _, Token,
 };
 
 type Item = [u64; 19];
 
 const ITEM: Item = [7; 19];
 const CAPACITY: usize = 1_000;
-
-struct Ignore;
-
-impl Completions for Ignore {
-    fn complete(&self, _token: Token, _outcome: Outcome) {}
-}
 
 fn options(acknowledge: Acknowledge) -> SubscribeOptions {
     SubscribeOptions { group: "bench".to_owned(), prefetch: CAPACITY, acknowledge }
@@ -140,7 +134,7 @@ fn traits(c: &mut Criterion) {
             let queue = $queue;
             let mut subscriber =
                 runtime.block_on(queue.subscriber(options(Acknowledge::Explicit))).expect("it is open");
-            let publisher = runtime.block_on(queue.publisher(Arc::new(Ignore))).expect("it is open");
+            let publisher = runtime.block_on(queue.publisher(Arc::new(()))).expect("it is open");
             group.bench_function($name, |b| {
                 b.iter(|| {
                     let sent = publisher.publish(black_box(message.clone()), Token(0)).now_or_never();

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use queuebench_system::message::Message;
 use queuebench_system::queue::{
-    Acknowledge, Completions, Delivery, Memory, MemoryConfig, Outcome, Producer, Publisher, Queue,
-    QueueConfig, SubscribeOptions, Subscriber, Token,
+    Acknowledge, Delivery, Memory, MemoryConfig, Outcome, Producer, Publisher, Queue, QueueConfig,
+    SubscribeOptions, Subscriber, Token,
 };
 
 /// The system's allocator, counting the calls of each thread.
@@ -65,15 +65,9 @@ fn message() -> Message {
     Message::new(bytes::Bytes::from_static(b"payload")).with_id("id")
 }
 
-struct Nobody;
-
-impl Completions for Nobody {
-    fn complete(&self, _: Token, _: Outcome) {}
-}
-
 /// 1,000 messages after a warm-up, each published, received and acknowledged.
 async fn allocations_of(queue: &impl Queue, acknowledge: Acknowledge) -> u64 {
-    let publisher = queue.publisher(Arc::new(Nobody)).await.unwrap();
+    let publisher = queue.publisher(Arc::new(())).await.unwrap();
     let mut subscriber = queue.subscriber(options(acknowledge)).await.unwrap();
     let message = message();
     // The first clone of an owned buffer makes it shared.

@@ -279,6 +279,11 @@ pub trait Completions: Send + Sync + 'static {
     }
 }
 
+/// Ignores all outcomes.
+impl Completions for () {
+    fn complete(&self, _: Token, _: Outcome) {}
+}
+
 /// The options of a subscription.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SubscribeOptions {

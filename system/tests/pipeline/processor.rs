@@ -13,8 +13,8 @@ use queuebench_system::pipeline::processor::{
 };
 use queuebench_system::pipeline::wire::DataMessage;
 use queuebench_system::queue::{
-    Acknowledge, Completions, Delivery as _, Memory, MemoryConfig, Outcome, Publisher as _, Queue as _,
-    Submitted, SubscribeOptions, Subscriber as _, Token,
+    Acknowledge, Delivery as _, Memory, MemoryConfig, Publisher as _, Queue as _, Submitted,
+    SubscribeOptions, Subscriber as _, Token,
 };
 use tokio::sync::Semaphore;
 
@@ -50,12 +50,6 @@ impl Processing for FailsOnDemand {
             other => Ok(other.to_vec()),
         }
     }
-}
-
-struct Ignore;
-
-impl Completions for Ignore {
-    fn complete(&self, _: Token, _: Outcome) {}
 }
 
 fn body(id: &str, payload: &str) -> String {
@@ -209,7 +203,7 @@ async fn an_unparsable_message_becomes_a_dead_letter_at_once() {
     let queue = memory(10);
     let parts = Parts { queue: queue.clone(), processing: Prefix, dead_letters: None, results: None };
     let processor = processor::start_with(processor_config(), parts).await.unwrap();
-    let publisher = queue.publisher(Arc::new(Ignore)).await.unwrap();
+    let publisher = queue.publisher(Arc::new(())).await.unwrap();
     let junk = queuebench_system::message::Message::new(&b"\xff not json"[..]);
     assert_eq!(publisher.publish(junk, Token(1)).await.unwrap(), Submitted::Acknowledged);
     let http = Http::new();
@@ -227,7 +221,7 @@ async fn an_unparsable_message_becomes_a_dead_letter_at_once() {
 async fn a_message_that_was_delivered_often_and_never_tried_is_processed() {
     let queue = memory(10);
     let message = queuebench_system::message::Message::new(body("m-1", "x").into_bytes());
-    let publisher = queue.publisher(Arc::new(Ignore)).await.unwrap();
+    let publisher = queue.publisher(Arc::new(())).await.unwrap();
     assert_eq!(publisher.publish(message, Token(1)).await.unwrap(), Submitted::Acknowledged);
     let config = processor_config();
     let options = SubscribeOptions {
@@ -260,14 +254,14 @@ async fn a_start_that_fails_leaves_nothing_running() {
     let queue = memory(10);
     let refused = processor::start_with(config, Parts::over(queue.clone())).await;
     assert!(refused.unwrap_err().to_string().starts_with("cannot listen on 127.0.0.1"));
-    assert!(queue.publisher(Arc::new(Ignore)).await.is_err(), "the queue is closed");
+    assert!(queue.publisher(Arc::new(())).await.is_err(), "the queue is closed");
 
     let (mut settings, queue) = (crate::client::settings(), memory(10));
     let (certificates, key) = ("no/such/file".into(), "no/such/file".into());
     settings.gateway.tls = Some(TlsConfig { port: 0, certificates, key });
     let refused = embedded::start_over(settings, queue.clone()).await;
     assert!(refused.unwrap_err().to_string().starts_with("cannot start the gateway"));
-    assert!(queue.publisher(Arc::new(Ignore)).await.is_err(), "the processor has ended");
+    assert!(queue.publisher(Arc::new(())).await.is_err(), "the processor has ended");
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! Cases about counters and shutdown.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::JoinSet;
@@ -163,8 +164,7 @@ pub async fn publish_after_close<F: Factory>(factory: &F) -> CaseResult {
             Err(error) => fail!("publishing after close should fail as closed, but: {error}"),
             Ok(_) => fail!("a closed queue accepted a message"),
         }
-        let again =
-            within(patience, "opening a producer after close", queue.publisher(ignore_outcomes())).await?;
+        let again = within(patience, "opening a producer after close", queue.publisher(Arc::new(()))).await?;
         match again {
             Err(QueueError::Closed(_)) => {}
             Err(error) => fail!("opening a publisher after close should fail as closed, but: {error}"),
@@ -189,13 +189,4 @@ pub async fn receive_after_close<F: Factory>(factory: &F) -> CaseResult {
         }
     })
     .await
-}
-
-/// A sink that ignores all outcomes.
-fn ignore_outcomes() -> std::sync::Arc<dyn crate::Completions> {
-    struct IgnoreOutcomes;
-    impl crate::Completions for IgnoreOutcomes {
-        fn complete(&self, _: crate::Token, _: Outcome) {}
-    }
-    std::sync::Arc::new(IgnoreOutcomes)
 }

@@ -235,7 +235,7 @@ async fn messages_in_flight_are_bounded_and_a_dropped_publish_frees_its_place() 
     let children = [Child::new(100), Child::new(100)];
     let config = CompositeConfig { max_in_flight: 1, ..CompositeConfig::new(children.to_vec()) };
     let queue = Composite::open(config, async |child: Child| Ok(child)).await.unwrap();
-    let publisher = queue.publisher(Arc::new(Nobody)).await.unwrap();
+    let publisher = queue.publisher(Arc::new(())).await.unwrap();
     children.iter().for_each(|child| child.is(SILENT));
     assert_eq!(publisher.publish(message("a"), Token(1)).await, Ok(Submitted::Pending));
     let mut second = Box::pin(publisher.publish(message("b"), Token(2)));
@@ -252,12 +252,6 @@ async fn messages_in_flight_are_bounded_and_a_dropped_publish_frees_its_place() 
         }
     });
     third.await.unwrap();
-}
-
-struct Nobody;
-
-impl Completions for Nobody {
-    fn complete(&self, _: Token, _: Outcome) {}
 }
 
 #[tokio::test(start_paused = true)]
