@@ -20,15 +20,18 @@ use std::{
 
 use axum::{
     Json, Router,
+    body::Body,
     extract::{ConnectInfo, DefaultBodyLimit, Request, State},
     middleware::{self, Next},
     response::{IntoResponse, Response},
     routing::{any, get, post},
 };
 use http::{HeaderValue, StatusCode, header};
+use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use serde::Serialize;
 use serde_json::json;
+use tokio::net::TcpListener;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tower::ServiceExt as _;
 
@@ -36,12 +39,13 @@ use super::{
     client::RAFT_ID_HEADER,
     kit::ClusterKit,
     state::MAX_VALUE_BYTES,
-    tls::{Remote, SecureListener, authorized, is_admin, is_peer},
+    tls::{Remote, authorized, is_admin, is_peer},
 };
 use queuebench_raft::{
     network,
-    serve::{self, Guest, Patience, Places},
+    serve::{client_slots, peer_slots},
 };
+use queuebench_service::server::{self, Handler, Peer, Settings};
 
 /// Maximum size of a request body other than custom data.
 pub(super) const BODY_BYTES_MAX: usize = 2 << 20;
@@ -162,16 +166,26 @@ fn json_with(status: StatusCode, body: impl Serialize) -> Response {
     (status, Json(body)).into_response()
 }
 
-pub(super) async fn serve(lazy_router: LazyRouter, listener: SecureListener, stop: CancellationToken) {
-    run(listener, lazy_router, Places::for_this_process(), stop, "HTTP").await;
+pub(super) async fn serve(
+    lazy_router: LazyRouter,
+    listener: TcpListener,
+    settings: Settings,
+    stop: CancellationToken,
+) {
+    server::serve(listener, client_slots(None), settings, lazy_router, stop).await;
 }
 
 /// Serves the Raft port: one route, which upgrades the connection to a stream.
-pub(super) async fn serve_raft(kit: ClusterKit, listener: SecureListener, stop: CancellationToken) {
+pub(super) async fn serve_raft(
+    kit: ClusterKit,
+    listener: TcpListener,
+    settings: Settings,
+    stop: CancellationToken,
+) {
     let peers = TaskTracker::new();
     let state = (kit, peers.clone(), stop.clone());
     let router = Router::new().route(network::PATH, post(peer)).with_state(state);
-    run(listener, router.into(), Places::for_peers(), stop, "Raft").await;
+    server::serve(listener, peer_slots(), settings, LazyRouter::from(router), stop).await;
 }
 
 /// The router of a port. Unset while the node starts.
@@ -205,33 +219,28 @@ async fn starting(path: &str) -> Response {
     answer
 }
 
-impl serve::Service for LazyRouter {
-    async fn respond(&self, guest: Guest, mut request: Request) -> Response {
+impl Handler for LazyRouter {
+    type Body = Body;
+
+    async fn respond(self, peer: Peer, request: Request<Incoming>) -> Response {
+        self.route(peer, request.map(Body::new)).await
+    }
+}
+
+impl LazyRouter {
+    async fn route(&self, peer: Peer, mut request: Request) -> Response {
         let Some(router) = self.0.get() else { return starting(request.uri().path()).await };
-        if guest.crowded && !is_for_members_or_probes(request.uri().path()) {
+        if peer.over_limit && !is_for_members_or_probes(request.uri().path()) {
             let later = [(header::RETRY_AFTER, "1")];
             return (later, text(StatusCode::SERVICE_UNAVAILABLE, "too many connections\n")).into_response();
         }
-        request.extensions_mut().insert(ConnectInfo(guest.remote));
+        request.extensions_mut().insert(ConnectInfo(peer.remote));
         router.clone().oneshot(request).await.into_response()
     }
 }
 
 fn is_for_members_or_probes(path: &str) -> bool {
     ["/health", "/ready", "/join", network::PATH].contains(&path) || path.starts_with("/internal/")
-}
-
-async fn run(
-    listener: SecureListener,
-    lazy_router: LazyRouter,
-    places: Places,
-    stop: CancellationToken,
-    what: &'static str,
-) {
-    let served = serve::serve(listener, lazy_router, places, Patience::default(), stop).await;
-    if let Err(error) = served {
-        tracing::error!(%error, "the {what} server ended");
-    }
 }
 
 async fn peer(
@@ -271,10 +280,7 @@ mod tests {
 
     use super::{LazyRouter, router};
     use crate::ClusterKit;
-    use queuebench_raft::{
-        serve::{Guest, Service as _},
-        tls::Remote,
-    };
+    use queuebench_service::server::{Peer, Remote};
 
     #[tokio::test(flavor = "multi_thread")]
     async fn members_and_probes_are_answered_when_there_is_no_room_for_clients() {
@@ -284,7 +290,7 @@ mod tests {
         kit.wait_for_partitions(std::time::Duration::from_secs(60)).await.unwrap();
         let lazy_router = LazyRouter::from(router(kit.clone()));
         let remote = Remote { address: "127.0.0.1:1".parse().unwrap(), certified: false };
-        for (path, crowded, status) in [
+        for (path, over_limit, status) in [
             ("/cluster", false, StatusCode::OK),
             ("/cluster", true, StatusCode::SERVICE_UNAVAILABLE),
             ("/health", true, StatusCode::OK),
@@ -292,8 +298,8 @@ mod tests {
             ("/internal/listed?id=node-1", true, StatusCode::OK),
         ] {
             let request = Request::get(path).body(Body::empty()).unwrap();
-            let answer = lazy_router.respond(Guest { remote, crowded }, request).await;
-            assert_eq!(answer.status(), status, "{path}, crowded: {crowded}");
+            let answer = lazy_router.route(Peer { remote, over_limit }, request).await;
+            assert_eq!(answer.status(), status, "{path}, over the limit: {over_limit}");
         }
         kit.stop().await;
     }

@@ -50,7 +50,7 @@ use super::{
     machine::ClusterMachine,
     name::NodeId,
     options::{Options, Settings},
-    tls::{SecureListener, Tls, warn_if_unauthenticated},
+    tls::{Tls, warn_if_unauthenticated},
 };
 use queuebench_raft::{
     backup::restore,
@@ -162,13 +162,12 @@ impl ClusterKit {
         let http_listener = bind("HTTP server", &settings.http_listen).await?;
         let raft_listener = bind("Raft", &settings.raft_listen).await?;
         settings.learn_ports(&http_listener, &raft_listener);
-        let acceptor = tls.as_ref().map(|tls| tls.acceptor.clone());
+        let [http_port, raft_port] = [tls.as_ref(); 2].map(queuebench_raft::serve::settings);
         let (lazy_router, stop, tasks) =
             (http::LazyRouter::default(), CancellationToken::new(), TaskTracker::new());
         let unless_started = stop.clone().drop_guard();
         // Serve `/health` from now on. On stop, the server finishes the requests in flight and exits.
-        let http_listener = SecureListener::new(http_listener, acceptor.clone());
-        tasks.spawn(http::serve(lazy_router.clone(), http_listener, stop.clone()));
+        tasks.spawn(http::serve(lazy_router.clone(), http_listener, http_port, stop.clone()));
         let url = settings.raft_url(&settings.raft_addr);
         let secret = settings.options.shared_secret.clone();
         let client = PeerClient::new(secret.clone(), tls.as_ref().map(|tls| tls.client.clone()));
@@ -236,8 +235,7 @@ impl ClusterKit {
         } else {
             kit.0.machine.go_live_when_listed(kit.0.raft.identity().node());
         }
-        let raft_listener = SecureListener::new(raft_listener, acceptor);
-        kit.spawn(http::serve_raft(kit.clone(), raft_listener, kit.0.stop.clone()));
+        kit.spawn(http::serve_raft(kit.clone(), raft_listener, raft_port, kit.0.stop.clone()));
         lazy_router.open(kit.clone());
         kit.spawn(clock::run(kit.clone()));
         kit.spawn(reconciler::run(kit.clone()));

@@ -35,7 +35,7 @@ use queuebench_service::bearer;
 
 use super::options::Options;
 pub use queuebench_raft::tls::TlsOptions;
-pub(super) use queuebench_raft::tls::{Remote, SecureListener, Tls};
+pub(super) use queuebench_raft::tls::{Remote, Tls};
 
 /// Whether a request may join, replicate, administer or access custom data. Any one configured credential is enough,
 /// the secret or a certificate. With neither configured, every request may.

@@ -12,6 +12,7 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use http::StatusCode;
+use hyper::body::Incoming;
 use tonic::{Status, service::Routes};
 use tower::ServiceExt as _;
 
@@ -21,13 +22,10 @@ use super::{
     http::Api,
     service::{Kv, REQUEST_BYTES_MAX},
 };
-use queuebench_raft::{
-    node::StartError,
-    serve::{Guest, Service},
-    tls::Remote,
-};
+use queuebench_raft::{node::StartError, tls::Remote};
 use queuebench_service::{
     arriving::{Bounded, REFLECTION, REFLECTION_BYTES_MAX},
+    server::{Handler, Peer},
     telemetry::requests::{RequestMetrics, UNMATCHED},
 };
 
@@ -79,14 +77,16 @@ impl Front {
     }
 }
 
-impl Service for Front {
-    async fn respond(&self, guest: Guest, mut request: Request) -> Response {
-        if guest.crowded {
+impl Handler for Front {
+    type Body = Body;
+
+    async fn respond(self, peer: Peer, mut request: Request<Incoming>) -> Response {
+        if peer.over_limit {
             let refused = Status::unavailable("this node has as many connections as it can serve");
             return refused.into_http::<Body>().into_response();
         }
-        request.extensions_mut().insert(ConnectInfo(guest.remote));
-        self.0.clone().oneshot(request).await.into_response()
+        request.extensions_mut().insert(ConnectInfo(peer.remote));
+        self.0.oneshot(request).await.into_response()
     }
 }
 

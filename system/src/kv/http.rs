@@ -10,10 +10,12 @@ use std::{sync::Arc, time::Instant};
 
 use axum::{
     Router,
+    body::Body,
     extract::{Request, State},
     response::{IntoResponse, Response},
     routing::{delete, get, post},
 };
+use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use tokio_util::task::TaskTracker;
 use tower::ServiceExt as _;
@@ -24,10 +26,8 @@ use super::{
     service::Kv,
 };
 use answer::Failure;
-use queuebench_raft::{
-    network,
-    serve::{Guest, Service},
-};
+use queuebench_raft::network;
+use queuebench_service::server::{Handler, Peer};
 use queuebench_service::telemetry::{
     metrics::Registry,
     requests::{RequestMetrics, UNMATCHED},
@@ -119,14 +119,16 @@ impl Front {
     }
 }
 
-impl Service for Front {
-    async fn respond(&self, guest: Guest, request: Request) -> Response {
-        respond(&self.0, guest, request).await
+impl Handler for Front {
+    type Body = Body;
+
+    async fn respond(self, peer: Peer, request: Request<Incoming>) -> Response {
+        respond(&self.0, peer, request.map(Body::new)).await
     }
 }
 
 /// Key requests bypass the router, because they are the path that benchmarks measure.
-async fn respond(front: &Shared, guest: Guest, request: Request) -> Response {
+async fn respond(front: &Shared, peer: Peer, request: Request) -> Response {
     let Shared { api, router } = front;
     let began = Instant::now();
     let method = request.method().clone();
@@ -143,9 +145,9 @@ async fn respond(front: &Shared, guest: Guest, request: Request) -> Response {
         MEMBERS | "/raft/transfer" | "/alarms" if !method.is_safe() => Caller::Admin,
         _ => Caller::Client,
     };
-    let response = if guest.crowded && ![network::PATH, HEALTH, READY, METRICS].contains(&route) {
-        Failure::crowded().into_response()
-    } else if let Err(missing) = api.access.admit(caller, guest.remote, request.headers()) {
+    let response = if peer.over_limit && ![network::PATH, HEALTH, READY, METRICS].contains(&route) {
+        Failure::too_many_connections().into_response()
+    } else if let Err(missing) = api.access.admit(caller, peer.remote, request.headers()) {
         Failure::forbidden(missing).into_response()
     } else if matches!(api.serves, Serves::Peers) && route != network::PATH {
         Failure::not_found("this port is for peers").into_response()
@@ -153,7 +155,7 @@ async fn respond(front: &Shared, guest: Guest, request: Request) -> Response {
         keys::handle(api, request).await
     } else {
         let asked = (caller == Caller::Admin).then(|| format!("{method} {path}"));
-        let _audit = asked.map(|asked| audit(&api.kv, asked, guest.remote));
+        let _audit = asked.map(|asked| audit(&api.kv, asked, peer.remote));
         router.clone().oneshot(request).await.into_response()
     };
     api.requests.record(&method, route, response.status(), began.elapsed());

@@ -1,6 +1,6 @@
 //! A complete store, with its Raft member, service and listeners, from start to graceful shutdown.
 
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use opentelemetry_sdk::trace::SdkTracer;
 use tokio::{net::TcpListener, task::JoinSet};
@@ -19,10 +19,13 @@ use queuebench_raft::{
     disk::{Disk, RealDisk},
     network::{self, dial::Dial},
     node::{Node, NodeConfig, StartError},
-    serve::{Patience, Places, serve},
-    tls::{SecureListener, Tls, TlsOptions},
+    serve::{client_slots, peer_slots, settings},
+    tls::{Tls, TlsOptions},
 };
-use queuebench_service::telemetry::{process, requests::RequestMetrics};
+use queuebench_service::{
+    server::serve,
+    telemetry::{process, requests::RequestMetrics},
+};
 
 /// How long requests in flight get to finish.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(4);
@@ -73,7 +76,7 @@ pub struct KvServer {
     kv: Arc<Kv>,
     address: SocketAddr,
     stop: CancellationToken,
-    listeners: JoinSet<io::Result<()>>,
+    listeners: JoinSet<()>,
 }
 
 /// The peer endpoint on another port of the host in `url`.
@@ -156,20 +159,18 @@ impl KvServer {
             peers: TaskTracker::new(),
         };
         let stop = CancellationToken::new();
-        let secure = |listener| SecureListener::new(listener, tls.as_ref().map(|tls| tls.acceptor.clone()));
-        let places = config.connections.map_or_else(Places::for_this_process, Places::new);
-        let patience = Patience::default();
+        let slots = client_slots(config.connections);
         let mut serving = JoinSet::new();
         if let Some(listener) = listeners.peers {
             let front = Front::new(Api { serves: Serves::Peers, ..api.clone() });
-            serving.spawn(serve(secure(listener), front, Places::for_peers(), patience, stop.clone()));
+            serving.spawn(serve(listener, peer_slots(), settings(tls.as_ref()), front, stop.clone()));
         }
         if let Some(listener) = listeners.grpc {
             let requests = requests("grpc_requests_total", "grpc_request_duration_seconds");
             let service = grpc::Front::new(&api, requests)?;
-            serving.spawn(serve(secure(listener), service, places.clone(), patience, stop.clone()));
+            serving.spawn(serve(listener, slots.clone(), settings(tls.as_ref()), service, stop.clone()));
         }
-        serving.spawn(serve(secure(listeners.http), Front::new(api), places, patience, stop.clone()));
+        serving.spawn(serve(listeners.http, slots, settings(tls.as_ref()), Front::new(api), stop.clone()));
         Ok(Self { kv, address, stop, listeners: serving })
     }
 

@@ -19,7 +19,7 @@ use super::admission::Admission;
 use super::config::{GatewayConfig, ServerConfig};
 use super::guard::Guard;
 use super::http::abandoned::{self, Abandoned};
-use super::http::listener::{self, Handler, Lifecycle};
+use super::http::listener::{self, HttpApi, Lifecycle};
 use super::http::metrics::RequestMetrics;
 use super::http::respond::{self, Answer};
 use super::http::{cannot_listen, service_metrics, tls};
@@ -165,7 +165,7 @@ impl Gateway {
     }
 }
 
-impl Handler for Inner {
+impl HttpApi for Inner {
     async fn respond(self: Arc<Self>, request: Request<&mut Incoming>, client: SocketAddr) -> Answer {
         let started = Instant::now();
         let route = Route::of(request.uri().path());

@@ -27,7 +27,7 @@ use tower::util::MapRequestLayer;
 use super::admission::Admission;
 use super::config::GrpcConfig;
 use super::guard::Guard;
-use super::http::listener::{self, Handler, Lifecycle};
+use super::http::listener::{self, HttpApi, Lifecycle};
 use super::http::metrics::{RequestMetrics, UNMATCHED};
 use super::http::respond::{self, Answer};
 use super::http::{service_metrics, tls};
@@ -232,7 +232,7 @@ impl GrpcServer {
     }
 }
 
-impl Handler for Inner {
+impl HttpApi for Inner {
     async fn respond(self: Arc<Self>, request: Request<&mut Incoming>, _client: SocketAddr) -> Answer {
         let started = Instant::now();
         let (route, answer) = match request.uri().path() {

@@ -1,6 +1,6 @@
 //! What the three HTTP services share: listening, reading bodies, answering, counting.
 //!
-//! Built on hyper's HTTP/1.1 connection directly: a request costs one task wake-up and no boxed future.
+//! Handlers run on hyper's connection without a router: a request costs one task wake-up and no boxed future.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,12 +10,8 @@ use queuebench_service::telemetry::process;
 use queuebench_service::telemetry::requests::RequestMetrics;
 
 pub(crate) mod abandoned;
-mod activity;
 pub(crate) mod body;
-pub(crate) mod io;
 pub(crate) mod listener;
-pub(crate) mod opening;
-pub(crate) mod places;
 pub(crate) mod respond;
 pub(crate) mod tls;
 

@@ -20,7 +20,7 @@ use super::config::IngestConfig;
 use super::context::RequestContext;
 use super::http::abandoned::{self, Abandoned};
 use super::http::body::{self, BodyError};
-use super::http::listener::{self, Handler, Lifecycle};
+use super::http::listener::{self, HttpApi, Lifecycle};
 use super::http::metrics::{RequestMetrics, UNMATCHED};
 use super::http::respond::{self, Answer, X_REQUEST_ID};
 use super::http::{cannot_listen, service_metrics};
@@ -279,7 +279,7 @@ impl Inner {
     }
 }
 
-impl Handler for Inner {
+impl HttpApi for Inner {
     async fn respond(self: Arc<Self>, request: Request<&mut Incoming>, client: SocketAddr) -> Answer {
         let started = Instant::now();
         let method = request.method().clone();

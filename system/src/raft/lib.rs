@@ -6,7 +6,7 @@
 //!
 //! Read in this order: [`disk`] (files, real or with simulated power loss), [`log`] (one ordered record stream with
 //! group commit), [`snapshot`], [`machine`], [`network`] with [`tls`], [`identity`], [`node`] (a running member),
-//! [`instruments`] (its metrics), `serve` (an HTTP server with connection limits), [`program`] (a node as a process),
+//! [`instruments`] (its metrics), `serve` (the limits of its HTTP ports), [`program`] (a node as a process),
 //! [`backup`].
 
 pub mod backup;

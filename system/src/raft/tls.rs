@@ -2,36 +2,30 @@
 //!
 //! Without TLS options, connections are plain. With them, every connection uses TLS 1.2 or 1.3, and servers are
 //! verified against the cluster's certificate authority. A client certificate must come from that authority too; the
-//! application decides which routes require one. A port runs at most [`HANDSHAKES_MAX`] handshakes at once, each for at
-//! most [`HANDSHAKE_TIMEOUT`]. A handshake starts only at the first byte. As many connections again may wait for their
-//! first byte; beyond that, the oldest is closed.
+//! application decides which routes require one. A port runs at most [`HANDSHAKES_MAX`] handshakes at once. A handshake
+//! starts only at the first byte, and must end within [`HANDSHAKE_TIMEOUT`] after the connection was accepted.
 
 use std::{
-    collections::VecDeque,
-    fmt, io,
-    net::SocketAddr,
+    fmt,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
 };
 
-use queuebench_service::certificates::{Certificate, log_refusal};
+use queuebench_service::certificates::Certificate;
+#[doc(hidden)]
+pub use queuebench_service::server::Remote;
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
     server::WebPkiClientVerifier,
 };
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    net::{TcpListener, TcpStream},
-    task::{AbortHandle, JoinSet},
-};
-use tokio_rustls::TlsAcceptor;
+use tokio::io::{AsyncRead, AsyncWrite};
 
 #[doc(hidden)]
 pub mod connector;
 
-/// Handshakes in flight on one port; further connections wait in the listener's backlog.
+/// Handshakes in flight on one port; further connections wait for their turn.
 pub const HANDSHAKES_MAX: usize = 256;
 
 /// A handshake that takes longer is broken off.
@@ -60,7 +54,7 @@ pub struct TlsError(String);
 #[derive(Clone)]
 pub struct Tls {
     /// For incoming connections.
-    pub acceptor: TlsAcceptor,
+    pub server: Arc<ServerConfig>,
     /// For outgoing connections.
     pub client: Arc<ClientConfig>,
     /// The node's certificate, used in both directions. It is reloaded when its files change.
@@ -145,7 +139,7 @@ impl Tls {
         server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         let mut client = client(&options.authority, None)?;
         Arc::make_mut(&mut client).client_auth_cert_resolver = certificate.clone();
-        Ok(Self { acceptor: TlsAcceptor::from(Arc::new(server)), client, certificate })
+        Ok(Self { server: Arc::new(server), client, certificate })
     }
 }
 
@@ -153,107 +147,3 @@ impl Tls {
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
-
-/// The remote end of a connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Remote {
-    /// Its address.
-    pub address: SocketAddr,
-    /// Whether it presented a certificate signed by the cluster's authority.
-    pub certified: bool,
-}
-
-type Accepted = (Box<dyn Stream>, Remote);
-
-/// Accepts connections, with a handshake if there is TLS.
-pub struct SecureListener {
-    tcp: TcpListener,
-    acceptor: Option<TlsAcceptor>,
-    handshakes: JoinSet<Option<Accepted>>,
-    /// Connections that have sent nothing yet; `oldest` lists them by age.
-    silent: JoinSet<Option<(TcpStream, SocketAddr)>>,
-    oldest: VecDeque<AbortHandle>,
-}
-
-impl fmt::Debug for SecureListener {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SecureListener").field("tcp", &self.tcp).finish_non_exhaustive()
-    }
-}
-
-impl SecureListener {
-    /// With an acceptor, every connection begins with a handshake.
-    pub fn new(tcp: TcpListener, acceptor: Option<TlsAcceptor>) -> Self {
-        Self { tcp, acceptor, handshakes: JoinSet::new(), silent: JoinSet::new(), oldest: VecDeque::new() }
-    }
-
-    /// Waits for the first byte before the handshake begins.
-    fn listen(&mut self, tcp: TcpStream, address: SocketAddr) {
-        self.oldest.retain(|waiting| !waiting.is_finished());
-        if self.oldest.len() >= HANDSHAKES_MAX
-            && let Some(oldest) = self.oldest.pop_front()
-        {
-            oldest.abort();
-        }
-        self.oldest.push_back(self.silent.spawn(async move {
-            let heard = tokio::time::timeout(HANDSHAKE_TIMEOUT, tcp.readable()).await;
-            heard.is_ok_and(|heard| heard.is_ok()).then_some((tcp, address))
-        }));
-    }
-}
-
-async fn handshake(acceptor: TlsAcceptor, tcp: TcpStream, address: SocketAddr) -> Option<Accepted> {
-    let shaken = tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(tcp)).await;
-    match shaken {
-        Ok(Ok(stream)) => {
-            let certified = stream.get_ref().1.peer_certificates().is_some_and(|chain| !chain.is_empty());
-            Some((Box::new(stream), Remote { address, certified }))
-        }
-        Ok(Err(error)) => {
-            log_refusal(address.ip(), &error);
-            None
-        }
-        Err(_) => None,
-    }
-}
-
-impl axum::serve::Listener for SecureListener {
-    type Io = Box<dyn Stream>;
-    type Addr = Remote;
-
-    async fn accept(&mut self) -> Accepted {
-        loop {
-            let (tcp, address) = tokio::select! {
-                Some(done) = self.handshakes.join_next() => match done {
-                    Ok(Some(accepted)) => return accepted,
-                    _ => continue,
-                },
-                Some(heard) = self.silent.join_next(), if self.handshakes.len() < HANDSHAKES_MAX => {
-                    if let (Ok(Some((tcp, address))), Some(acceptor)) = (heard, &self.acceptor) {
-                        self.handshakes.spawn(handshake(acceptor.clone(), tcp, address));
-                    }
-                    continue;
-                }
-                accepted = self.tcp.accept(), if self.silent.len() <= 2 * HANDSHAKES_MAX => match accepted {
-                    Ok(accepted) => accepted,
-                    Err(error) => {
-                        // Most likely out of file descriptors; closing connections will free some.
-                        tracing::warn!(%error, "a connection was not accepted");
-                        tokio::time::sleep(Duration::from_millis(50)).await;
-                        continue;
-                    }
-                },
-            };
-            // Small responses must not wait for a delayed ACK. A failure here only costs latency.
-            let _ = tcp.set_nodelay(true);
-            if self.acceptor.is_none() {
-                return (Box::new(tcp), Remote { address, certified: false });
-            }
-            self.listen(tcp, address);
-        }
-    }
-
-    fn local_addr(&self) -> io::Result<Remote> {
-        self.tcp.local_addr().map(|address| Remote { address, certified: false })
-    }
-}

@@ -1,4 +1,4 @@
-//! Code that queuebench's servers share: listening sockets, limits on incoming messages, and [`telemetry`].
+//! Code that queuebench's servers share: an HTTP server, limits on incoming messages, and [`telemetry`].
 
 #[doc(hidden)]
 pub mod arriving;
@@ -9,4 +9,6 @@ pub mod heap;
 #[doc(hidden)]
 pub mod listen;
 pub mod open_files;
+#[doc(hidden)]
+pub mod server;
 pub mod telemetry;

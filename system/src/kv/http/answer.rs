@@ -71,7 +71,7 @@ impl Failure {
         failure
     }
 
-    pub(super) fn crowded() -> Self {
+    pub(super) fn too_many_connections() -> Self {
         let message = "this node has as many connections as it can serve";
         let mut failure = Self::new(StatusCode::SERVICE_UNAVAILABLE, "too_many_connections", message);
         failure.headers.push((header::RETRY_AFTER, "1".into()));

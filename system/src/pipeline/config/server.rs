@@ -30,7 +30,8 @@ pub struct ServerConfig {
     pub max_head_bytes: usize,
     /// How long a client may take to send a request head. Also the idle timeout of HTTP/1.1 connections.
     pub header_timeout_ms: u64,
-    /// How long an HTTP/2 connection, or a stream from another service, may stay open without a request.
+    /// How long an HTTP/2 connection, or a stream from another service, may stay open without a request. An HTTP/2
+    /// connection closes up to a sixteenth of this time later.
     pub idle_timeout_ms: u64,
     /// How long a client may take to send a request body before it gets a 408.
     pub body_timeout_ms: u64,

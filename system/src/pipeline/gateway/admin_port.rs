@@ -8,7 +8,7 @@ use hyper::body::Incoming;
 
 use super::Inner;
 use crate::config::ServerConfig;
-use crate::http::listener::Handler;
+use crate::http::listener::HttpApi;
 use crate::http::respond::{self, Answer};
 
 /// Scrapers and probes are few.
@@ -22,7 +22,7 @@ pub(super) fn server(port: u16, gateway: &ServerConfig) -> ServerConfig {
     ServerConfig { port, max_connections: MAX_CONNECTIONS, ..gateway.clone() }
 }
 
-impl Handler for AdminPort {
+impl HttpApi for AdminPort {
     async fn respond(self: Arc<Self>, request: Request<&mut Incoming>, _client: SocketAddr) -> Answer {
         match request.uri().path() {
             "/metrics" => respond::metrics(self.0.registry.render()),

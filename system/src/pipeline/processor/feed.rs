@@ -22,7 +22,6 @@ use tokio::io::AsyncReadExt as _;
 
 use super::processing::{ProcessingResult, ResultSink};
 use crate::http::listener::Lifecycle;
-use crate::http::places::ConnectionSlot;
 use crate::http::respond::{self, Answer};
 use crate::stream::outbox::Outbox;
 
@@ -95,12 +94,10 @@ impl Feed {
             listeners.push(Arc::clone(&outbox));
         }
         let (feed, of_task) = (Arc::clone(self), lifecycle.clone());
-        let slot = request.extensions().get::<Arc<ConnectionSlot>>().cloned();
         let upgraded = hyper::upgrade::on(request);
         // Shutdown does not wait for this task, because results keep coming until the queue is closed. The task ends
         // when its client disconnects, or with the process.
         tokio::spawn(async move {
-            let _slot = slot;
             let telling = async {
                 let upgraded = upgraded.await?;
                 let (mut reader, mut writer) = tokio::io::split(TokioIo::new(upgraded));

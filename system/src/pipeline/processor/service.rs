@@ -22,7 +22,7 @@ use crate::config::ProcessorConfig;
 use crate::context::RequestContext;
 use crate::http::abandoned::{self, Abandoned};
 use crate::http::body::{self, BodyError};
-use crate::http::listener::{self, Handler, Lifecycle};
+use crate::http::listener::{self, HttpApi, Lifecycle};
 use crate::http::metrics::{RequestMetrics, UNMATCHED};
 use crate::http::respond::{self, Answer, X_REQUEST_ID};
 use crate::http::service_metrics;
@@ -308,7 +308,7 @@ async fn watch_depth<Q: Queue>(inner: Arc<Inner<Q>>) {
     }
 }
 
-impl<Q: Queue> Handler for Inner<Q> {
+impl<Q: Queue> HttpApi for Inner<Q> {
     async fn respond(self: Arc<Self>, request: Request<&mut Incoming>, client: SocketAddr) -> Answer {
         let started = Instant::now();
         let method = request.method().clone();

@@ -28,7 +28,6 @@ use super::{KEEP_BUFFER_BYTES, PROTOCOL};
 use crate::admission::Admission;
 use crate::config::ServerConfig;
 use crate::http::listener::Lifecycle;
-use crate::http::places::ConnectionSlot;
 use crate::http::respond::{self, Answer};
 
 /// Most bytes of responses that a peer may leave unread. The responses to all its pending calls need less.
@@ -99,10 +98,8 @@ pub(crate) fn upgrade<S: StreamService>(
         return respond::not_found();
     }
     let of_task = lifecycle.clone();
-    let slot = request.extensions().get::<Arc<ConnectionSlot>>().cloned();
     let upgraded = hyper::upgrade::on(request);
     lifecycle.tasks.spawn(async move {
-        let _slot = slot;
         let upgraded = tokio::select! {
             upgraded = upgraded => upgraded,
             () = of_task.abort.cancelled() => return,
