@@ -21,7 +21,7 @@ use super::guard::Guard;
 use super::http::abandoned::{self, Abandoned};
 use super::http::listener::{self, HttpApi, Lifecycle};
 use super::http::metrics::RequestMetrics;
-use super::http::respond::{self, Answer};
+use super::http::respond::{self, HttpResponse};
 use super::http::{cannot_listen, service_metrics, tls};
 use super::upstream::Upstream;
 use queuebench_service::telemetry::metrics::Registry;
@@ -166,7 +166,7 @@ impl Gateway {
 }
 
 impl HttpApi for Inner {
-    async fn respond(self: Arc<Self>, request: Request<&mut Incoming>, client: SocketAddr) -> Answer {
+    async fn respond(self: Arc<Self>, request: Request<&mut Incoming>, client: SocketAddr) -> HttpResponse {
         let started = Instant::now();
         let route = Route::of(request.uri().path());
         let method = request.method().clone();
@@ -186,7 +186,12 @@ impl HttpApi for Inner {
 }
 
 impl Inner {
-    async fn answer(&self, route: Route, request: Request<&mut Incoming>, client: SocketAddr) -> Answer {
+    async fn answer(
+        &self,
+        route: Route,
+        request: Request<&mut Incoming>,
+        client: SocketAddr,
+    ) -> HttpResponse {
         match route {
             Route::Health => return respond::healthy(),
             Route::Ready => return respond::readiness(self.ready().await),

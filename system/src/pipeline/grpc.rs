@@ -29,7 +29,7 @@ use super::config::GrpcConfig;
 use super::guard::Guard;
 use super::http::listener::{self, HttpApi, Lifecycle};
 use super::http::metrics::{RequestMetrics, UNMATCHED};
-use super::http::respond::{self, Answer};
+use super::http::respond::{self, HttpResponse};
 use super::http::{service_metrics, tls};
 use super::upstream::Upstream;
 use queuebench_service::arriving::REFLECTION_BYTES_MAX;
@@ -233,7 +233,7 @@ impl GrpcServer {
 }
 
 impl HttpApi for Inner {
-    async fn respond(self: Arc<Self>, request: Request<&mut Incoming>, _client: SocketAddr) -> Answer {
+    async fn respond(self: Arc<Self>, request: Request<&mut Incoming>, _client: SocketAddr) -> HttpResponse {
         let started = Instant::now();
         let (route, answer) = match request.uri().path() {
             "/health" => ("/health", respond::healthy()),

@@ -22,7 +22,7 @@ use super::http::abandoned::{self, Abandoned};
 use super::http::body::{self, BodyError};
 use super::http::listener::{self, HttpApi, Lifecycle};
 use super::http::metrics::{RequestMetrics, UNMATCHED};
-use super::http::respond::{self, Answer, X_REQUEST_ID};
+use super::http::respond::{self, HttpResponse, X_REQUEST_ID};
 use super::http::{cannot_listen, service_metrics};
 use super::span::TraceSpan;
 use super::stream;
@@ -220,7 +220,12 @@ impl Inner {
         self.http.record(method, ROUTE, response.status, took);
     }
 
-    async fn post(&self, request: Request<&mut Incoming>, client: SocketAddr, started: Instant) -> Answer {
+    async fn post(
+        &self,
+        request: Request<&mut Incoming>,
+        client: SocketAddr,
+        started: Instant,
+    ) -> HttpResponse {
         let mut context = RequestContext::of_headers(request.headers());
         let span = TraceSpan::of_request("ingest", &Method::POST, ROUTE, &mut context);
         let gone = Abandoned::new(|| {
@@ -280,7 +285,7 @@ impl Inner {
 }
 
 impl HttpApi for Inner {
-    async fn respond(self: Arc<Self>, request: Request<&mut Incoming>, client: SocketAddr) -> Answer {
+    async fn respond(self: Arc<Self>, request: Request<&mut Incoming>, client: SocketAddr) -> HttpResponse {
         let started = Instant::now();
         let method = request.method().clone();
         let (route, answer) = match request.uri().path() {

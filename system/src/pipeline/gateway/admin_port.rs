@@ -9,7 +9,7 @@ use hyper::body::Incoming;
 use super::Inner;
 use crate::config::ServerConfig;
 use crate::http::listener::HttpApi;
-use crate::http::respond::{self, Answer};
+use crate::http::respond::{self, HttpResponse};
 
 /// Scrapers and probes are few.
 const MAX_CONNECTIONS: usize = 64;
@@ -23,7 +23,7 @@ pub(super) fn server(port: u16, gateway: &ServerConfig) -> ServerConfig {
 }
 
 impl HttpApi for AdminPort {
-    async fn respond(self: Arc<Self>, request: Request<&mut Incoming>, _client: SocketAddr) -> Answer {
+    async fn respond(self: Arc<Self>, request: Request<&mut Incoming>, _client: SocketAddr) -> HttpResponse {
         match request.uri().path() {
             "/metrics" => respond::metrics(self.0.registry.render()),
             "/health" => respond::healthy(),

@@ -17,7 +17,7 @@ use crate::context::RequestContext;
 use crate::http::abandoned::Abandoned;
 use crate::http::body::{self, BodyError};
 use crate::http::listener::OverTls;
-use crate::http::respond::{self, Answer, X_REQUEST_ID};
+use crate::http::respond::{self, HttpResponse, X_REQUEST_ID};
 use crate::span::TraceSpan;
 use crate::upstream::{Answered, CallError, Posted};
 
@@ -32,7 +32,7 @@ impl Inner {
         request: Request<&mut Incoming>,
         client: SocketAddr,
         origin: IpAddr,
-    ) -> Answer {
+    ) -> HttpResponse {
         let mut context = RequestContext::of_headers(request.headers());
         let span = TraceSpan::of_request("gateway", request.method(), route.pattern(), &mut context);
         let mut answer = match self.relay_admitted(route, request, client, origin, &context).await {
@@ -58,7 +58,7 @@ impl Inner {
         client: SocketAddr,
         origin: IpAddr,
         context: &RequestContext,
-    ) -> Result<Answer, BodyError> {
+    ) -> Result<HttpResponse, BodyError> {
         let mut permit = self.admission.admit(0).ok_or(BodyError::Busy)?;
         let streamable = fits_a_stream(&request);
         let (head, body) = request.into_parts();
@@ -98,7 +98,7 @@ impl Inner {
 }
 
 /// Converts a response that arrived over a stream into the client's response.
-fn over_stream(counters: &UpstreamCounters, posted: Posted) -> Answer {
+fn over_stream(counters: &UpstreamCounters, posted: Posted) -> HttpResponse {
     let Posted { status, retry_after_s, body } = posted;
     counters.record(Some(status));
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY);
@@ -114,7 +114,7 @@ fn over_stream(counters: &UpstreamCounters, posted: Posted) -> Answer {
 }
 
 /// Converts a plain HTTP response into the client's response.
-fn in_plain_http(counters: &UpstreamCounters, answer: Response<Bytes>) -> Answer {
+fn in_plain_http(counters: &UpstreamCounters, answer: Response<Bytes>) -> HttpResponse {
     counters.record(Some(answer.status().as_u16()));
     let (mut head, body) = answer.into_parts();
     let length = head.headers.remove(CONTENT_LENGTH);
@@ -125,10 +125,10 @@ fn in_plain_http(counters: &UpstreamCounters, answer: Response<Bytes>) -> Answer
     {
         head.headers.insert(CONTENT_LENGTH, length);
     }
-    Answer::from_parts(head, Full::new(body))
+    HttpResponse::from_parts(head, Full::new(body))
 }
 
-fn unavailable(counters: &UpstreamCounters, error: &CallError) -> Answer {
+fn unavailable(counters: &UpstreamCounters, error: &CallError) -> HttpResponse {
     counters.record(None);
     tracing::debug!(%error, "no response from the upstream service");
     match error {
@@ -145,16 +145,16 @@ fn unavailable(counters: &UpstreamCounters, error: &CallError) -> Answer {
 }
 
 /// Adds the `message` field that some clients expect to a success response.
-async fn with_message(answer: Answer) -> Answer {
+async fn with_message(answer: HttpResponse) -> HttpResponse {
     use http_body_util::BodyExt as _;
     let (mut head, body) = answer.into_parts();
     let Ok(body) = body.collect().await.map(http_body_util::Collected::to_bytes);
     let Some(object) = body.trim_ascii_end().strip_suffix(b"}") else {
-        return Answer::from_parts(head, Full::new(body));
+        return HttpResponse::from_parts(head, Full::new(body));
     };
     head.headers.remove(CONTENT_LENGTH);
     let mut extended = Vec::with_capacity(object.len() + MESSAGE.len());
     extended.extend_from_slice(object);
     extended.extend_from_slice(MESSAGE);
-    Answer::from_parts(head, Full::new(extended.into()))
+    HttpResponse::from_parts(head, Full::new(extended.into()))
 }

@@ -13,7 +13,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::{Inner, sum};
-use crate::http::respond::{self, Answer};
+use crate::http::respond::{self, HttpResponse};
 use crate::upstream::{CallError, Upstream};
 
 const LIMIT: Duration = Duration::from_secs(2);
@@ -61,7 +61,7 @@ struct Dependency {
 }
 
 impl Inner {
-    pub(super) async fn status(&self) -> Answer {
+    pub(super) async fn status(&self) -> HttpResponse {
         respond::json(StatusCode::OK, self.status_queries.run(|| self.ask_all()).await)
     }
 

@@ -9,7 +9,7 @@ use http::header::{CONNECTION, HeaderValue};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
 
-use super::respond::{self, Answer};
+use super::respond::{self, HttpResponse};
 use crate::admission::Permit;
 
 /// How many bytes of a body are discarded after its response, and for how long. Beyond that the connection closes.
@@ -31,7 +31,7 @@ pub(crate) enum BodyError {
 
 impl BodyError {
     /// The error response. It closes the connection, because the rest of the body may still be arriving.
-    pub(crate) fn answer(self) -> Answer {
+    pub(crate) fn answer(self) -> HttpResponse {
         let mut answer = match self {
             Self::TooLarge => respond::plain(StatusCode::PAYLOAD_TOO_LARGE, "Request body too large"),
             Self::TimedOut => respond::plain(StatusCode::REQUEST_TIMEOUT, "Request body timed out"),

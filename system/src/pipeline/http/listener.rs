@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::body;
-use super::respond::Answer;
+use super::respond::HttpResponse;
 use crate::config::ServerConfig;
 use queuebench_service::server::{
     self, ConnectionLimits, ConnectionSlots, Handler, IdleTimeouts, Peer, Settings, Timeouts,
@@ -37,7 +37,7 @@ pub(crate) trait HttpApi: Send + Sync + 'static {
         self: Arc<Self>,
         request: Request<&mut Incoming>,
         client: SocketAddr,
-    ) -> impl Future<Output = Answer> + Send;
+    ) -> impl Future<Output = HttpResponse> + Send;
 }
 
 /// Marks a request that came encrypted.
@@ -146,7 +146,7 @@ impl<S: HttpApi> Handler for Port<S> {
     type Body = Full<Bytes>;
 
     /// Calls the service. A separate task discards any unread body, so that the connection can be reused.
-    async fn respond(self, peer: Peer, request: Request<Incoming>) -> Answer {
+    async fn respond(self, peer: Peer, request: Request<Incoming>) -> HttpResponse {
         let (mut head, mut body) = request.into_parts();
         if self.tls {
             head.extensions.insert(OverTls);

@@ -8,13 +8,13 @@ use http::{Response, StatusCode};
 use http_body_util::Full;
 
 /// What every handler returns: bodies here are small and whole.
-pub(crate) type Answer = Response<Full<Bytes>>;
+pub(crate) type HttpResponse = Response<Full<Bytes>>;
 
 /// Names one request in logs and answers.
 pub(crate) const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
 /// A message as plain text with a line end.
-pub(crate) fn plain(status: StatusCode, message: &'static str) -> Answer {
+pub(crate) fn plain(status: StatusCode, message: &'static str) -> HttpResponse {
     let mut body = Vec::with_capacity(message.len() + 1);
     body.extend_from_slice(message.as_bytes());
     body.push(b'\n');
@@ -22,7 +22,7 @@ pub(crate) fn plain(status: StatusCode, message: &'static str) -> Answer {
 }
 
 /// A plain-text body that already ends as it should.
-pub(crate) fn plain_bytes(status: StatusCode, body: Bytes) -> Answer {
+pub(crate) fn plain_bytes(status: StatusCode, body: Bytes) -> HttpResponse {
     let mut answer = Response::new(Full::new(body));
     *answer.status_mut() = status;
     let headers = answer.headers_mut();
@@ -32,7 +32,7 @@ pub(crate) fn plain_bytes(status: StatusCode, body: Bytes) -> Answer {
 }
 
 /// A JSON body.
-pub(crate) fn json(status: StatusCode, body: impl Into<Bytes>) -> Answer {
+pub(crate) fn json(status: StatusCode, body: impl Into<Bytes>) -> HttpResponse {
     let mut answer = Response::new(Full::new(body.into()));
     *answer.status_mut() = status;
     answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
@@ -40,14 +40,14 @@ pub(crate) fn json(status: StatusCode, body: impl Into<Bytes>) -> Answer {
 }
 
 /// No body.
-pub(crate) fn empty(status: StatusCode) -> Answer {
+pub(crate) fn empty(status: StatusCode) -> HttpResponse {
     let mut answer = Response::new(Full::new(Bytes::new()));
     *answer.status_mut() = status;
     answer
 }
 
 /// Adds `Retry-After`, rounded up to whole seconds and at least one.
-pub(crate) fn retry_after(mut answer: Answer, wait: Duration) -> Answer {
+pub(crate) fn retry_after(mut answer: HttpResponse, wait: Duration) -> HttpResponse {
     let seconds = wait.as_millis().div_ceil(1_000).max(1);
     if let Ok(value) = HeaderValue::from_str(&seconds.to_string()) {
         answer.headers_mut().insert(RETRY_AFTER, value);
@@ -55,20 +55,20 @@ pub(crate) fn retry_after(mut answer: Answer, wait: Duration) -> Answer {
     answer
 }
 
-pub(crate) fn not_found() -> Answer {
+pub(crate) fn not_found() -> HttpResponse {
     plain(StatusCode::NOT_FOUND, "404 page not found")
 }
 
-pub(crate) fn method_not_allowed() -> Answer {
+pub(crate) fn method_not_allowed() -> HttpResponse {
     plain(StatusCode::METHOD_NOT_ALLOWED, "Method not allowed")
 }
 
-pub(crate) fn healthy() -> Answer {
+pub(crate) fn healthy() -> HttpResponse {
     json(StatusCode::OK, Bytes::from_static(b"{\"healthy\":true}"))
 }
 
 /// 200 `{"ready":true}` or 503 with the reason.
-pub(crate) fn readiness(state: Result<(), String>) -> Answer {
+pub(crate) fn readiness(state: Result<(), String>) -> HttpResponse {
     match state {
         Ok(()) => json(StatusCode::OK, Bytes::from_static(b"{\"ready\":true}")),
         Err(reason) => {
@@ -79,7 +79,7 @@ pub(crate) fn readiness(state: Result<(), String>) -> Answer {
 }
 
 /// Prometheus text.
-pub(crate) fn metrics(text: String) -> Answer {
+pub(crate) fn metrics(text: String) -> HttpResponse {
     let mut answer = Response::new(Full::new(Bytes::from(text)));
     let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
     answer.headers_mut().insert(CONTENT_TYPE, kind);

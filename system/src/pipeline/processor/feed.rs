@@ -22,7 +22,7 @@ use tokio::io::AsyncReadExt as _;
 
 use super::processing::{ProcessingResult, ResultSink};
 use crate::http::listener::Lifecycle;
-use crate::http::respond::{self, Answer};
+use crate::http::respond::{self, HttpResponse};
 use crate::stream::outbox::Outbox;
 
 /// Where the feed is.
@@ -79,7 +79,11 @@ impl Feed {
     }
 
     /// Accepts an upgrade request and streams results to its client until either side closes.
-    pub(super) fn listen(self: &Arc<Self>, request: Request<&mut Incoming>, lifecycle: &Lifecycle) -> Answer {
+    pub(super) fn listen(
+        self: &Arc<Self>,
+        request: Request<&mut Incoming>,
+        lifecycle: &Lifecycle,
+    ) -> HttpResponse {
         let wanted = request.headers().get(UPGRADE).is_some_and(|value| value == PROTOCOL);
         if !wanted || lifecycle.drain.is_cancelled() {
             return respond::not_found();

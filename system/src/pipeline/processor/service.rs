@@ -24,7 +24,7 @@ use crate::http::abandoned::{self, Abandoned};
 use crate::http::body::{self, BodyError};
 use crate::http::listener::{self, HttpApi, Lifecycle};
 use crate::http::metrics::{RequestMetrics, UNMATCHED};
-use crate::http::respond::{self, Answer, X_REQUEST_ID};
+use crate::http::respond::{self, HttpResponse, X_REQUEST_ID};
 use crate::http::service_metrics;
 use crate::span::TraceSpan;
 use crate::stream;
@@ -156,7 +156,12 @@ impl<Q: Queue> Inner<Q> {
         });
     }
 
-    async fn post(&self, request: Request<&mut Incoming>, client: SocketAddr, started: Instant) -> Answer {
+    async fn post(
+        &self,
+        request: Request<&mut Incoming>,
+        client: SocketAddr,
+        started: Instant,
+    ) -> HttpResponse {
         let mut context = RequestContext::of_headers(request.headers());
         let span = TraceSpan::of_request("processor", &Method::POST, ROUTE, &mut context);
         let gone = Abandoned::new(|| {
@@ -177,7 +182,7 @@ impl<Q: Queue> Inner<Q> {
         request: Request<&mut Incoming>,
         client: SocketAddr,
         context: &RequestContext,
-    ) -> Result<Answer, BodyError> {
+    ) -> Result<HttpResponse, BodyError> {
         let Some(mut permit) = self.admission.admit(0) else {
             self.overloaded.increment();
             return Err(BodyError::Busy);
@@ -309,7 +314,7 @@ async fn watch_depth<Q: Queue>(inner: Arc<Inner<Q>>) {
 }
 
 impl<Q: Queue> HttpApi for Inner<Q> {
-    async fn respond(self: Arc<Self>, request: Request<&mut Incoming>, client: SocketAddr) -> Answer {
+    async fn respond(self: Arc<Self>, request: Request<&mut Incoming>, client: SocketAddr) -> HttpResponse {
         let started = Instant::now();
         let method = request.method().clone();
         let (route, answer) = match request.uri().path() {

@@ -28,7 +28,7 @@ use super::{KEEP_BUFFER_BYTES, PROTOCOL};
 use crate::admission::Admission;
 use crate::config::ServerConfig;
 use crate::http::listener::Lifecycle;
-use crate::http::respond::{self, Answer};
+use crate::http::respond::{self, HttpResponse};
 
 /// Most bytes of responses that a peer may leave unread. The responses to all its pending calls need less.
 const MAX_UNREAD_BYTES: usize = 16 << 20;
@@ -92,7 +92,7 @@ pub(crate) fn upgrade<S: StreamService>(
     service: Arc<S>,
     limits: StreamLimits,
     lifecycle: &Lifecycle,
-) -> Answer {
+) -> HttpResponse {
     let wanted = request.headers().get(UPGRADE).is_some_and(|value| value == PROTOCOL);
     if !wanted || lifecycle.drain.is_cancelled() {
         return respond::not_found();
