@@ -8,7 +8,8 @@
 //!     wrk -t1 -c16 -d10s -s benches/post.lua http://127.0.0.1:18080/ingest
 //!
 //! `benches/three_hops.sh` alternates that with our own three programs. The third argument sets the threads (default
-//! 2).
+//! 2). With `NEXT_HOP_HTTP2` set, a hop calls the next one over a single HTTP/2 connection (prior knowledge). Every hop
+//! serves both protocols.
 //!
 //! The last hop is also the target of the load generators in `benches/generators.sh`. A fourth argument makes it stall
 //! for that many milliseconds at the start of every wall-clock second, so that a load can begin and end between two
@@ -71,7 +72,10 @@ async fn serve(port: u16, next: Option<u16>, stall: Duration) {
         Some(port) => {
             let mut connector = HttpConnector::new();
             connector.set_nodelay(true);
-            let client = Client::builder(TokioExecutor::new()).pool_max_idle_per_host(256).build(connector);
+            let client = Client::builder(TokioExecutor::new())
+                .pool_max_idle_per_host(256)
+                .http2_only(std::env::var_os("NEXT_HOP_HTTP2").is_some())
+                .build(connector);
             Router::new().route("/ingest", post(pass)).with_state(Next { client, port })
         }
         None => Router::new()

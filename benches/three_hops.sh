@@ -7,7 +7,8 @@
 #   benches/three_hops.sh [ROUNDS] [SECONDS]
 #
 # Programs: $OURS (target/release) and $YARDSTICK (target/release/examples/three_hops). The yardstick runs with
-# 2 threads for each hop, and with 1 as our programs do.
+# 2 threads for each hop, and with 1 as our programs do. A further chain, with 1 thread, uses HTTP/2 for its two inner
+# hops. It does no work either, so it is an upper bound for our services over HTTP/2 instead of their own frames.
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 source "$root/benches/ratios.sh"
@@ -25,13 +26,16 @@ for threads in 1 2; do
     "$yardstick" "$(port $((first + 1)))" "$(port $((first + 2)))" "$threads" & pids+=($!)
     "$yardstick" "$(port "$first")" "$(port $((first + 1)))" "$threads" & pids+=($!)
 done
+"$yardstick" "$(port 32)" 0 1 & pids+=($!)
+NEXT_HOP_HTTP2=1 "$yardstick" "$(port 31)" "$(port 32)" 1 & pids+=($!)
+NEXT_HOP_HTTP2=1 "$yardstick" "$(port 30)" "$(port 31)" 1 & pids+=($!)
 export BIND_HOST=127.0.0.1 RUST_LOG=error
 PROCESSOR_PORT=$(port 2) QUEUE_SIZE=10000 "$ours/processor" >/dev/null & pids+=($!)
 export PROCESSOR_URL=http://127.0.0.1:$(port 2)
 INGEST_PORT=$(port 1) "$ours/ingest" >/dev/null & pids+=($!)
 INGEST_URL=http://127.0.0.1:$(port 1) API_PORT=$(port 0) "$ours/api-gateway" >/dev/null & pids+=($!)
 our_pids=("${pids[@]: -3}")
-for wait_for in "$(port 0)" "$(port 10)" "$(port 20)"; do
+for wait_for in "$(port 0)" "$(port 10)" "$(port 20)" "$(port 30)"; do
     for _ in $(seq 100); do (exec 3<>"/dev/tcp/127.0.0.1/$wait_for") 2>/dev/null && break; sleep 0.1; done
 done
 
@@ -48,6 +52,7 @@ for round in $(seq "$rounds"); do
         load "$round" "bare chain, 2 threads" "$(port 20)" "$connections"
         load "$round" queuebench "$(port 0)" "$connections"
         load "$round" "bare chain, 1 thread" "$(port 10)" "$connections"
+        load "$round" "bare chain, HTTP/2" "$(port 30)" "$connections"
     done
 done
 
@@ -58,6 +63,9 @@ for chain in "bare chain, 2 threads" "bare chain, 1 thread"; do
     ratio "c=64 rate" queuebench "$chain" at-least 2
     ratio "c=16 p99" queuebench "$chain" at-most 1
     ratio "c=64 p99" queuebench "$chain" at-most 1
+done
+for figure in "c=16 rate" "c=64 rate" "c=16 p99" "c=64 p99"; do
+    ratio "$figure" queuebench "bare chain, HTTP/2"
 done
 for pid in "${our_pids[@]}"; do
     sed -n "s/^Name:\t\(.*\)/\1/p; s/^VmHWM:\t *\(.*\)/\1/p" "/proc/$pid/status" | paste -sd' '
