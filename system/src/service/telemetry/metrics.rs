@@ -1,22 +1,21 @@
-//! Counters, gauges and histograms with fixed buckets, rendered as Prometheus text (format 0.0.4).
+//! Counters, gauges and histograms of the `prometheus` crate, rendered as Prometheus text (format 0.0.4).
 //!
-//! A handle is an `Arc` of atomics: recording takes no lock and allocates nothing, and a histogram holds its
-//! buckets and nothing else, so memory does not grow with the number of observations. Series are created on
-//! first use and bounded by [`MAX_SERIES_PER_FAMILY`]; past that a shared overflow handle is returned, which is
-//! counted but not shown.
+//! Recording takes no lock and allocates nothing, and memory does not grow with the number of observations. Series are
+//! created on first use and bounded by [`MAX_SERIES_PER_FAMILY`]; further ones count but are not shown.
+//!
+//! The crate's own registry is not used: it sorts labels by name, does not bound series, and cannot omit a computed
+//! value.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use prometheus::core::Metric as _;
+use prometheus::proto::{self, LabelPair, MetricFamily, MetricType};
+use prometheus::{HistogramOpts, IntCounter, TextEncoder};
 
-mod histogram;
-
-pub use histogram::Histogram;
-
-/// Label sets that one metric name may have before further ones share a hidden series.
+/// Label sets that one metric name may have before further ones are hidden.
 pub const MAX_SERIES_PER_FAMILY: usize = 1_000;
 
 /// Upper bounds in seconds: fine enough below 5 ms to read a p95 of a fast service, and from 5 ms on the
@@ -25,64 +24,127 @@ pub const LATENCY_BUCKETS_S: &[f64] = &[
     0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0,
 ];
 
+/// The name and help text that the crate wants for a handle. Only the names in the [`Registry`] are shown.
+const UNNAMED: &str = "unnamed";
+
 /// A number that only rises.
-#[derive(Clone, Debug, Default)]
-pub struct Counter(Arc<AtomicU64>);
+#[derive(Clone, Debug)]
+pub struct Counter(IntCounter);
+
+impl Default for Counter {
+    fn default() -> Self {
+        Self(IntCounter::new(UNNAMED, UNNAMED).expect("the name is valid"))
+    }
+}
 
 impl Counter {
     /// Adds one.
     pub fn increment(&self) {
-        self.add(1);
+        self.0.inc();
     }
 
     /// Adds `n`.
     pub fn add(&self, n: u64) {
-        self.0.fetch_add(n, Ordering::Relaxed);
+        self.0.inc_by(n);
     }
 
     /// The count so far.
     pub fn get(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
+        self.0.get()
     }
 }
 
 /// A number that rises and falls.
-#[derive(Clone, Debug, Default)]
-pub struct Gauge(Arc<AtomicU64>);
+#[derive(Clone, Debug)]
+pub struct Gauge(prometheus::Gauge);
+
+impl Default for Gauge {
+    fn default() -> Self {
+        Self(prometheus::Gauge::new(UNNAMED, UNNAMED).expect("the name is valid"))
+    }
+}
 
 impl Gauge {
     /// Sets the value.
     pub fn set(&self, value: f64) {
-        self.0.store(value.to_bits(), Ordering::Relaxed);
+        self.0.set(value);
     }
 
     /// Changes the value by `delta`.
     pub fn add(&self, delta: f64) {
-        let change = |bits| Some((f64::from_bits(bits) + delta).to_bits());
-        // The closure always returns `Some`, so the update cannot fail.
-        let _ = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, change);
+        self.0.add(delta);
     }
 
     /// The value now.
     pub fn get(&self) -> f64 {
-        f64::from_bits(self.0.load(Ordering::Relaxed))
+        self.0.get()
+    }
+}
+
+/// Durations counted by bucket. A scrape spins until the observations in progress end; they never wait for it.
+#[derive(Clone, Debug)]
+pub struct Histogram(prometheus::Histogram);
+
+impl Histogram {
+    fn new() -> Self {
+        let options = HistogramOpts::new(UNNAMED, UNNAMED).buckets(LATENCY_BUCKETS_S.to_vec());
+        Self(prometheus::Histogram::with_opts(options).expect("the name is valid and the bounds rise"))
+    }
+
+    /// Counts one duration.
+    pub fn observe(&self, duration: Duration) {
+        self.0.observe(duration.as_secs_f64());
+    }
+
+    /// How many were counted.
+    pub fn count(&self) -> u64 {
+        self.0.get_sample_count()
     }
 }
 
 type Labels = Vec<(&'static str, String)>;
-type Computed = Box<dyn Fn() -> Option<f64> + Send + Sync>;
 
+#[derive(Clone)]
 enum Series {
-    Counter(BTreeMap<Labels, Counter>),
-    Gauge(BTreeMap<Labels, Gauge>),
-    Histogram(BTreeMap<Labels, Histogram>),
+    Counter(Counter),
+    Gauge(Gauge),
+    Histogram(Histogram),
     /// Computed at each scrape; `None` omits the series.
-    Computed(&'static str, Vec<(Labels, Computed)>),
+    Computed(Arc<dyn Fn() -> Option<f64> + Send + Sync>),
+}
+
+impl Series {
+    fn sample(&self, labels: &Labels) -> Option<proto::Metric> {
+        let mut sample = match self {
+            Self::Counter(counter) => counter.0.metric(),
+            Self::Gauge(gauge) => gauge.0.metric(),
+            Self::Histogram(histogram) => histogram.0.metric(),
+            Self::Computed(compute) => {
+                // The encoder reads the one that matches the family's type.
+                let (mut counter, mut gauge) = (proto::Counter::default(), proto::Gauge::default());
+                let value = compute()?;
+                counter.set_value(value);
+                gauge.set_value(value);
+                let mut sample = proto::Metric::from_gauge(gauge);
+                sample.set_counter(counter);
+                sample
+            }
+        };
+        let pairs = labels.iter().map(|(name, value)| {
+            let mut pair = LabelPair::default();
+            pair.set_name((*name).to_owned());
+            pair.set_value(value.clone());
+            pair
+        });
+        sample.set_label(pairs.collect());
+        Some(sample)
+    }
 }
 
 struct Family {
+    kind: MetricType,
     help: &'static str,
-    series: Series,
+    series: BTreeMap<Labels, Series>,
 }
 
 /// The metrics of one service.
@@ -105,22 +167,16 @@ impl Registry {
         help: &'static str,
         labels: &[(&'static str, &str)],
     ) -> Counter {
-        let mut families = self.families.lock();
-        let family =
-            families.entry(name).or_insert_with(|| Family { help, series: Series::Counter(BTreeMap::new()) });
-        match &mut family.series {
-            Series::Counter(map) => get_or_create(map, labels, Counter::default),
+        match self.series(MetricType::COUNTER, name, help, labels, || Series::Counter(Counter::default())) {
+            Series::Counter(counter) => counter,
             _ => mismatch(name),
         }
     }
 
     /// The gauge of this name and these labels, created at zero if it is new.
     pub fn gauge(&self, name: &'static str, help: &'static str, labels: &[(&'static str, &str)]) -> Gauge {
-        let mut families = self.families.lock();
-        let family =
-            families.entry(name).or_insert_with(|| Family { help, series: Series::Gauge(BTreeMap::new()) });
-        match &mut family.series {
-            Series::Gauge(map) => get_or_create(map, labels, Gauge::default),
+        match self.series(MetricType::GAUGE, name, help, labels, || Series::Gauge(Gauge::default())) {
+            Series::Gauge(gauge) => gauge,
             _ => mismatch(name),
         }
     }
@@ -132,12 +188,8 @@ impl Registry {
         help: &'static str,
         labels: &[(&'static str, &str)],
     ) -> Histogram {
-        let mut families = self.families.lock();
-        let family = families
-            .entry(name)
-            .or_insert_with(|| Family { help, series: Series::Histogram(BTreeMap::new()) });
-        match &mut family.series {
-            Series::Histogram(map) => get_or_create(map, labels, || Histogram::new(LATENCY_BUCKETS_S)),
+        match self.series(MetricType::HISTOGRAM, name, help, labels, || Series::Histogram(Histogram::new())) {
+            Series::Histogram(histogram) => histogram,
             _ => mismatch(name),
         }
     }
@@ -150,7 +202,7 @@ impl Registry {
         labels: &[(&'static str, &str)],
         value: impl Fn() -> Option<f64> + Send + Sync + 'static,
     ) {
-        self.computed("gauge", name, help, labels, Box::new(value));
+        self.series(MetricType::GAUGE, name, help, labels, || Series::Computed(Arc::new(value)));
     }
 
     /// A counter that is kept elsewhere and read at each scrape.
@@ -161,84 +213,49 @@ impl Registry {
         labels: &[(&'static str, &str)],
         value: impl Fn() -> Option<f64> + Send + Sync + 'static,
     ) {
-        self.computed("counter", name, help, labels, Box::new(value));
+        self.series(MetricType::COUNTER, name, help, labels, || Series::Computed(Arc::new(value)));
     }
 
-    fn computed(
+    /// Finds or creates a series. A computed series is replaced, because its source may be gone.
+    fn series(
         &self,
-        kind: &'static str,
+        kind: MetricType,
         name: &'static str,
         help: &'static str,
         labels: &[(&'static str, &str)],
-        value: Computed,
-    ) {
+        new: impl FnOnce() -> Series,
+    ) -> Series {
+        let labels: Labels = labels.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
         let mut families = self.families.lock();
-        let family = families
-            .entry(name)
-            .or_insert_with(|| Family { help, series: Series::Computed(kind, Vec::new()) });
-        match &mut family.series {
-            Series::Computed(_, list) => list.push((owned(labels), value)),
-            _ => mismatch(name),
+        let family = families.entry(name).or_insert_with(|| Family { kind, help, series: BTreeMap::new() });
+        if family.kind != kind {
+            mismatch(name);
+        }
+        match family.series.get(&labels) {
+            None if family.series.len() >= MAX_SERIES_PER_FAMILY => new(),
+            None | Some(Series::Computed(_)) => {
+                let series = new();
+                family.series.insert(labels, series.clone());
+                series
+            }
+            Some(series) => series.clone(),
         }
     }
 
     /// Everything as Prometheus text.
     pub fn render(&self) -> String {
         let mut text = String::with_capacity(8 * 1024);
-        for (name, family) in &*self.families.lock() {
-            let kind = match &family.series {
-                Series::Counter(_) => "counter",
-                Series::Gauge(_) => "gauge",
-                Series::Histogram(_) => "histogram",
-                Series::Computed(kind, _) => kind,
-            };
-            // Writing to a String cannot fail.
-            let _ = writeln!(text, "# HELP {name} {}\n# TYPE {name} {kind}", family.help);
-            match &family.series {
-                Series::Counter(map) => {
-                    for (labels, counter) in map {
-                        #[expect(clippy::cast_precision_loss, reason = "Prometheus numbers are floats")]
-                        line(&mut text, name, "", labels, None, counter.get() as f64);
-                    }
-                }
-                Series::Gauge(map) => {
-                    for (labels, gauge) in map {
-                        line(&mut text, name, "", labels, None, gauge.get());
-                    }
-                }
-                Series::Histogram(map) => {
-                    for (labels, histogram) in map {
-                        histogram
-                            .render(|suffix, le, value| line(&mut text, name, suffix, labels, le, value));
-                    }
-                }
-                Series::Computed(_, list) => {
-                    for (labels, value) in list {
-                        if let Some(value) = value() {
-                            line(&mut text, name, "", labels, None, value);
-                        }
-                    }
-                }
-            }
+        for (name, Family { kind, help, series }) in &*self.families.lock() {
+            let mut family = MetricFamily::default();
+            family.set_name((*name).to_owned());
+            family.set_help((*help).to_owned());
+            family.set_field_type(*kind);
+            family.set_metric(series.iter().filter_map(|(labels, series)| series.sample(labels)).collect());
+            // The encoder refuses a family without samples, before it writes anything.
+            let _ = TextEncoder::new().encode_utf8(&[family], &mut text);
         }
         text
     }
-}
-
-fn owned(labels: &[(&'static str, &str)]) -> Labels {
-    labels.iter().map(|(name, value)| (*name, (*value).to_owned())).collect()
-}
-
-fn get_or_create<T: Clone>(
-    map: &mut BTreeMap<Labels, T>,
-    labels: &[(&'static str, &str)],
-    new: impl FnOnce() -> T,
-) -> T {
-    let labels = owned(labels);
-    if !map.contains_key(&labels) && map.len() >= MAX_SERIES_PER_FAMILY {
-        return new();
-    }
-    map.entry(labels).or_insert_with(new).clone()
 }
 
 /// Two kinds under one name is a mistake in the program, not in its input.
@@ -246,33 +263,8 @@ fn mismatch(name: &str) -> ! {
     panic!("metric `{name}` is used as two kinds")
 }
 
-fn line(text: &mut String, name: &str, suffix: &str, labels: &Labels, le: Option<&str>, value: f64) {
-    text.push_str(name);
-    text.push_str(suffix);
-    if !labels.is_empty() || le.is_some() {
-        let mut separator = '{';
-        for (name, value) in labels.iter().map(|(n, v)| (*n, v.as_str())).chain(le.map(|le| ("le", le))) {
-            let _ = write!(text, "{separator}{name}=\"");
-            for character in value.chars() {
-                match character {
-                    '\\' => text.push_str("\\\\"),
-                    '"' => text.push_str("\\\""),
-                    '\n' => text.push_str("\\n"),
-                    other => text.push(other),
-                }
-            }
-            text.push('"');
-            separator = ',';
-        }
-        text.push('}');
-    }
-    let _ = writeln!(text, " {value}");
-}
-
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[test]
@@ -301,5 +293,26 @@ mod tests {
             registry.counter("many_total", "many", &[("i", &index.to_string())]).increment();
         }
         assert_eq!(registry.render().matches("many_total{").count(), MAX_SERIES_PER_FAMILY);
+    }
+
+    #[test]
+    fn labels_keep_their_order_and_numbers_their_spelling() {
+        let registry = Registry::default();
+        let labels = [("method", "GET"), ("endpoint", "/")];
+        registry.counter_fn("c_total", "a counter", &labels, || Some(2.0));
+        for _ in 0..2 {
+            registry.histogram("h", "a histogram", &labels).observe(Duration::from_millis(1));
+        }
+        let text = registry.render();
+        for line in [
+            "# TYPE c_total counter",
+            r#"c_total{method="GET",endpoint="/"} 2"#,
+            r#"h_bucket{method="GET",endpoint="/",le="0.0001"} 0"#,
+            r#"h_bucket{method="GET",endpoint="/",le="0.001"} 2"#,
+            r#"h_bucket{method="GET",endpoint="/",le="10"} 2"#,
+            r#"h_sum{method="GET",endpoint="/"} 0.002"#,
+        ] {
+            assert!(text.lines().any(|served| served == line), "{line} in {text}");
+        }
     }
 }
