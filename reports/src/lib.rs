@@ -1,4 +1,4 @@
-//! The run-record types, statistics over records, and all reports and exports made from a record.
+//! Reads and writes the records of queuebench runs, and makes statistics, HTML reports and exports from them.
 //!
 //! In reading order:
 //!

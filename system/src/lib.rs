@@ -1,4 +1,5 @@
-//! The system under test, usable as a library of its own.
+//! Message queues, a pipeline over them, a Raft key-value store and a cluster-coordination library: the system that
+//! queuebench tests. This crate re-exports the crate of each part and builds their programs.
 //!
 //! Read in this order:
 //!

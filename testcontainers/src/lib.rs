@@ -1,4 +1,4 @@
-//! Starts each real backend, waits until it is ready, injects faults and stops it.
+//! Starts real brokers and stores for tests and benchmarks, waits until they are ready, injects faults and stops them.
 //!
 //! [`start`] takes a [`Server`] and [`StartOptions`] and returns a [`Running`] server: at an address the user gave
 //! (`external`), in a container (`docker`), or as a child process (`native`), by default in that order. A server is

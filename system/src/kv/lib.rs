@@ -1,12 +1,10 @@
-//! A durable, linearizable key-value store on [`queuebench_raft`].
+//! A durable, linearizable key-value store on Raft, served over HTTP and gRPC.
 //!
 //! Keys have revisions as in etcd: one counter for the whole store; a creation revision, a modification revision and a
-//! version per key; and history until it is compacted. Read in this order: [`command`] (the replicated commands),
-//! [`store`] (the state, a plain data structure), [`machine`], `snapshot` (the state's format on disk), [`service`]
-//! (writes and reads with their limits), `consistency_check` (compares the members' states), `forward` (forwards writes
-//! to the leader), `http` and [`grpc`] (the APIs), [`server`], [`client`].
+//! version per key; and history until it is compacted.
 //!
-//! A store of one member, and a client:
+//! [`server::KvServer`] runs a member on [`queuebench_raft`], and [`client::KvClient`] calls a cluster. A store of one
+//! member, and a client:
 //!
 //! ```
 //! use std::time::Duration;
@@ -27,6 +25,11 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! Read in this order: [`command`] (the replicated commands), [`store`] (the state, a plain data structure),
+//! [`machine`], `snapshot` (the state's format on disk), [`service`] (writes and reads with their limits),
+//! `consistency_check` (compares the members' states), `forward` (forwards writes to the leader), `http` and [`grpc`]
+//! (the APIs), [`server`], [`client`].
 
 mod access;
 mod admission;

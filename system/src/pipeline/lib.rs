@@ -1,7 +1,11 @@
-//! The pipeline: gateway, ingest service, processor and gRPC server over a queue.
+//! Four services that accept messages over HTTP or gRPC, put them into a queue and process them.
 //!
-//! Each service is a value: `start(config)` returns a handle with `address()` and `shutdown(deadline)`.
-//! The programs are thin shells around them.
+//! An HTTP request passes the [`gateway`] (tokens and rate limits) and [`ingest`] (which makes it a message) to the
+//! [`processor`], which owns the queue and the workers. The [`grpc`] server calls the processor directly.
+//!
+//! Each module's `start(config)` returns a handle with `address()` and `shutdown(deadline)`. [`config`] has the
+//! settings, and [`embedded::start`] runs all four services in one process. The Cargo features `nats` and `kafka`, both
+//! on by default, add those queues to the in-memory one.
 
 mod admission;
 pub mod breaker;

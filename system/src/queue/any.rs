@@ -29,6 +29,7 @@ macro_rules! family {
         $(#[$about])*
         #[derive(Debug)]
         #[expect(missing_docs, reason = "a variant is named after what it holds")]
+        #[non_exhaustive]
         pub enum $queue {
             $($(#[cfg($gate)])? $variant($inner)),+
         }
@@ -36,6 +37,7 @@ macro_rules! family {
         #[doc = concat!("The publisher of a [`", stringify!($queue), "`].")]
         #[derive(Clone)]
         #[expect(missing_docs, reason = "a variant is named after what it holds")]
+        #[non_exhaustive]
         pub enum $publisher {
             $($(#[cfg($gate)])? $variant(PublisherOf<$inner>)),+
         }
@@ -43,12 +45,14 @@ macro_rules! family {
         #[doc = concat!("The subscriber of a [`", stringify!($queue), "`], beside a buffer that batches pass through.")]
         #[expect(missing_docs, reason = "a variant is named after what it holds")]
         #[expect(clippy::large_enum_variant, reason = "one of a consumer's life, never moved on the measured path")]
+        #[non_exhaustive]
         pub enum $subscriber {
             $($(#[cfg($gate)])? $variant(SubscriberOf<$inner>, Vec<DeliveryOf<$inner>>)),+
         }
 
         #[doc = concat!("A message delivered by a [`", stringify!($queue), "`].")]
         #[expect(missing_docs, reason = "a variant is named after what it holds")]
+        #[non_exhaustive]
         pub enum $delivery {
             $($(#[cfg($gate)])? $variant(DeliveryOf<$inner>)),+
         }

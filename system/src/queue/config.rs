@@ -16,6 +16,7 @@ macro_rules! configurations {
         #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
         #[serde(rename_all = "kebab-case", deny_unknown_fields)]
         #[expect(missing_docs, reason = "a variant is named after the client whose settings it holds")]
+        #[non_exhaustive]
         pub enum QueueConfig {
             Memory(MemoryConfig),
             $($(#[cfg($gate)])? $variant(Box<<$client as Client>::Config>),)+

@@ -1,19 +1,12 @@
-//! The traits that every queue backend implements. Implement them to add a backend of your own.
+//! One set of async traits for message queues, and backends that implement it.
+//!
+//! The in-memory queue and the composite of several queues are always built. The Cargo features `nats`, `kafka`,
+//! `rabbitmq`, `redis` and `postgres` each add a backend; none is on by default. [`QueueConfig`] opens any of them.
 //!
 //! A [`Queue`] creates [`Publisher`]s and [`Subscriber`]s. Publishing has two steps. First the client accepts the
 //! message, and [`Publisher::publish`] returns. Later the client reports the message's [`Outcome`] to a [`Completions`]
 //! sink under the caller's [`Token`], on the thread that received the response. [`producer::Producer`] turns that
 //! callback into one future per message. Neither form allocates per message or boxes a future.
-//!
-//! The table shows the cost to publish and receive one item in memory, without a server, on one core of a small virtual
-//! machine (`cargo bench --bench queue_memory`):
-//!
-//! | One 152-byte item | ns |
-//! |---|---|
-//! | raw channels (kanal, crossfire, crossbeam) | 68, 58, 61 |
-//! | [`Memory`]'s own calls, acknowledged when received | 37 |
-//! | the same, acknowledged by the consumer | 41 |
-//! | a [`Message`] with a key through the traits of an [`AnyQueue`], acknowledged by the consumer | 400 to 470 |
 //!
 //! Delivery is at least once unless a backend's [`Promise`] says otherwise: the backend redelivers a [`Delivery`] that
 //! is not acknowledged.
@@ -39,6 +32,16 @@
 //! ```
 //!
 //! The shortest way to a backend of your own is a [`driver::Driver`].
+//!
+//! The table shows the cost to publish and receive one item in memory, without a server, on one core of a small virtual
+//! machine (`cargo bench --bench queue_memory`):
+//!
+//! | One 152-byte item | ns |
+//! |---|---|
+//! | raw channels (kanal, crossfire, crossbeam) | 68, 58, 61 |
+//! | [`Memory`]'s own calls, acknowledged when received | 37 |
+//! | the same, acknowledged by the consumer | 41 |
+//! | a [`Message`] with a key through the traits of an [`AnyQueue`], acknowledged by the consumer | 400 to 470 |
 
 use std::collections::BTreeMap;
 use std::future::Future;

@@ -1,4 +1,5 @@
-//! Raft plumbing shared by the key-value store and the cluster library.
+//! A durable replicated log on openraft, with storage, peer connections and snapshots. The key-value store and the
+//! cluster library are built on it.
 //!
 //! The replicated log, its storage, the peer connections and snapshots treat commands as opaque bytes. An application
 //! implements [`machine::Machine`] to apply them. openraft elects the leader and decides what is committed; its types
