@@ -343,6 +343,9 @@ fn merge_window(window: &mut Window, shard: &Window) {
     window.subject_rss_bytes = window.subject_rss_bytes.max(shard.subject_rss_bytes);
     window.subject_open_files = window.subject_open_files.max(shard.subject_open_files);
     window.subject_tasks = window.subject_tasks.max(shard.subject_tasks);
+    // All shards sample the same queue.
+    window.stored_bytes = window.stored_bytes.max(shard.stored_bytes);
+    window.dead_rows = window.dead_rows.max(shard.dead_rows);
 }
 
 /// Recomputes each latency from its merged histogram.

@@ -145,3 +145,12 @@ fn shards_of_different_runs_are_refused_with_the_field_that_differs() {
         "{missing}"
     );
 }
+
+#[test]
+fn a_window_keeps_the_highest_storage_sample_of_any_shard() {
+    let mut window = Window::default();
+    for (stored_bytes, dead_rows) in [(Some(900), Some(5)), (Some(800), Some(7)), (None, None)] {
+        merge_window(&mut window, &Window { stored_bytes, dead_rows, ..Window::default() });
+    }
+    assert_eq!((window.stored_bytes, window.dead_rows), (Some(900), Some(7)));
+}

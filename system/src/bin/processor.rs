@@ -37,8 +37,8 @@ fn main() -> ExitCode {
   PROCESSOR_RESULT_FEED       serve results at /internal/v1/results [false]
   QUEUE_EPHEMERAL             at shutdown, delete the stream or topic created at startup [false]
   BIND_HOST                   address to bind [::, which includes IPv4]
-  MAX_BODY_BYTES              maximum request body size at the gateway; a message may be twice that,
-                              or eight times if it came over gRPC [1048576]
+  MAX_BODY_BYTES              maximum request body size at the gateway; an encoded message may be
+                              eight times that [1048576]
   MAX_CONNECTIONS             maximum open connections [4096]
   MAX_IN_FLIGHT               maximum requests in flight [4096]
   MAX_IN_FLIGHT_BYTES         maximum body bytes in flight [67108864]

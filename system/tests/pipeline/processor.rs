@@ -324,3 +324,16 @@ async fn shutdown_is_bounded_and_reports_unfinished_work() {
     assert!(begun.elapsed() < Duration::from_secs(3), "{:?}", begun.elapsed());
     assert_eq!(error.to_string(), "memory closed at its deadline with 7 messages unanswered");
 }
+
+#[tokio::test]
+async fn plain_http_has_the_size_limit_of_a_stream() {
+    let mut config = processor_config();
+    config.server.max_body_bytes = 1_000;
+    let processor = processor::start(config).await.unwrap();
+    let (http, to) = (Http::new(), processor.address());
+    for (bytes, status) in [(8_000, 202), (8_001, 413)] {
+        let padded = format!("{:bytes$}", body("m", "x"));
+        assert_eq!(http.post(to, "/enqueue", &padded).await.status, status, "{bytes} bytes");
+    }
+    processor.shutdown(Duration::from_secs(5)).await.unwrap();
+}

@@ -187,10 +187,7 @@ impl<Q: Queue> Inner<Q> {
             self.overloaded.increment();
             return Err(BodyError::Busy);
         };
-        let server = &self.config.server;
-        // Base64 makes a body at the gateway's limit a third larger, and ingest adds an id and a timestamp.
-        let limit = server.max_body_bytes.saturating_mul(2);
-        let timeout = server.body_timeout();
+        let (limit, timeout) = (self.max_message_bytes(), self.config.server.body_timeout());
         let body = body::read(request.into_body(), client.ip(), limit, timeout, &mut permit).await?;
         let result = match self.read(&body, context) {
             Some(message) => self.intake.enqueue(message).await,
@@ -205,6 +202,12 @@ impl<Q: Queue> Inner<Q> {
             0 => answer,
             seconds => respond::retry_after(answer, Duration::from_secs(seconds.into())),
         })
+    }
+
+    /// The size limit of a message, over plain HTTP and over a stream. The gRPC server accepts four times as much as
+    /// the gateway, base64 adds a third, and the sender adds an id and a timestamp.
+    fn max_message_bytes(&self) -> usize {
+        self.config.server.max_body_bytes.saturating_mul(8)
     }
 
     fn read(&self, body: &[u8], context: &RequestContext) -> Option<Message> {
@@ -328,9 +331,7 @@ impl<Q: Queue> HttpApi for Inner<Q> {
                 ("/dead-letters", respond::json(StatusCode::OK, self.pool.dead_letters().listing()))
             }
             stream::PATH => {
-                let server = &self.config.server;
-                // The gRPC server accepts messages four times as large as the HTTP services do.
-                let limits = StreamLimits::of(server, server.max_body_bytes.saturating_mul(8));
+                let limits = StreamLimits::of(&self.config.server, self.max_message_bytes());
                 (stream::PATH, stream::server::upgrade(request, Arc::clone(&self), limits, &self.lifecycle))
             }
             feed::PATH => match &self.feed {
