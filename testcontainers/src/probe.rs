@@ -36,8 +36,8 @@ pub(crate) enum NotReady {
     Never(String),
 }
 
-/// The server to probe.
-#[derive(Clone, Debug)]
+/// The server to probe. Not `Debug`, because an external address may carry a password.
+#[derive(Clone)]
 pub(crate) struct Target<'a> {
     pub(crate) address: &'a str,
     /// The name that our server was given; none for an external one.

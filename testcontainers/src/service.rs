@@ -19,7 +19,7 @@ use crate::native::{Invocation, Process};
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How to start a service.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct ServiceSpec {
     /// The name used in errors and for the log file.
     pub name: String,
@@ -33,6 +33,18 @@ pub struct ServiceSpec {
     pub log_dir: PathBuf,
     /// Timeout until the service prints its address.
     pub time_limit: Duration,
+}
+
+/// Omits the arguments and the values of variables, which may be secrets.
+impl std::fmt::Debug for ServiceSpec {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let env: Vec<_> = self.env.iter().map(|(name, _)| name).collect();
+        f.debug_struct("ServiceSpec")
+            .field("name", &self.name)
+            .field("program", &self.program)
+            .field("env", &env)
+            .finish_non_exhaustive()
+    }
 }
 
 /// A service failed to start or to stop cleanly.
@@ -169,4 +181,21 @@ fn address_in(log: &Path, from: usize) -> Option<String> {
 
 fn last_words(log: &Path) -> String {
     log::tail(log, true).lines.join(" | ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn debug_output_hides_secrets() {
+        let args = vec!["--admin-token=hunter2".to_owned()];
+        let env = vec![("TOKEN".to_owned(), "hunter2".to_owned())];
+        let invocation = Invocation { args: args.clone(), env: env.clone(), ..Invocation::default() };
+        let (program, log_dir) = (PathBuf::new(), PathBuf::new());
+        let spec =
+            ServiceSpec { name: "s".to_owned(), program, args, env, log_dir, time_limit: Duration::ZERO };
+        let shown = format!("{spec:?} {invocation:?}");
+        assert!(!shown.contains("hunter2") && shown.contains("TOKEN"), "{shown}");
+    }
 }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use http::{Method, Request, StatusCode, header};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
+use queuebench_service::telemetry::redact;
 use rustls::ClientConfig;
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -34,12 +35,14 @@ pub(super) struct PeerResponse {
     pub(super) body: Bytes,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(super) struct PeerClient {
     client: Client<Connector, Full<Bytes>>,
     scheme: &'static str,
     secret: Option<String>,
 }
+
+queuebench_service::redacted_debug!(PeerClient { client, scheme, secret: redact::secret });
 
 impl PeerClient {
     pub(super) fn new(secret: Option<String>, tls: Option<Arc<ClientConfig>>) -> Self {

@@ -6,6 +6,8 @@
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
+use queuebench_service::telemetry::redact;
+
 use super::{
     command::ClusterConfig,
     health::HealthSettings,
@@ -20,7 +22,7 @@ const DEFAULT_SNAPSHOT_ENTRIES: u64 = 8_192;
 const MIN_SNAPSHOT_ENTRIES: u64 = 100;
 
 /// A node's options. All fields but the first two have a default.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Options {
     /// Id of this node; required.
     pub node_id: String,
@@ -74,6 +76,32 @@ pub struct Options {
     /// A backup (`GET /backup`) from which this node bootstraps a new cluster, unless it already has data.
     pub restore: Option<PathBuf>,
 }
+
+queuebench_service::redacted_debug!(Options {
+    node_id,
+    http_addr,
+    node_name,
+    raft_addr,
+    advertise_addr,
+    advertise_raft_addr,
+    data_dir,
+    cluster_name,
+    partition_count,
+    replication_factor,
+    join_addrs,
+    bootstrap,
+    remove_silent,
+    health,
+    services,
+    rebalance_delay,
+    snapshot_entries,
+    shared_secret: redact::secret,
+    admin_token: redact::secret,
+    tls,
+    protect_reads,
+    force_new_cluster,
+    restore
+});
 
 impl Default for Options {
     fn default() -> Self {

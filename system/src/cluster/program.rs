@@ -12,7 +12,7 @@ use super::{Builder, Event, Hooks, Options, health::HealthSettings, tls::TlsOpti
 use queuebench_raft::program;
 
 /// A node of a cluster that shares members, partitions, custom data and locks.
-#[derive(Debug, Parser)]
+#[derive(Parser)]
 #[command(name = "clusternode", version)]
 pub struct Args {
     /// Id of this node, unique in the cluster; required
@@ -105,6 +105,16 @@ pub struct Args {
     /// What to log, as in RUST_LOG
     #[arg(long, env = "LOG", default_value = "info,openraft=warn")]
     log: String,
+}
+
+/// Omits the secret and the admin token.
+impl std::fmt::Debug for Args {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Args")
+            .field("node_id", &self.node_id)
+            .field("data_dir", &self.data_dir)
+            .finish_non_exhaustive()
+    }
 }
 
 fn service(text: &str) -> Result<(String, String), String> {
@@ -244,5 +254,20 @@ async fn shutdown_signal() {
     tokio::select! {
         _ = tokio::signal::ctrl_c() => {}
         () = terminated => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::PeerClient;
+
+    #[test]
+    fn debug_output_hides_secrets() {
+        let secret = || Some("hunter2".to_owned());
+        let args = Args::parse_from(["clusternode", "--secret", "hunter2", "--admin-token", "hunter2"]);
+        let options = Options { shared_secret: secret(), admin_token: secret(), ..Options::default() };
+        let shown = format!("{args:?} {options:?} {:?}", PeerClient::new(secret(), None));
+        assert!(!shown.contains("hunter2") && shown.contains("shared_secret: Some"), "{shown}");
     }
 }

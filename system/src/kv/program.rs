@@ -28,7 +28,7 @@ use queuebench_raft::{
 use queuebench_service::{bearer, listen::listen_at, telemetry::logging};
 
 /// A member of a durable, linearizable key-value cluster.
-#[derive(Debug, Parser)]
+#[derive(Parser)]
 #[command(name = "kvnode", version)]
 pub struct Args {
     /// Name of this node, unique in the cluster
@@ -112,6 +112,13 @@ pub struct Args {
     /// What to log, as in RUST_LOG
     #[arg(long, env = "KV_LOG", default_value = "info,openraft=warn")]
     log: String,
+}
+
+/// Omits the secret and the admin token.
+impl std::fmt::Debug for Args {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Args").field("id", &self.id).field("data", &self.data).finish_non_exhaustive()
+    }
 }
 
 /// A larger quota is accepted with a warning, because restarts and snapshots become slow.
@@ -307,5 +314,12 @@ mod tests {
         {
             assert!(url(bad).is_err(), "{bad}");
         }
+    }
+
+    #[test]
+    fn debug_output_hides_secrets() {
+        let line = "kvnode --id a --data d --cluster-secret hunter2 --admin-token hunter2";
+        let shown = format!("{:?}", <super::Args as clap::Parser>::parse_from(line.split(' ')));
+        assert!(!shown.contains("hunter2"), "{shown}");
     }
 }

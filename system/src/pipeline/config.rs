@@ -6,6 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
+use queuebench_service::telemetry::redact;
 use serde::Deserialize;
 
 mod env;
@@ -143,7 +144,7 @@ pub(super) trait Part: Sized {
 }
 
 /// Settings of the API gateway, the public HTTP entry point.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct GatewayConfig {
     /// Listen address and limits.
@@ -170,6 +171,20 @@ pub struct GatewayConfig {
     /// not for clients.
     pub metrics_port: Option<u16>,
 }
+
+queuebench_service::redacted_debug!(GatewayConfig {
+    server,
+    ingest,
+    processor,
+    rate_limit_total_per_s,
+    rate_limit_client_per_s,
+    rate_limit_burst_s,
+    trusted_proxies,
+    bearer_token: redact::secret,
+    bearer_token_file,
+    tls,
+    metrics_port
+});
 
 /// A TLS listener.
 #[derive(Clone, Debug, Deserialize)]

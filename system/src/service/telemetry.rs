@@ -7,6 +7,8 @@ pub mod logging;
 pub mod metrics;
 pub mod process;
 #[doc(hidden)]
+pub mod redact;
+#[doc(hidden)]
 pub mod requests;
 #[doc(hidden)]
 pub mod throttle;

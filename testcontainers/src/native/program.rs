@@ -17,12 +17,19 @@ use crate::server::Server;
 const VERSION_LIMIT: Duration = Duration::from_secs(5);
 
 /// One program call.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Invocation {
     pub(crate) program: PathBuf,
     pub(crate) args: Vec<String>,
     pub(crate) env: Vec<(String, String)>,
     pub(crate) directory: Option<PathBuf>,
+}
+
+/// Omits the arguments and the environment, which may hold secrets.
+impl std::fmt::Debug for Invocation {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Invocation").field("program", &self.program).finish_non_exhaustive()
+    }
 }
 
 impl Invocation {

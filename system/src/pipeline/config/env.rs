@@ -23,10 +23,17 @@ pub(super) const LIMIT: &str = "a number from 0 (no limit) to 1e9";
 const OTHERS: [&str; 4] = ["SERVICE_THREADS", "SHUTDOWN_DEADLINE_S", "RUST_LOG", "LOG_FORMAT"];
 
 /// Variables by name.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct Env {
     variables: BTreeMap<String, String>,
     notes: Arc<Mutex<Notes>>,
+}
+
+/// Shows names only: any value may be a secret.
+impl std::fmt::Debug for Env {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Env").field("variables", &self.variables.keys()).finish_non_exhaustive()
+    }
 }
 
 /// Which variables were read, and warnings about ignored values.

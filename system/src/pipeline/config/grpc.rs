@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
+use queuebench_service::telemetry::redact;
 use serde::Deserialize;
 
 use super::{
@@ -11,7 +12,7 @@ use super::{
 use crate::rate_limit::RateLimitConfig;
 
 /// The gRPC server.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct GrpcConfig {
     /// Where it listens.
@@ -40,6 +41,21 @@ pub struct GrpcConfig {
     /// If set, a second listener speaks TLS.
     pub tls: Option<TlsConfig>,
 }
+
+queuebench_service::redacted_debug!(GrpcConfig {
+    address,
+    http,
+    processor,
+    validate,
+    max_concurrent_streams,
+    rate_limit_total_per_s,
+    rate_limit_client_per_s,
+    rate_limit_burst_s,
+    trusted_proxies,
+    bearer_token: redact::secret,
+    bearer_token_file,
+    tls
+});
 
 impl Default for GrpcConfig {
     fn default() -> Self {

@@ -6,6 +6,7 @@ use std::str::FromStr;
 
 use http::HeaderMap;
 use ipnet::IpNet;
+use queuebench_service::telemetry::redact;
 use serde::Deserialize;
 
 use super::{ConfigError, Env, env};
@@ -16,13 +17,20 @@ use crate::rate_limit::RateLimitConfig;
 const MAX_PROXIES: usize = 32;
 
 /// Tokens, rate limits and trusted proxies of one public service.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct GuardConfig {
     pub(crate) bearer_token: Option<String>,
     pub(crate) bearer_token_file: Option<PathBuf>,
     pub(crate) rate_limit: RateLimitConfig,
     pub(crate) trusted_proxies: TrustedProxies,
 }
+
+queuebench_service::redacted_debug!(GuardConfig {
+    bearer_token: redact::secret,
+    bearer_token_file,
+    rate_limit,
+    trusted_proxies
+});
 
 impl GuardConfig {
     /// Applies overrides from environment variables. `rates` holds the total rate, the per-client rate and the burst.

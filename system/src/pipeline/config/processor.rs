@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use queuebench_queue::address;
 use serde::Deserialize;
 
 use super::{ConfigError, Env, KafkaAccess, Part, ServerConfig, Settings};
 
 /// The processor: owns the queue and the workers.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ProcessorConfig {
     /// Listen address and limits.
@@ -57,6 +58,31 @@ pub struct ProcessorConfig {
     /// On shutdown, delete the stream or topic if this processor created it. Meant for trials.
     pub ephemeral: bool,
 }
+
+queuebench_service::redacted_debug!(ProcessorConfig {
+    server,
+    workers,
+    batch,
+    prefetch,
+    max_attempts,
+    retry_delay_ms,
+    publish_timeout_ms,
+    dead_letters,
+    queue_size,
+    queue_type,
+    nats_url: address::without_login,
+    nats_stream,
+    nats_replicas,
+    kafka_brokers,
+    kafka_topic,
+    kafka_partitions,
+    kafka_consumer_group,
+    kafka_access,
+    composite_providers,
+    composite_strategy,
+    result_feed,
+    ephemeral
+});
 
 impl Default for ProcessorConfig {
     fn default() -> Self {

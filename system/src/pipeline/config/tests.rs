@@ -154,3 +154,15 @@ fn file_errors_give_the_position_but_not_the_content() {
         assert!(error.contains("line 2") && !error.contains("1234567"), "{error}");
     }
 }
+
+#[test]
+fn debug_output_hides_secrets() {
+    let env = Env::of(&[("NATS_URL", "nats://me:hunter2@n:3"), ("KAFKA_SASL_PASSWORD", "hunter2")]);
+    let mut settings = Settings::default();
+    settings.gateway.bearer_token = Some("hunter2".to_owned());
+    settings.grpc.bearer_token = Some("hunter2".to_owned());
+    settings.processor.nats_url = "nats://me:hunter2@n:3".to_owned();
+    let guard = crate::guard::Guard::new(&settings.gateway.guard());
+    let shown = format!("{env:?} {settings:?} {guard:?}");
+    assert!(!shown.contains("hunter2") && shown.contains("@n:3"), "{shown}");
+}

@@ -9,15 +9,17 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use queuebench_service::bearer::same;
+use queuebench_service::telemetry::redact;
 
 /// Shortest interval between two reads of the file.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
-#[derive(Debug)]
 pub(super) struct Tokens {
     fixed: Option<String>,
     file: Option<(PathBuf, Mutex<Read>)>,
 }
+
+queuebench_service::redacted_debug!(Tokens { fixed: redact::secret, file });
 
 /// The file's last valid tokens, and when it was last checked.
 struct Read {

@@ -23,7 +23,7 @@ const AROUND_PAYLOAD: usize = 128;
 /// One topic of one Kafka cluster and how this client works with it.
 ///
 /// Unknown keys are refused. All defaults are those of [`KafkaConfig::new`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct KafkaConfig {
     /// Bootstrap servers, `host:port` separated by commas. Default `127.0.0.1:9092`.
@@ -92,6 +92,39 @@ pub struct KafkaConfig {
     /// Further librdkafka properties for producers and consumers. They override the settings above and this backend's
     /// own choices. Properties that its promises depend on are refused. Default none.
     pub properties: BTreeMap<String, String>,
+}
+
+/// Shows only the names of `properties`, which may hold passwords and keys.
+impl std::fmt::Debug for KafkaConfig {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("KafkaConfig")
+            .field("brokers", &self.brokers)
+            .field("topic", &self.topic)
+            .field("partitions", &self.partitions)
+            .field("any_partitions", &self.any_partitions)
+            .field("replication", &self.replication)
+            .field("durability", &self.durability)
+            .field("client", &self.client)
+            .field("topic_settings", &self.topic_settings)
+            .field("max_payload_bytes", &self.max_payload_bytes)
+            .field("max_in_flight", &self.max_in_flight)
+            .field("max_in_flight_bytes", &self.max_in_flight_bytes)
+            .field("linger_ms", &self.linger_ms)
+            .field("batch_bytes", &self.batch_bytes)
+            .field("batch_messages", &self.batch_messages)
+            .field("compression", &self.compression)
+            .field("delivery_timeout_ms", &self.delivery_timeout_ms)
+            .field("request_timeout_ms", &self.request_timeout_ms)
+            .field("transactions", &self.transactions)
+            .field("session_timeout_ms", &self.session_timeout_ms)
+            .field("commit_interval_ms", &self.commit_interval_ms)
+            .field("fetch_wait_ms", &self.fetch_wait_ms)
+            .field("connect_timeout_ms", &self.connect_timeout_ms)
+            .field("tls", &self.tls)
+            .field("sasl", &self.sasl)
+            .field("properties", &self.properties.keys())
+            .finish()
+    }
 }
 
 /// Compression of batches.

@@ -225,4 +225,12 @@ mod tests {
         assert!(!format!("{config:?}").contains("hunter2"));
         assert!(!serde_json::to_string(&config).unwrap().contains("hunter2"));
     }
+
+    #[test]
+    fn debug_output_hides_the_values_of_properties() {
+        let mut config = KafkaConfig::default();
+        config.properties.insert("sasl.password".to_owned(), "hunter2".to_owned());
+        let shown = format!("{config:?}");
+        assert!(!shown.contains("hunter2") && shown.contains("sasl.password"), "{shown}");
+    }
 }
