@@ -55,7 +55,7 @@ use super::{
 use queuebench_raft::{
     backup::restore,
     identity::Membership,
-    network::dial::Dial,
+    network::connector::PeerConnector,
     node::{Node as RaftNode, NodeConfig, Status},
 };
 use queuebench_service::listen::listen_at;
@@ -194,7 +194,7 @@ impl ClusterKit {
             segment_bytes: 4 << 20,
             namesakes: true,
             force_new_cluster: settings.options.force_new_cluster,
-            dial: Dial::new(tls.as_ref().map(|tls| tls.client.clone()), secret.as_deref()),
+            dial: PeerConnector::new(tls.as_ref().map(|tls| tls.client.clone()), secret.as_deref()),
             ..NodeConfig::new(settings.node.id.as_str(), &url, membership, data)
         };
         let raft = RaftNode::start(config, machine.clone()).await?;

@@ -86,7 +86,7 @@ impl Kv {
         let url = member.url.trim_end_matches('/');
         // If all members have moved, there is no leader to update their URLs. This member connects to the new URLs
         // first, and can then win an election.
-        if self.node().leader().is_none() && self.node().reach_at(whoami.node, url) {
+        if self.node().leader().is_none() && self.node().override_address(whoami.node, url) {
             let began = Instant::now();
             while self.node().leader().is_none() && began.elapsed() < ELECTION_TIMEOUT {
                 tokio::time::sleep(Duration::from_millis(20)).await;

@@ -264,7 +264,7 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     let config = KvConfig { node, limits: args.limits(), tls: args.tls(), tracer, connections };
     let server = KvServer::start_with_secrets(listeners, config, args.secrets()?).await?;
     if flush_in_place {
-        watchdog::watch_from_outside(server.kv().node(), |reason| {
+        watchdog::spawn_disk_watchdog(server.kv().node(), |reason| {
             tracing::error!(reason, "this node exits");
             std::process::exit(1);
         })?;

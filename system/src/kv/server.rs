@@ -17,7 +17,7 @@ use super::{
 };
 use queuebench_raft::{
     disk::{Disk, RealDisk},
-    network::{self, dial::Dial},
+    network::{self, connector::PeerConnector},
     node::{Node, NodeConfig, StartError},
     serve::{client_slots, peer_slots, settings},
     tls::{Tls, TlsOptions},
@@ -132,7 +132,7 @@ impl KvServer {
         let tls = config.tls.as_ref().map(Tls::load).transpose()?;
         let client_tls = tls.as_ref().map(|tls| tls.client.clone());
         let node = NodeConfig {
-            dial: Dial::new(client_tls.clone(), secrets.cluster.as_deref()),
+            dial: PeerConnector::new(client_tls.clone(), secrets.cluster.as_deref()),
             timeline: config.tracer.is_some(),
             ..config.node
         };

@@ -240,7 +240,7 @@ impl Kv {
         read: impl Fn(&Store) -> T,
     ) -> Result<T, ReadError> {
         self.node.instruments().state_reads.increment();
-        if self.node.is_barred() {
+        if self.node.refuses_clients() {
             let reason = self.node.refusal().unwrap_or_else(|| "this node has just started".into());
             return Err(ReadError::NoLeader(reason));
         }

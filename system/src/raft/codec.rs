@@ -6,7 +6,7 @@
 use bytes::{Buf, BufMut, Bytes};
 
 use super::{
-    forms,
+    json_repr,
     types::{Command, Entry, LeaderId, LogId, Payload, Types, Vote},
 };
 
@@ -103,7 +103,7 @@ pub(crate) fn put_entry(out: &mut Vec<u8>, entry: &Entry) -> Result<(), CodecErr
         }
         Payload::Membership(membership) => {
             out.put_u8(MEMBERSHIP);
-            out.put_slice(&forms::to_json(membership)?);
+            out.put_slice(&json_repr::to_json(membership)?);
         }
     }
     Ok(())
@@ -117,7 +117,7 @@ pub(crate) fn get_entry(mut input: Bytes) -> Result<Entry, CodecError> {
         BLANK => Payload::Blank,
         // A copy: the frame around it, often of many entries, must not live as long as the command.
         NORMAL => Payload::Normal(Command(Bytes::copy_from_slice(&input))),
-        MEMBERSHIP => Payload::Membership(forms::from_json(&input)?),
+        MEMBERSHIP => Payload::Membership(json_repr::from_json(&input)?),
         tag => return Err(CodecError::Tag { field: "an entry", tag }),
     };
     Ok(Entry { log_id, payload })

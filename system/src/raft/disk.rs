@@ -84,7 +84,7 @@ pub(super) fn create(path: &Path) -> io::Result<File> {
 
 /// Restricts a directory to its owner, since an earlier release may have created it open to all. Leaves a directory of
 /// another user unchanged.
-fn close_to_others(dir: &Path) -> io::Result<()> {
+fn restrict_to_owner(dir: &Path) -> io::Result<()> {
     let mut permissions = fs::metadata(dir)?.permissions();
     if permissions.mode() & 0o077 == 0 {
         return Ok(());
@@ -188,7 +188,7 @@ impl Disk for RealDisk {
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         make_dir(dir)?;
-        close_to_others(dir)?;
+        restrict_to_owner(dir)?;
         let mut names = Vec::new();
         for entry in fs::read_dir(dir)? {
             names.push(entry?.file_name().to_string_lossy().into_owned());

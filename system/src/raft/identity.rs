@@ -2,7 +2,7 @@
 //!
 //! A data directory has an incarnation: a random number, generated once. Every node durably records the first
 //! incarnation it sees for each node id, and refuses any other. A member whose disk was wiped has lost its votes, so it
-//! must rejoin under a new id. The same applies to a member whose disk was rolled back to an older copy (`starts`).
+//! must rejoin under a new id. The same applies to a member whose disk was rolled back to an older copy (`start_history`).
 //! Only one process at a time can own a directory.
 
 use std::{
@@ -25,17 +25,17 @@ use sha2::{Digest, Sha256};
 use super::{
     disk::{create, make_dir, replace},
     network::wire::{Greeting, Hello, WireError},
-    node::exclusion::Loss,
-    standing::Standing,
+    node::exclusion::DataLossReport,
+    participation::Participation,
     types::NodeId,
 };
-use starts::{Start, Starts};
+use start_history::{Start, StartHistory};
 
-pub(crate) mod starts;
+pub(crate) mod start_history;
 
 /// Cluster and log position that a node reports to its peers in the handshake.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Place {
+pub(crate) struct NodePosition {
     /// Whether the node belongs to an initialized cluster.
     pub(crate) founded: bool,
     /// Index after the last entry in its log when the process started.
@@ -154,14 +154,14 @@ pub struct Identity {
     detours: BTreeMap<String, String>,
     namesakes: bool,
     lock: Mutex<Option<File>>,
-    starts: Starts,
+    starts: StartHistory,
     /// Peers that refuse this node or are refused by it, and why.
     refusals: Mutex<BTreeMap<NodeId, String>>,
-    pub(crate) standing: Standing,
-    pub(crate) place: Mutex<Place>,
+    pub(crate) participation: Participation,
+    pub(crate) place: Mutex<NodePosition>,
     /// The position that each peer reported in its last handshake.
-    places: Mutex<BTreeMap<NodeId, Place>>,
-    pub(crate) loss: Mutex<Option<Loss>>,
+    places: Mutex<BTreeMap<NodeId, NodePosition>>,
+    pub(crate) loss: Mutex<Option<DataLossReport>>,
     /// Whether this node, since it started, has asked all members if it lost data.
     pub(crate) introduced: AtomicBool,
     acknowledged: Evidence,
@@ -256,9 +256,9 @@ impl Identity {
             detours: BTreeMap::new(),
             namesakes: false,
             lock: Mutex::new(Some(lock)),
-            starts: Starts::begin(dir).map_err(at(dir))?,
+            starts: StartHistory::begin(dir).map_err(at(dir))?,
             refusals: Mutex::default(),
-            standing: Standing::open(dir)?,
+            participation: Participation::open(dir)?,
             place: Mutex::default(),
             places: Mutex::default(),
             loss: Mutex::default(),
@@ -279,7 +279,7 @@ impl Identity {
     }
 
     /// Whether this node has had a log.
-    pub(crate) fn has_begun(&self) -> bool {
+    pub(crate) fn has_had_log(&self) -> bool {
         self.meta.lock().begun
     }
 
@@ -347,11 +347,11 @@ impl Identity {
     }
 
     pub(crate) fn greet<T>(&self, who: T) -> Greeting<T> {
-        Greeting { who, starts: Some(self.starts.clone()), place: self.place_now() }
+        Greeting { who, starts: Some(self.starts.clone()), place: self.current_position() }
     }
 
     /// The position that a peer reported in its last handshake.
-    pub(crate) fn place_of(&self, peer: NodeId) -> Place {
+    pub(crate) fn position_of(&self, peer: NodeId) -> NodePosition {
         self.places.lock().get(&peer).copied().unwrap_or_default()
     }
 
@@ -365,30 +365,34 @@ impl Identity {
     }
 
     /// Queries Raft on every call: a cluster can acknowledge writes within milliseconds of its founding.
-    fn place_now(&self) -> Place {
+    fn current_position(&self) -> NodePosition {
         let founded = self.acknowledged.0.get().is_some_and(|(_, has_members)| has_members());
         let mut place = self.place.lock();
         place.founded |= founded;
         *place
     }
 
-    pub(crate) fn is_introduced(&self) -> bool {
+    pub(crate) fn is_checked_with_peers(&self) -> bool {
         self.introduced.load(Ordering::Acquire)
     }
 
     /// Whether this node may take part in elections.
     pub(crate) fn may_vote(&self) -> Result<(), &'static str> {
-        if self.loss.lock().is_some() || self.standing.excluded().is_some() {
+        if self.loss.lock().is_some() || self.participation.excluded().is_some() {
             return Err("this node has lost what it acknowledged, and does not vote");
         }
-        if self.is_introduced() { Ok(()) } else { Err("this node has just started, and does not vote yet") }
+        if self.is_checked_with_peers() {
+            Ok(())
+        } else {
+            Err("this node has just started, and does not vote yet")
+        }
     }
 
     /// Records a peer's report that this node has lost data.
     pub(crate) fn record_loss(&self, reporter: NodeId, reason: &[u8]) {
-        if !self.standing.is_overruled(reporter) && self.standing.excluded().is_none() {
+        if !self.participation.is_overruled(reporter) && self.participation.excluded().is_none() {
             let reason = String::from_utf8_lossy(reason).into_owned();
-            self.loss.lock().get_or_insert(Loss { reporter, reason, reported_at: Instant::now() });
+            self.loss.lock().get_or_insert(DataLossReport { reporter, reason, reported_at: Instant::now() });
         }
     }
 
@@ -465,7 +469,7 @@ impl Identity {
         // Read these first: a concurrent handshake with the peer may finish meanwhile, and the peer may then
         // acknowledge more.
         let acknowledged = self.acknowledged.0.get().and_then(|(acknowledged, _)| acknowledged(who.from));
-        let founded = self.place_now().founded;
+        let founded = self.current_position().founded;
         let mut meta = self.meta.lock();
         if !self.namesakes && who.name == meta.name {
             let reason = format!(
@@ -474,7 +478,7 @@ impl Identity {
             );
             return Err(WireError::Refused(reason));
         }
-        let start = starts.as_ref().and_then(Starts::newest);
+        let start = starts.as_ref().and_then(StartHistory::newest);
         // Before the cluster is initialized, a wiped directory has lost no data.
         let is_same = |met: &&KnownPeer| met.incarnation == who.incarnation || founded;
         let before = meta.met.get(&who.from).filter(is_same).cloned();

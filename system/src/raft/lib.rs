@@ -13,17 +13,17 @@
 pub mod backup;
 pub mod codec;
 pub mod disk;
-mod forms;
 pub mod identity;
 pub mod instruments;
+mod json_repr;
 pub mod log;
 pub mod machine;
 pub mod network;
 pub mod node;
+mod participation;
 pub mod program;
 #[doc(hidden)]
 pub mod serve;
 pub mod snapshot;
-mod standing;
 pub mod tls;
 pub mod types;

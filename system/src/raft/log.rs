@@ -279,7 +279,7 @@ impl LogStore {
     }
 
     /// Returns the writer if the caller queued the only pending append and should flush it inline.
-    fn writer_in_place(&self, state: &State) -> InPlace {
+    fn inline_writer(&self, state: &State) -> InPlace {
         let writer = self.writer.as_ref().filter(|_| state.queue.waiters.len() == 1 && !state.stop)?;
         let is_inline = writer.try_lock()?.should_flush_inline(&state.queue, self.shared.instruments.reads());
         is_inline.then(|| writer.clone())
@@ -422,7 +422,7 @@ impl RaftLogStorage<Types> for LogStore {
                 // The writer waits for more.
                 return Ok(());
             }
-            in_place = self.writer_in_place(&state);
+            in_place = self.inline_writer(&state);
             let last = state.queue.entries.last();
             let is_own = last.is_some_and(|last| Some(last.log_id.leader_id.node_id) == self.member);
             if is_own && (in_place.is_some() || state.queue.entries.len() == 1) {

@@ -30,25 +30,33 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{
     codec,
-    forms::{self, Formed},
     identity::Identity,
+    json_repr::{self, JsonRepr},
     snapshot::SnapshotFile,
     types::{NodeId, Peer, Types, Vote},
 };
 use commit_notify::CommitNotify;
-use followed::{Followed, Moment};
 use link::PeerLink;
+use quorum_acks::{BootInstant, QuorumAcks};
 use wire::{Connection, FrameKind, WireError};
 
 mod commit_notify;
-pub mod dial;
-pub(crate) mod followed;
+pub mod connector;
 #[cfg(any(fuzzing, test))]
 pub mod fuzz;
 pub mod link;
+pub(crate) mod quorum_acks;
 pub mod server;
 pub(crate) mod transfer;
 pub mod wire;
+
+/// Deprecated name of [`connector`].
+#[deprecated(note = "renamed to `connector`")]
+pub mod dial {
+    /// Deprecated name of [`PeerConnector`](super::connector::PeerConnector).
+    #[deprecated(note = "renamed to `PeerConnector`")]
+    pub type Dial = super::connector::PeerConnector;
+}
 
 /// Upgrade endpoint for peer connections.
 pub const PATH: &str = "/raft/stream";
@@ -57,32 +65,36 @@ pub const PATH: &str = "/raft/stream";
 #[derive(Debug, Clone)]
 pub(crate) struct Network {
     identity: Arc<Identity>,
-    dial: dial::Dial,
+    connector: connector::PeerConnector,
     /// A peer that answers nothing for this long is treated as unreachable.
     progress_timeout: Duration,
     links: Arc<Mutex<BTreeMap<NodeId, Arc<PeerLink>>>>,
     /// Peers that announced a new address: the URL in the membership at that time, and the new URL.
     moved: Arc<Mutex<BTreeMap<NodeId, (String, String)>>>,
     commit_notify: Arc<CommitNotify>,
-    followed: Arc<Followed>,
+    quorum_acks: Arc<QuorumAcks>,
 }
 
 impl Network {
-    pub(crate) fn new(identity: Arc<Identity>, dial: dial::Dial, progress_timeout: Duration) -> Self {
+    pub(crate) fn new(
+        identity: Arc<Identity>,
+        connector: connector::PeerConnector,
+        progress_timeout: Duration,
+    ) -> Self {
         Self {
             identity,
-            dial,
+            connector,
             progress_timeout,
             links: Arc::default(),
             moved: Arc::default(),
             commit_notify: Arc::default(),
-            followed: Arc::default(),
+            quorum_acks: Arc::default(),
         }
     }
 
     /// When each peer last acknowledged this node as leader.
-    pub(crate) fn followed(&self) -> &Followed {
-        &self.followed
+    pub(crate) fn quorum_acks(&self) -> &QuorumAcks {
+        &self.quorum_acks
     }
 
     /// A copy that opens separate connections to the same peers.
@@ -113,7 +125,7 @@ impl Network {
     }
 
     fn new_link(&self, target: NodeId, url: &str) -> PeerLink {
-        PeerLink::new(self.identity.clone(), self.dial.clone(), target, url.to_owned())
+        PeerLink::new(self.identity.clone(), self.connector.clone(), target, url.to_owned())
     }
 
     /// Verifies that the peer `target` answers at `url`, and uses that URL from now on.
@@ -131,7 +143,7 @@ pub(crate) struct PeerClient {
     link: Arc<PeerLink>,
     progress_timeout: Duration,
     commit_notify: Arc<CommitNotify>,
-    followed: Arc<Followed>,
+    quorum_acks: Arc<QuorumAcks>,
 }
 
 impl RaftNetworkFactory<Types> for Network {
@@ -143,7 +155,7 @@ impl RaftNetworkFactory<Types> for Network {
             link: self.link(target, &node.url),
             progress_timeout: self.progress_timeout,
             commit_notify: self.commit_notify.clone(),
-            followed: self.followed.clone(),
+            quorum_acks: self.quorum_acks.clone(),
         }
     }
 }
@@ -153,16 +165,16 @@ fn unreachable(error: &WireError) -> Unreachable<Types> {
 }
 
 impl PeerClient {
-    async fn ask<A: Formed>(
+    async fn ask<A: JsonRepr>(
         &self,
         kind: FrameKind,
-        request: &impl Formed,
+        request: &impl JsonRepr,
         option: &RPCOption,
     ) -> Result<A, RPCError<Types>> {
-        let request = forms::to_json(request).map_err(|e| Unreachable::new(&e))?;
+        let request = json_repr::to_json(request).map_err(|e| Unreachable::new(&e))?;
         let answer =
             self.link.call(kind, request.into(), option.hard_ttl()).await.map_err(|e| unreachable(&e))?;
-        forms::from_json(&answer).map_err(|e| Unreachable::new(&e).into())
+        json_repr::from_json(&answer).map_err(|e| Unreachable::new(&e).into())
     }
 }
 
@@ -176,12 +188,12 @@ impl RaftNetworkV2<Types> for PeerClient {
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
         let mut request = Vec::new();
         codec::put_append(&mut request, &rpc).map_err(|e| Unreachable::new(&e))?;
-        let sent = Moment::now();
+        let sent = BootInstant::now();
         let answer = self.link.call(FrameKind::Heartbeat, request.into(), option.hard_ttl()).await;
         let answer =
             decode_heartbeat_answer(&answer.map_err(|e| unreachable(&e))?).map_err(|e| unreachable(&e))?;
         if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
-            self.followed.note(self.target, rpc.vote.leader_id.term, sent);
+            self.quorum_acks.note(self.target, rpc.vote.leader_id.term, sent);
         }
         Ok(answer)
     }
@@ -218,15 +230,15 @@ impl RaftNetworkV2<Types> for PeerClient {
                 sent.clone(),
                 self.commit_notify.clone(),
             )));
-            let answers = Answers { reader, sender, sent, silence };
-            let (target, followed) = (self.target, &*self.followed);
+            let answers = AppendResponses { reader, sender, sent, silence };
+            let (target, quorum_acks) = (self.target, &*self.quorum_acks);
             let stream = futures_util::stream::unfold(Some(answers), move |answers| async move {
                 let mut answers = answers?;
                 match answers.next().await {
                     Ok(None) => None,
                     Ok(Some((sent, answer))) => {
                         if !matches!(answer, Err(StreamAppendError::HigherVote(_))) {
-                            followed.note(target, term, sent);
+                            quorum_acks.note(target, term, sent);
                         }
                         Some((Ok(answer), Some(answers)))
                     }
@@ -277,7 +289,7 @@ impl RaftNetworkV2<Types> for PeerClient {
 }
 
 /// Send times of the unanswered requests, oldest first.
-type Sent = Arc<Mutex<VecDeque<Moment>>>;
+type Sent = Arc<Mutex<VecDeque<BootInstant>>>;
 
 /// Sends requests as they arrive, and flushes when no more are waiting. A request without entries only carries the
 /// commit index, so it waits briefly for the next request and is then dropped. That request carries the index too, and
@@ -311,7 +323,7 @@ where
         }
         frame.clear();
         codec::put_append(&mut frame, &request).map_err(std::io::Error::from)?;
-        sent.lock().push_back(Moment::now());
+        sent.lock().push_back(BootInstant::now());
         writer.send(FrameKind::Append, 0, &frame).await?;
         notified = request.leader_commit.map_or(0, |committed| committed.index + 1);
         let ready = newer.or_else(|| input.next().now_or_never());
@@ -328,16 +340,16 @@ where
 }
 
 /// Answers to appends, in order.
-struct Answers {
+struct AppendResponses {
     reader: wire::Receiver,
     sender: AbortOnDropHandle<Result<(), WireError>>,
     sent: Sent,
     silence: Duration,
 }
 
-impl Answers {
+impl AppendResponses {
     /// The next answer, and when its request was sent.
-    async fn next(&mut self) -> Result<Option<(Moment, StreamAppendResult<Types>)>, WireError> {
+    async fn next(&mut self) -> Result<Option<(BootInstant, StreamAppendResult<Types>)>, WireError> {
         loop {
             let frame = match tokio::time::timeout(self.silence, self.reader.next()).await {
                 Ok(frame) => frame?,
@@ -360,12 +372,12 @@ impl Answers {
 pub(crate) fn encode_heartbeat_answer(answer: &AppendEntriesResponse<Types>) -> Result<Bytes, WireError> {
     match answer {
         AppendEntriesResponse::Success => Ok(Bytes::new()),
-        answer => Ok(forms::to_json(answer)?.into()),
+        answer => Ok(json_repr::to_json(answer)?.into()),
     }
 }
 
 fn decode_heartbeat_answer(payload: &Bytes) -> Result<AppendEntriesResponse<Types>, WireError> {
-    if payload.is_empty() { Ok(AppendEntriesResponse::Success) } else { Ok(forms::from_json(payload)?) }
+    if payload.is_empty() { Ok(AppendEntriesResponse::Success) } else { Ok(json_repr::from_json(payload)?) }
 }
 
 pub(crate) fn encode_append_answer(answer: &StreamAppendResult<Types>) -> Result<Vec<u8>, WireError> {
@@ -377,7 +389,7 @@ pub(crate) fn encode_append_answer(answer: &StreamAppendResult<Types>) -> Result
         }
         Err(error) => {
             out.push(1);
-            out.append(&mut forms::to_json(error)?);
+            out.append(&mut json_repr::to_json(error)?);
         }
     }
     Ok(out)
@@ -389,7 +401,7 @@ fn decode_append_answer(mut payload: Bytes) -> Result<StreamAppendResult<Types>,
     }
     match payload.get_u8() {
         0 => Ok(Ok(codec::get_log_id_option(&mut payload).map_err(std::io::Error::from)?)),
-        _ => Ok(Err(forms::from_json(&payload)?)),
+        _ => Ok(Err(json_repr::from_json(&payload)?)),
     }
 }
 

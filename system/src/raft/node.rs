@@ -34,7 +34,7 @@ use super::{
     instruments::{Instruments, Timeline},
     log::{LogConfig, LogHandle, LogStore, OpenError},
     machine::{Machine, Replica},
-    network::{Network, followed::Since, server::PeerServer, wire::Connection},
+    network::{Network, quorum_acks::Since, server::PeerServer, wire::Connection},
     snapshot::{SnapshotFile, SnapshotStore},
     tls::TlsError,
     types::{Command, NodeId, Peer, Types},
@@ -43,15 +43,15 @@ use forward::Forwarded;
 use leader_liveness::LeaderLiveness;
 use reads::{ReadError, ReadIndexes};
 
+mod address_changes;
+mod bootstrap;
 mod config;
 pub(crate) mod exclusion;
+mod force_new_cluster;
 pub mod forward;
-mod founding;
 pub(crate) mod leader_liveness;
 mod member_names;
 mod membership;
-mod moves;
-mod new_cluster;
 pub mod reads;
 mod status;
 mod term;
@@ -59,8 +59,8 @@ mod term;
 pub mod watchdog;
 
 pub use config::NodeConfig;
+pub(crate) use force_new_cluster::alone;
 pub use membership::MembershipError;
-pub(crate) use new_cluster::alone;
 pub use reads::ReadPolicy;
 pub use status::{Member, Role, Status};
 
@@ -142,7 +142,7 @@ pub struct Node<M: Machine> {
     behind: AtomicBool,
     instruments: Arc<Instruments>,
     /// Why this founder cannot initialize the cluster yet.
-    obstacle: parking_lot::Mutex<Option<String>>,
+    bootstrap_blocker: parking_lot::Mutex<Option<String>>,
     barred: AtomicBool,
     stop: CancellationToken,
     fatal: watch::Receiver<Option<String>>,
@@ -182,7 +182,7 @@ impl<M: Machine> Node<M> {
         let instruments = Arc::new(Instruments::new(&config.registry, timeline));
         let log_config = LogConfig {
             segment_bytes: config.segment_bytes,
-            exists: identity.has_begun(),
+            exists: identity.has_had_log(),
             in_place: config.flush_in_place,
             member: Some(identity.node()),
             instruments: instruments.clone(),
@@ -203,7 +203,7 @@ impl<M: Machine> Node<M> {
         }
         let lease = Duration::from_millis(raft_config.election_timeout_max);
         let (forced, snapshot) = (config.force_new_cluster, replica.last_applied());
-        new_cluster::make_if(forced, &mut log, snapshot, &identity, &config.url).await?;
+        force_new_cluster::force_once(forced, &mut log, snapshot, &identity, &config.url).await?;
         if log.vote().is_some_and(|vote| vote.committed && vote.leader_id.node_id != identity.node()) {
             // Just before the restart, this node may have granted that leader a lease, on which reads depend. Raft does
             // not persist leases, so wait until it has expired.
@@ -255,7 +255,7 @@ impl<M: Machine> Node<M> {
             changing: Arc::default(),
             behind: AtomicBool::new(false),
             instruments,
-            obstacle: parking_lot::Mutex::default(),
+            bootstrap_blocker: parking_lot::Mutex::default(),
             barred: AtomicBool::new(true),
             stop,
             fatal,
@@ -265,7 +265,7 @@ impl<M: Machine> Node<M> {
         status::register_gauges(&node, &config.registry);
         let watchdog = watchdog::run(Arc::downgrade(&node), config.registry, fatal_out);
         let name_lookup = member_names::run(Arc::downgrade(&node), network);
-        let introduction = exclusion::introduce(Arc::downgrade(&node));
+        let introduction = exclusion::check_with_peers(Arc::downgrade(&node));
         let spawned = [tokio::spawn(introduction), tokio::spawn(watchdog), tokio::spawn(name_lookup)];
         let spawned = spawned.map(AbortOnDropHandle::new);
         node.tasks.lock().extend(spawned.into_iter().chain([read_task]));
@@ -293,9 +293,9 @@ impl<M: Machine> Node<M> {
         }
         self.identity.found(urls)?;
         if members.len() == 1 {
-            return founding::begin(self, members).await.map_err(StartError::Raft);
+            return bootstrap::begin(self, members).await.map_err(StartError::Raft);
         }
-        let founding = tokio::spawn(founding::run(Arc::downgrade(self), members));
+        let founding = tokio::spawn(bootstrap::run(Arc::downgrade(self), members));
         self.tasks.lock().push(AbortOnDropHandle::new(founding));
         Ok(())
     }
@@ -427,9 +427,9 @@ impl<M: Machine> Node<M> {
             let metrics = metrics.borrow_watched();
             (metrics.current_term, metrics.membership_config.clone())
         };
-        let followed = self.network.followed();
+        let quorum_acks = self.network.quorum_acks();
         let (own, members) = (self.identity.node(), members.membership());
-        let within = |time| followed.by_majority(own, term, members, Since::Within(time));
+        let within = |time| quorum_acks.by_majority(own, term, members, Since::Within(time));
         let is_new = within(Duration::MAX).now_or_never().is_none();
         let timeout = if is_new { self.election_timeout } else { Duration::ZERO };
         let is_followed = tokio::time::timeout(timeout, within(self.election_timeout / 2)).await.is_ok();
@@ -512,7 +512,7 @@ impl<M: Machine> Node<M> {
     /// Why this member cannot take part in its cluster: it and some peers refuse each other's data directories, and the
     /// remaining members are no majority. Its state may then be stale, or belong to another cluster.
     pub fn refusal(&self) -> Option<String> {
-        if let Some(excluded) = self.identity.standing.excluded() {
+        if let Some(excluded) = self.identity.participation.excluded() {
             return Some(excluded);
         }
         let refusals = self.identity.refusals();
@@ -528,8 +528,8 @@ impl<M: Machine> Node<M> {
     }
 
     /// Why this founder cannot initialize the cluster yet.
-    pub fn obstacle(&self) -> Option<String> {
-        self.obstacle.lock().clone()
+    pub fn bootstrap_blocker(&self) -> Option<String> {
+        self.bootstrap_blocker.lock().clone()
     }
 
     /// Id of the member with this name, id or URL.

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     disk::{Disk, DiskFile},
-    forms,
+    json_repr,
     types::{LogId, SnapshotMeta},
 };
 
@@ -37,7 +37,7 @@ const KEPT: usize = 2;
 /// What a snapshot covers.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct SnapshotHead {
-    #[serde(with = "crate::forms")]
+    #[serde(with = "crate::json_repr")]
     pub(crate) meta: SnapshotMeta,
 }
 
@@ -271,7 +271,7 @@ impl SnapshotReader {
         let mut magic = [0; 8];
         file.file.read_at(&mut magic, 0)?;
         let mut at = 8;
-        if let Some(other) = forms::other_format(&magic, MAGIC) {
+        if let Some(other) = json_repr::other_format(&magic, MAGIC) {
             let what = format!("snapshot {}: {other}", file.path.display());
             return Err(io::Error::new(io::ErrorKind::InvalidData, what));
         }

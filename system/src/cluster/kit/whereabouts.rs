@@ -52,7 +52,7 @@ impl ClusterKit {
             return;
         }
         let url = self.0.settings.raft_url(&told.raft_addr);
-        if self.0.raft.reach_at(told.raft_id, &url) {
+        if self.0.raft.override_address(told.raft_id, &url) {
             let before = self.0.learned_addrs.lock().insert(told.raft_id, told.http_addr.clone());
             if before.as_ref() != Some(&told.http_addr) {
                 info!(member = told.raft_id, at = told.http_addr, "a member announced its address");

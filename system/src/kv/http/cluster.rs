@@ -105,8 +105,8 @@ fn parse<T: for<'a> Deserialize<'a>>(body: &[u8]) -> Result<T, Failure> {
 
 pub(super) async fn ready(State(api): State<Api>) -> Answer {
     let status = api.kv.node().status();
-    if let Some(reason) = api.kv.node().refusal().or_else(|| api.kv.node().obstacle()) {
-        return Err(Failure::no_leader(reason));
+    if let Some(reason) = api.kv.node().refusal().or_else(|| api.kv.node().bootstrap_blocker()) {
+        return Err(ApiError::no_leader(reason));
     }
     let behind = status.commit_index.unwrap_or(0).saturating_sub(status.last_applied.unwrap_or(0));
     if status.leader.is_none() || status.role == Role::Stopped {

@@ -42,7 +42,7 @@ impl CommitDelay {
     /// Lets more entries join the queue before it is flushed, if that is worth it.
     pub(super) fn wait(&mut self, wake: &Condvar, state: &mut MutexGuard<'_, State>) {
         let before = state.queue.entries.len();
-        let Some((wanted, until)) = self.worth_waiting_for(before) else { return };
+        let Some((wanted, until)) = self.batch_target(before) else { return };
         state.wanted = wanted;
         while state.queue.entries.len() < state.wanted
             && !state.stop
@@ -53,7 +53,7 @@ impl CommitDelay {
     }
 
     /// How many entries the next flush should wait for, and until when; `None` to flush at once.
-    fn worth_waiting_for(&mut self, queued: usize) -> Option<(usize, Instant)> {
+    fn batch_target(&mut self, queued: usize) -> Option<(usize, Instant)> {
         let until = self.until.take().filter(|until| queued < self.expected && Instant::now() < *until)?;
         if self.left > 0 {
             self.left -= 1;
@@ -82,15 +82,15 @@ mod tests {
     #[test]
     fn a_flush_waits_for_the_last_batch_plus_the_queue() {
         let mut commit_delay = CommitDelay::default();
-        assert_eq!(commit_delay.worth_waiting_for(1), None, "nothing is known yet");
+        assert_eq!(commit_delay.batch_target(1), None, "nothing is known yet");
         commit_delay.flushed(30, FLUSH);
         commit_delay.queued(34);
-        assert_eq!(commit_delay.worth_waiting_for(34).map(|(wanted, _)| wanted), Some(64));
+        assert_eq!(commit_delay.batch_target(34).map(|(wanted, _)| wanted), Some(64));
         commit_delay.waited(34, 64);
         commit_delay.flushed(64, FLUSH);
         commit_delay.queued(0);
-        assert_eq!(commit_delay.worth_waiting_for(1).map(|(wanted, _)| wanted), Some(64));
-        assert_eq!(commit_delay.worth_waiting_for(1), None, "once for each flush");
+        assert_eq!(commit_delay.batch_target(1).map(|(wanted, _)| wanted), Some(64));
+        assert_eq!(commit_delay.batch_target(1), None, "once for each flush");
     }
 
     #[test]
@@ -98,10 +98,10 @@ mod tests {
         let mut commit_delay = CommitDelay::default();
         commit_delay.flushed(1, FLUSH);
         commit_delay.queued(0);
-        assert_eq!(commit_delay.worth_waiting_for(1), None);
+        assert_eq!(commit_delay.batch_target(1), None);
         commit_delay.flushed(9, Duration::ZERO);
         commit_delay.queued(0);
-        assert_eq!(commit_delay.worth_waiting_for(1), None);
+        assert_eq!(commit_delay.batch_target(1), None);
     }
 
     #[test]
@@ -112,7 +112,7 @@ mod tests {
                 .filter(|_| {
                     commit_delay.flushed(10, FLUSH);
                     commit_delay.queued(0);
-                    let waits = commit_delay.worth_waiting_for(2).is_some();
+                    let waits = commit_delay.batch_target(2).is_some();
                     if waits {
                         commit_delay.waited(2, 2 + came);
                     }

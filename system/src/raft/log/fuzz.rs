@@ -19,7 +19,7 @@ pub fn recover(input: &[u8]) -> Result<(), Box<dyn std::error::Error>> {
     checksum.copy_from_slice(&crc32c::crc32c_append(seed, covered).to_le_bytes());
     let number =
         segment::Header::decode(&Bytes::copy_from_slice(header), seed).map_or(1, |header| header.number);
-    while let Some((_, length)) = record::looks_like(records)
+    while let Some((_, length)) = record::peek_header(records)
         && let Some((record, rest)) = records.split_at_mut_checked(length)
     {
         let checksum = crc32c::crc32c_append(seed, &record[8..]);

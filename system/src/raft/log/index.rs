@@ -11,7 +11,7 @@ use crate::{
 
 /// The log's metadata: the latest vote, commit mark and purge mark.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Marks {
+pub(super) struct LogMetadata {
     pub(super) vote: Option<Vote>,
     pub(super) committed: Option<LogId>,
     pub(super) purged: Option<LogId>,
@@ -68,7 +68,7 @@ impl<T> Runs<T> {
 /// Keeps 16 bytes for every log entry, plus a cache of the newest entries.
 #[derive(Debug)]
 pub(super) struct Index {
-    pub(super) marks: Marks,
+    pub(super) marks: LogMetadata,
     /// Index of the first of `spans`.
     first: u64,
     spans: VecDeque<RecordSpan>,
@@ -85,7 +85,7 @@ pub(super) struct Index {
 impl Index {
     pub(super) fn new(cache_bytes_max: usize) -> Self {
         Self {
-            marks: Marks::default(),
+            marks: LogMetadata::default(),
             first: 0,
             spans: VecDeque::new(),
             leaders: Runs(VecDeque::new()),

@@ -80,7 +80,7 @@ pub(super) fn put(
 }
 
 /// Sequence number and length of a plausible record at the front of `input`. The record may be incomplete.
-pub(super) fn looks_like(input: &[u8]) -> Option<(u64, usize)> {
+pub(super) fn peek_header(input: &[u8]) -> Option<(u64, usize)> {
     let mut head = input.get(..HEADER_BYTES)?;
     // Do the check that rejects most offsets first, because recovery tries every offset.
     Kind::of(head[HEADER_BYTES - 1])?;
@@ -93,7 +93,7 @@ pub(super) fn looks_like(input: &[u8]) -> Option<(u64, usize)> {
 
 /// Reads the record at the front of `input`, if there is a whole one.
 pub(super) fn get(input: &Bytes, seed: u32) -> Option<Record> {
-    let (seq, bytes) = looks_like(input)?;
+    let (seq, bytes) = peek_header(input)?;
     let mut head = input.get(4..HEADER_BYTES)?;
     let crc = head.get_u32_le();
     head.advance(8);

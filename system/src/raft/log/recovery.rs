@@ -16,11 +16,11 @@ use bytes::Bytes;
 
 use super::{
     LogConfig,
-    index::{Index, Marks},
+    index::{Index, LogMetadata},
     record::{self, Kind, Record},
     segment::{self, HEADER_BYTES, Header, Segment},
 };
-use crate::{codec, disk::Disk, forms};
+use crate::{codec, disk::Disk, json_repr};
 
 /// Number of a log's first record.
 const FIRST_SEQ: u64 = 1;
@@ -129,7 +129,7 @@ pub(super) fn recover(disk: &dyn Disk, config: &LogConfig, seed: u32) -> Result<
             seq
         }
         None => {
-            let marks = Marks::default();
+            let marks = LogMetadata::default();
             let make = || {
                 let file = segment::prepare(disk, &config.dir, config.segment_bytes, None)?;
                 let header = Header { number: 1, first_seq: FIRST_SEQ, marks };
@@ -166,7 +166,7 @@ impl Scan {
     }
 
     fn header(&self, content: &Bytes) -> Result<Header, OpenError> {
-        if let Some(other) = forms::other_format(content.get(..8).unwrap_or_default(), segment::MAGIC) {
+        if let Some(other) = json_repr::other_format(content.get(..8).unwrap_or_default(), segment::MAGIC) {
             let what = format!("opening {}", self.segment.path.display());
             return Err(io_error(what)(io::Error::new(io::ErrorKind::InvalidData, other)));
         }
@@ -208,7 +208,7 @@ impl Scan {
         for later in 0..written {
             // Older records are left from an earlier use of the file.
             let newer = |(number, _): &(u64, usize)| *number >= seq && *number - seq <= u64::from(u32::MAX);
-            let Some((_, bytes)) = record::looks_like(&rest[later..]).filter(newer) else { continue };
+            let Some((_, bytes)) = record::peek_header(&rest[later..]).filter(newer) else { continue };
             if let Some(record) = record::get(&rest.slice(later..), self.seed)
                 && record.durable_below > seq
             {

@@ -17,7 +17,7 @@ use std::{
 
 use bytes::{Buf, BufMut, Bytes};
 
-use super::index::Marks;
+use super::index::LogMetadata;
 use crate::{
     codec,
     disk::{Disk, DiskFile, write_zeros},
@@ -54,7 +54,7 @@ impl Segment {
 pub(super) struct Header {
     pub(super) number: u64,
     pub(super) first_seq: u64,
-    pub(super) marks: Marks,
+    pub(super) marks: LogMetadata,
 }
 
 pub(super) fn file_name(number: u64) -> String {
@@ -100,7 +100,7 @@ impl Header {
         };
         let committed = codec::get_log_id_option(&mut rest).ok()?;
         let purged = codec::get_log_id_option(&mut rest).ok()?;
-        Some(Self { number, first_seq, marks: Marks { vote, committed, purged } })
+        Some(Self { number, first_seq, marks: LogMetadata { vote, committed, purged } })
     }
 }
 

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use super::{
     LogConfig, Shared,
     commit_delay::CommitDelay,
-    index::Marks,
+    index::LogMetadata,
     inline_flush::SingleWriterDetector,
     queue::{Queue, Waiter},
     recovery::Segments,
@@ -43,21 +43,21 @@ pub(super) struct Writer {
     segments: Vec<Segment>,
     end: u64,
     /// Marks and next sequence number as of the last written batch.
-    written: (Marks, u64),
+    written: (LogMetadata, u64),
     unflushed: bool,
-    spare: Option<Spare>,
+    spare: Option<NextSegment>,
     commit_delay: CommitDelay,
     single_writer: SingleWriterDetector,
 }
 
 /// The next segment, while it is being prepared.
-struct Spare {
+struct NextSegment {
     thread: JoinHandle<io::Result<Arc<dyn DiskFile>>>,
     /// Drop it to finish the segment at full speed; send on it to cancel.
     throttle: mpsc::Sender<()>,
 }
 
-impl Spare {
+impl NextSegment {
     fn join(self) -> io::Result<Arc<dyn DiskFile>> {
         drop(self.throttle);
         self.thread.join().map_err(|_| io::Error::other("preparing a segment panicked"))?
@@ -166,7 +166,7 @@ impl Writer {
         self.shared.wake.notify_all();
     }
 
-    fn take(&mut self, mut batch: Queue, after: (Marks, u64)) -> io::Result<()> {
+    fn take(&mut self, mut batch: Queue, after: (LogMetadata, u64)) -> io::Result<()> {
         let waiters = std::mem::take(&mut batch.waiters);
         let began = Instant::now();
         let (file, offset) = match self.write(&batch) {
@@ -254,7 +254,7 @@ impl Writer {
         }
         let number = last.number + 1;
         // The error that prevented the spare may have passed, such as a full disk or too many open files.
-        let spare = self.spare.take().map(Spare::join).transpose().unwrap_or_else(|error| {
+        let spare = self.spare.take().map(NextSegment::join).transpose().unwrap_or_else(|error| {
             tracing::warn!(%error, "the next log segment could not be prepared ahead");
             None
         });
@@ -280,7 +280,7 @@ impl Writer {
             .name("raft-log-next".into())
             .spawn(move || make(Some(&throttled)))
             .ok();
-        self.spare = thread.map(|thread| Spare { thread, throttle });
+        self.spare = thread.map(|thread| NextSegment { thread, throttle });
     }
 
     /// Returns a closure that creates the next segment's file.

@@ -4,7 +4,7 @@ use futures_util::FutureExt as _;
 use openraft::raft::{AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse};
 
 use super::wire::{Connection, FrameKind, Greeting, Hello};
-use crate::{codec, forms::from_json, types::Types};
+use crate::{codec, json_repr::from_json, types::Types};
 
 /// Cuts `input` into frames and decodes each by its kind.
 pub fn receive(input: &[u8]) {

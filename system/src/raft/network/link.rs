@@ -23,7 +23,7 @@ use queuebench_service::{certificates, telemetry::throttle};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::dial::Dial;
+use super::connector::PeerConnector;
 use super::wire::{Connection, FrameKind, Greeting, Hello, Receiver, Sender, Welcome, WireError};
 use crate::{identity::Identity, types::NodeId};
 
@@ -57,7 +57,7 @@ struct Multiplexed {
 /// A peer, identified by node id and URL.
 pub(crate) struct PeerLink {
     identity: Arc<Identity>,
-    dial: Dial,
+    connector: PeerConnector,
     target: NodeId,
     url: Mutex<String>,
     multiplexed: tokio::sync::Mutex<Option<Arc<Multiplexed>>>,
@@ -74,9 +74,14 @@ impl fmt::Debug for PeerLink {
 }
 
 impl PeerLink {
-    pub(crate) fn new(identity: Arc<Identity>, dial: Dial, target: NodeId, url: String) -> Self {
+    pub(crate) fn new(
+        identity: Arc<Identity>,
+        connector: PeerConnector,
+        target: NodeId,
+        url: String,
+    ) -> Self {
         let (url, multiplexed) = (Mutex::new(url), tokio::sync::Mutex::new(None));
-        Self { identity, dial, target, url, multiplexed, next_id: AtomicU64::new(1) }
+        Self { identity, connector, target, url, multiplexed, next_id: AtomicU64::new(1) }
     }
 
     /// Changes the peer's URL for new connections, for every holder of the link.
@@ -95,7 +100,7 @@ impl PeerLink {
 
     async fn connect_at(&self, url: &str) -> Result<Connection, WireError> {
         let greet = async {
-            let mut connection = self.dial.open(self.identity.route(url)).await?;
+            let mut connection = self.connector.open(self.identity.route(url)).await?;
             let greeted = self.greet(&mut connection).await;
             let refusal = match &greeted {
                 Err(WireError::Refused(reason)) => Some(reason.clone()),
@@ -295,7 +300,7 @@ mod tests {
         let own = "http://127.0.0.1:1";
         let founders = Membership::Founder(vec![own.to_owned(), peer.clone()]);
         let identity = Arc::new(Identity::open(dir.path(), "own", own, &founders).unwrap());
-        let link = PeerLink::new(identity, Dial::default(), founder_id(&peer), peer);
+        let link = PeerLink::new(identity, PeerConnector::default(), founder_id(&peer), peer);
         let ask = async |payload: &'static [u8], millis| {
             link.call(FrameKind::Heartbeat, Bytes::from_static(payload), Duration::from_millis(millis)).await
         };

@@ -16,14 +16,14 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
     encode_append_answer, encode_heartbeat_answer,
-    transfer::{SnapshotHave, SnapshotOffer},
+    transfer::{SnapshotOffer, SnapshotProgress},
     wire::{Connection, Frame, FrameKind, Greeting, Hello, Sender, Welcome, WireError},
 };
 use crate::{
     codec,
-    forms::{self, Formed},
     identity::Identity,
     instruments::Instruments,
+    json_repr::{self, JsonRepr},
     machine::{Machine, Replica},
     node::{
         forward::{self, Forwarded},
@@ -40,7 +40,7 @@ const APPENDS_MAX: usize = 64;
 const REQUESTS_MAX: usize = 256;
 const ANSWERS_MAX: usize = 1024;
 
-type Answers = mpsc::Sender<(FrameKind, u64, Bytes)>;
+type ResponseSender = mpsc::Sender<(FrameKind, u64, Bytes)>;
 
 /// Serves requests from peers.
 pub(crate) struct PeerServer<M: Machine> {
@@ -168,7 +168,7 @@ struct Appends {
 struct Session<M: Machine> {
     server: PeerServer<M>,
     application: Arc<dyn Forwarded>,
-    answers: Answers,
+    answers: ResponseSender,
     appends: Option<Appends>,
     permits: Arc<Semaphore>,
     snapshot: Option<(SnapshotOffer, PartialSnapshot)>,
@@ -230,7 +230,7 @@ impl<M: Machine> Session<M> {
             (FrameKind::SnapshotBegin, _) => {
                 let offer: SnapshotOffer = serde_json::from_slice(&frame.payload)?;
                 let partial = self.server.snapshots.partial(offer.meta.last_log_id.as_ref(), offer.bytes)?;
-                let have = json(&SnapshotHave { bytes: partial.have(), reports: offer.reports })?;
+                let have = json(&SnapshotProgress { bytes: partial.have(), reports: offer.reports })?;
                 self.snapshot = Some((offer, partial));
                 self.answers.send((FrameKind::Answer, frame.id, have)).await.map_err(|_| WireError::Closed)
             }
@@ -238,7 +238,7 @@ impl<M: Machine> Session<M> {
                 let written =
                     tokio::task::spawn_blocking(move || partial.push(&frame.payload).map(|()| partial));
                 let partial = written.await.map_err(std::io::Error::other)??;
-                let report = SnapshotHave { bytes: partial.have(), reports: offer.reports };
+                let report = SnapshotProgress { bytes: partial.have(), reports: offer.reports };
                 self.snapshot = Some((offer, partial));
                 if report.reports {
                     let report = (FrameKind::Answer, frame.id, json(&report)?);
@@ -283,15 +283,15 @@ impl<M: Machine> PeerServer<M> {
                 encode_heartbeat_answer(&answer)
             }
             FrameKind::Vote => {
-                let request = forms::from_json(&frame.payload)?;
+                let request = json_repr::from_json(&frame.payload)?;
                 formed(&self.raft.vote(request).await.map_err(|e| refused(&e))?)
             }
             FrameKind::PreVote => {
-                let request = forms::from_json(&frame.payload)?;
+                let request = json_repr::from_json(&frame.payload)?;
                 formed(&self.raft.pre_vote(request).await.map_err(|e| refused(&e))?)
             }
             FrameKind::Transfer => {
-                let request = forms::from_json(&frame.payload)?;
+                let request = json_repr::from_json(&frame.payload)?;
                 formed(&self.raft.handle_transfer_leader(request).await.map_err(|e| refused(&e))?)
             }
             FrameKind::ReadIndex => json(&self.reads.on_leader().await.map_err(|e| refused(&e))?),
@@ -301,8 +301,8 @@ impl<M: Machine> PeerServer<M> {
     }
 }
 
-fn formed(value: &impl Formed) -> Result<Bytes, WireError> {
-    Ok(forms::to_json(value)?.into())
+fn formed(value: &impl JsonRepr) -> Result<Bytes, WireError> {
+    Ok(json_repr::to_json(value)?.into())
 }
 
 fn json(value: &impl Serialize) -> Result<Bytes, WireError> {

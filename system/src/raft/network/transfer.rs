@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::wire::{Connection, FrameKind, WireError};
 use crate::{
     disk::DiskFile,
-    forms,
+    json_repr,
     snapshot::SnapshotFile,
     types::{SnapshotMeta, Types, Vote},
 };
@@ -30,9 +30,9 @@ const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
 /// First message about a snapshot.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct SnapshotOffer {
-    #[serde(with = "forms")]
+    #[serde(with = "json_repr")]
     pub(crate) vote: Vote,
-    #[serde(with = "forms")]
+    #[serde(with = "json_repr")]
     pub(crate) meta: SnapshotMeta,
     pub(crate) bytes: u64,
     /// Whether the sender wants a progress report after each chunk.
@@ -42,14 +42,14 @@ pub(crate) struct SnapshotOffer {
 
 /// How many bytes of the snapshot the receiver has.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct SnapshotHave {
+pub(crate) struct SnapshotProgress {
     pub(crate) bytes: u64,
     /// Whether the receiver will report after each chunk.
     #[serde(default)]
     pub(crate) reports: bool,
 }
 
-async fn have(connection: &mut Connection) -> Result<SnapshotHave, WireError> {
+async fn have(connection: &mut Connection) -> Result<SnapshotProgress, WireError> {
     Ok(serde_json::from_slice(&connection.answer(PROGRESS_TIMEOUT).await?)?)
 }
 
@@ -71,7 +71,7 @@ pub(super) async fn send(
     let offer = SnapshotOffer { vote, meta: snapshot.meta, bytes: file.bytes, reports: true };
     connection.send(FrameKind::SnapshotBegin, 0, &serde_json::to_vec(&offer)?).await?;
     connection.flush().await?;
-    let SnapshotHave { bytes: mut arrived, reports } = have(&mut connection).await?;
+    let SnapshotProgress { bytes: mut arrived, reports } = have(&mut connection).await?;
     let timeout = if reports { PROGRESS_TIMEOUT } else { UNREPORTED_TIMEOUT };
     let mut at = arrived;
     while at < file.bytes {
@@ -88,7 +88,7 @@ pub(super) async fn send(
     }
     connection.send(FrameKind::SnapshotEnd, 0, &[]).await?;
     connection.flush().await?;
-    Ok(forms::from_json(&connection.answer(INSTALL_TIMEOUT).await?)?)
+    Ok(json_repr::from_json(&connection.answer(INSTALL_TIMEOUT).await?)?)
 }
 
 #[cfg(test)]
@@ -125,8 +125,8 @@ mod tests {
                 sleep(Duration::from_secs(3600)).await;
             }
             let answer = match frame.kind {
-                FrameKind::SnapshotEnd => forms::to_json(&SnapshotResponse::<Types>::new(vote)),
-                _ => serde_json::to_vec(&SnapshotHave { bytes, reports: true }),
+                FrameKind::SnapshotEnd => json_repr::to_json(&SnapshotResponse::<Types>::new(vote)),
+                _ => serde_json::to_vec(&SnapshotProgress { bytes, reports: true }),
             };
             connection.send(FrameKind::Answer, frame.id, &answer.unwrap()).await.unwrap();
             connection.flush().await.unwrap();

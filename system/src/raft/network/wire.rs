@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter};
 
 use crate::{
-    identity::{Place, starts::Starts},
+    identity::{NodePosition, start_history::StartHistory},
     types::NodeId,
 };
 
@@ -127,9 +127,9 @@ pub(crate) struct Greeting<T> {
     #[serde(flatten)]
     pub(crate) who: T,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) starts: Option<Starts>,
+    pub(crate) starts: Option<StartHistory>,
     #[serde(default)]
-    pub(crate) place: Place,
+    pub(crate) place: NodePosition,
 }
 
 /// Answer to a [`Hello`] that was accepted.

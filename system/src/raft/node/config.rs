@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 use openraft::{Config, SnapshotPolicy};
 
 use super::StartError;
-use crate::{identity::Membership, network::dial::Dial};
+use crate::{identity::Membership, network::connector::PeerConnector};
 use queuebench_service::telemetry::metrics::Registry;
 
 /// How a node is set up.
@@ -29,7 +29,7 @@ pub struct NodeConfig {
     /// Pre-allocated size of a log segment.
     pub segment_bytes: u64,
     /// How peers are reached.
-    pub dial: Dial,
+    pub dial: PeerConnector,
     /// URLs through which this node reaches some peers, such as a proxy, keyed by their public URLs.
     pub detours: BTreeMap<String, String>,
     /// Registry for the node's metrics.
@@ -59,7 +59,7 @@ impl NodeConfig {
             election_timeout: Duration::from_millis(500),
             snapshot_entries: 50_000,
             segment_bytes: 64 << 20,
-            dial: Dial::default(),
+            dial: PeerConnector::default(),
             detours: BTreeMap::new(),
             registry: Arc::default(),
             timeline: false,

@@ -12,18 +12,18 @@ use std::{
 use futures_util::future::join_all;
 
 use super::Node;
-use crate::{identity::Place, machine::Machine, types::NodeId};
+use crate::{identity::NodePosition, machine::Machine, types::NodeId};
 
 /// A peer's report that this node has lost data.
 #[derive(Debug, Clone)]
-pub(crate) struct Loss {
+pub(crate) struct DataLossReport {
     pub(crate) reporter: NodeId,
     pub(crate) reason: String,
     pub(crate) reported_at: Instant,
 }
 
 /// Asks all members whether this node has lost data, then lets it take part. Skips members that do not answer.
-pub(super) async fn introduce<M: Machine>(node: Weak<Node<M>>) {
+pub(super) async fn check_with_peers<M: Machine>(node: Weak<Node<M>>) {
     let members: Vec<_> = match node.upgrade() {
         Some(node) => {
             let own = node.identity.node();
@@ -40,7 +40,7 @@ pub(super) async fn introduce<M: Machine>(node: Weak<Node<M>>) {
     join_all(greeted).await;
     if let Some(node) = node.upgrade() {
         node.identity.introduced.store(true, Ordering::Release);
-        node.take_part();
+        node.start_participating();
     }
 }
 
@@ -48,7 +48,7 @@ impl<M: Machine> Node<M> {
     /// Prepares this node's handshake data, before any peer can connect.
     pub(super) async fn prepare_greeting(&self, began_at: u64) {
         let founded = !self.known_members().await.is_empty();
-        *self.identity.place.lock() = Place { founded, began_at: Some(began_at) };
+        *self.identity.place.lock() = NodePosition { founded, began_at: Some(began_at) };
         let (metrics, members) = (self.raft.metrics(), self.raft.metrics());
         let has_members = move || {
             openraft::rt::WatchReceiver::borrow_watched(&members).membership_config.nodes().next().is_some()
@@ -61,7 +61,7 @@ impl<M: Machine> Node<M> {
     }
 
     /// Lets this node vote, lead and serve, unless it has lost data.
-    fn take_part(&self) {
+    fn start_participating(&self) {
         if self.identity.may_vote().is_ok() {
             self.raft.runtime_config().elect(true);
             self.barred.store(false, Ordering::Release);
@@ -69,7 +69,7 @@ impl<M: Machine> Node<M> {
     }
 
     /// Whether this node must refuse clients; [`Node::refusal`] says why.
-    pub fn is_barred(&self) -> bool {
+    pub fn refuses_clients(&self) -> bool {
         self.barred.load(Ordering::Acquire)
     }
 
@@ -83,21 +83,22 @@ impl<M: Machine> Node<M> {
                     loss.reason,
                     "a peer refuses this node; the node continues because it follows a leader"
                 );
-                self.identity.standing.overrule(loss.reporter)
+                self.identity.participation.overrule(loss.reporter)
             }
             Some(loss) if loss.reported_at.elapsed() > self.election_timeout * 4 => {
                 tracing::error!(loss.reason, "this node is excluded from the cluster");
-                self.identity.standing.exclude(&loss.reason)
+                self.identity.participation.exclude(&loss.reason)
             }
             loss => {
-                let is_clear = loss.is_none() && self.identity.is_introduced() && self.refusal().is_none();
+                let is_clear =
+                    loss.is_none() && self.identity.is_checked_with_peers() && self.refusal().is_none();
                 return self.barred.store(!is_clear, Ordering::Release);
             }
         };
         match decided {
             Ok(()) => {
                 *self.identity.loss.lock() = None;
-                self.take_part();
+                self.start_participating();
             }
             // The report stays in force for as long as this process runs.
             Err(error) => {

@@ -18,7 +18,7 @@ use crate::{
     machine::{Machine, Replica},
     network::{
         Network,
-        followed::{Moment, Since},
+        quorum_acks::{BootInstant, Since},
         wire::FrameKind,
     },
     types::Types,
@@ -68,7 +68,7 @@ pub struct ReadIndex {
 }
 
 #[derive(Debug)]
-struct Waiting {
+struct PendingRead {
     /// Whether the round must run on this node as leader.
     here: bool,
     policy: ReadPolicy,
@@ -78,7 +78,7 @@ struct Waiting {
 /// Handle for requesting read indexes.
 #[derive(Clone, Debug)]
 pub struct ReadIndexes {
-    waiting: mpsc::Sender<Waiting>,
+    waiting: mpsc::Sender<PendingRead>,
     applied: watch::Receiver<u64>,
     timeout: Duration,
 }
@@ -94,7 +94,7 @@ pub(crate) fn start<M: Machine>(
     stop: CancellationToken,
 ) -> (ReadIndexes, AbortOnDropHandle<()>) {
     let (waiting, queued) = mpsc::channel(WAITING_MAX);
-    let rounds = Rounds { raft, network, instruments, timeout, lease };
+    let rounds = ReadRounds { raft, network, instruments, timeout, lease };
     let task = async move {
         tokio::select! {
             () = stop.cancelled() => {}
@@ -107,7 +107,7 @@ pub(crate) fn start<M: Machine>(
 impl ReadIndexes {
     async fn ask(&self, here: bool, policy: ReadPolicy) -> Result<ReadIndex, ReadError> {
         let (answer, answered) = oneshot::channel();
-        self.waiting.try_send(Waiting { here, policy, answer }).map_err(|_| ReadError::Busy)?;
+        self.waiting.try_send(PendingRead { here, policy, answer }).map_err(|_| ReadError::Busy)?;
         answered.await.unwrap_or_else(|_| Err(ReadError::NoLeader("this node stops".into())))
     }
 
@@ -151,7 +151,7 @@ impl ReadIndexes {
     }
 }
 
-struct Rounds<M: Machine> {
+struct ReadRounds<M: Machine> {
     raft: Raft<Types, Replica<M>>,
     network: Network,
     instruments: Arc<Instruments>,
@@ -160,8 +160,8 @@ struct Rounds<M: Machine> {
     lease: Duration,
 }
 
-impl<M: Machine> Rounds<M> {
-    async fn run(self, mut queued: mpsc::Receiver<Waiting>) {
+impl<M: Machine> ReadRounds<M> {
+    async fn run(self, mut queued: mpsc::Receiver<PendingRead>) {
         let mut batch = Vec::new();
         while queued.recv_many(&mut batch, ROUND_MAX).await > 0 {
             // The round starts after every read in the batch arrived, which makes it valid for all of them.
@@ -195,15 +195,15 @@ impl<M: Machine> Rounds<M> {
         }
         let policy = if lease { openraft::ReadPolicy::LeaseRead } else { openraft::ReadPolicy::ReadIndex };
         self.instruments.read_rounds.increment();
-        let since = if lease { Since::Within(self.lease) } else { Since::Then(Moment::now()) };
+        let since = if lease { Since::Within(self.lease) } else { Since::Then(BootInstant::now()) };
         let confirmed = self.raft.get_read_log_id(policy).await;
         let (read, _) = confirmed.map_err(|error| ReadError::NoLeader(error.to_string()))?;
         // A leader's read index is never older than the first entry of its term.
         let (index, term) = (read.log_id().index, read.log_id().leader_id.term);
         // openraft may have counted a late response for a newer request, so check the quorum again.
         let members = self.raft.metrics().borrow_watched().membership_config.clone();
-        let followed = self.network.followed();
-        followed.by_majority(*self.raft.node_id(), term, members.membership(), since).await;
+        let quorum_acks = self.network.quorum_acks();
+        quorum_acks.by_majority(*self.raft.node_id(), term, members.membership(), since).await;
         Ok(ReadIndex { index, term: Some(term), leased: lease })
     }
 

@@ -15,9 +15,9 @@ use openraft::{
 use super::*;
 use crate::{
     disk::memory::{Fault, MemoryDisk},
-    identity::{Membership, Place},
+    identity::{Membership, NodePosition},
     network::{
-        transfer::{SnapshotHave, SnapshotOffer},
+        transfer::{SnapshotOffer, SnapshotProgress},
         wire::{FrameKind, Greeting, Hello, WireError},
     },
     snapshot::{SnapshotFile, SnapshotHead},
@@ -27,7 +27,7 @@ use crate::{
 mod changes;
 mod late_answers;
 mod released;
-mod set_back;
+mod rollback;
 
 /// Echoes each command and keeps the last one. Blocks while it is held.
 #[derive(Default)]
@@ -124,7 +124,7 @@ async fn a_node_that_was_asked_to_join_founds_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(dir.path(), Membership::Joiner).await.unwrap();
     let hello = Hello { cluster: 7, from: 9, to: node.identity.node(), name: "peer".into(), incarnation: 1 };
-    node.identity.accept(&Greeting { who: hello, starts: None, place: Place::default() }).unwrap();
+    node.identity.accept(&Greeting { who: hello, starts: None, place: NodePosition::default() }).unwrap();
     stop(node).await;
     let node = start(dir.path(), founder(&[URL])).await.unwrap();
     assert_eq!(node.identity.cluster(), Some(7));
@@ -138,7 +138,7 @@ async fn other_peers_than_those_of_the_beginning_are_refused() {
     let node = start(dir.path(), founder(&[URL, OTHER])).await.unwrap();
     // As if the other had answered.
     let members = [URL, OTHER].map(|url| (founder_id(url), Peer { url: url.into() }));
-    founding::begin(&node, members.into()).await.unwrap();
+    bootstrap::begin(&node, members.into()).await.unwrap();
     stop(node).await;
     let refused = start(dir.path(), founder(&[URL, "http://127.0.0.1:3"])).await.unwrap_err().to_string();
     assert!(refused.contains("with the peers http://127.0.0.1:2, not to one"), "{refused}");
@@ -198,7 +198,7 @@ async fn a_disk_that_hangs_with_the_runtime_is_noticed_from_outside() {
         std::thread::yield_now();
     }
     let (tell, told) = std::sync::mpsc::channel();
-    watchdog::watch_from_outside(&node, move |reason| tell.send(reason).unwrap()).unwrap();
+    watchdog::spawn_disk_watchdog(&node, move |reason| tell.send(reason).unwrap()).unwrap();
     // Blocks the runtime's only thread until the flush ends, as an inline flush would.
     let (hanging, flushing) = (disk.clone(), node.clone());
     let held = tokio::spawn(async move {
@@ -290,7 +290,7 @@ async fn offer(connection: &mut Connection, meta: &SnapshotMeta, file: &Snapshot
     let vote = Vote { leader_id: LeaderId { term: 1, node_id: 9 }, committed: true };
     let offer = SnapshotOffer { vote, meta: meta.clone(), bytes: file.bytes, reports: false };
     connection.send(FrameKind::SnapshotBegin, 0, &serde_json::to_vec(&offer).unwrap()).await.unwrap();
-    let have: SnapshotHave = serde_json::from_slice(&answer(connection).await.unwrap()).unwrap();
+    let have: SnapshotProgress = serde_json::from_slice(&answer(connection).await.unwrap()).unwrap();
     have.bytes
 }
 

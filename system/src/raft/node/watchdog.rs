@@ -85,7 +85,7 @@ fn hang<M: Machine>(node: &Node<M>) -> Option<String> {
 
 /// Watches the disk from a separate thread, which ends with the node. A hung inline flush blocks the runtime, and the
 /// watchdog task with it. Calls `then` once, with the reason.
-pub fn watch_from_outside<M: Machine>(
+pub fn spawn_disk_watchdog<M: Machine>(
     node: &Arc<Node<M>>,
     then: impl FnOnce(String) + Send + 'static,
 ) -> io::Result<()> {

@@ -23,12 +23,12 @@ pub(crate) struct Start {
 
 /// How often a directory was started, and the random numbers of the latest starts, newest first.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Starts {
+pub(crate) struct StartHistory {
     count: u64,
     numbers: Vec<u64>,
 }
 
-impl Starts {
+impl StartHistory {
     /// Adds a start to those that `dir` has seen; durable on return.
     pub(super) fn begin(dir: &Path) -> io::Result<Self> {
         let path = dir.join(FILE);
@@ -67,7 +67,7 @@ mod tests {
     #[test]
     fn an_older_copy_does_not_know_what_came_after_it() {
         let dir = tempfile::tempdir().unwrap();
-        let begin = || Starts::begin(dir.path()).unwrap();
+        let begin = || StartHistory::begin(dir.path()).unwrap();
         let first = begin();
         let copy = fs::read(dir.path().join(FILE)).unwrap();
         let (second, third) = (begin(), begin());

@@ -28,12 +28,12 @@ struct Content {
 
 /// The file and its cached content.
 #[derive(Debug)]
-pub(crate) struct Standing {
+pub(crate) struct Participation {
     path: PathBuf,
     content: Mutex<Content>,
 }
 
-impl Standing {
+impl Participation {
     pub(crate) fn open(dir: &Path) -> Result<Self, IdentityError> {
         let path = dir.join(FILE);
         let content = match read(&path) {

@@ -17,9 +17,9 @@ use crate::types::{Membership, NodeId};
 
 /// A time on a clock that keeps running while the machine is suspended, so that a lease expires during a suspend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Moment(Duration);
+pub(crate) struct BootInstant(Duration);
 
-impl Moment {
+impl BootInstant {
     pub(crate) fn now() -> Self {
         let now = clock_gettime(ClockId::Boottime);
         let (seconds, nanos) = (u64::try_from(now.tv_sec), u32::try_from(now.tv_nsec));
@@ -35,21 +35,21 @@ impl Moment {
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Since {
     /// This moment.
-    Then(Moment),
+    Then(BootInstant),
     /// This long before the time of the check.
     Within(Duration),
 }
 
 /// For each peer, the term and send time of the newest request that it acknowledged.
 #[derive(Debug, Default)]
-pub(crate) struct Followed {
-    peers: Mutex<BTreeMap<NodeId, (u64, Moment)>>,
+pub(crate) struct QuorumAcks {
+    peers: Mutex<BTreeMap<NodeId, (u64, BootInstant)>>,
     changed: Notify,
 }
 
-impl Followed {
+impl QuorumAcks {
     /// A peer accepted a request of this leader.
-    pub(crate) fn note(&self, peer: NodeId, term: u64, sent: Moment) {
+    pub(crate) fn note(&self, peer: NodeId, term: u64, sent: BootInstant) {
         let mut peers = self.peers.lock();
         let newest = peers.entry(peer).or_insert((term, sent));
         *newest = (*newest).max((term, sent));
@@ -73,7 +73,7 @@ impl Followed {
     fn has_majority(&self, own: NodeId, term: u64, members: &Membership, since: Since) -> bool {
         let since = match since {
             Since::Then(moment) => moment,
-            Since::Within(time) => Moment::now().before(time),
+            Since::Within(time) => BootInstant::now().before(time),
         };
         let peers = self.peers.lock();
         let follows =
@@ -104,21 +104,21 @@ mod tests {
 
     #[test]
     fn a_majority_of_each_configuration_must_have_followed_in_this_term_since_then() {
-        let followed = Followed::default();
-        let then = Moment::now();
-        let later = Moment(then.0 + Duration::from_nanos(1));
+        let quorum_acks = QuorumAcks::default();
+        let then = BootInstant::now();
+        let later = BootInstant(then.0 + Duration::from_nanos(1));
         let confirms = |configs: &[&[NodeId]], term, since| {
-            followed.by_majority(1, term, &members(configs), Since::Then(since)).now_or_never().is_some()
+            quorum_acks.by_majority(1, term, &members(configs), Since::Then(since)).now_or_never().is_some()
         };
         assert!(confirms(&[&[1]], 5, later), "it is a majority by itself");
         assert!(!confirms(&[&[1, 2, 3]], 5, then));
-        followed.note(2, 5, then);
+        quorum_acks.note(2, 5, then);
         assert!(confirms(&[&[1, 2, 3]], 5, then));
         assert!(!confirms(&[&[1, 2, 3]], 5, later), "sent before the read began");
         assert!(!confirms(&[&[1, 2, 3]], 6, then), "followed in an earlier term");
         assert!(!confirms(&[&[1, 2, 3], &[1, 4, 5]], 5, then), "the new members have not answered");
         assert!(!confirms(&[&[2, 3, 4]], 5, then), "a leader without a vote does not count itself");
-        followed.note(2, 4, later);
+        quorum_acks.note(2, 4, later);
         assert!(!confirms(&[&[1, 2, 3]], 5, later), "a late answer to an earlier term");
     }
 }

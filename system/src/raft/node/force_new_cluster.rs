@@ -27,14 +27,14 @@ pub(crate) fn alone(node: NodeId, url: &str) -> Result<Membership, StartError> {
 
 /// Forces the new cluster only once while the setting stays on, so that an operator who forgets to unset it does not
 /// lose the members that joined since.
-pub(super) async fn make_if(
+pub(super) async fn force_once(
     wanted: bool,
     log: &mut LogStore,
     snapshot: Option<LogId>,
     identity: &Identity,
     url: &str,
 ) -> Result<(), StartError> {
-    let done = identity.standing.is_alone();
+    let done = identity.participation.is_alone();
     if wanted && done {
         tracing::warn!(
             "an earlier start already created the new cluster; remove the setting that forces one"
@@ -46,7 +46,7 @@ pub(super) async fn make_if(
         );
     }
     if wanted != done {
-        identity.standing.set_alone(wanted)?;
+        identity.participation.set_alone(wanted)?;
     }
     Ok(())
 }

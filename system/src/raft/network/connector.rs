@@ -13,19 +13,19 @@ use super::wire::{Connection, WireError};
 
 /// Settings for connections to peers. The default is plain TCP without a secret.
 #[derive(Clone, Default)]
-pub struct Dial {
+pub struct PeerConnector {
     tls: Option<TlsConnector>,
     authorization: Option<Arc<str>>,
 }
 
-impl fmt::Debug for Dial {
+impl fmt::Debug for PeerConnector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (tls, secret) = (self.tls.is_some(), self.authorization.is_some());
-        f.debug_struct("Dial").field("tls", &tls).field("secret", &secret).finish()
+        f.debug_struct("PeerConnector").field("tls", &tls).field("secret", &secret).finish()
     }
 }
 
-impl Dial {
+impl PeerConnector {
     /// Uses the given TLS settings, and sends `secret` as a bearer token.
     #[must_use]
     pub fn new(tls: Option<Arc<ClientConfig>>, secret: Option<&str>) -> Self {

@@ -29,15 +29,15 @@ pub(super) async fn run<M: Machine>(node: Weak<Node<M>>, members: BTreeMap<NodeI
         ticks.tick().await;
         let Some(node) = node.upgrade() else { return };
         if node.raft.is_initialized().await.unwrap_or(true) {
-            *node.obstacle.lock() = None;
+            *node.bootstrap_blocker.lock() = None;
             return;
         }
-        let begun = match obstacle(&node, &members).await {
-            Some(obstacle) => Err(obstacle),
+        let begun = match bootstrap_blocker(&node, &members).await {
+            Some(bootstrap_blocker) => Err(bootstrap_blocker),
             None => begin(&node, members.clone()).await,
         };
         if let Err(reason) = begun {
-            let mut known = node.obstacle.lock();
+            let mut known = node.bootstrap_blocker.lock();
             if known.as_ref() != Some(&reason) {
                 tracing::info!(reason, "this founder waits");
                 *known = Some(reason);
@@ -56,7 +56,7 @@ pub(super) async fn begin<M: Machine>(node: &Node<M>, members: BTreeMap<NodeId, 
 }
 
 /// Why the founders cannot initialize the cluster yet.
-async fn obstacle<M: Machine>(node: &Node<M>, members: &BTreeMap<NodeId, Peer>) -> Option<String> {
+async fn bootstrap_blocker<M: Machine>(node: &Node<M>, members: &BTreeMap<NodeId, Peer>) -> Option<String> {
     let identity = &node.identity;
     let others = members.iter().filter(|(member, _)| **member != identity.node());
     let found =
@@ -66,7 +66,7 @@ async fn obstacle<M: Machine>(node: &Node<M>, members: &BTreeMap<NodeId, Peer>) 
         if let Err(error) = found {
             return Some(format!("a new cluster begins when all its founders are there; {url}: {error}"));
         }
-        if identity.place_of(*member).founded {
+        if identity.position_of(*member).founded {
             return Some(format!("{url} has a cluster already; this node waits to hear from its leader"));
         }
         let name = identity.name_of(*member).unwrap_or_default();
