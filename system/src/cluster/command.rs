@@ -237,7 +237,7 @@ pub struct UpdatePartition {
 /// The result of an applied command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Outcome {
+pub enum CommandOutput {
     /// The command succeeded and returns no data.
     Done,
     /// The node is a member.
@@ -263,6 +263,11 @@ pub enum Outcome {
         token: u64,
     },
 }
+
+// A re-export, because `use Outcome::…` cannot import variants through a type alias.
+/// Deprecated name of [`CommandOutput`].
+#[deprecated(note = "renamed to `CommandOutput`")]
+pub use self::CommandOutput as Outcome;
 
 /// Why an applied command changed nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]

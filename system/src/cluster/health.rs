@@ -2,7 +2,7 @@
 //!
 //! The leader and a few other members probe each member ([`targets`]: [`OBSERVERS`] each, chosen by hash, so the number
 //! of probes grows linearly with the cluster). All members also probe the leader and every member that the leader
-//! cannot reach ([`Judge::suspects`]). The leader proposes a removal only when it and at least one other observer have
+//! cannot reach ([`FailureDetector::suspects`]). The leader proposes a removal only when it and at least one other observer have
 //! reached the failure threshold, and no observer has reached the member. One broken link therefore removes no member.
 //! The leader never decides without a quorum, never removes a member that has just joined, and never leaves too few
 //! members for a quorum.
@@ -86,7 +86,7 @@ pub fn targets<'a>(me: &NodeId, members: impl Iterator<Item = &'a NodeId>) -> BT
 
 /// An observer's probe results for one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub struct Seen {
+pub struct ProbeHistory {
     /// Consecutive failed probes.
     pub failures: u32,
     /// When a probe last succeeded.
@@ -94,6 +94,10 @@ pub struct Seen {
     /// When the member was last probed.
     pub asked_at: Option<Duration>,
 }
+
+/// Deprecated name of [`ProbeHistory`].
+#[deprecated(note = "renamed to `ProbeHistory`")]
+pub type Seen = ProbeHistory;
 
 /// An observer's report to the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -110,7 +114,7 @@ pub struct Report {
 /// One member's probe results.
 #[derive(Clone, Debug, Default)]
 pub struct Observations {
-    seen: BTreeMap<NodeId, Seen>,
+    seen: BTreeMap<NodeId, ProbeHistory>,
     /// Each member's incarnation, and when this node first saw it.
     starts: BTreeMap<NodeId, (Option<u64>, Duration)>,
 }
@@ -145,7 +149,7 @@ impl Observations {
     pub fn members<'a>(
         &mut self,
         listed: impl Iterator<Item = (&'a NodeId, Option<u64>)>,
-        mut judge: Option<&mut Judge>,
+        mut judge: Option<&mut FailureDetector>,
         now: Duration,
     ) -> BTreeMap<NodeId, Duration> {
         let before = std::mem::take(&mut self.starts);
@@ -172,12 +176,12 @@ impl Observations {
 
     /// The probe results for one member.
     #[must_use]
-    pub fn get(&self, node: &NodeId) -> Seen {
+    pub fn get(&self, node: &NodeId) -> ProbeHistory {
         self.seen.get(node).copied().unwrap_or_default()
     }
 
     /// The probe results for all probed members.
-    pub fn iter(&self) -> impl Iterator<Item = (&NodeId, Seen)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&NodeId, ProbeHistory)> {
         self.seen.iter().map(|(node, seen)| (node, *seen))
     }
 
@@ -191,7 +195,7 @@ impl Observations {
 
 /// The inputs to the leader's verdict.
 #[derive(Clone, Debug)]
-pub struct Scene<'a> {
+pub struct VerdictInput<'a> {
     /// The leader itself.
     pub me: &'a NodeId,
     /// All members, and when this leader first saw their current incarnation.
@@ -204,15 +208,23 @@ pub struct Scene<'a> {
     pub now: Duration,
 }
 
+/// Deprecated name of [`VerdictInput`].
+#[deprecated(note = "renamed to `VerdictInput`")]
+pub type Scene<'a> = VerdictInput<'a>;
+
 /// Collects the observers' reports on the leader and decides on removals. A new leader starts with no reports.
 #[derive(Clone, Debug)]
-pub struct Judge {
+pub struct FailureDetector {
     settings: HealthSettings,
     since: Duration,
     reports: BTreeMap<NodeId, (Duration, Report)>,
 }
 
-impl Judge {
+/// Deprecated name of [`FailureDetector`].
+#[deprecated(note = "renamed to `FailureDetector`")]
+pub type Judge = FailureDetector;
+
+impl FailureDetector {
     /// Creates the judge of a leader whose term starts at `now`.
     #[must_use]
     pub fn new(settings: HealthSettings, now: Duration) -> Self {
@@ -220,8 +232,14 @@ impl Judge {
     }
 
     /// Stores a report, replacing the observer's previous one.
-    pub fn hear(&mut self, report: Report, now: Duration) {
+    pub fn record_report(&mut self, report: Report, now: Duration) {
         self.reports.insert(report.observer.clone(), (now, report));
+    }
+
+    /// Deprecated name of [`Self::record_report`].
+    #[deprecated(note = "renamed to `record_report`")]
+    pub fn hear(&mut self, report: Report, now: Duration) {
+        self.record_report(report, now);
     }
 
     /// Forgets the reports by and about a member, for example after its restart or removal.
@@ -234,14 +252,14 @@ impl Judge {
 
     /// The members that the leader cannot reach. All members should probe them.
     #[must_use]
-    pub fn suspects(&self, scene: &Scene<'_>) -> BTreeSet<NodeId> {
+    pub fn suspects(&self, scene: &VerdictInput<'_>) -> BTreeSet<NodeId> {
         let failing = |node: &&NodeId| *node != scene.me && scene.observations.get(node).failures > 0;
         scene.members.keys().filter(failing).cloned().collect()
     }
 
     /// The member to remove. Returns at most one, so that each decision sees the result of the previous one.
     #[must_use]
-    pub fn verdict(&self, scene: &Scene<'_>) -> Option<NodeId> {
+    pub fn verdict(&self, scene: &VerdictInput<'_>) -> Option<NodeId> {
         let threshold = self.settings.failure_threshold;
         let grace = self.settings.interval * threshold;
         if !scene.has_quorum {
@@ -267,7 +285,7 @@ impl Judge {
     }
 
     /// Whether this leader has probed `node` in its term, and every responsive member has reported on `node`.
-    fn unanimous(&self, node: &NodeId, scene: &Scene<'_>, failing: impl Fn(&NodeId) -> bool) -> bool {
+    fn unanimous(&self, node: &NodeId, scene: &VerdictInput<'_>, failing: impl Fn(&NodeId) -> bool) -> bool {
         let has_reported = |other: &NodeId| {
             self.reports.get(other).is_some_and(|(_, report)| report.failures.contains_key(node))
         };
@@ -277,7 +295,7 @@ impl Judge {
     }
 
     /// Whether another observer has reached the failure threshold for `node`, and no observer has reached `node`.
-    fn confirmed(&self, node: &NodeId, scene: &Scene<'_>) -> bool {
+    fn confirmed(&self, node: &NodeId, scene: &VerdictInput<'_>) -> bool {
         let fresh = self.reports.values().filter(|(at, report)| {
             report.observer != *node
                 && report.observer != *scene.me

@@ -2,7 +2,7 @@
 //!
 //! The state machine never waits for a listener. Each listener receives the events published after its registration, in
 //! log order, from a queue of [`QUEUE_EVENTS`]. A listener that falls further behind loses the oldest events and learns
-//! how many ([`Told::Missed`]), so it can read the state instead. Calls to one hook never overlap, and a slow hook does
+//! how many ([`StreamItem::Missed`]), so it can read the state instead. Calls to one hook never overlap, and a slow hook does
 //! not delay other listeners. If a hook panics, the node logs and counts the panic and continues with the next event.
 //!
 //! A stopping node drains its hooks' queues for at most [`HOOKS_TIMEOUT`]. It delivers the rest after its next start,
@@ -23,17 +23,22 @@ use super::event::{
 pub const HOOKS_TIMEOUT: Duration = Duration::from_secs(5);
 
 mod bus;
-mod owed;
+mod undelivered;
 
-pub use bus::{EventBus, EventStream, HookStatistics, Notice, QUEUE_EVENTS, Told};
-pub(super) use owed::Owed;
+pub use bus::{EventBus, EventStream, HookStatistics, Notice, QUEUE_EVENTS, StreamItem};
+pub(super) use undelivered::Undelivered;
+
+// A re-export, because `use Told::…` cannot import variants through a type alias.
+/// Deprecated name of [`StreamItem`].
+#[deprecated(note = "renamed to `StreamItem`")]
+pub use self::StreamItem as Told;
 
 /// An application's hooks. Each does nothing by default, and runs on a thread that may block. Async code can read the
 /// events as a stream instead:
 ///
 /// ```
 /// use std::{sync::Arc, time::Duration};
-/// use queuebench_cluster::{ClusterKit, Event, Hooks, event::LeaseEnd, hooks::Told};
+/// use queuebench_cluster::{ClusterKit, Event, Hooks, event::LeaseEnd, hooks::StreamItem};
 /// use tokio::sync::mpsc;
 ///
 /// struct Cleanup(mpsc::UnboundedSender<String>);
@@ -55,7 +60,7 @@ pub(super) use owed::Owed;
 /// kit.grant_lease("worker-7", "the nightly job", Duration::from_secs(30)).await.unwrap();
 /// kit.revoke_lease("worker-7").await.unwrap();
 /// assert_eq!(heard.recv().await.unwrap(), "worker-7");
-/// let Some(Told::Notice(notice)) = events.next().await else { panic!("nothing told") };
+/// let Some(StreamItem::Notice(notice)) = events.next().await else { panic!("no event") };
 /// assert!(matches!(&notice.event, Event::LeaseEnd(end) if end.lease == "worker-7"));
 /// # kit.stop().await;
 /// # });
@@ -119,10 +124,10 @@ impl HookGroup {
         self.0.lock().push(Registered { from, hooks });
     }
 
-    fn wanting(&self, told: &Told) -> Vec<Arc<dyn Hooks>> {
+    fn subscribers_of(&self, told: &StreamItem) -> Vec<Arc<dyn Hooks>> {
         let wants = |to: &&Registered| match told {
-            Told::Notice(notice) => to.from <= notice.number && to.hooks.wants(&notice.event),
-            Told::Missed(_) => true,
+            StreamItem::Notice(notice) => to.from <= notice.number && to.hooks.wants(&notice.event),
+            StreamItem::Missed(_) => true,
         };
         self.0.lock().iter().filter(wants).map(|to| to.hooks.clone()).collect()
     }

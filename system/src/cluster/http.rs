@@ -57,7 +57,7 @@ pub(super) fn router(kit: ClusterKit) -> Router {
     let members_only = Router::new()
         .route("/internal/report", post(change::report))
         .route("/internal/listed", get(change::listed))
-        .route("/internal/whereabouts", post(change::whereabouts))
+        .route("/internal/whereabouts", post(change::known_addresses))
         .route("/join", any(change::join))
         .route_layer(middleware::from_fn_with_state(kit.clone(), authorize_peer));
     let admin = Router::new()

@@ -12,13 +12,13 @@ mod callbacks;
 pub mod change;
 mod clock;
 pub mod consensus;
+mod discovery;
 mod join;
 pub mod query;
 mod reconciler;
 #[cfg(test)]
 mod tests;
 mod watcher;
-mod whereabouts;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,13 +31,13 @@ use std::{
     time::{Duration, Instant},
 };
 
+pub(super) use discovery::KnownAddresses;
 pub(super) use join::{JoinAnswer, JoinRequest};
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::warn;
 pub(super) use watcher::Watch;
-pub(super) use whereabouts::KnownAddresses;
 
 use super::{
     client::PeerClient,
@@ -45,7 +45,7 @@ use super::{
     command::{LeaveReason, RemoveNode},
     error::{ChangeError, StartError},
     export,
-    hooks::{EventStream, HOOKS_TIMEOUT, HookGroup, HookStatistics, Hooks, Owed},
+    hooks::{EventStream, HOOKS_TIMEOUT, HookGroup, HookStatistics, Hooks, Undelivered},
     http,
     machine::ClusterMachine,
     name::NodeId,
@@ -176,7 +176,7 @@ impl ClusterKit {
         } else {
             Membership::Joiner
         };
-        let owed = Owed::read(&directory).unwrap_or_else(|error| {
+        let undelivered = Undelivered::read(&directory).unwrap_or_else(|error| {
             warn!(%error, "cannot read the record of undelivered hook events; those events are lost");
             None
         });
@@ -184,7 +184,7 @@ impl ClusterKit {
         if let Some(backup) = settings.options.restore.as_ref().filter(|_| !data.exists()) {
             restore(backup, &data, settings.node.id.as_str(), &url).await?;
         }
-        let machine = Arc::new(ClusterMachine::owing(owed));
+        let machine = Arc::new(ClusterMachine::with_undelivered(undelivered));
         let events_closed = CancellationToken::new();
         let drives: Vec<_> =
             hooks.into_iter().map(|hooks| machine.bus().drive(hooks, events_closed.clone())).collect();
@@ -224,7 +224,7 @@ impl ClusterKit {
             raft,
         });
         inner.wait_for_replay().await?;
-        if let Err(error) = Owed::remove(&directory) {
+        if let Err(error) = Undelivered::remove(&directory) {
             warn!(%error, "cannot remove the record of undelivered hook events; the next start delivers them again");
         }
         let kit = Self(inner, CHANGE_TIMEOUT);
@@ -242,7 +242,7 @@ impl ClusterKit {
         kit.spawn(reconciler::export(kit.clone()));
         kit.spawn(join::run(kit.clone()));
         kit.spawn(watcher::run(kit.clone()));
-        kit.spawn(whereabouts::run(kit.clone()));
+        kit.spawn(discovery::run(kit.clone()));
         kit.spawn(query::confirm(kit.clone()));
         unless_started.disarm();
         Ok(kit)
@@ -282,8 +282,8 @@ impl ClusterKit {
             first,
             "a hook did not finish before shutdown; it gets the remaining events after the next start"
         );
-        let owed = Owed::new(first..=*self.0.machine.applied().borrow());
-        if let Err(error) = owed.write(&self.0.settings.options.data_dir) {
+        let undelivered = Undelivered::new(first..=*self.0.machine.applied().borrow());
+        if let Err(error) = undelivered.write(&self.0.settings.options.data_dir) {
             warn!(%error, "cannot record the undelivered hook events; they are lost");
         }
     }

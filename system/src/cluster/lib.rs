@@ -8,7 +8,7 @@
 //! - [`placement`]: key → partition → nodes.
 //! - [`topology`]: the immutable routing table for lock-free key lookups.
 //! - [`command`], [`state`], [`event`]: the log's commands, the state they change, and the resulting events.
-//! - [`duties`], [`health`], [`clock`]: the leader's next action, failure detection, and the leader's clock.
+//! - [`reconcile`], [`health`], [`clock`]: the leader's next action, failure detection, and the leader's clock.
 //! - [`hooks`]: event delivery to applications.
 //! - [`view`], [`export`]: the JSON of the HTTP API and of the export file.
 //! - [`changes`]: data moves between assignments, and rebalance plans.
@@ -51,7 +51,6 @@ pub mod changes;
 mod client;
 pub mod clock;
 pub mod command;
-pub mod duties;
 pub mod error;
 pub mod event;
 pub mod export;
@@ -65,13 +64,14 @@ pub mod node;
 pub mod options;
 pub mod placement;
 pub mod program;
+pub mod reconcile;
 pub mod state;
 pub mod status;
 pub mod tls;
 pub mod topology;
 pub mod view;
 
-pub use command::{Command, Operation, Outcome, Refusal};
+pub use command::{Command, CommandOutput, Operation, Refusal};
 pub use error::{ChangeError, QueryError, StartError};
 pub use event::Event;
 pub use hooks::{EventStream, Hooks};
@@ -86,3 +86,25 @@ pub use options::{Options, OptionsError};
 pub use placement::{Assignment, Placement};
 pub use state::{Applied, State};
 pub use topology::{Located, Topology, TopologyCell};
+
+/// Deprecated name of [`reconcile`].
+#[deprecated(note = "renamed to `reconcile`")]
+pub mod duties {
+    pub use super::reconcile::*;
+
+    // A re-export, because `use Duty::…` cannot import variants through a type alias.
+    /// Deprecated name of [`Action`].
+    #[deprecated(note = "renamed to `reconcile::Action`")]
+    pub use super::reconcile::Action as Duty;
+
+    /// Deprecated name of [`next_action`].
+    #[deprecated(note = "renamed to `reconcile::next_action`")]
+    pub fn next_duty(view: &LeaderView<'_>) -> Option<Action> {
+        next_action(view)
+    }
+}
+
+// A re-export, because `use Outcome::…` cannot import variants through a type alias.
+/// Deprecated name of [`CommandOutput`].
+#[deprecated(note = "renamed to `CommandOutput`")]
+pub use self::CommandOutput as Outcome;

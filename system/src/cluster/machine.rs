@@ -13,9 +13,9 @@ use parking_lot::RwLock;
 use tokio::sync::watch;
 
 use super::{
-    command::{Command, Outcome, Refusal},
+    command::{Command, CommandOutput, Refusal},
     event::{Event, StateReplaced},
-    hooks::{EventBus, Owed},
+    hooks::{EventBus, Undelivered},
     name::NodeId,
     state::State,
     topology::TopologyCell,
@@ -33,7 +33,7 @@ pub struct ClusterMachine {
     bus: EventBus,
     live: AtomicBool,
     /// Entries whose events hooks had not received before the last stop.
-    owed: Option<Owed>,
+    undelivered: Option<Undelivered>,
     /// Events are suppressed until the node with this Raft id is a member. 0 for none.
     awaited: AtomicU64,
     /// Publishes the last applied index.
@@ -49,7 +49,7 @@ impl Default for ClusterMachine {
             topology: TopologyCell::default(),
             bus: EventBus::default(),
             live: AtomicBool::new(false),
-            owed: None,
+            undelivered: None,
             awaited: AtomicU64::new(0),
             applied: watch::Sender::new(0),
             version: watch::Sender::new(0),
@@ -76,8 +76,8 @@ impl ClusterMachine {
     }
 
     /// Creates a machine that publishes the events of these entries during replay, even before it goes live.
-    pub(super) fn owing(owed: Option<Owed>) -> Self {
-        Self { owed, ..Self::default() }
+    pub(super) fn with_undelivered(undelivered: Option<Undelivered>) -> Self {
+        Self { undelivered, ..Self::default() }
     }
 
     /// Starts publishing events.
@@ -120,8 +120,8 @@ impl ClusterMachine {
         self.version.subscribe()
     }
 
-    fn owes(&self, index: u64) -> bool {
-        self.owed.is_some_and(|owed| owed.contains(index))
+    fn is_undelivered(&self, index: u64) -> bool {
+        self.undelivered.is_some_and(|undelivered| undelivered.contains(index))
     }
 
     fn publish(&self, index: u64, state: &State, events: Vec<Event>, topology_changed: bool) {
@@ -129,7 +129,7 @@ impl ClusterMachine {
             self.topology.publish(state.topology());
             self.version.send_replace(state.topology_version());
         }
-        if self.live.load(Ordering::Acquire) || self.owes(index) {
+        if self.live.load(Ordering::Acquire) || self.is_undelivered(index) {
             self.bus.publish(index, events);
         }
         self.applied.send_replace(index);
@@ -137,7 +137,7 @@ impl ClusterMachine {
 }
 
 /// Encodes a command's result for its proposer.
-fn encode(outcome: &Result<Outcome, Refusal>) -> Bytes {
+fn encode(outcome: &Result<CommandOutput, Refusal>) -> Bytes {
     serde_json::to_vec(outcome).unwrap_or_default().into()
 }
 
@@ -146,7 +146,7 @@ fn encode(outcome: &Result<Outcome, Refusal>) -> Bytes {
 /// # Errors
 ///
 /// When it was written by another version of this program.
-pub fn decode(answer: &[u8]) -> Result<Result<Outcome, Refusal>, serde_json::Error> {
+pub fn decode(answer: &[u8]) -> Result<Result<CommandOutput, Refusal>, serde_json::Error> {
     serde_json::from_slice(answer)
 }
 
@@ -180,8 +180,8 @@ impl Machine for ClusterMachine {
         let mut state = self.state.write();
         let to_index = restored.applied_index();
         // A snapshot loaded at startup may cover commands with undelivered events.
-        let owed = self.owed.filter(|owed| owed.contains(to_index));
-        let from_index = owed.map_or_else(|| state.applied_index(), Owed::last_delivered);
+        let undelivered = self.undelivered.filter(|undelivered| undelivered.contains(to_index));
+        let from_index = undelivered.map_or_else(|| state.applied_index(), Undelivered::last_delivered);
         let mut told = vec![Event::StateReplaced(StateReplaced { from_index, to_index })];
         let begins = self.begin(&restored);
         if self.live.load(Ordering::Acquire) {
@@ -201,9 +201,9 @@ mod tests {
 
     use super::{ClusterMachine, decode};
     use crate::{
-        command::{AddNode, ClusterConfig, Command, Operation, Outcome, Refusal, SetPartitions},
+        command::{AddNode, ClusterConfig, Command, CommandOutput, Operation, Refusal, SetPartitions},
         event::Event,
-        hooks::Told,
+        hooks::StreamItem,
         node::Member,
     };
     use queuebench_raft::machine::Machine;
@@ -218,7 +218,7 @@ mod tests {
     #[test]
     fn commands_are_answered() {
         let machine = ClusterMachine::default();
-        assert_eq!(decode(&machine.apply(1, init())).unwrap(), Ok(Outcome::Done));
+        assert_eq!(decode(&machine.apply(1, init())).unwrap(), Ok(CommandOutput::Done));
         let refused = decode(&machine.apply(2, bytes::Bytes::from_static(b"{}"))).unwrap();
         assert!(matches!(refused, Err(Refusal::Invalid(reason)) if reason.contains("log entry 2")));
         assert_eq!(*machine.applied().borrow(), 1);
@@ -258,10 +258,10 @@ mod tests {
         let second = "node-2".parse().unwrap();
         let (owned, _) = ahead.read(|state| state.partitions_of(&second));
         assert!(!owned.is_empty());
-        let Some(Told::Notice(first)) = events.next().await else { panic!("not told") };
+        let Some(StreamItem::Notice(first)) = events.next().await else { panic!("not told") };
         assert!(matches!(first.event, Event::StateReplaced(_)));
         for partition in owned {
-            let Some(Told::Notice(notice)) = events.next().await else { panic!("not told") };
+            let Some(StreamItem::Notice(notice)) = events.next().await else { panic!("not told") };
             let Event::PartitionChange(change) = &notice.event else { panic!("{notice:?}") };
             assert_eq!((change.partition, &change.copy_to.id), (partition, &second));
             assert_eq!(change.copy_from[0].id.as_str(), "node-1");
@@ -283,7 +283,7 @@ mod tests {
         propose(&[&machine], 3, again);
         propose(&[&machine], 4, add(3));
         for (index, kind) in [(3, "node_rejoin"), (4, "node_join")] {
-            let Some(Told::Notice(notice)) = events.next().await else { panic!("not told") };
+            let Some(StreamItem::Notice(notice)) = events.next().await else { panic!("not told") };
             assert_eq!(notice.index, index);
             assert_eq!(serde_json::to_value(&*notice).unwrap()["event"], kind);
         }
@@ -308,13 +308,13 @@ mod tests {
         propose(&[&ahead], 6, add(4));
         propose(&[&ahead], 7, Operation::RebalancePartitions(SetPartitions::default()));
         new.restore(&mut &state(&ahead)[..]).unwrap();
-        let Some(Told::Notice(first)) = events.next().await else { panic!("not told") };
+        let Some(StreamItem::Notice(first)) = events.next().await else { panic!("not told") };
         assert_eq!(first.index, 7, "not of the state before it was listed");
         let (owned, held) = ahead.read(|state| state.partitions_of(&"node-4".parse().unwrap()));
         assert!(!owned.is_empty() && !held.is_empty());
         let mut ordered = std::collections::BTreeSet::new();
         while ordered.len() < owned.len() + held.len() {
-            let Some(Told::Notice(notice)) = events.next().await else { panic!("not told") };
+            let Some(StreamItem::Notice(notice)) = events.next().await else { panic!("not told") };
             let Event::PartitionChange(change) = &notice.event else { panic!("{notice:?}") };
             assert!(change.copy_to.id.as_str() == "node-4" && !change.already_holder, "{change:?}");
             assert_eq!(change.copy_from.len(), 1);
@@ -334,7 +334,7 @@ mod tests {
         let mut events = machine.bus().listen();
         machine.restore(&mut &snapshot[..]).unwrap();
         assert_eq!(machine.topology().read().version(), 7);
-        let Some(Told::Notice(notice)) = events.next().await else { panic!("not told") };
+        let Some(StreamItem::Notice(notice)) = events.next().await else { panic!("not told") };
         assert_eq!(notice.index, 7);
         assert!(machine.restore(&mut &snapshot[1..]).is_err());
         assert_eq!(machine.topology().read().version(), 7, "all or nothing");

@@ -21,7 +21,7 @@ pub use leases::{Lease, Leases, Lock, MAX_LEASES, MAX_LOCKS};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    command::{ClusterConfig, Command, ENCODING_VERSION, LeaveReason, Operation, Outcome, Refusal},
+    command::{ClusterConfig, Command, CommandOutput, ENCODING_VERSION, LeaveReason, Operation, Refusal},
     event::{Event, Trigger},
     name::{NodeId, PartitionId, check_name},
     node::Member,
@@ -109,7 +109,7 @@ pub struct State {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
     /// The result for the proposer.
-    pub outcome: Result<Outcome, Refusal>,
+    pub outcome: Result<CommandOutput, Refusal>,
     /// The events for hooks, in order.
     pub events: Vec<Event>,
     /// Whether members, addresses or partitions changed.
@@ -153,20 +153,20 @@ impl State {
         Applied { outcome, events, topology_changed: self.topology_version != version_before }
     }
 
-    fn run(&mut self, operation: &Operation, events: &mut Vec<Event>) -> Result<Outcome, Refusal> {
+    fn run(&mut self, operation: &Operation, events: &mut Vec<Event>) -> Result<CommandOutput, Refusal> {
         match operation {
             Operation::InitCluster(config) => return self.init(config),
             Operation::LeaderStarted { leader, term } => {
                 let elected_at = self.clock;
                 self.leader = Some(LeaderTerm { leader: leader.clone(), term: *term, elected_at });
-                return Ok(Outcome::Done);
+                return Ok(CommandOutput::Done);
             }
             _ if self.cluster.is_none() => return Err(Refusal::NotInitialized),
             _ => {}
         }
         match operation {
             Operation::InitCluster(_) | Operation::LeaderStarted { .. } | Operation::ExpireLeases {} => {
-                Ok(Outcome::Done)
+                Ok(CommandOutput::Done)
             }
             Operation::AddNode(add) => self.add_node(add, events),
             Operation::RemoveNode(remove) => self.remove_node(remove, events),
@@ -189,18 +189,18 @@ impl State {
             Operation::KeepLease(lease) => self.leases.keep(lease, self.clock),
             Operation::RevokeLease(lease) => {
                 events.extend(self.leases.revoke(lease, self.clock).map(Event::LeaseEnd));
-                Ok(Outcome::Done)
+                Ok(CommandOutput::Done)
             }
             Operation::AcquireLock { lock, lease } => self.leases.acquire(lock, lease),
             Operation::ReleaseLock { lock, lease } => self.leases.release(lock, lease),
         }
     }
 
-    fn init(&mut self, config: &ClusterConfig) -> Result<Outcome, Refusal> {
+    fn init(&mut self, config: &ClusterConfig) -> Result<CommandOutput, Refusal> {
         if let Some(cluster) = &self.cluster {
             let same = cluster == config;
             return if same {
-                Ok(Outcome::Done)
+                Ok(CommandOutput::Done)
             } else {
                 Err(Refusal::OtherCluster(cluster.cluster_name.clone()))
             };
@@ -208,7 +208,7 @@ impl State {
         config.check().map_err(Refusal::Invalid)?;
         self.cluster = Some(config.clone());
         self.topology_version = self.applied_index;
-        Ok(Outcome::Done)
+        Ok(CommandOutput::Done)
     }
 
     /// Marks members, addresses or partitions as changed by the command being applied.

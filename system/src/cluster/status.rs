@@ -22,7 +22,7 @@ fn or_zero<S: Serializer>(time: &Option<Timestamp>, to: S) -> Result<S::Ok, S::E
     }
 }
 
-fn as_in_go<S: Serializer>(duration: &Duration, to: S) -> Result<S::Ok, S::Error> {
+fn serialize_go_duration<S: Serializer>(duration: &Duration, to: S) -> Result<S::Ok, S::Error> {
     to.serialize_str(&go_duration(*duration))
 }
 
@@ -109,7 +109,7 @@ pub struct HealthStatus {
     #[serde(serialize_with = "or_zero")]
     pub last_sync: Option<Timestamp>,
     /// The time since the node started.
-    #[serde(serialize_with = "as_in_go")]
+    #[serde(serialize_with = "serialize_go_duration")]
     pub uptime: Duration,
 }
 

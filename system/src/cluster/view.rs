@@ -258,7 +258,7 @@ impl KeyLocation {
 
 /// The body of responses that report a status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Answer {
+pub struct StatusBody {
     /// Whether the request succeeded.
     pub success: bool,
     /// A human-readable message.
@@ -267,6 +267,10 @@ pub struct Answer {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data: Option<serde_json::Value>,
 }
+
+/// Deprecated name of [`StatusBody`].
+#[deprecated(note = "renamed to `StatusBody`")]
+pub type Answer = StatusBody;
 
 #[cfg(test)]
 mod tests;

@@ -9,7 +9,7 @@ use std::{
 use parking_lot::Mutex;
 use queuebench_system::cluster::{
     Builder, ChangeError, ClusterKit, Event, Hooks, Options, PartitionRole, QueryError, Refusal,
-    event::LeaseEnd, hooks::Told,
+    event::LeaseEnd, hooks::StreamItem,
 };
 use serde_json::Value;
 
@@ -97,7 +97,7 @@ async fn hooks_given_to_the_builder_miss_nothing_and_callbacks_hear_their_kind()
     kit.grant_lease("l", "o", Duration::from_secs(5)).await.unwrap();
     kit.revoke_lease("l").await.unwrap();
     loop {
-        let Some(Told::Notice(notice)) = stream.next().await else { panic!("the stream ended") };
+        let Some(StreamItem::Notice(notice)) = stream.next().await else { panic!("the stream ended") };
         if matches!(notice.event, Event::LeaseEnd(_)) {
             break;
         }

@@ -5,7 +5,7 @@ use std::{collections::HashMap, path::Path};
 use crate::processes::{Process, STARTED};
 
 /// Events of one start of one node, in the order in which they were delivered.
-struct Told {
+struct EventLog {
     by: String,
     events: Vec<String>,
 }
@@ -25,7 +25,7 @@ pub(crate) fn check(nodes: &[Process], directory: &Path) -> usize {
         let log = std::fs::read_to_string(directory.join(format!("{}.log", node.id()))).unwrap();
         for (number, start) in log.split(&format!("{STARTED}\n")).skip(1).enumerate() {
             let events = start.lines().filter_map(event).map(str::to_owned).collect();
-            starts.push(Told { by: format!("start {number} of {}", node.id()), events });
+            starts.push(EventLog { by: format!("start {number} of {}", node.id()), events });
         }
     }
     let mut compared = 0;

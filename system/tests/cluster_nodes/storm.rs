@@ -151,7 +151,7 @@ async fn processes_that_are_killed_and_paused_agree_again_and_lose_nothing() {
 }
 
 /// What one death cost.
-struct Death {
+struct Failover {
     of_leader: bool,
     detected: Duration,
     agreed: Duration,
@@ -167,7 +167,7 @@ async fn delivered(node: &Process) -> u64 {
 }
 
 /// Kills a follower or, every other time, the leader, and waits until the others have taken over what it had.
-async fn death(nodes: &mut [Process], directory: &Path, round: usize) -> Death {
+async fn death(nodes: &mut [Process], directory: &Path, round: usize) -> Failover {
     let count = nodes.len();
     let mut leader = None;
     eventually("somebody leads", async || {
@@ -215,7 +215,7 @@ async fn death(nodes: &mut [Process], directory: &Path, round: usize) -> Death {
     let known = others(nodes, nodes[victim].number);
     nodes[victim].start(directory, &known);
     agree(nodes, directory).await;
-    Death { of_leader, detected, agreed, moved, hooks: told }
+    Failover { of_leader, detected, agreed, moved, hooks: told }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -228,7 +228,7 @@ async fn a_killed_process_is_detected_and_all_agree_within_a_second_more() {
         let mut nodes = form(directory.path(), size).await;
         for round in 0..rounds {
             let died = death(&mut nodes, directory.path(), round).await;
-            let Death { of_leader, detected, agreed, moved, hooks } = &died;
+            let Failover { of_leader, detected, agreed, moved, hooks } = &died;
             println!(
                 "{size} nodes, {}: detected after {detected:?}, agreed after {agreed:?}, \
                  {moved} of 64 partitions changed, {hooks} hooks told on one node",

@@ -9,8 +9,8 @@ use std::{
 use queuebench_system::cluster::{
     Applied, Command, NodeId, Operation,
     command::LeaveReason,
-    duties::{Duty, LeaderView, next_duty},
-    health::{Judge, Report, Scene},
+    health::{FailureDetector, Report, VerdictInput},
+    reconcile::{Action, LeaderView, next_action},
 };
 use rand::RngExt;
 
@@ -46,7 +46,7 @@ struct Join {
 pub(crate) struct Leadership {
     pub(crate) node: usize,
     pub(crate) term: u64,
-    pub(crate) judge: Judge,
+    pub(crate) judge: FailureDetector,
     quorum_at: u64,
     pending: VecDeque<Pending>,
     joins: Vec<Join>,
@@ -85,7 +85,7 @@ impl World {
         };
         self.log.push(entry);
         let nothing = Applied {
-            outcome: Ok(queuebench_system::cluster::Outcome::Done),
+            outcome: Ok(queuebench_system::cluster::CommandOutput::Done),
             events: Vec::new(),
             topology_changed: false,
         };
@@ -144,7 +144,7 @@ impl World {
         self.leader = Some(Leadership {
             node,
             term: self.term,
-            judge: Judge::new(HEALTH, self.elapsed()),
+            judge: FailureDetector::new(HEALTH, self.elapsed()),
             quorum_at: self.now,
             pending: VecDeque::new(),
             joins: Vec::new(),
@@ -275,19 +275,19 @@ impl World {
     }
 
     /// Takes a member's health report, and tells it which members to probe.
-    pub(crate) fn hear(&mut self, report: Report) -> BTreeSet<NodeId> {
+    pub(crate) fn record_report(&mut self, report: Report) -> BTreeSet<NodeId> {
         let elapsed = self.elapsed();
         let Some(mut leader) = self.leader.take() else { return BTreeSet::new() };
-        leader.judge.hear(report, elapsed);
+        leader.judge.record_report(report, elapsed);
         let members = self.nodes[leader.node].members_known(elapsed, Some(&mut leader.judge));
         let suspects = leader.judge.suspects(&self.scene(&leader, &members));
         self.leader = Some(leader);
         suspects
     }
 
-    fn scene<'a>(&'a self, leader: &Leadership, members: &'a BTreeMap<NodeId, Duration>) -> Scene<'a> {
+    fn scene<'a>(&'a self, leader: &Leadership, members: &'a BTreeMap<NodeId, Duration>) -> VerdictInput<'a> {
         let node = &self.nodes[leader.node];
-        Scene {
+        VerdictInput {
             me: &node.id,
             members,
             observations: &node.observations,
@@ -333,7 +333,7 @@ impl World {
         let joining: BTreeSet<_> = leader.joins.iter().map(|join| join.raft_id).collect();
         let answering = self.answering(leader.node);
         let node = &self.nodes[leader.node];
-        let duty = next_duty(&LeaderView {
+        let action = next_action(&LeaderView {
             me: &node.id,
             raft_id: node.raft_id,
             term: leader.term,
@@ -362,13 +362,13 @@ impl World {
             self.nodes[joined].joined = told;
             self.nodes[joined].last_contact = self.now;
         }
-        match duty {
-            Some(Duty::Propose(operation)) => self.propose_for(operation, None),
-            Some(Duty::RemoveVoter(vote)) => {
+        match action {
+            Some(Action::Propose(operation)) => self.propose_for(operation, None),
+            Some(Action::RemoveVoter(vote)) => {
                 let voters = self.voters.iter().copied().filter(|voter| *voter != vote).collect();
                 self.propose_voters(voters);
             }
-            Some(Duty::AddVoter { raft_id, .. }) if self.caught_up(raft_id) => {
+            Some(Action::AddVoter { raft_id, .. }) if self.caught_up(raft_id) => {
                 let voters = self.voters.iter().copied().chain([raft_id]).collect();
                 self.propose_voters(voters);
             }

@@ -1,5 +1,5 @@
 //! Membership storms, simulated: the same decisions as in production (state machine, health judge, leader's
-//! duties) on simulated nodes, links, disks and time, replayable by seed.
+//! reconciliation) on simulated nodes, links, disks and time, replayable by seed.
 //!
 //! The agreed log is modelled as what Raft promises (a committed entry stays, a leader needs a majority, an
 //! entry whose leader died is there or not) and not proved again here. `QUEUEBENCH_SIM_SEEDS=10000` runs

@@ -11,7 +11,7 @@ use queuebench_system::cluster::{
     Event, Member, Node, NodeId, State,
     clock::TermClock,
     command::AddNode,
-    health::{Judge, Observations},
+    health::{FailureDetector, Observations},
 };
 
 /// What a node is meant to be.
@@ -26,7 +26,7 @@ pub(crate) enum Intent {
 }
 
 /// Events of one applied entry, as delivered to this process.
-pub(crate) type Told = (u64, Arc<Vec<Event>>);
+pub(crate) type AppliedEvents = (u64, Arc<Vec<Event>>);
 
 pub(crate) struct SimNode {
     pub(crate) id: NodeId,
@@ -43,7 +43,7 @@ pub(crate) struct SimNode {
     pub(crate) state: State,
     pub(crate) applied: usize,
     /// Process: the events delivered since it started.
-    pub(crate) told: Vec<Told>,
+    pub(crate) told: Vec<AppliedEvents>,
     pub(crate) observations: Observations,
     pub(crate) watched: (u64, BTreeSet<NodeId>),
     pub(crate) suspects: BTreeSet<NodeId>,
@@ -93,7 +93,7 @@ impl SimNode {
     pub(crate) fn members_known(
         &mut self,
         now: Duration,
-        judge: Option<&mut Judge>,
+        judge: Option<&mut FailureDetector>,
     ) -> BTreeMap<NodeId, Duration> {
         let listed = self.state.members().iter().map(|(id, record)| (id, record.incarnation));
         self.observations.members(listed, judge, now)

@@ -11,7 +11,7 @@ use jiff::SignedDuration;
 use queuebench_system::cluster::{
     Operation,
     command::{ClusterConfig, LeaveReason, RemoveNode, SetPartitions},
-    duties::can_spare,
+    reconcile::can_spare,
 };
 use rand::RngExt;
 

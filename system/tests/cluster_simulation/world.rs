@@ -276,7 +276,7 @@ impl World {
             && self.nodes[leader].state.members().contains_key(&report.observer)
         {
             self.messages.reports += 2;
-            let suspects = self.hear(report);
+            let suspects = self.record_report(report);
             self.nodes[at].suspects = suspects;
         }
     }

@@ -3,7 +3,7 @@ use std::{
     time::Duration,
 };
 
-use super::{HealthSettings, Judge, OBSERVERS, Observations, Scene, status, targets};
+use super::{FailureDetector, HealthSettings, OBSERVERS, Observations, VerdictInput, status, targets};
 use crate::{event::ClusterStatus, name::NodeId};
 
 const SETTINGS: HealthSettings = HealthSettings {
@@ -22,7 +22,7 @@ fn secs(seconds: u64) -> Duration {
 
 /// The leader is node 1; everybody has been a member from the start.
 struct Case {
-    judge: Judge,
+    judge: FailureDetector,
     members: BTreeMap<NodeId, Duration>,
     mine: Observations,
     has_quorum: bool,
@@ -31,7 +31,7 @@ struct Case {
 impl Case {
     fn of(members: usize) -> Self {
         let members = (1..=members).map(|number| (id(number), secs(0))).collect();
-        let judge = Judge::new(SETTINGS, secs(0));
+        let judge = FailureDetector::new(SETTINGS, secs(0));
         Self { judge, members, mine: Observations::default(), has_quorum: true }
     }
 
@@ -46,12 +46,12 @@ impl Case {
             seen.record(&id(node), true, secs(at));
         }
         (0..failures).for_each(|_| seen.record(&id(node), false, secs(at)));
-        self.judge.hear(seen.report(&id(observer), 0), secs(at));
+        self.judge.record_report(seen.report(&id(observer), 0), secs(at));
         self
     }
 
-    fn scene(&self) -> Scene<'_> {
-        Scene {
+    fn scene(&self) -> VerdictInput<'_> {
+        VerdictInput {
             me: const_id(&self.members),
             members: &self.members,
             observations: &self.mine,

@@ -40,7 +40,7 @@ pub struct Notice {
 
 /// An item that a listener receives.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Told {
+pub enum StreamItem {
     /// The next event.
     Notice(Arc<Notice>),
     /// The listener was too slow and lost this many events.
@@ -142,21 +142,21 @@ impl EventBus {
         let telling = at.clone();
         let tell = async move {
             while let Some(told) = stream.next().await {
-                if let Told::Notice(notice) = &told {
+                if let StreamItem::Notice(notice) = &told {
                     telling.store(notice.index, Ordering::Relaxed);
                 }
-                let wanting = group.wanting(&told);
-                if let Told::Missed(events) = told
-                    && !wanting.is_empty()
+                let subscribers_of = group.subscribers_of(&told);
+                if let StreamItem::Missed(events) = told
+                    && !subscribers_of.is_empty()
                 {
                     counters.missed.fetch_add(events, Ordering::Relaxed);
                     tracing::warn!(events, "a hook is too slow and has missed events");
                 }
-                for hooks in wanting {
+                for hooks in subscribers_of {
                     let told = told.clone();
                     let called = tokio::task::spawn_blocking(move || match &told {
-                        Told::Notice(notice) => hooks.event(&notice.event),
-                        Told::Missed(events) => hooks.missed(*events),
+                        StreamItem::Notice(notice) => hooks.event(&notice.event),
+                        StreamItem::Missed(events) => hooks.missed(*events),
                     });
                     match called.await {
                         Ok(()) => counters.delivered.fetch_add(1, Ordering::Relaxed),
@@ -210,7 +210,7 @@ pub struct EventStream {
 
 impl EventStream {
     /// The next event, or `None` once the node has stopped. Cancel-safe.
-    pub async fn next(&mut self) -> Option<Told> {
+    pub async fn next(&mut self) -> Option<StreamItem> {
         let next = tokio::select! {
             // Drain the queued events before honouring the stop.
             biased;
@@ -218,8 +218,8 @@ impl EventStream {
             () = self.stop.cancelled() => return None,
         };
         match next {
-            Ok(notice) => Some(Told::Notice(notice)),
-            Err(RecvError::Lagged(events)) => Some(Told::Missed(events)),
+            Ok(notice) => Some(StreamItem::Notice(notice)),
+            Err(RecvError::Lagged(events)) => Some(StreamItem::Missed(events)),
             Err(RecvError::Closed) => None,
         }
     }
@@ -232,7 +232,7 @@ mod tests {
     use parking_lot::Mutex;
     use tokio_util::sync::CancellationToken;
 
-    use super::{EventBus, HookGroup, HookStatistics, Hooks, Told};
+    use super::{EventBus, HookGroup, HookStatistics, Hooks, StreamItem};
     use crate::event::{Event, StateReplaced};
 
     fn event(number: u64) -> Event {
@@ -380,7 +380,7 @@ mod tests {
         let mut stream = bus.listen_until(stop.clone());
         bus.publish(1, vec![event(1)]);
         stop.cancel();
-        assert!(matches!(stream.next().await, Some(Told::Notice(_))), "told before");
+        assert!(matches!(stream.next().await, Some(StreamItem::Notice(_))), "told before");
         assert_eq!(stream.next().await, None);
     }
 
@@ -390,9 +390,9 @@ mod tests {
         let mut stream = bus.listen();
         bus.publish(1, (0..3).map(event).collect());
         drop(bus);
-        assert_eq!(stream.next().await, Some(Told::Missed(1)));
-        assert!(matches!(stream.next().await, Some(Told::Notice(_))));
-        assert!(matches!(stream.next().await, Some(Told::Notice(_))));
+        assert_eq!(stream.next().await, Some(StreamItem::Missed(1)));
+        assert!(matches!(stream.next().await, Some(StreamItem::Notice(_))));
+        assert!(matches!(stream.next().await, Some(StreamItem::Notice(_))));
         assert_eq!(stream.next().await, None);
     }
 }

@@ -14,14 +14,14 @@ use tracing::{info, warn};
 
 use super::{BODY_BYTES_MAX, json, json_with, remote, text};
 use crate::{
-    command::{Operation, Outcome, Refusal, SetPartitions},
+    command::{CommandOutput, Operation, Refusal, SetPartitions},
     error::ChangeError,
     health::Report,
     kit::{ClusterKit, JoinAnswer, JoinRequest, KnownAddresses},
     name::NodeId,
     node::Node,
     tls::Remote,
-    view::Answer,
+    view::StatusBody,
 };
 
 /// The client that requested a membership change, for logging.
@@ -44,7 +44,7 @@ impl fmt::Display for Requester {
 }
 
 fn answer(message: &str, data: Option<serde_json::Value>) -> Response {
-    json(&Answer { success: true, message: message.to_owned(), data })
+    json(&StatusBody { success: true, message: message.to_owned(), data })
 }
 
 /// Redirects a client to the leader. The body also names the leader and its address.
@@ -158,7 +158,9 @@ pub(super) async fn rebalance(State(kit): State<ClusterKit>, body: Bytes) -> Res
     };
     let set = SetPartitions { partitions: None, if_topology_version };
     match kit.change(Operation::RebalancePartitions(set)).await {
-        Ok(Outcome::Assigned { changed }) => answer("Rebalanced", Some(object!({ "changed": changed }))),
+        Ok(CommandOutput::Assigned { changed }) => {
+            answer("Rebalanced", Some(object!({ "changed": changed })))
+        }
         Ok(_) => answer("Rebalanced", None),
         Err(error) => failure(&error),
     }
@@ -174,20 +176,20 @@ pub(super) async fn report(State(kit): State<ClusterKit>, body: Bytes) -> Respon
         Ok(report) => report,
         Err(response) => return *response,
     };
-    match kit.0.hear(report) {
+    match kit.0.record_report(report) {
         Some(suspects) => json(&suspects),
         None => text(StatusCode::SERVICE_UNAVAILABLE, "not the leader, or the observer is no member\n"),
     }
 }
 
 /// Exchanges addresses between members while there is no leader.
-pub(super) async fn whereabouts(State(kit): State<ClusterKit>, body: Bytes) -> Response {
+pub(super) async fn known_addresses(State(kit): State<ClusterKit>, body: Bytes) -> Response {
     let announced: KnownAddresses = match read(&body) {
         Ok(announced) => announced,
         Err(response) => return *response,
     };
     kit.learn_address(&announced);
-    json(&kit.whereabouts())
+    json(&kit.known_addresses())
 }
 
 pub(super) async fn listed(

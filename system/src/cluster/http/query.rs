@@ -15,13 +15,13 @@ use serde_json::json as object;
 use super::{json, json_with, text};
 use crate::{
     kit::ClusterKit,
-    view::{Answer, ClusterBody, KeyLocation, NodesPage, PartitionMap, PartitionStats, Readiness},
+    view::{ClusterBody, KeyLocation, NodesPage, PartitionMap, PartitionStats, Readiness, StatusBody},
 };
 
 type Parameters = Query<HashMap<String, String>>;
 
 pub(super) async fn health() -> Response {
-    json(&Answer { success: true, message: "healthy".to_owned(), data: None })
+    json(&StatusBody { success: true, message: "healthy".to_owned(), data: None })
 }
 
 /// The `/ready` body of a node that its cluster refuses, with the reason.

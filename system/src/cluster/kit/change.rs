@@ -20,11 +20,11 @@ use super::{CHANGE_TIMEOUT, ClusterKit, RETRY_PAUSE, watcher};
 use crate::{
     bytes64::Base64Bytes,
     changes::RebalancePlan,
-    command::{Command, LeaveReason, Operation, Outcome, Refusal, RemoveNode, SetPartitions},
-    duties::can_spare,
+    command::{Command, CommandOutput, LeaveReason, Operation, Refusal, RemoveNode, SetPartitions},
     error::ChangeError,
     machine::decode,
     name::{NodeId, check_key},
+    reconcile::can_spare,
     state::MAX_VALUE_BYTES,
 };
 use queuebench_raft::node::{WriteError, forward::Forwarded};
@@ -91,7 +91,7 @@ impl ClusterKit {
     /// # Errors
     ///
     /// As any change.
-    pub async fn rebalance(&self, plan: Option<&RebalancePlan>) -> Result<Outcome, ChangeError> {
+    pub async fn rebalance(&self, plan: Option<&RebalancePlan>) -> Result<CommandOutput, ChangeError> {
         let if_topology_version = plan.map(|plan| plan.topology_version);
         self.change(Operation::RebalancePartitions(SetPartitions { partitions: None, if_topology_version }))
             .await
@@ -103,7 +103,7 @@ impl ClusterKit {
     /// # Errors
     ///
     /// As any change, and when there are too few members or the partitions already exist.
-    pub async fn create_partitions(&self) -> Result<Outcome, ChangeError> {
+    pub async fn create_partitions(&self) -> Result<CommandOutput, ChangeError> {
         self.change(Operation::CreatePartitions(SetPartitions::default())).await
     }
 
@@ -112,7 +112,12 @@ impl ClusterKit {
     /// # Errors
     ///
     /// As any change.
-    pub async fn grant_lease(&self, lease: &str, owner: &str, ttl: Duration) -> Result<Outcome, ChangeError> {
+    pub async fn grant_lease(
+        &self,
+        lease: &str,
+        owner: &str,
+        ttl: Duration,
+    ) -> Result<CommandOutput, ChangeError> {
         let (lease, owner) = (lease.to_owned(), owner.to_owned());
         let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
         self.change(Operation::GrantLease { lease, owner, ttl_ms }).await
@@ -123,7 +128,7 @@ impl ClusterKit {
     /// # Errors
     ///
     /// As any change, and when the lease has ended.
-    pub async fn keep_lease(&self, lease: &str) -> Result<Outcome, ChangeError> {
+    pub async fn keep_lease(&self, lease: &str) -> Result<CommandOutput, ChangeError> {
         self.change(Operation::KeepLease(lease.to_owned())).await
     }
 
@@ -165,7 +170,7 @@ impl ClusterKit {
     pub async fn acquire_lock(&self, lock: &str, lease: &str) -> Result<u64, ChangeError> {
         let (lock, lease) = (lock.to_owned(), lease.to_owned());
         match self.change(Operation::AcquireLock { lock, lease }).await? {
-            Outcome::Lock { token } => Ok(token),
+            CommandOutput::Lock { token } => Ok(token),
             other => Err(ChangeError::Unknown(format!("unexpected answer {other:?}"))),
         }
     }
@@ -199,7 +204,7 @@ impl ClusterKit {
     /// # Errors
     ///
     /// See [`ChangeError`]. Only after [`ChangeError::Unknown`] may the change have been applied.
-    pub async fn change(&self, operation: Operation) -> Result<Outcome, ChangeError> {
+    pub async fn change(&self, operation: Operation) -> Result<CommandOutput, ChangeError> {
         let (deadline, mut late) = (Instant::now() + self.1, ChangeError::Late);
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
@@ -222,7 +227,7 @@ impl ClusterKit {
         }
     }
 
-    async fn forward(&self, operation: &Operation, left: Duration) -> Result<Outcome, ChangeError> {
+    async fn forward(&self, operation: &Operation, left: Duration) -> Result<CommandOutput, ChangeError> {
         let request =
             serde_json::to_vec(operation).map_err(|error| ChangeError::Rejected(error.to_string()))?;
         let answer = self.0.raft.forward(request.into(), left).await?;
@@ -230,16 +235,20 @@ impl ClusterKit {
     }
 
     /// Makes a change as the leader.
-    pub(crate) async fn change_here(&self, operation: Operation) -> Result<Outcome, ChangeError> {
+    pub(crate) async fn change_here(&self, operation: Operation) -> Result<CommandOutput, ChangeError> {
         self.change_here_within(operation, CHANGE_TIMEOUT).await
     }
 
-    async fn change_here_within(&self, operation: Operation, left: Duration) -> Result<Outcome, ChangeError> {
+    async fn change_here_within(
+        &self,
+        operation: Operation,
+        left: Duration,
+    ) -> Result<CommandOutput, ChangeError> {
         let change = tokio::time::timeout(left, self.propose(operation)).await;
         change.unwrap_or_else(|_| Err(ChangeError::Unknown(format!("not applied within {left:?}"))))
     }
 
-    async fn propose(&self, mut operation: Operation) -> Result<Outcome, ChangeError> {
+    async fn propose(&self, mut operation: Operation) -> Result<CommandOutput, ChangeError> {
         if let Operation::RemoveNode(remove) = &operation
             && self.check_spare(&remove.id).is_err()
         {
@@ -261,7 +270,7 @@ impl ClusterKit {
     }
 
     /// Writes a command and waits for its result. Fails if `term` has ended.
-    pub(super) async fn write(&self, term: u64, command: &Command) -> Result<Outcome, ChangeError> {
+    pub(super) async fn write(&self, term: u64, command: &Command) -> Result<CommandOutput, ChangeError> {
         let bytes = serde_json::to_vec(command).map_err(|error| ChangeError::Rejected(error.to_string()))?;
         let answer = self.0.raft.write_in(term, bytes.into()).await?;
         Ok(decode(&answer).map_err(|error| ChangeError::Unknown(error.to_string()))??)

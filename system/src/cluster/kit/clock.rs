@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use super::{ClusterKit, Inner};
 use crate::{
     clock::LONGEST_STEP,
-    command::{Command, Operation, Outcome},
+    command::{Command, CommandOutput, Operation},
     error::ChangeError,
     state::State,
 };
@@ -24,7 +24,7 @@ impl Inner {
 }
 
 /// Announces this node as the leader. This is the first command of a term.
-pub(super) async fn announce(kit: &ClusterKit, term: u64) -> Result<Outcome, ChangeError> {
+pub(super) async fn announce(kit: &ClusterKit, term: u64) -> Result<CommandOutput, ChangeError> {
     // Leases count from the latest time in the state, so the state must be up to date.
     kit.0.raft.read_barrier(ReadPolicy::ReadIndex).await.map_err(|_| ChangeError::NoLeader)?;
     let applied = kit.read(State::clock);

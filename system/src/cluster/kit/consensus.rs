@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::{CHANGE_TIMEOUT, ClusterKit};
 use crate::{
-    command::{Operation, Outcome, Refusal},
+    command::{CommandOutput, Operation, Refusal},
     error::{ChangeError, QueryError},
     name::NodeId,
     node::{Node, check_reachable},
@@ -172,7 +172,11 @@ impl ClusterKit {
     /// # Errors
     ///
     /// When the name or the data is unknown, and as any change.
-    pub async fn propose_action(&self, name: &str, data: &serde_json::Value) -> Result<Outcome, ChangeError> {
+    pub async fn propose_action(
+        &self,
+        name: &str,
+        data: &serde_json::Value,
+    ) -> Result<CommandOutput, ChangeError> {
         let operation: Operation = serde_json::from_value(json!({ "operation": name, "data": data }))
             .map_err(|error| ChangeError::Rejected(format!("action `{name}`: {error}")))?;
         self.change(operation).await

@@ -19,7 +19,7 @@ use tracing::{error, info, warn};
 use super::{ClusterKit, RETRY_PAUSE};
 use crate::{
     client::PeerClient,
-    command::{AddNode, LeaveReason, Operation, Outcome},
+    command::{AddNode, CommandOutput, LeaveReason, Operation},
     error::ChangeError,
     name::default_node_name,
     node::{Member, Node, check_reachable},
@@ -188,7 +188,9 @@ impl ClusterKit {
             added = self.change_here(Operation::AddNode(add.clone())).await;
         }
         match added {
-            Ok(Outcome::Joined { cluster_id, node_count }) => JoinAnswer::Joined { cluster_id, node_count },
+            Ok(CommandOutput::Joined { cluster_id, node_count }) => {
+                JoinAnswer::Joined { cluster_id, node_count }
+            }
             Ok(_) | Err(ChangeError::NoLeader) => JoinAnswer::Elsewhere(self.leader()),
             Err(error) => JoinAnswer::Proposal(error),
         }

@@ -1,4 +1,4 @@
-//! Background tasks that perform the leader's duties one at a time, and keep the export file current.
+//! Background tasks that perform the leader's actions one at a time, and keep the export file current.
 
 use std::{
     collections::BTreeSet,
@@ -11,9 +11,9 @@ use tracing::{info, warn};
 use super::{ClusterKit, clock, join::Admission, votes};
 use crate::{
     command::{LeaveReason, Operation, RemoveNode},
-    duties::{Duty, LeaderView, next_duty},
     export,
     name::NodeId,
+    reconcile::{Action, LeaderView, next_action},
     state::State,
 };
 use queuebench_raft::node::{MembershipError, Role};
@@ -25,10 +25,10 @@ pub(super) async fn run(kit: ClusterKit) {
     while !kit.0.stopped() {
         let pause = match next(&kit) {
             None => STEP,
-            Some(duty) => match carry_out(&kit, duty.clone()).await {
+            Some(action) => match execute(&kit, action.clone()).await {
                 Ok(()) => Duration::ZERO,
                 Err(error) => {
-                    warn!(%error, ?duty, "a leader duty failed and will be retried");
+                    warn!(%error, ?action, "a leader action failed and will be retried");
                     FAILURE_PAUSE
                 }
             },
@@ -37,7 +37,7 @@ pub(super) async fn run(kit: ClusterKit) {
     }
 }
 
-fn next(kit: &ClusterKit) -> Option<Duty> {
+fn next(kit: &ClusterKit) -> Option<Action> {
     let inner = &kit.0;
     let status = inner.raft.status();
     let verdict = inner.verdict(status.role == Role::Leader, status.term);
@@ -46,24 +46,24 @@ fn next(kit: &ClusterKit) -> Option<Duty> {
     }
     let Some(now) = inner.leader_time(status.term) else {
         let (leader, term) = (kit.node_id().clone(), status.term);
-        return Some(Duty::Propose(Operation::LeaderStarted { leader, term }));
+        return Some(Action::Propose(Operation::LeaderStarted { leader, term }));
     };
     let (voters, learners) = votes(&status);
     let (answering, joining) = (inner.answering(), inner.joining.lock().clone());
     inner.machine.read(|state| {
         if state.cluster().is_none() {
-            return Some(Duty::Propose(Operation::InitCluster(inner.settings.cluster.clone())));
+            return Some(Action::Propose(Operation::InitCluster(inner.settings.cluster.clone())));
         }
         let options = &inner.settings.options;
         if (options.force_new_cluster || options.restore.is_some())
             && let Some(lost) = lost(state, kit.node_id(), &voters, &learners)
         {
-            return Some(Duty::Propose(Operation::RemoveNode(RemoveNode::new(
+            return Some(Action::Propose(Operation::RemoveNode(RemoveNode::new(
                 lost,
                 LeaveReason::RemovedByAdmin,
             ))));
         }
-        next_duty(&LeaderView {
+        next_action(&LeaderView {
             me: kit.node_id(),
             raft_id: status.node,
             term: status.term,
@@ -89,21 +89,21 @@ fn lost(state: &State, me: &NodeId, voters: &BTreeSet<u64>, learners: &BTreeSet<
     lost.map(|(id, _)| id.clone())
 }
 
-async fn carry_out(kit: &ClusterKit, duty: Duty) -> Result<(), String> {
+async fn execute(kit: &ClusterKit, action: Action) -> Result<(), String> {
     let said = |error: MembershipError| error.to_string();
-    match duty {
-        Duty::Propose(Operation::LeaderStarted { term, .. }) => {
+    match action {
+        Action::Propose(Operation::LeaderStarted { term, .. }) => {
             info!(term, "this node leads");
             clock::announce(kit, term).await.map(drop).map_err(|error| error.to_string())
         }
-        Duty::Propose(operation) => {
+        Action::Propose(operation) => {
             info!(?operation, "the leader proposes");
             kit.change_here(operation).await.map(drop).map_err(|error| error.to_string())
         }
-        Duty::AddVoter { node, raft_id, raft_addr } => {
+        Action::AddVoter { node, raft_id, raft_addr } => {
             let admission = Admission::begin(kit, raft_id).ok_or("too many joins are under way")?;
             info!(%node, raft_id, "adding a member as a voter");
-            // Catching up may take long, so do not block other duties.
+            // Catching up may take long, so do not block other actions.
             let giving = kit.clone();
             kit.spawn(async move {
                 let url = giving.0.settings.raft_url(&raft_addr);
@@ -115,7 +115,7 @@ async fn carry_out(kit: &ClusterKit, duty: Duty) -> Result<(), String> {
             });
             Ok(())
         }
-        Duty::RemoveVoter(raft_id) => {
+        Action::RemoveVoter(raft_id) => {
             info!(raft_id, "removing a voter that is not a listed member");
             match kit.0.raft.remove_member(raft_id).await {
                 Ok(()) | Err(MembershipError::NotFound(_)) => Ok(()),

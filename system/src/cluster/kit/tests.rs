@@ -11,7 +11,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::ClusterKit;
 use crate::{
-    Builder, ChangeError, Event, Hooks, Options, Outcome, Refusal,
+    Builder, ChangeError, CommandOutput, Event, Hooks, Options, Refusal,
     event::{NodeRejoin, RejoinKind},
 };
 
@@ -121,11 +121,12 @@ async fn the_leader_moves_votes_and_every_handle_keeps_leases_and_locks() {
     .await;
 
     let ttl = Duration::from_secs(60);
-    let Outcome::Lease { expires_at: granted } = follower.grant_lease("l", "o", ttl).await.unwrap() else {
+    let CommandOutput::Lease { expires_at: granted } = follower.grant_lease("l", "o", ttl).await.unwrap()
+    else {
         panic!("no lease")
     };
     let token = follower.acquire_lock("lock", "l").await.unwrap();
-    let Outcome::Lease { expires_at: kept } = leader.keep_lease("l").await.unwrap() else {
+    let CommandOutput::Lease { expires_at: kept } = leader.keep_lease("l").await.unwrap() else {
         panic!("no lease")
     };
     assert!(kept > granted);

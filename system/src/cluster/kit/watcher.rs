@@ -14,7 +14,7 @@ use super::ClusterKit;
 use crate::{
     client::ClientError,
     event::{ClusterStatus, Event, HealthChange},
-    health::{Judge, Observations, Report, Scene, Seen, status, targets},
+    health::{FailureDetector, Observations, ProbeHistory, Report, VerdictInput, status, targets},
     name::NodeId,
 };
 
@@ -23,7 +23,7 @@ use crate::{
 pub(crate) struct Watch {
     observations: Observations,
     suspects: BTreeSet<NodeId>,
-    judge: Option<(u64, Judge)>,
+    judge: Option<(u64, FailureDetector)>,
     status: ClusterStatus,
 }
 
@@ -37,7 +37,7 @@ impl Watch {
         self.observations.get(node).answered_at
     }
 
-    pub(crate) fn seen(&self) -> impl Iterator<Item = (&NodeId, Seen)> {
+    pub(crate) fn seen(&self) -> impl Iterator<Item = (&NodeId, ProbeHistory)> {
         self.observations.iter()
     }
 }
@@ -60,19 +60,20 @@ impl super::Inner {
             return None;
         }
         if watch.judge.as_ref().is_none_or(|(of, _)| *of != term) {
-            watch.judge = Some((term, Judge::new(self.settings.options.health, now)));
+            watch.judge = Some((term, FailureDetector::new(self.settings.options.health, now)));
         }
         let members = self.members_known(&mut watch);
         let (_, judge) = watch.judge.as_ref()?;
         // No quorum check is needed here: without a quorum the removal does not commit.
         let me = &self.settings.node.id;
-        let scene = Scene { me, members: &members, observations: &watch.observations, has_quorum: true, now };
+        let scene =
+            VerdictInput { me, members: &members, observations: &watch.observations, has_quorum: true, now };
         if self.settings.options.remove_silent { judge.verdict(&scene) } else { None }
     }
 
     /// Stores a member's report and returns the suspects that it should probe too. Returns `None` if this node is not
     /// the leader or the observer is not a member.
-    pub(crate) fn hear(&self, report: Report) -> Option<BTreeSet<NodeId>> {
+    pub(crate) fn record_report(&self, report: Report) -> Option<BTreeSet<NodeId>> {
         let now = self.started.elapsed();
         let mut watch = self.watch.lock();
         let members = self.members_known(&mut watch);
@@ -84,10 +85,11 @@ impl super::Inner {
         if listed.is_none_or(|listed| report.raft_id != 0 && report.raft_id != listed) {
             return None;
         }
-        watch.judge.as_mut()?.1.hear(report, now);
+        watch.judge.as_mut()?.1.record_report(report, now);
         let (_, judge) = watch.judge.as_ref()?;
         let me = &self.settings.node.id;
-        let scene = Scene { me, members: &members, observations: &watch.observations, has_quorum: true, now };
+        let scene =
+            VerdictInput { me, members: &members, observations: &watch.observations, has_quorum: true, now };
         Some(judge.suspects(&scene))
     }
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     bytes64::Base64Bytes,
-    command::{Outcome, Refusal},
+    command::{CommandOutput, Refusal},
     name::check_key,
 };
 
@@ -58,7 +58,7 @@ impl CustomData {
         &self.values
     }
 
-    pub(super) fn set(&mut self, key: &str, value: &Base64Bytes) -> Result<Outcome, Refusal> {
+    pub(super) fn set(&mut self, key: &str, value: &Base64Bytes) -> Result<CommandOutput, Refusal> {
         check_key("key", key).map_err(|error| Refusal::Invalid(error.to_string()))?;
         if value.0.len() > MAX_VALUE_BYTES {
             return Err(Refusal::ValueTooLarge(value.0.len()));
@@ -70,15 +70,15 @@ impl CustomData {
         }
         self.values.insert(key.to_owned(), value.clone());
         self.total_bytes = bytes;
-        Ok(Outcome::Done)
+        Ok(CommandOutput::Done)
     }
 
-    pub(super) fn delete(&mut self, key: &str) -> Result<Outcome, Refusal> {
+    pub(super) fn delete(&mut self, key: &str) -> Result<CommandOutput, Refusal> {
         check_key("key", key).map_err(|error| Refusal::Invalid(error.to_string()))?;
         if let Some(old) = self.values.remove(key) {
             self.total_bytes -= key.len() + old.0.len();
         }
-        Ok(Outcome::Done)
+        Ok(CommandOutput::Done)
     }
 }
 

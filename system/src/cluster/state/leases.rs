@@ -16,7 +16,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    command::{MAX_LEASE, MIN_LEASE, Outcome, Refusal},
+    command::{CommandOutput, MAX_LEASE, MIN_LEASE, Refusal},
     event::LeaseEnd,
     name::check_key,
 };
@@ -117,7 +117,7 @@ impl Leases {
         owner: &str,
         ttl_ms: u64,
         now: Timestamp,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<CommandOutput, Refusal> {
         for (what, name) in [("lease id", id), ("lease owner", owner)] {
             check_key(what, name).map_err(|error| Refusal::Invalid(error.to_string()))?;
         }
@@ -140,13 +140,13 @@ impl Leases {
         lease.ttl_ms = ttl_ms;
         lease.expires_at = expires_at;
         self.earliest = Some(self.earliest.map_or(expires_at, |earliest| earliest.min(expires_at)));
-        Ok(Outcome::Lease { expires_at })
+        Ok(CommandOutput::Lease { expires_at })
     }
 
-    pub(super) fn keep(&mut self, id: &str, now: Timestamp) -> Result<Outcome, Refusal> {
+    pub(super) fn keep(&mut self, id: &str, now: Timestamp) -> Result<CommandOutput, Refusal> {
         let lease = self.leases.get_mut(id).ok_or_else(|| Refusal::LeaseUnknown(id.to_owned()))?;
         lease.expires_at = after(now, lease.ttl_ms);
-        Ok(Outcome::Lease { expires_at: lease.expires_at })
+        Ok(CommandOutput::Lease { expires_at: lease.expires_at })
     }
 
     /// Ends a lease. Does nothing if it has already ended.
@@ -154,14 +154,14 @@ impl Leases {
         self.end(id.to_owned(), now, false)
     }
 
-    pub(super) fn acquire(&mut self, name: &str, lease: &str) -> Result<Outcome, Refusal> {
+    pub(super) fn acquire(&mut self, name: &str, lease: &str) -> Result<CommandOutput, Refusal> {
         check_key("lock name", name).map_err(|error| Refusal::Invalid(error.to_string()))?;
         if !self.leases.contains_key(lease) {
             return Err(Refusal::LeaseUnknown(lease.to_owned()));
         }
         if let Some(held) = self.locks.get(name) {
             if held.lease == lease {
-                return Ok(Outcome::Lock { token: held.token });
+                return Ok(CommandOutput::Lock { token: held.token });
             }
             let owner = self.leases.get(&held.lease).map_or_else(String::new, |lease| lease.owner.clone());
             return Err(Refusal::LockHeld { lock: name.to_owned(), owner });
@@ -175,10 +175,10 @@ impl Leases {
         if let Some(lease) = self.leases.get_mut(lease) {
             lease.locks.insert(name.to_owned());
         }
-        Ok(Outcome::Lock { token })
+        Ok(CommandOutput::Lock { token })
     }
 
-    pub(super) fn release(&mut self, name: &str, lease: &str) -> Result<Outcome, Refusal> {
+    pub(super) fn release(&mut self, name: &str, lease: &str) -> Result<CommandOutput, Refusal> {
         if self.locks.get(name).is_none_or(|held| held.lease != lease) {
             return Err(Refusal::LockNotHeld(name.to_owned()));
         }
@@ -186,7 +186,7 @@ impl Leases {
         if let Some(lease) = self.leases.get_mut(lease) {
             lease.locks.remove(name);
         }
-        Ok(Outcome::Done)
+        Ok(CommandOutput::Done)
     }
 
     fn end(&mut self, id: String, now: Timestamp, expired: bool) -> Option<LeaseEnd> {
@@ -206,15 +206,15 @@ mod tests {
     use jiff::Timestamp;
 
     use super::Leases;
-    use crate::command::{Outcome, Refusal};
+    use crate::command::{CommandOutput, Refusal};
 
     fn at(ms: i64) -> Timestamp {
         Timestamp::from_millisecond(1_700_000_000_000 + ms).unwrap()
     }
 
-    fn token(outcome: Result<Outcome, Refusal>) -> u64 {
+    fn token(outcome: Result<CommandOutput, Refusal>) -> u64 {
         match outcome.unwrap() {
-            Outcome::Lock { token } => token,
+            CommandOutput::Lock { token } => token,
             other => panic!("{other:?}"),
         }
     }

@@ -4,14 +4,18 @@ use std::time::Duration;
 
 use super::{Departed, MAX_DEPARTED, MemberRecord, RebalanceDue, State};
 use crate::{
-    command::{AddNode, Outcome, Refusal, RemoveNode},
+    command::{AddNode, CommandOutput, Refusal, RemoveNode},
     event::{Event, NodeJoin, NodeLeave, NodeRejoin, RejoinKind, Trigger},
     name::{NodeId, PartitionId},
     placement::MAX_MEMBERS,
 };
 
 impl State {
-    pub(super) fn add_node(&mut self, add: &AddNode, events: &mut Vec<Event>) -> Result<Outcome, Refusal> {
+    pub(super) fn add_node(
+        &mut self,
+        add: &AddNode,
+        events: &mut Vec<Event>,
+    ) -> Result<CommandOutput, Refusal> {
         let node = &add.member.node;
         node.check().map_err(|error| Refusal::Invalid(error.to_string()))?;
         let id = &node.id;
@@ -52,7 +56,7 @@ impl State {
             self.rebalance_after(Trigger::NodeJoin, id);
         }
         let cluster_id = self.cluster.as_ref().map_or_else(String::new, |config| config.cluster_name.clone());
-        Ok(Outcome::Joined { cluster_id, node_count: self.members.len() })
+        Ok(CommandOutput::Joined { cluster_id, node_count: self.members.len() })
     }
 
     /// The rejoin event for a current or former member, or `None` for a new node.
@@ -86,7 +90,7 @@ impl State {
         &mut self,
         remove: &RemoveNode,
         events: &mut Vec<Event>,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<CommandOutput, Refusal> {
         let id = &remove.id;
         let known = self.members.get(id).ok_or_else(|| Refusal::UnknownNode(id.clone()))?;
         if remove.incarnation.is_some() && known.incarnation != remove.incarnation {
@@ -115,7 +119,7 @@ impl State {
         }));
         self.rebalance_after(Trigger::NodeLeave, id);
         self.touch_topology();
-        Ok(Outcome::Done)
+        Ok(CommandOutput::Done)
     }
 
     /// The partitions that a node is primary of, and those that it is a replica of.

@@ -9,7 +9,7 @@ use std::{
 use super::{MemberRecord, State};
 use crate::{
     changes::{RebalancePlan, moves, to_events},
-    command::{ClusterConfig, Outcome, Partition, Refusal, SetPartitions, UpdatePartition},
+    command::{ClusterConfig, CommandOutput, Partition, Refusal, SetPartitions, UpdatePartition},
     event::{ChangeReason, Event, Rebalance, RebalanceComplete, Trigger},
     name::{NodeId, PartitionId},
     node::Member,
@@ -38,7 +38,7 @@ impl State {
         Ok(RebalancePlan::new(self.topology_version, before, &after, &self.lost))
     }
 
-    pub(super) fn create_partitions(&mut self, set: &SetPartitions) -> Result<Outcome, Refusal> {
+    pub(super) fn create_partitions(&mut self, set: &SetPartitions) -> Result<CommandOutput, Refusal> {
         let config = self.config()?;
         let (nodes, replication_factor) = (self.members.len(), config.replication_factor);
         if self.assignment.is_some() {
@@ -61,14 +61,14 @@ impl State {
         self.assignment = Some(Arc::new(assignment));
         self.lost.clear();
         self.touch_topology();
-        Ok(Outcome::Assigned { changed })
+        Ok(CommandOutput::Assigned { changed })
     }
 
     pub(super) fn rebalance_partitions(
         &mut self,
         set: &SetPartitions,
         events: &mut Vec<Event>,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<CommandOutput, Refusal> {
         self.config()?;
         let before = self.assignment.clone().ok_or(Refusal::NoPartitions)?;
         self.check_plan(set)?;
@@ -96,7 +96,7 @@ impl State {
         &mut self,
         patch: &UpdatePartition,
         events: &mut Vec<Event>,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<CommandOutput, Refusal> {
         let before = self.assignment.clone().ok_or(Refusal::NoPartitions)?;
         let old = before.get(patch.id).ok_or(Refusal::UnknownPartition(patch.id))?;
         let primary_node = patch.primary_node.clone().unwrap_or_else(|| old.primary().clone());
@@ -117,7 +117,7 @@ impl State {
         trigger_node: Option<NodeId>,
         since_trigger: Option<jiff::SignedDuration>,
         events: &mut Vec<Event>,
-    ) -> Outcome {
+    ) -> CommandOutput {
         let plan = RebalancePlan::new(self.topology_version, before, &after, &self.lost);
         let rebalance = Rebalance {
             trigger,
@@ -138,7 +138,7 @@ impl State {
             self.assignment = Some(Arc::new(after));
             self.touch_topology();
         }
-        Outcome::Assigned { changed: plan.changes.len() }
+        CommandOutput::Assigned { changed: plan.changes.len() }
     }
 
     /// The partition changes needed when this state replaces `older`, even if other nodes have already received them.

@@ -8,11 +8,11 @@ use crate::{
     Assignment,
     bytes64::Base64Bytes,
     command::{
-        AddNode, ClusterConfig, Command, LeaveReason, Operation, Outcome, Refusal, RemoveNode, SetPartitions,
-        UpdatePartition,
+        AddNode, ClusterConfig, Command, CommandOutput, LeaveReason, Operation, Refusal, RemoveNode,
+        SetPartitions, UpdatePartition,
     },
     event::{ChangeReason, Event, RejoinKind, Trigger},
-    hooks::{EventBus, Told},
+    hooks::{EventBus, StreamItem},
     name::{NodeId, PartitionId},
     node::{Member, Node, STATUS_ACTIVE},
     placement::{MAX_PARTITIONS, MAX_PLACEMENTS},
@@ -72,7 +72,7 @@ impl Cluster {
         cluster
     }
 
-    fn apply(&mut self, operation: Operation) -> (Result<Outcome, Refusal>, Vec<Event>) {
+    fn apply(&mut self, operation: Operation) -> (Result<CommandOutput, Refusal>, Vec<Event>) {
         self.index += 1;
         let at = Timestamp::from_second(1_700_000_000 + i64::try_from(self.index).unwrap()).unwrap();
         let applied = self.state.apply(self.index, &Command::new(at, operation));
@@ -235,7 +235,7 @@ fn a_plan_is_what_then_happens_or_is_refused() {
         Operation::RebalancePartitions(set)
     };
     let (outcome, events) = cluster.apply(planned(plan.topology_version));
-    assert_eq!(outcome, Ok(Outcome::Assigned { changed: plan.changes.len() }));
+    assert_eq!(outcome, Ok(CommandOutput::Assigned { changed: plan.changes.len() }));
     let copies = |event: &&Event| matches!(event, Event::PartitionChange(change) if !change.already_holder);
     assert_eq!(events.iter().filter(copies).count(), plan.copies);
     for change in &plan.changes {
@@ -280,7 +280,7 @@ async fn a_hook_that_keeps_up_misses_nothing_when_the_largest_cluster_is_assigne
     drop(bus);
     let mut told = 0;
     while let Some(next) = stream.next().await {
-        assert!(matches!(next, Told::Notice(_)), "{next:?} after {told}");
+        assert!(matches!(next, StreamItem::Notice(_)), "{next:?} after {told}");
         told += 1;
     }
     assert_eq!(told, expected);
@@ -396,7 +396,7 @@ proptest! {
                     prop_assert_eq!(cluster.state.topology_version(), before.topology_version());
                     prop_assert!(kinds(&events).iter().all(|kind| *kind == "lease"));
                 }
-                Ok(Outcome::Lock { token }) => {
+                Ok(CommandOutput::Lock { token }) => {
                     let again = before.leases().locks().any(|(_, lock)| lock.token == token);
                     prop_assert!(again || token > tokens);
                     tokens = tokens.max(token);

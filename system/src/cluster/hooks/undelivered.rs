@@ -9,12 +9,12 @@ const FILE: &str = "hooks-owed.json";
 
 /// The range of log indexes with undelivered events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Owed {
+pub(crate) struct Undelivered {
     from: u64,
     to: u64,
 }
 
-impl Owed {
+impl Undelivered {
     /// `positions` runs from the first command with an undelivered event to the last applied command.
     pub(crate) fn new(positions: RangeInclusive<u64>) -> Self {
         Self { from: *positions.start(), to: *positions.end() }

@@ -35,7 +35,7 @@ pub(crate) struct KnownAddresses {
 }
 
 impl ClusterKit {
-    pub(crate) fn whereabouts(&self) -> KnownAddresses {
+    pub(crate) fn known_addresses(&self) -> KnownAddresses {
         KnownAddresses {
             raft_id: self.0.raft.identity().node(),
             raft_addr: self.0.settings.raft_addr.clone(),
@@ -61,12 +61,12 @@ impl ClusterKit {
     }
 
     /// Exchanges addresses with all contacts, and then with the nodes that they name.
-    async fn seek_members(&self) {
+    async fn discover_members(&self) {
         let mut asked = BTreeSet::from([self.node().http_addr()]);
         let mut next: BTreeSet<String> =
-            self.contacts().into_iter().chain(self.whereabouts().others).collect();
+            self.contacts().into_iter().chain(self.known_addresses().others).collect();
         while !next.is_empty() && asked.len() <= CONTACTS_MAX {
-            let told = self.whereabouts();
+            let told = self.known_addresses();
             let questions = next.iter().take(CONTACTS_MAX).map(|address| {
                 let path = "/internal/whereabouts";
                 self.0.client.ask::<KnownAddresses>(address, path, &told, ANSWER_TIMEOUT)
@@ -88,7 +88,7 @@ pub(super) async fn run(kit: ClusterKit) {
         if kit.0.raft.leader().is_some() || kit.0.raft.status().members.is_empty() {
             led = Instant::now();
         } else if led.elapsed() >= LEADERLESS_TIMEOUT {
-            kit.seek_members().await;
+            kit.discover_members().await;
         }
     }
 }

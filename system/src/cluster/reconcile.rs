@@ -2,7 +2,7 @@
 //!
 //! The member list in the state is authoritative, and the Raft membership follows it. A new leader therefore finds and
 //! finishes what its predecessor left incomplete: a voter that is not a member, a member that is not a voter, or a
-//! leave without its rebalance. The leader performs one duty at a time and then decides again, because each duty
+//! leave without its rebalance. The leader performs one action at a time and then decides again, because each action
 //! changes the inputs.
 
 use std::{
@@ -53,7 +53,7 @@ pub struct LeaderView<'a> {
 
 /// An action for the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Duty {
+pub enum Action {
     /// Propose this operation.
     Propose(Operation),
     /// Make a member a voter: add it as a learner, then promote it.
@@ -69,29 +69,29 @@ pub enum Duty {
     RemoveVoter(u64),
 }
 
-/// Returns the most urgent duty, if there is one.
+/// Returns the most urgent action, if there is one.
 #[must_use]
-pub fn next_duty(view: &LeaderView<'_>) -> Option<Duty> {
+pub fn next_action(view: &LeaderView<'_>) -> Option<Action> {
     let state = view.state;
     let announced =
         state.leader().is_some_and(|leader| leader.term == view.term && leader.leader == *view.me);
     if !announced {
         let (leader, term) = (view.me.clone(), view.term);
-        return Some(Duty::Propose(Operation::LeaderStarted { leader, term }));
+        return Some(Action::Propose(Operation::LeaderStarted { leader, term }));
     }
-    if let Some(duty) = reconcile(view) {
-        return Some(duty);
+    if let Some(action) = reconcile(view) {
+        return Some(action);
     }
     if let Some(known) = view.verdict.and_then(|node| state.members().get(node)) {
         let remove = RemoveNode::new(known.member.node.id.clone(), LeaveReason::HealthCheckFailure);
-        return Some(Duty::Propose(Operation::RemoveNode(RemoveNode {
+        return Some(Action::Propose(Operation::RemoveNode(RemoveNode {
             incarnation: known.incarnation,
             ..remove
         })));
     }
     let factor = state.cluster()?.replication_factor;
     if state.assignment().is_none() && state.members().len() >= factor {
-        return Some(Duty::Propose(Operation::CreatePartitions(SetPartitions::default())));
+        return Some(Action::Propose(Operation::CreatePartitions(SetPartitions::default())));
     }
     let waited = |since| Duration::try_from(view.now.duration_since(since)).unwrap_or_default();
     let delay = view.rebalance_delay;
@@ -99,10 +99,10 @@ pub fn next_duty(view: &LeaderView<'_>) -> Option<Duty> {
         .rebalance_due()
         .is_some_and(|due| waited(due.latest) >= delay || waited(due.since) >= delay * MOST_DELAYS);
     if due && !state.members().is_empty() {
-        return Some(Duty::Propose(Operation::RebalancePartitions(SetPartitions::default())));
+        return Some(Action::Propose(Operation::RebalancePartitions(SetPartitions::default())));
     }
     let lease_due = state.leases().earliest_expiry().is_some_and(|earliest| earliest <= view.now);
-    lease_due.then_some(Duty::Propose(Operation::ExpireLeases {}))
+    lease_due.then_some(Action::Propose(Operation::ExpireLeases {}))
 }
 
 /// Whether a majority of the remaining voters would be responsive after removing `vote`. Otherwise every removal is
@@ -117,7 +117,7 @@ pub fn can_spare(vote: u64, voters: &BTreeSet<u64>, answering: &BTreeSet<u64>) -
 /// Reconciles the Raft membership with the member list, one change at a time. Voters that are not members go first,
 /// because each counts against the quorum. A change starts only if its new quorum is responsive; otherwise it would
 /// hang and block all other changes.
-fn reconcile(view: &LeaderView<'_>) -> Option<Duty> {
+fn reconcile(view: &LeaderView<'_>) -> Option<Action> {
     let members = view.state.members();
     if members.is_empty() {
         return None;
@@ -133,19 +133,19 @@ fn reconcile(view: &LeaderView<'_>) -> Option<Duty> {
     let order = |vote: &&u64| (**vote == view.raft_id, **vote);
     let spare = |vote: &&u64| can_spare(**vote, view.voters, view.answering);
     if let Some(vote) = view.voters.iter().filter(gone).filter(spare).min_by_key(order) {
-        return Some(Duty::RemoveVoter(*vote));
+        return Some(Action::RemoveVoter(*vote));
     }
     // A failed join leaves a learner behind.
     let answering = view.voters.intersection(view.answering).count();
     if let Some(learner) = view.learners.iter().find(gone).filter(|_| answering > view.voters.len() / 2) {
-        return Some(Duty::RemoveVoter(*learner));
+        return Some(Action::RemoveVoter(*learner));
     }
     // An unresponsive voter would only count against the quorum.
     let (raft_id, node) = listed.into_iter().find(|(raft_id, _)| {
         !view.voters.contains(raft_id) && view.answering.contains(raft_id) && !view.joining.contains(raft_id)
     })?;
     let raft_addr = members.get(node)?.member.raft_addr.clone();
-    Some(Duty::AddVoter { node: node.clone(), raft_id, raft_addr })
+    Some(Action::AddVoter { node: node.clone(), raft_id, raft_addr })
 }
 
 #[cfg(test)]
@@ -157,7 +157,7 @@ mod tests {
 
     use jiff::Timestamp;
 
-    use super::{Duty, LeaderView, can_spare, next_duty};
+    use super::{Action, LeaderView, can_spare, next_action};
     use crate::{
         command::{AddNode, ClusterConfig, Command, LeaveReason, Operation, RemoveNode, SetPartitions},
         name::NodeId,
@@ -227,8 +227,8 @@ mod tests {
             self.state.apply(index, &Command::new(at(self.second), operation)).outcome.unwrap();
         }
 
-        fn next(&self, term: u64, seconds_later: i64) -> Option<Duty> {
-            next_duty(&LeaderView {
+        fn next(&self, term: u64, seconds_later: i64) -> Option<Action> {
+            next_action(&LeaderView {
                 me: &id(1),
                 raft_id: 1,
                 term,
@@ -252,14 +252,14 @@ mod tests {
     #[test]
     fn a_new_leader_says_so_first() {
         let announce = Operation::LeaderStarted { leader: id(1), term: 2 };
-        assert_eq!(Leader::of(3).next(2, 0), Some(Duty::Propose(announce)));
+        assert_eq!(Leader::of(3).next(2, 0), Some(Action::Propose(announce)));
     }
 
     #[test]
     fn partitions_are_created_as_soon_as_there_are_enough() {
         assert_eq!(Leader::of(2).next(1, 0), None);
         let mut leader = Leader::of(3);
-        assert_eq!(leader.next(1, 0), Some(Duty::Propose(create())));
+        assert_eq!(leader.next(1, 0), Some(Action::Propose(create())));
         leader.apply(create());
         assert_eq!(leader.next(1, 999), None);
     }
@@ -268,18 +268,18 @@ mod tests {
     fn a_vote_without_a_member_and_a_member_without_a_vote_are_mended() {
         let mut leader = Leader::of(3);
         leader.voters.insert(9);
-        assert_eq!(leader.next(1, 0), Some(Duty::RemoveVoter(9)));
+        assert_eq!(leader.next(1, 0), Some(Action::RemoveVoter(9)));
         leader.joining.insert(9);
-        assert_eq!(leader.next(1, 0), Some(Duty::Propose(create())), "its join is being carried out");
+        assert_eq!(leader.next(1, 0), Some(Action::Propose(create())), "its join is being carried out");
         leader.voters.remove(&2);
         leader.answering.remove(&2);
         assert_eq!(
             leader.next(1, 0),
-            Some(Duty::Propose(create())),
+            Some(Action::Propose(create())),
             "a member that does not answer gets no vote"
         );
         leader.answering.insert(2);
-        let mended = Duty::AddVoter { node: id(2), raft_id: 2, raft_addr: ":2".to_owned() };
+        let mended = Action::AddVoter { node: id(2), raft_id: 2, raft_addr: ":2".to_owned() };
         assert_eq!(leader.next(1, 0), Some(mended));
     }
 
@@ -288,9 +288,9 @@ mod tests {
         let mut leader = Leader::of(3);
         leader.learners.insert(9);
         leader.joining.insert(9);
-        assert_eq!(leader.next(1, 0), Some(Duty::Propose(create())), "its join is being carried out");
+        assert_eq!(leader.next(1, 0), Some(Action::Propose(create())), "its join is being carried out");
         leader.joining.clear();
-        assert_eq!(leader.next(1, 0), Some(Duty::RemoveVoter(9)));
+        assert_eq!(leader.next(1, 0), Some(Action::RemoveVoter(9)));
     }
 
     #[test]
@@ -300,7 +300,7 @@ mod tests {
         leader.voters.insert(99);
         let next = |leader: &Leader| {
             let (me, now) = (id(1), at(leader.second));
-            next_duty(&LeaderView {
+            next_action(&LeaderView {
                 me: &me,
                 raft_id: 99,
                 term: 1,
@@ -315,9 +315,9 @@ mod tests {
                 rebalance_delay: Duration::ZERO,
             })
         };
-        assert_eq!(next(&leader), Some(Duty::Propose(create())), "it may be about to list itself");
+        assert_eq!(next(&leader), Some(Action::Propose(create())), "it may be about to list itself");
         leader.replaced = true;
-        assert_eq!(next(&leader), Some(Duty::RemoveVoter(99)));
+        assert_eq!(next(&leader), Some(Action::RemoveVoter(99)));
     }
 
     #[test]
@@ -329,7 +329,7 @@ mod tests {
         assert_eq!(leader.next(1, 0), None, "it has not listed itself yet");
         leader.add(1);
         leader.apply(Operation::RemoveNode(RemoveNode::new(id(1), LeaveReason::GracefulShutdown)));
-        assert_eq!(leader.next(1, 0), Some(Duty::RemoveVoter(1)));
+        assert_eq!(leader.next(1, 0), Some(Action::RemoveVoter(1)));
     }
 
     #[test]
@@ -337,7 +337,7 @@ mod tests {
         let mut leader = Leader::of(3);
         leader.voters.insert(9);
         leader.answering = [1, 9].into();
-        assert_eq!(leader.next(1, 0), Some(Duty::Propose(create())), "one of three would be left");
+        assert_eq!(leader.next(1, 0), Some(Action::Propose(create())), "one of three would be left");
         assert!(!can_spare(9, &leader.voters, &leader.answering));
         assert!(can_spare(2, &[1, 2, 3].into(), &[1, 3].into()));
         assert!(!can_spare(2, &[1, 2, 3].into(), &[1, 2].into()));
@@ -351,13 +351,13 @@ mod tests {
         leader.verdict = Some(id(4));
         let remove =
             RemoveNode { incarnation: Some(1), ..RemoveNode::new(id(4), LeaveReason::HealthCheckFailure) };
-        assert_eq!(leader.next(1, 0), Some(Duty::Propose(Operation::RemoveNode(remove.clone()))));
+        assert_eq!(leader.next(1, 0), Some(Action::Propose(Operation::RemoveNode(remove.clone()))));
         leader.apply(Operation::RemoveNode(remove));
         leader.apply(Operation::LeaderStarted { leader: id(1), term: 2 });
-        assert_eq!(leader.next(2, 0), Some(Duty::RemoveVoter(4)));
+        assert_eq!(leader.next(2, 0), Some(Action::RemoveVoter(4)));
         leader.voters.remove(&4);
         let rebalance = Operation::RebalancePartitions(SetPartitions::default());
-        assert_eq!(leader.next(2, 0), Some(Duty::Propose(rebalance.clone())));
+        assert_eq!(leader.next(2, 0), Some(Action::Propose(rebalance.clone())));
         leader.apply(rebalance);
         assert_eq!(leader.next(2, 999), None);
     }
@@ -370,14 +370,14 @@ mod tests {
         leader.add(4);
         assert_eq!(leader.next(1, 0), None);
         let rebalance = Operation::RebalancePartitions(SetPartitions::default());
-        assert_eq!(leader.next(1, 1), Some(Duty::Propose(rebalance.clone())));
+        assert_eq!(leader.next(1, 1), Some(Action::Propose(rebalance.clone())));
         // Each command takes a second here, which equals the delay. The eighth join hits the limit on postponing.
         for number in 5..=12 {
             assert_eq!(leader.next(1, 0), None);
             leader.voters.insert(number);
             leader.add(number);
         }
-        assert_eq!(leader.next(1, 0), Some(Duty::Propose(rebalance)));
+        assert_eq!(leader.next(1, 0), Some(Action::Propose(rebalance)));
     }
 
     #[test]
@@ -386,6 +386,6 @@ mod tests {
         let (lease, owner) = ("l".to_owned(), "o".to_owned());
         leader.apply(Operation::GrantLease { lease, owner, ttl_ms: 2_000 });
         assert_eq!(leader.next(1, 1), None);
-        assert_eq!(leader.next(1, 2), Some(Duty::Propose(Operation::ExpireLeases {})));
+        assert_eq!(leader.next(1, 2), Some(Action::Propose(Operation::ExpireLeases {})));
     }
 }
