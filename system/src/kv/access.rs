@@ -40,7 +40,7 @@ pub(crate) struct Access {
 
 impl Access {
     /// Whether `caller` needs a certificate, and which secret.
-    fn demands(&self, caller: Caller) -> (bool, Option<&str>) {
+    fn required_credentials(&self, caller: Caller) -> (bool, Option<&str>) {
         let of_clients = self.tls.as_ref().is_some_and(|tls| tls.require_client_certificates);
         match caller {
             Caller::Probe => (false, None),
@@ -57,7 +57,7 @@ impl Access {
         remote: Remote,
         headers: &HeaderMap,
     ) -> Result<(), &'static str> {
-        match self.demands(caller) {
+        match self.required_credentials(caller) {
             (true, _) if !remote.certified => {
                 Err("this node asks for a certificate of its cluster's authority")
             }
@@ -70,7 +70,7 @@ impl Access {
     }
 
     /// What unauthenticated callers may do, each with the setting that prevents it.
-    pub(crate) fn open_to_all(&self) -> Vec<&'static str> {
+    pub(crate) fn unauthenticated_actions(&self) -> Vec<&'static str> {
         let all = [
             (
                 Caller::Client,
@@ -80,7 +80,7 @@ impl Access {
             (Caller::Peer, "replicate (KV_CLUSTER_SECRET or --tls-cert)"),
         ];
         all.into_iter()
-            .filter(|(caller, _)| self.demands(*caller) == (false, None))
+            .filter(|(caller, _)| self.required_credentials(*caller) == (false, None))
             .map(|(_, what)| what)
             .collect()
     }

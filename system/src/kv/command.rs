@@ -7,12 +7,12 @@ use bytes::Bytes;
 use prost::Message;
 
 pub use check::Check;
-pub use known::UnknownCommand;
+pub use compatibility::UnknownCommand;
 pub use lease::{Grant, Revoke};
 pub use range::{KeyValue, Order, Range, SortBy};
 
 mod check;
-mod known;
+mod compatibility;
 mod lease;
 mod range;
 
@@ -221,7 +221,7 @@ pub struct Alarm {
 
 /// The result of a command.
 #[derive(Clone, PartialEq, Message)]
-pub struct Answer {
+pub struct CommandResult {
     /// Revision of the store after the command.
     #[prost(int64, tag = "1")]
     pub revision: i64,
@@ -233,15 +233,19 @@ pub struct Answer {
     pub refusal: i32,
     /// One per operation of the branch that ran.
     #[prost(message, repeated, tag = "4")]
-    pub outcomes: Vec<Outcome>,
+    pub outcomes: Vec<OperationResult>,
     /// Checksum of the command, to detect a different command with the same id; 0 if it had none.
     #[prost(fixed32, tag = "5")]
     pub command_checksum: u32,
 }
 
+/// Deprecated name of [`CommandResult`].
+#[deprecated(note = "renamed to `CommandResult`")]
+pub type Answer = CommandResult;
+
 /// What one operation did.
 #[derive(Clone, PartialEq, Message)]
-pub struct Outcome {
+pub struct OperationResult {
     /// Version of the key after a put, 1 when it was created.
     #[prost(int64, tag = "1")]
     pub version: i64,
@@ -262,6 +266,10 @@ pub struct Outcome {
     pub branch: Option<Branch>,
 }
 
+/// Deprecated name of [`OperationResult`].
+#[deprecated(note = "renamed to `OperationResult`")]
+pub type Outcome = OperationResult;
+
 /// The result of a nested transaction.
 #[derive(Clone, PartialEq, Message)]
 pub struct Branch {
@@ -270,7 +278,7 @@ pub struct Branch {
     pub succeeded: bool,
     /// One per operation.
     #[prost(message, repeated, tag = "2")]
-    pub outcomes: Vec<Outcome>,
+    pub outcomes: Vec<OperationResult>,
 }
 
 /// Why a committed command did nothing.

@@ -7,7 +7,7 @@
 use std::{sync::Weak, time::Duration};
 
 use super::{
-    command::{Action, Answer, Check, Command},
+    command::{Action, Check, Command, CommandResult},
     service::{Kv, KvError},
     snapshot,
 };
@@ -22,7 +22,7 @@ impl Kv {
     ///
     /// # Errors
     /// See [`Kv::write`].
-    pub async fn compare_states(&self) -> Result<Answer, KvError> {
+    pub async fn compare_states(&self) -> Result<CommandResult, KvError> {
         self.write_anywhere(&command(Check::default()), None).await
     }
 

@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use prost::Message as _;
 
 use super::{
-    command::{Answer, Command, Refusal, checksum},
+    command::{Command, CommandResult, Refusal, checksum},
     service::{Kv, KvError, decoded, encoded},
 };
 use queuebench_raft::node::{WriteError, forward::Forwarded};
@@ -22,7 +22,7 @@ impl Kv {
         &self,
         command: &Command,
         trace: Option<TraceContext>,
-    ) -> Result<Answer, KvError> {
+    ) -> Result<CommandResult, KvError> {
         let node = self.node();
         if node.leads() || node.leader().is_none() {
             return self.write(command, trace).await;
@@ -41,7 +41,7 @@ impl Forwarded for Kv {
             let (bytes, seal) = (request.len(), checksum(request.clone()));
             let done = match Command::decode(request) {
                 // Refuse a command from a newer member: re-encoding it would drop its unknown fields.
-                Ok(command) if command.must_be_known(bytes, seal).is_ok() => {
+                Ok(command) if command.check_compatible(bytes, seal).is_ok() => {
                     self.write_checked(&command).await
                 }
                 _ => Err(KvError::Refused(Refusal::Malformed)),
@@ -55,7 +55,7 @@ impl Forwarded for Kv {
                 // The forwarding member already refuses oversized commands with the specific error.
                 Err(KvError::TooLarge(_)) => Refusal::Malformed,
             };
-            Ok(Answer { refusal: refusal.into(), ..Answer::default() }.encode_to_vec().into())
+            Ok(CommandResult { refusal: refusal.into(), ..CommandResult::default() }.encode_to_vec().into())
         })
     }
 }

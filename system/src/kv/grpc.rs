@@ -69,15 +69,15 @@ const METHODS: [&str; 9] = [
 
 /// What every connection shares.
 #[derive(Clone)]
-pub(super) struct Front(Router);
+pub(super) struct GrpcService(Router);
 
-impl Front {
+impl GrpcService {
     pub(super) fn new(api: &Api, requests: Arc<RequestMetrics>) -> Result<Self, StartError> {
         router(api, requests).map(Self)
     }
 }
 
-impl Handler for Front {
+impl Handler for GrpcService {
     type Body = Body;
 
     async fn respond(self, peer: Peer, mut request: Request<Incoming>) -> Response {

@@ -25,7 +25,7 @@ use super::{
     client::HttpClient,
     service::Kv,
 };
-use answer::Failure;
+use error::ApiError;
 use queuebench_raft::network;
 use queuebench_service::server::{Handler, Peer};
 use queuebench_service::telemetry::{
@@ -33,8 +33,8 @@ use queuebench_service::telemetry::{
     requests::{RequestMetrics, UNMATCHED},
 };
 
-mod answer;
 mod cluster;
+mod error;
 mod keys;
 
 /// What handlers share.
@@ -45,13 +45,13 @@ pub(crate) struct Api {
     pub(super) registry: Arc<Registry>,
     pub(super) access: Arc<Access>,
     pub(super) requests: Arc<RequestMetrics>,
-    pub(super) serves: Serves,
+    pub(super) serves: PortRole,
     pub(super) peers: TaskTracker,
 }
 
 /// Which callers a port serves.
 #[derive(Debug, Clone)]
-pub(super) enum Serves {
+pub(super) enum PortRole {
     /// Clients and peers.
     All,
     /// Clients; peers are redirected to this URL.
@@ -98,8 +98,10 @@ fn router(api: Api) -> Router {
         .route(READY, get(cluster::ready))
         .route(METRICS, get(prometheus))
         .route(network::PATH, post(peer))
-        .method_not_allowed_fallback(|| async { Failure::method_not_allowed("this route has other methods") })
-        .fallback(|| async { Failure::not_found("there is no such route") })
+        .method_not_allowed_fallback(|| async {
+            ApiError::method_not_allowed("this route has other methods")
+        })
+        .fallback(|| async { ApiError::not_found("there is no such route") })
         .with_state(api)
 }
 
@@ -111,15 +113,15 @@ struct Shared {
 
 /// The HTTP service of one port, shared by its connections.
 #[derive(Clone)]
-pub(super) struct Front(Arc<Shared>);
+pub(super) struct HttpService(Arc<Shared>);
 
-impl Front {
+impl HttpService {
     pub(super) fn new(api: Api) -> Self {
         Self(Arc::new(Shared { router: router(api.clone()), api }))
     }
 }
 
-impl Handler for Front {
+impl Handler for HttpService {
     type Body = Body;
 
     async fn respond(self, peer: Peer, request: Request<Incoming>) -> Response {
@@ -146,11 +148,11 @@ async fn respond(front: &Shared, peer: Peer, request: Request) -> Response {
         _ => Caller::Client,
     };
     let response = if peer.over_limit && ![network::PATH, HEALTH, READY, METRICS].contains(&route) {
-        Failure::too_many_connections().into_response()
+        ApiError::too_many_connections().into_response()
     } else if let Err(missing) = api.access.admit(caller, peer.remote, request.headers()) {
-        Failure::forbidden(missing).into_response()
-    } else if matches!(api.serves, Serves::Peers) && route != network::PATH {
-        Failure::not_found("this port is for peers").into_response()
+        ApiError::forbidden(missing).into_response()
+    } else if matches!(api.serves, PortRole::Peers) && route != network::PATH {
+        ApiError::not_found("this port is for peers").into_response()
     } else if route == "/kv" {
         keys::handle(api, request).await
     } else {
@@ -169,13 +171,13 @@ async fn prometheus(State(api): State<Api>) -> Response {
 
 /// Upgrades a peer's connection to the Raft protocol.
 async fn peer(State(api): State<Api>, mut request: Request) -> Response {
-    if let Serves::Clients(url) = &api.serves {
+    if let PortRole::Clients(url) = &api.serves {
         let location = [(http::header::LOCATION, url.to_string())];
         return (http::StatusCode::TEMPORARY_REDIRECT, location).into_response();
     }
     let wanted = request.headers().get(http::header::UPGRADE).map(http::HeaderValue::as_bytes);
     if wanted != Some(network::wire::PROTOCOL.as_bytes()) {
-        return Failure::bad_request("this route is for peers of the same protocol version").into_response();
+        return ApiError::bad_request("this route is for peers of the same protocol version").into_response();
     }
     let upgrade = hyper::upgrade::on(&mut request);
     let kv = api.kv.clone();

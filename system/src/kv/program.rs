@@ -270,7 +270,7 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
         })?;
     }
     tracing::info!(id = args.id, address = %server.address(), url, "serving");
-    let ended = until_asked_to_end(server).await;
+    let ended = run_until_signal(server).await;
     if let Some(traces) = traces {
         // Exports the remaining spans and waits for that.
         let sent = tokio::task::spawn_blocking(move || traces.shutdown()).await?;
@@ -281,7 +281,7 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     ended
 }
 
-async fn until_asked_to_end(server: KvServer) -> Result<(), Box<dyn Error>> {
+async fn run_until_signal(server: KvServer) -> Result<(), Box<dyn Error>> {
     let mut fatal = server.kv().node().fatal();
     let mut terminate = tokio::signal::unix::signal(SignalKind::terminate())?;
     tokio::select! {

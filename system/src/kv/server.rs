@@ -11,7 +11,7 @@ use super::{
     access::Access,
     client::HttpClient,
     grpc,
-    http::{Api, Front, Serves},
+    http::{Api, HttpService, PortRole},
     machine::KvMachine,
     service::{Kv, Limits},
 };
@@ -142,9 +142,9 @@ impl KvServer {
             tls.certificate.show(&registry);
         }
         let access = Access { tls: config.tls, secrets };
-        let may = access.open_to_all().join(", ");
+        let may = access.unauthenticated_actions().join(", ");
         if !may.is_empty() {
-            tracing::warn!(%address, "without a log-in, whoever reaches this port may {may}");
+            tracing::warn!(%address, "without a log-in, anyone who can reach this port can {may}");
         }
         let node = Node::start_on(node, Arc::new(KvMachine::default()), disk).await?;
         let kv = Kv::new(node, config.limits, &registry, config.tracer);
@@ -155,22 +155,28 @@ impl KvServer {
             access: Arc::new(access),
             requests: requests("http_requests_total", "http_request_duration_seconds"),
             registry: registry.clone(),
-            serves: peers_port.map_or(Serves::All, |port| Serves::Clients(at_port(&url, port).into())),
+            serves: peers_port.map_or(PortRole::All, |port| PortRole::Clients(at_port(&url, port).into())),
             peers: TaskTracker::new(),
         };
         let stop = CancellationToken::new();
         let slots = client_slots(config.connections);
         let mut serving = JoinSet::new();
         if let Some(listener) = listeners.peers {
-            let front = Front::new(Api { serves: Serves::Peers, ..api.clone() });
-            serving.spawn(serve(listener, peer_slots(), settings(tls.as_ref()), front, stop.clone()));
+            let service = HttpService::new(Api { serves: PortRole::Peers, ..api.clone() });
+            serving.spawn(serve(listener, peer_slots(), settings(tls.as_ref()), service, stop.clone()));
         }
         if let Some(listener) = listeners.grpc {
             let requests = requests("grpc_requests_total", "grpc_request_duration_seconds");
-            let service = grpc::Front::new(&api, requests)?;
+            let service = grpc::GrpcService::new(&api, requests)?;
             serving.spawn(serve(listener, slots.clone(), settings(tls.as_ref()), service, stop.clone()));
         }
-        serving.spawn(serve(listeners.http, slots, settings(tls.as_ref()), Front::new(api), stop.clone()));
+        serving.spawn(serve(
+            listeners.http,
+            slots,
+            settings(tls.as_ref()),
+            HttpService::new(api),
+            stop.clone(),
+        ));
         Ok(Self { kv, address, stop, listeners: serving })
     }
 

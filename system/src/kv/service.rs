@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 
 use super::{
     admission::ByteBudget,
-    command::{Action, Alarm, Answer, Command, Refusal},
+    command::{Action, Alarm, Command, CommandResult, Refusal},
     consistency_check,
     machine::KvMachine,
     store::{KeyValue, RevisionError, Store},
@@ -156,7 +156,11 @@ impl Kv {
     ///
     /// # Errors
     /// See [`KvError`]; only [`WriteError::Unknown`] leaves open whether it was applied.
-    pub async fn write(&self, command: &Command, trace: Option<TraceContext>) -> Result<Answer, KvError> {
+    pub async fn write(
+        &self,
+        command: &Command,
+        trace: Option<TraceContext>,
+    ) -> Result<CommandResult, KvError> {
         self.traced_write(trace, self.write_checked(command)).await
     }
 
@@ -164,8 +168,8 @@ impl Kv {
     pub(super) async fn traced_write(
         &self,
         trace: Option<TraceContext>,
-        write: impl Future<Output = Result<(Option<u64>, Answer), KvError>>,
-    ) -> Result<Answer, KvError> {
+        write: impl Future<Output = Result<(Option<u64>, CommandResult), KvError>>,
+    ) -> Result<CommandResult, KvError> {
         let Some(traces) = &self.traces else { return write.await.map(|(_, answer)| answer) };
         let began = traces.begin("write", trace);
         let result = write.await;
@@ -176,7 +180,10 @@ impl Kv {
     }
 
     /// Checks size and quota, then proposes the write on this node.
-    pub(super) async fn write_checked(&self, command: &Command) -> Result<(Option<u64>, Answer), KvError> {
+    pub(super) async fn write_checked(
+        &self,
+        command: &Command,
+    ) -> Result<(Option<u64>, CommandResult), KvError> {
         let bytes = encoded(command)?;
         let cost = command.cost_bytes();
         if cost > 0 && self.limits.quota_bytes > 0 {
@@ -208,7 +215,7 @@ impl Kv {
         Ok((Some(index), answer))
     }
 
-    async fn propose(&self, command: Bytes) -> Result<(u64, Answer), KvError> {
+    async fn propose(&self, command: Bytes) -> Result<(u64, CommandResult), KvError> {
         let result = self.node.write_at(command).await;
         let outcome = match &result {
             Ok(_) => &self.committed,
@@ -224,7 +231,7 @@ impl Kv {
     ///
     /// # Errors
     /// See [`Kv::write`].
-    pub async fn set_alarm(&self, no_space: bool) -> Result<Answer, KvError> {
+    pub async fn set_alarm(&self, no_space: bool) -> Result<CommandResult, KvError> {
         let action = Some(Action::Alarm(Alarm { no_space }));
         let done = self.propose(Command { action, ..Command::default() }.encode_bytes()).await?;
         Ok(done.1)
@@ -308,8 +315,8 @@ pub(super) fn encoded(command: &Command) -> Result<Bytes, KvError> {
 }
 
 /// Decodes a command's reply, and turns a refusal into an error.
-pub(super) fn decoded(reply: Bytes) -> Result<Answer, KvError> {
-    let answer = Answer::decode(reply)
+pub(super) fn decoded(reply: Bytes) -> Result<CommandResult, KvError> {
+    let answer = CommandResult::decode(reply)
         .map_err(|error| WriteError::Unknown(format!("the answer does not decode: {error}")))?;
     match answer.refusal() {
         Refusal::None => Ok(answer),

@@ -12,7 +12,7 @@ use std::{
 use bytes::{Buf, BufMut, Bytes};
 use imbl::OrdSet;
 
-use super::store::{Checked, History, Lease, Store, Version};
+use super::store::{History, LastCheck, Lease, Store, Version};
 
 pub(super) const FORMAT: u64 = 2;
 /// The oldest format that is read.
@@ -123,7 +123,7 @@ pub(super) fn read(input: &mut dyn Read) -> io::Result<Store> {
         ..Store::default()
     };
     if input.format > 1 {
-        store.checked = Checked {
+        store.checked = LastCheck {
             number: input.i64()?,
             answers: input.u64()?,
             format: input.u64()?,

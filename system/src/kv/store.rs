@@ -12,14 +12,19 @@ use imbl::{OrdMap, OrdSet, Vector};
 use prost::Message;
 
 use super::command::{
-    Action, Answer, Command, Compact, Grant, LEASE_BYTES, Outcome, Refusal, UnknownCommand, checksum,
+    Action, Command, CommandResult, Compact, Grant, LEASE_BYTES, OperationResult, Refusal, UnknownCommand,
+    checksum,
 };
-pub(super) use check::Checked;
+pub(super) use check::LastCheck;
 pub(super) use history::History;
 
 pub use super::command::KeyValue;
 pub use history::Version;
-pub use range::{Found, prefix_end};
+pub use range::{RangeResult, prefix_end};
+
+/// Deprecated name of [`RangeResult`].
+#[deprecated(note = "renamed to `RangeResult`")]
+pub type Found = RangeResult;
 
 mod check;
 mod history;
@@ -72,7 +77,7 @@ pub struct Store {
     pub(super) answers: OrdMap<Bytes, Bytes>,
     pub(super) answer_order: Vector<Bytes>,
     pub(super) answer_bytes: usize,
-    pub(super) checked: Checked,
+    pub(super) checked: LastCheck,
     pub(super) bytes: u64,
 }
 
@@ -88,7 +93,7 @@ impl Default for Store {
             answers: OrdMap::new(),
             answer_order: Vector::new(),
             answer_bytes: 0,
-            checked: Checked::default(),
+            checked: LastCheck::default(),
             bytes: 0,
         }
     }
@@ -164,7 +169,7 @@ impl Store {
             return Ok(self.refused(Refusal::Malformed).encode_to_vec().into());
         };
         let checksum = if command.request_id.is_empty() { 0 } else { checksum(encoded.clone()) };
-        command.must_be_known(encoded.len(), checksum)?;
+        command.check_compatible(encoded.len(), checksum)?;
         Ok(self.execute(&command, checksum))
     }
 
@@ -174,7 +179,7 @@ impl Store {
         }
         let id = &command.request_id;
         if let Some(answer) = self.answers.get(id) {
-            let before = Answer::decode(answer.clone()).map_or(0, |answer| answer.command_checksum);
+            let before = CommandResult::decode(answer.clone()).map_or(0, |answer| answer.command_checksum);
             if before != 0 && checksum != 0 && before != checksum {
                 return self.refused(Refusal::IdReused).encode_to_vec().into();
             }
@@ -213,12 +218,12 @@ impl Store {
         }
     }
 
-    fn done(&self) -> Answer {
-        Answer { revision: self.revision, succeeded: true, ..Answer::default() }
+    fn done(&self) -> CommandResult {
+        CommandResult { revision: self.revision, succeeded: true, ..CommandResult::default() }
     }
 
-    fn refused(&self, refusal: Refusal) -> Answer {
-        Answer { revision: self.revision, refusal: refusal.into(), ..Answer::default() }
+    fn refused(&self, refusal: Refusal) -> CommandResult {
+        CommandResult { revision: self.revision, refusal: refusal.into(), ..CommandResult::default() }
     }
 
     /// Adds a version to a new or existing key, and attaches the key to that version's lease.
@@ -257,7 +262,7 @@ impl Store {
         i64::try_from(keys.len()).unwrap_or(i64::MAX)
     }
 
-    fn grant(&mut self, grant: &Grant) -> Answer {
+    fn grant(&mut self, grant: &Grant) -> CommandResult {
         if self.no_space {
             return self.refused(Refusal::NoSpace);
         }
@@ -272,16 +277,19 @@ impl Store {
         self.done()
     }
 
-    fn revoke(&mut self, id: i64) -> Answer {
+    fn revoke(&mut self, id: i64) -> CommandResult {
         let Some(lease) = self.leases.remove(&id) else { return self.refused(Refusal::LeaseNotFound) };
         self.bytes -= LEASE_BYTES;
         let keys: Vec<_> = lease.keys().cloned().collect();
         let deleted = self.remove(&keys, self.revision + 1);
         self.revision += i64::from(deleted > 0);
-        Answer { outcomes: vec![Outcome { deleted, ..Outcome::default() }], ..self.done() }
+        CommandResult {
+            outcomes: vec![OperationResult { deleted, ..OperationResult::default() }],
+            ..self.done()
+        }
     }
 
-    fn compact(&mut self, compact: &Compact) -> Answer {
+    fn compact(&mut self, compact: &Compact) -> CommandResult {
         let revision = compact.revision;
         if revision > self.revision {
             return self.refused(Refusal::Future);

@@ -7,14 +7,14 @@ use tonic::{Request, Response, Status, metadata::MetadataMap};
 
 use super::{
     proto::{
-        CompareAndSetRequest, CompareAndSetResponse, Consistency as Wanted, DeleteRequest, DeleteResponse,
-        GetRequest, GetResponse, KeyValuePair, PutRequest, PutResponse, RangeRequest, RangeResponse,
-        key_value_server::KeyValue,
+        CompareAndSetRequest, CompareAndSetResponse, Consistency as WireConsistency, DeleteRequest,
+        DeleteResponse, GetRequest, GetResponse, KeyValuePair, PutRequest, PutResponse, RangeRequest,
+        RangeResponse, key_value_server::KeyValue,
     },
     status::{of_read, of_revision, of_write},
 };
 use crate::{
-    command::{Answer, Command, Compare},
+    command::{Command, CommandResult, Compare},
     service::{Consistency, Kv, List, PAIRS_MAX, REQUEST_BYTES_MAX, REQUEST_ID_MAX},
     store,
 };
@@ -26,10 +26,10 @@ const LIMIT: usize = 100;
 pub(super) struct Keys(pub(super) Arc<Kv>);
 
 fn consistency(number: i32) -> Result<Consistency, Status> {
-    match Wanted::try_from(number) {
-        Ok(Wanted::Linearizable) => Ok(Consistency::Linearizable),
-        Ok(Wanted::Lease) => Ok(Consistency::Lease),
-        Ok(Wanted::Serializable) => Ok(Consistency::Serializable),
+    match WireConsistency::try_from(number) {
+        Ok(WireConsistency::Linearizable) => Ok(Consistency::Linearizable),
+        Ok(WireConsistency::Lease) => Ok(Consistency::Lease),
+        Ok(WireConsistency::Serializable) => Ok(Consistency::Serializable),
         Err(_) => Err(Status::invalid_argument(format!("consistency {number} is none; use 0, 1 or 2"))),
     }
 }
@@ -44,7 +44,7 @@ fn pair(kv: store::KeyValue) -> KeyValuePair {
     }
 }
 
-fn version(answer: &Answer) -> i64 {
+fn version(answer: &CommandResult) -> i64 {
     answer.outcomes.first().map_or(0, |outcome| outcome.version)
 }
 
@@ -53,7 +53,12 @@ impl Keys {
         self.0.trace(|| metadata.get(TRACEPARENT).map(|value| value.as_bytes()))
     }
 
-    async fn write(&self, metadata: &MetadataMap, id: Bytes, command: Command) -> Result<Answer, Status> {
+    async fn write(
+        &self,
+        metadata: &MetadataMap,
+        id: Bytes,
+        command: Command,
+    ) -> Result<CommandResult, Status> {
         if id.len() > REQUEST_ID_MAX {
             return Err(Status::invalid_argument(format!(
                 "request_id is longer than {REQUEST_ID_MAX} bytes"

@@ -10,17 +10,17 @@ use http::{HeaderMap, StatusCode, Uri, header};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{Api, answer::Failure, keys::receive};
+use super::{Api, error::ApiError, keys::receive};
 use queuebench_raft::node::{Member, Role, Status};
 
 /// Entries a node may be behind and still count as ready.
 const READY_BEHIND_MAX: u64 = 5000;
 
-type Answer = Result<Response, Failure>;
+type ApiResult = Result<Response, ApiError>;
 
-pub(super) async fn leader(State(api): State<Api>) -> Answer {
+pub(super) async fn leader(State(api): State<Api>) -> ApiResult {
     let node = api.kv.node();
-    let leader = node.leader().ok_or_else(|| Failure::no_leader("there is no leader at the moment"))?;
+    let leader = node.leader().ok_or_else(|| ApiError::no_leader("there is no leader at the moment"))?;
     let identity = node.identity();
     Ok(Json(json!({
         "id": identity.name_of(leader.node).unwrap_or_else(|| leader.node.to_string()),
@@ -40,7 +40,7 @@ pub(super) async fn hash(State(api): State<Api>) -> Response {
     let hashed = tokio::task::spawn_blocking(move || node.machine().hash()).await;
     match hashed {
         Ok((revision, hash)) => Json(json!({ "revision": revision, "hash": hash })).into_response(),
-        Err(error) => Failure::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", error).into_response(),
+        Err(error) => ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", error).into_response(),
     }
 }
 
@@ -48,8 +48,8 @@ pub(super) async fn identity(State(api): State<Api>) -> Response {
     Json(api.kv.whoami()).into_response()
 }
 
-pub(super) async fn backup(State(api): State<Api>, uri: Uri) -> Answer {
-    let backup = api.kv.node().backup().await.map_err(|error| Failure::of_read(&api, &error, &uri))?;
+pub(super) async fn backup(State(api): State<Api>, uri: Uri) -> ApiResult {
+    let backup = api.kv.node().backup().await.map_err(|error| ApiError::of_read(&api, &error, &uri))?;
     let length = backup.bytes();
     let parts = futures_util::stream::try_unfold(backup, |mut backup| async move {
         Ok::<_, std::io::Error>(backup.next().await?.map(|part| (part, backup)))
@@ -65,20 +65,20 @@ pub(super) async fn members(State(api): State<Api>) -> Response {
     show(&api.kv.node().status().members)
 }
 
-pub(super) async fn add(State(api): State<Api>, uri: Uri, headers: HeaderMap, body: Body) -> Answer {
+pub(super) async fn add(State(api): State<Api>, uri: Uri, headers: HeaderMap, body: Body) -> ApiResult {
     let (body, _permit) = receive(&api, &headers, &uri, body).await?;
     let added = api.kv.add(&parse(&body)?, &api.client).await;
-    added.map(|members| show(&members)).map_err(|error| Failure::of_change(&api, &error, &uri))
+    added.map(|members| show(&members)).map_err(|error| ApiError::of_change(&api, &error, &uri))
 }
 
 pub(super) async fn remove(
     State(api): State<Api>,
     uri: Uri,
     id: Result<Path<String>, PathRejection>,
-) -> Answer {
-    let Path(id) = id.map_err(|error| Failure::bad_request(error.body_text()))?;
+) -> ApiResult {
+    let Path(id) = id.map_err(|error| ApiError::bad_request(error.body_text()))?;
     let removed = api.kv.remove(&id).await;
-    removed.map(|members| show(&members)).map_err(|error| Failure::of_change(&api, &error, &uri))
+    removed.map(|members| show(&members)).map_err(|error| ApiError::of_change(&api, &error, &uri))
 }
 
 #[derive(Debug, Deserialize)]
@@ -87,34 +87,34 @@ struct Transfer {
     to: String,
 }
 
-pub(super) async fn transfer(State(api): State<Api>, uri: Uri, headers: HeaderMap, body: Body) -> Answer {
+pub(super) async fn transfer(State(api): State<Api>, uri: Uri, headers: HeaderMap, body: Body) -> ApiResult {
     let (body, _permit) = receive(&api, &headers, &uri, body).await?;
     let Transfer { to } = parse(&body)?;
     let transferred = api.kv.transfer(&to).await;
-    transferred.map(|members| show(&members)).map_err(|error| Failure::of_change(&api, &error, &uri))
+    transferred.map(|members| show(&members)).map_err(|error| ApiError::of_change(&api, &error, &uri))
 }
 
 fn show(members: &[Member]) -> Response {
     Json(json!({ "members": members })).into_response()
 }
 
-fn parse<T: for<'a> Deserialize<'a>>(body: &[u8]) -> Result<T, Failure> {
+fn parse<T: for<'a> Deserialize<'a>>(body: &[u8]) -> Result<T, ApiError> {
     serde_json::from_slice(body)
-        .map_err(|error| Failure::bad_request(format!("the body does not parse: {error}")))
+        .map_err(|error| ApiError::bad_request(format!("the body does not parse: {error}")))
 }
 
-pub(super) async fn ready(State(api): State<Api>) -> Answer {
+pub(super) async fn ready(State(api): State<Api>) -> ApiResult {
     let status = api.kv.node().status();
     if let Some(reason) = api.kv.node().refusal().or_else(|| api.kv.node().bootstrap_blocker()) {
         return Err(ApiError::no_leader(reason));
     }
     let behind = status.commit_index.unwrap_or(0).saturating_sub(status.last_applied.unwrap_or(0));
     if status.leader.is_none() || status.role == Role::Stopped {
-        return Err(Failure::no_leader(leaderless(&status)));
+        return Err(ApiError::no_leader(leaderless(&status)));
     }
     if behind > READY_BEHIND_MAX {
         let message = format!("{behind} committed entries are not applied yet");
-        return Err(Failure::new(StatusCode::SERVICE_UNAVAILABLE, "behind", message));
+        return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "behind", message));
     }
     Ok("ok\n".into_response())
 }
@@ -143,8 +143,8 @@ pub(super) async fn alarms(State(api): State<Api>) -> Response {
     Json(json!({ "alarms": raised })).into_response()
 }
 
-pub(super) async fn disarm(State(api): State<Api>, uri: Uri) -> Answer {
+pub(super) async fn disarm(State(api): State<Api>, uri: Uri) -> ApiResult {
     let cleared = api.kv.set_alarm(false).await;
-    cleared.map_err(|error| Failure::of_write(&api, &error, &uri))?;
+    cleared.map_err(|error| ApiError::of_write(&api, &error, &uri))?;
     Ok(alarms(State(api)).await)
 }

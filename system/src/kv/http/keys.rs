@@ -16,11 +16,11 @@ use serde::Serialize;
 use serde_json::json;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::{Api, answer::Failure};
+use super::{Api, error::ApiError};
 use crate::{
     admission::BODY_TIMEOUT,
     client::FORWARD,
-    command::{Answer, Command, Compare},
+    command::{Command, CommandResult, Compare},
     service::{Consistency, List, PAIRS_MAX, REQUEST_BYTES_MAX, REQUEST_ID_MAX},
     store::{KeyValue, prefix_end},
 };
@@ -47,15 +47,15 @@ pub(super) async fn handle(api: &Api, request: Request) -> Response {
     let answer = match parts.method {
         Method::GET | Method::HEAD if key.is_empty() => list(api, headers, uri).await,
         Method::GET | Method::HEAD => read(api, key, headers, uri).await,
-        _ if key.is_empty() => Err(Failure::bad_request("the key is empty")),
+        _ if key.is_empty() => Err(ApiError::bad_request("the key is empty")),
         Method::PUT => put(api, key, headers, uri, body).await,
         Method::DELETE => delete(api, key, headers, uri).await,
-        _ => Err(Failure::method_not_allowed("use GET, HEAD, PUT or DELETE")),
+        _ => Err(ApiError::method_not_allowed("use GET, HEAD, PUT or DELETE")),
     };
     answer.unwrap_or_else(IntoResponse::into_response)
 }
 
-fn decode_key(text: &str) -> Result<Bytes, Failure> {
+fn decode_key(text: &str) -> Result<Bytes, ApiError> {
     let mut out = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
     while let Some((&byte, after)) = rest.split_first() {
@@ -70,7 +70,7 @@ fn decode_key(text: &str) -> Result<Bytes, Failure> {
         let value = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
         out.push(
             value
-                .ok_or_else(|| Failure::bad_request("a '%' in the key is not followed by two hex digits"))?,
+                .ok_or_else(|| ApiError::bad_request("a '%' in the key is not followed by two hex digits"))?,
         );
         rest = &rest[2..];
     }
@@ -84,7 +84,7 @@ struct Query {
     consistency: Consistency,
 }
 
-fn query(uri: &Uri) -> Result<Query, Failure> {
+fn query(uri: &Uri) -> Result<Query, ApiError> {
     let mut query =
         Query { prefix: Bytes::new(), limit: LIMIT, after: None, consistency: Consistency::default() };
     for pair in uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
@@ -98,7 +98,7 @@ fn query(uri: &Uri) -> Result<Query, Failure> {
                 let limit = std::str::from_utf8(&value).ok().and_then(|text| text.parse().ok());
                 let limit = limit.filter(|limit| (1..=PAIRS_MAX).contains(limit));
                 query.limit = limit.ok_or_else(|| {
-                    Failure::bad_request(format!("limit must be a number from 1 to {PAIRS_MAX}"))
+                    ApiError::bad_request(format!("limit must be a number from 1 to {PAIRS_MAX}"))
                 })?;
             }
             "consistency" => {
@@ -107,7 +107,7 @@ fn query(uri: &Uri) -> Result<Query, Failure> {
                     b"lease" => Consistency::Lease,
                     b"serializable" => Consistency::Serializable,
                     _ => {
-                        return Err(Failure::bad_request(
+                        return Err(ApiError::bad_request(
                             "consistency must be linearizable, lease or serializable",
                         ));
                     }
@@ -116,7 +116,7 @@ fn query(uri: &Uri) -> Result<Query, Failure> {
             _ => {
                 let message =
                     format!("unknown parameter '{name}'; known are prefix, limit, after and consistency");
-                return Err(Failure::bad_request(message));
+                return Err(ApiError::bad_request(message));
             }
         }
     }
@@ -127,14 +127,14 @@ fn integer(number: impl Into<i64>) -> HeaderValue {
     HeaderValue::from(number.into())
 }
 
-async fn read(api: &Api, key: Bytes, headers: &HeaderMap, uri: &Uri) -> Result<Response, Failure> {
+async fn read(api: &Api, key: Bytes, headers: &HeaderMap, uri: &Uri) -> Result<Response, ApiError> {
     let consistency = if uri.query().is_none() { Consistency::default() } else { query(uri)?.consistency };
     let trace = api.kv.trace(|| headers.get(TRACEPARENT).map(HeaderValue::as_bytes));
     let found = api.kv.read_traced(consistency, trace, |store| (store.revision(), store.get(&key))).await;
-    let (revision, found) = found.map_err(|error| Failure::of_read(api, &error, uri))?;
+    let (revision, found) = found.map_err(|error| ApiError::of_read(api, &error, uri))?;
     let Some(kv) = found else {
         let mut response =
-            Failure::new(StatusCode::NOT_FOUND, "key_not_found", "key not found").into_response();
+            ApiError::new(StatusCode::NOT_FOUND, "key_not_found", "key not found").into_response();
         response.headers_mut().insert(REVISION, integer(revision));
         return Ok(response);
     };
@@ -151,7 +151,7 @@ async fn read(api: &Api, key: Bytes, headers: &HeaderMap, uri: &Uri) -> Result<R
     Ok(response)
 }
 
-async fn list(api: &Api, headers: &HeaderMap, uri: &Uri) -> Result<Response, Failure> {
+async fn list(api: &Api, headers: &HeaderMap, uri: &Uri) -> Result<Response, ApiError> {
     let query = query(uri)?;
     let mut from = query.prefix.clone();
     if from.is_empty() {
@@ -164,8 +164,8 @@ async fn list(api: &Api, headers: &HeaderMap, uri: &Uri) -> Result<Response, Fai
     let end = prefix_end(&query.prefix);
     let list = List { from, end, limit: query.limit, revision: 0, consistency: query.consistency };
     let trace = api.kv.trace(|| headers.get(TRACEPARENT).map(HeaderValue::as_bytes));
-    let found = api.kv.list(&list, trace).await.map_err(|error| Failure::of_read(api, &error, uri))?;
-    let page = found.map_err(Failure::bad_request)?;
+    let found = api.kv.list(&list, trace).await.map_err(|error| ApiError::of_read(api, &error, uri))?;
+    let page = found.map_err(ApiError::bad_request)?;
     let kvs: Vec<_> = page.pairs.iter().map(describe).collect();
     Ok(Json(json!({ "kvs": kvs, "more": page.more, "revision": page.revision })).into_response())
 }
@@ -186,7 +186,7 @@ fn describe(kv: &KeyValue) -> serde_json::Value {
 }
 
 /// What the conditional headers demand of the key.
-fn conditions(headers: &HeaderMap, key: &Bytes) -> Result<Vec<Compare>, Failure> {
+fn conditions(headers: &HeaderMap, key: &Bytes) -> Result<Vec<Compare>, ApiError> {
     let mut compares = Vec::new();
     if let Some(tag) = headers.get(header::IF_MATCH) {
         if tag == "*" {
@@ -195,7 +195,7 @@ fn conditions(headers: &HeaderMap, key: &Bytes) -> Result<Vec<Compare>, Failure>
             let text = tag.to_str().ok().map(|text| text.trim_matches('"'));
             let revision = text.and_then(|text| text.parse().ok());
             let revision =
-                revision.ok_or_else(|| Failure::bad_request("if-match must be \"<mod_revision>\" or *"))?;
+                revision.ok_or_else(|| ApiError::bad_request("if-match must be \"<mod_revision>\" or *"))?;
             compares.push(Compare::mod_revision(key.clone(), revision));
             if revision <= 0 {
                 // No key has such an ETag, not even an absent one, so make the condition fail.
@@ -205,7 +205,7 @@ fn conditions(headers: &HeaderMap, key: &Bytes) -> Result<Vec<Compare>, Failure>
     }
     if let Some(tag) = headers.get(header::IF_NONE_MATCH) {
         if tag != "*" {
-            return Err(Failure::bad_request("if-none-match must be *"));
+            return Err(ApiError::bad_request("if-none-match must be *"));
         }
         compares.push(Compare::mod_revision(key.clone(), 0));
     }
@@ -219,12 +219,12 @@ async fn write(
     key: &Bytes,
     headers: &HeaderMap,
     uri: &Uri,
-) -> Result<Answer, Failure> {
+) -> Result<CommandResult, ApiError> {
     let mut command = command.only_if(conditions(headers, key)?);
     if let Some(id) = headers.get(IDEMPOTENCY_KEY) {
         if id.is_empty() || id.len() > REQUEST_ID_MAX {
             let message = format!("idempotency-key must be 1 to {REQUEST_ID_MAX} bytes long");
-            return Err(Failure::bad_request(message));
+            return Err(ApiError::bad_request(message));
         }
         command = command.with_request_id(Bytes::copy_from_slice(id.as_bytes()));
     }
@@ -234,11 +234,11 @@ async fn write(
     } else {
         api.kv.write(&command, trace).await
     };
-    let answer = answer.map_err(|error| Failure::of_write(api, &error, uri))?;
+    let answer = answer.map_err(|error| ApiError::of_write(api, &error, uri))?;
     if answer.succeeded {
         return Ok(answer);
     }
-    Err(Failure::new(
+    Err(ApiError::new(
         StatusCode::PRECONDITION_FAILED,
         "precondition_failed",
         "the key is not as if-match or if-none-match demand",
@@ -246,12 +246,12 @@ async fn write(
 }
 
 /// Reads the whole body. Without `keep` it drains and discards the body, as it does an oversized one.
-async fn read_body(headers: &HeaderMap, mut body: Body, keep: bool) -> Result<Bytes, Failure> {
+async fn read_body(headers: &HeaderMap, mut body: Body, keep: bool) -> Result<Bytes, ApiError> {
     let too_large = || {
         let message = format!("the body is larger than {REQUEST_BYTES_MAX} bytes");
-        Failure::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", message)
+        ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", message)
     };
-    let cut_off = |error: axum::Error| Failure::bad_request(format!("the body was cut off: {error}"));
+    let cut_off = |error: axum::Error| ApiError::bad_request(format!("the body was cut off: {error}"));
     let most = if keep { REQUEST_BYTES_MAX } else { 0 };
     if headers.contains_key(header::EXPECT) && body.size_hint().lower() > most as u64 {
         // The client waits for `100 Continue` before it sends the body.
@@ -297,19 +297,25 @@ pub(super) async fn receive(
     headers: &HeaderMap,
     uri: &Uri,
     body: Body,
-) -> Result<(Bytes, OwnedSemaphorePermit), Failure> {
+) -> Result<(Bytes, OwnedSemaphorePermit), ApiError> {
     // Reserve the announced length up front, because the body stays in memory until the response.
     let permit = api.kv.budget().take(body.size_hint().upper().unwrap_or(u64::MAX));
     let whole =
         tokio::time::timeout(BODY_TIMEOUT, read_body(headers, body, permit.is_ok())).await.map_err(|_| {
             let message = format!("the body did not arrive within {BODY_TIMEOUT:?}");
-            Failure::new(StatusCode::REQUEST_TIMEOUT, "too_slow", message)
+            ApiError::new(StatusCode::REQUEST_TIMEOUT, "too_slow", message)
         })?;
-    let permit = permit.map_err(|error| Failure::of_write(api, &error, uri))?;
+    let permit = permit.map_err(|error| ApiError::of_write(api, &error, uri))?;
     Ok((whole?, permit))
 }
 
-async fn put(api: &Api, key: Bytes, headers: &HeaderMap, uri: &Uri, body: Body) -> Result<Response, Failure> {
+async fn put(
+    api: &Api,
+    key: Bytes,
+    headers: &HeaderMap,
+    uri: &Uri,
+    body: Body,
+) -> Result<Response, ApiError> {
     let (value, _permit) = receive(api, headers, uri, body).await?;
     let command = Command::put(key.clone(), value);
     let answer = write(api, command, &key, headers, uri).await?;
@@ -319,7 +325,7 @@ async fn put(api: &Api, key: Bytes, headers: &HeaderMap, uri: &Uri, body: Body) 
     Ok(Json(written).into_response())
 }
 
-async fn delete(api: &Api, key: Bytes, headers: &HeaderMap, uri: &Uri) -> Result<Response, Failure> {
+async fn delete(api: &Api, key: Bytes, headers: &HeaderMap, uri: &Uri) -> Result<Response, ApiError> {
     let answer = write(api, Command::delete(key.clone()), &key, headers, uri).await?;
     let deleted = answer.outcomes.first().map_or(0, |outcome| outcome.deleted);
     let status = if deleted == 0 { StatusCode::NOT_FOUND } else { StatusCode::OK };

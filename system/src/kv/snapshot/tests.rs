@@ -1,7 +1,7 @@
 use prost::Message as _;
 
 use super::*;
-use crate::command::{Action, Answer, Command, Compact, Grant, Operation, Put, Refusal, Step, Txn};
+use crate::command::{Action, Command, CommandResult, Compact, Grant, Operation, Put, Refusal, Step, Txn};
 
 /// A store with two versions each of `a` and `b`, the last of `b` its deletion, and one remembered answer, as it
 /// was written before there were leases.
@@ -20,8 +20,8 @@ fn bytes(hex: &str) -> Bytes {
     digits.map(|digits| u8::from_str_radix(digits, 16).unwrap()).collect()
 }
 
-fn apply(store: &mut Store, command: &Command) -> Answer {
-    Answer::decode(store.apply(command.encode_bytes())).unwrap()
+fn apply(store: &mut Store, command: &Command) -> CommandResult {
+    CommandResult::decode(store.apply(command.encode_bytes())).unwrap()
 }
 
 fn copy(store: &Store) -> Store {
@@ -48,7 +48,7 @@ fn what_older_versions_wrote_is_read_and_applied() {
     let repeated = Command::put("a", "9").with_request_id("x");
     assert_eq!(apply(&mut store, &repeated).revision, 2);
 
-    let answer = Answer::decode(store.apply(bytes(OLD_COMMAND))).unwrap();
+    let answer = CommandResult::decode(store.apply(bytes(OLD_COMMAND))).unwrap();
     assert!(answer.succeeded);
     assert_eq!((answer.revision, answer.outcomes[0].version, answer.outcomes[1].deleted), (6, 1, 1));
     assert_eq!(at(&store, 0), ["c3"]);

@@ -1,11 +1,11 @@
 //! The replicated state of consistency checks.
 
 use super::Store;
-use crate::command::{Action, Answer, Check};
+use crate::command::{Action, Check, CommandResult};
 
 /// The last consistency check.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Checked {
+pub(crate) struct LastCheck {
     pub(crate) number: i64,
     /// Members that have answered.
     pub(crate) answers: u64,
@@ -34,10 +34,10 @@ impl Store {
         self.checked.differs && !matches!(action, Some(Action::Alarm(_) | Action::Check(_)))
     }
 
-    pub(super) fn check(&mut self, check: &Check) -> Answer {
+    pub(super) fn check(&mut self, check: &Check) -> CommandResult {
         let last = &mut self.checked;
         if check.number == 0 {
-            *last = Checked { number: last.number + 1, differs: last.differs, ..Checked::default() };
+            *last = LastCheck { number: last.number + 1, differs: last.differs, ..LastCheck::default() };
         } else if check.number == last.number {
             last.answers += 1;
             if last.format == 0 {

@@ -34,7 +34,7 @@ pub fn prefix_end(prefix: &[u8]) -> Bytes {
 
 /// What a [`Range`] found.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Found {
+pub struct RangeResult {
     /// The matching pairs, sorted and limited as requested.
     pub pairs: Vec<KeyValue>,
     /// Whether the limit cut something off.
@@ -90,11 +90,11 @@ impl Store {
     ///
     /// # Errors
     /// As [`Store::range`].
-    pub fn find(&self, range: &Range) -> Result<Found, RevisionError> {
+    pub fn find(&self, range: &Range) -> Result<RangeResult, RevisionError> {
         let revision = self.readable(range.revision)?;
         let limit = usize::try_from(range.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
         let by_key = range.sort_by() == SortBy::Key && range.order() != Order::Descend;
-        let mut found = Found::default();
+        let mut found = RangeResult::default();
         for (key, version) in self.alive(&range.key, &range.end, revision) {
             found.count += 1;
             if range.count_only || !passes(range, version) {

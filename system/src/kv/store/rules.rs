@@ -6,9 +6,9 @@ use crate::command::{
     Step, Target, Txn,
 };
 
-fn apply(store: &mut Store, action: Action) -> Answer {
+fn apply(store: &mut Store, action: Action) -> CommandResult {
     let command = Command { request_id: Bytes::new(), action: Some(action) };
-    Answer::decode(store.apply(command.encode_bytes())).unwrap()
+    CommandResult::decode(store.apply(command.encode_bytes())).unwrap()
 }
 
 fn put(key: &'static str, value: &'static str) -> Put {
@@ -23,7 +23,7 @@ fn list(steps: impl IntoIterator<Item = Step>) -> Vec<Operation> {
     steps.into_iter().map(|step| Operation { step: Some(step) }).collect()
 }
 
-fn run(store: &mut Store, steps: impl IntoIterator<Item = Step>) -> Answer {
+fn run(store: &mut Store, steps: impl IntoIterator<Item = Step>) -> CommandResult {
     apply(store, Action::Txn(Txn { success: list(steps), ..Txn::default() }))
 }
 

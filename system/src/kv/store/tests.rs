@@ -5,11 +5,11 @@ use proptest::prelude::*;
 use super::*;
 use crate::command::{Alarm, Compact, Compare, Target};
 
-fn apply(store: &mut Store, command: &Command) -> Answer {
-    Answer::decode(store.apply(command.encode_bytes())).unwrap()
+fn apply(store: &mut Store, command: &Command) -> CommandResult {
+    CommandResult::decode(store.apply(command.encode_bytes())).unwrap()
 }
 
-fn compact(store: &mut Store, revision: i64) -> Answer {
+fn compact(store: &mut Store, revision: i64) -> CommandResult {
     let action = Some(Action::Compact(Compact { revision, ..Compact::default() }));
     apply(store, &Command { request_id: Bytes::new(), action })
 }
@@ -52,7 +52,7 @@ fn a_command_with_a_known_id_is_answered_and_not_applied() {
     let other = apply(&mut store, &Command::put("b", "1").with_request_id("x"));
     assert_eq!((other.refusal(), store.get(&"b".into())), (Refusal::IdReused, None));
     // A cached response from an older snapshot has no checksum.
-    let old = Answer { command_checksum: 0, ..first };
+    let old = CommandResult { command_checksum: 0, ..first };
     store.answers.insert("x".into(), old.encode_to_vec().into());
     assert_eq!(apply(&mut store, &put), old);
 }

@@ -6,11 +6,12 @@ use bytes::Bytes;
 
 use super::{RevisionError, Store, Version};
 use crate::command::{
-    Answer, Branch, Compare, Delete, Operation, Outcome, Put, Range, Refusal, Relation, Step, Target, Txn,
+    Branch, CommandResult, Compare, Delete, Operation, OperationResult, Put, Range, Refusal, Relation, Step,
+    Target, Txn,
 };
 
 impl Store {
-    pub(super) fn txn(&mut self, txn: &Txn) -> Answer {
+    pub(super) fn txn(&mut self, txn: &Txn) -> CommandResult {
         let mut nested = Vec::new();
         let succeeded = match self.evaluate(txn, &mut nested) {
             Ok(succeeded) => succeeded,
@@ -21,7 +22,7 @@ impl Store {
         if outcomes.iter().any(changed) {
             self.revision = revision;
         }
-        Answer { revision: self.revision, succeeded, outcomes, ..Answer::default() }
+        CommandResult { revision: self.revision, succeeded, outcomes, ..CommandResult::default() }
     }
 
     /// Evaluates the compares and validates the chosen branch. Appends the results of nested transactions' compares to
@@ -68,13 +69,13 @@ impl Store {
 
     fn holds(&self, compare: &Compare) -> bool {
         if compare.end.is_empty() {
-            return relates(compare, self.newest(&compare.key));
+            return satisfies(compare, self.newest(&compare.key));
         }
         let mut found = self.alive(&compare.key, &compare.end, i64::MAX).peekable();
         if found.peek().is_none() {
-            return relates(compare, None);
+            return satisfies(compare, None);
         }
-        found.all(|(_, version)| relates(compare, Some(version)))
+        found.all(|(_, version)| satisfies(compare, Some(version)))
     }
 
     fn execute_branch(
@@ -83,7 +84,7 @@ impl Store {
         succeeded: bool,
         nested: &mut std::vec::IntoIter<bool>,
         revision: i64,
-    ) -> Vec<Outcome> {
+    ) -> Vec<OperationResult> {
         let steps = steps(txn, succeeded).iter();
         let outcomes = steps.map(|operation| match &operation.step {
             Some(Step::Put(put)) => self.put(put, revision),
@@ -92,20 +93,25 @@ impl Store {
             Some(Step::Txn(txn)) => {
                 let succeeded = nested.next().unwrap_or_default();
                 let outcomes = self.execute_branch(txn, succeeded, nested, revision);
-                Outcome { branch: Some(Branch { succeeded, outcomes }), ..Outcome::default() }
+                OperationResult { branch: Some(Branch { succeeded, outcomes }), ..OperationResult::default() }
             }
-            None => Outcome::default(),
+            None => OperationResult::default(),
         });
         outcomes.collect()
     }
 
-    fn read(&self, range: &Range) -> Outcome {
+    fn read(&self, range: &Range) -> OperationResult {
         // `evaluate` has checked that the revision is readable.
         let found = self.find(range).unwrap_or_default();
-        Outcome { pairs: found.pairs, more: found.more, count: found.count, ..Outcome::default() }
+        OperationResult {
+            pairs: found.pairs,
+            more: found.more,
+            count: found.count,
+            ..OperationResult::default()
+        }
     }
 
-    fn put(&mut self, put: &Put, revision: i64) -> Outcome {
+    fn put(&mut self, put: &Put, revision: i64) -> OperationResult {
         let before = self.newest(&put.key);
         let (create_revision, version) =
             before.map_or((revision, 1), |before| (before.create_revision, before.version + 1));
@@ -116,16 +122,20 @@ impl Store {
         // Not a copy: the command holds little else.
         let value = Some(kept.unwrap_or_else(|| put.value.clone()));
         self.push(&put.key, Version { mod_revision: revision, create_revision, version, lease, value });
-        Outcome { version, pairs, ..Outcome::default() }
+        OperationResult { version, pairs, ..OperationResult::default() }
     }
 
-    fn delete(&mut self, delete: &Delete, revision: i64) -> Outcome {
+    fn delete(&mut self, delete: &Delete, revision: i64) -> OperationResult {
         let found = self.alive(&delete.key, &delete.end, i64::MAX);
         let pairs =
             |(key, version): (&Bytes, &Version)| (key.clone(), version.pair(key).filter(|_| delete.prev_kv));
         let (keys, pairs): (Vec<_>, Vec<_>) = found.map(pairs).unzip();
         let deleted = self.remove(&keys, revision);
-        Outcome { deleted, pairs: pairs.into_iter().flatten().collect(), ..Outcome::default() }
+        OperationResult {
+            deleted,
+            pairs: pairs.into_iter().flatten().collect(),
+            ..OperationResult::default()
+        }
     }
 }
 
@@ -133,13 +143,13 @@ fn steps(txn: &Txn, succeeded: bool) -> &[Operation] {
     if succeeded { &txn.success } else { &txn.failure }
 }
 
-fn changed(outcome: &Outcome) -> bool {
+fn changed(outcome: &OperationResult) -> bool {
     let within = |branch: &Branch| branch.outcomes.iter().any(changed);
     outcome.version > 0 || outcome.deleted > 0 || outcome.branch.as_ref().is_some_and(within)
 }
 
 /// Whether the stored version satisfies the compare.
-fn relates(compare: &Compare, stored: Option<&Version>) -> bool {
+fn satisfies(compare: &Compare, stored: Option<&Version>) -> bool {
     let number = |field: fn(&Version) -> i64| stored.map_or(0, field).cmp(&compare.number);
     let ordering = match compare.target() {
         Target::Value => match stored.and_then(|stored| stored.value.as_ref()) {

@@ -1,4 +1,4 @@
-//! Failures as HTTP answers: status, code, message, and the headers a client acts on.
+//! Errors as HTTP responses: status, code, message, and the headers a client acts on.
 
 use axum::{
     Json,
@@ -13,13 +13,13 @@ use queuebench_raft::node::{Leader, MembershipError, WriteError, reads::ReadErro
 
 /// An error response.
 #[derive(Debug)]
-pub(super) struct Failure {
+pub(super) struct ApiError {
     status: StatusCode,
     body: Value,
     headers: Vec<(header::HeaderName, String)>,
 }
 
-impl IntoResponse for Failure {
+impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let mut response = (self.status, Json(self.body)).into_response();
         for (name, value) in self.headers {
@@ -31,7 +31,7 @@ impl IntoResponse for Failure {
     }
 }
 
-impl Failure {
+impl ApiError {
     pub(super) fn new(status: StatusCode, code: &str, message: impl std::fmt::Display) -> Self {
         let body = json!({ "error": code, "message": message.to_string() });
         Self { status, body, headers: Vec::new() }
