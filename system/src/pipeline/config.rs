@@ -90,10 +90,10 @@ impl Settings {
     }
 
     /// Loads the settings of one program. Invalid variables of the other programs do not stop it.
-    pub(super) fn load_part<P: Part>(file: Option<&Path>, env: &Env) -> Result<P, ConfigError> {
+    pub(super) fn load_part<P: ProgramSettings>(file: Option<&Path>, env: &Env) -> Result<P, ConfigError> {
         let mut part = P::of(Self::read(file)?);
         let applied = part.apply(env);
-        for complaint in env.complaints(&Self::names()) {
+        for complaint in env.warnings(&Self::names()) {
             tracing::warn!("{complaint}");
         }
         applied.map(|()| part)
@@ -136,7 +136,7 @@ fn describe_toml_error(text: &str, error: &toml::de::Error) -> String {
 }
 
 /// The settings of one program.
-pub(super) trait Part: Sized {
+pub(super) trait ProgramSettings: Sized {
     /// Extracts this program's section.
     fn of(settings: Settings) -> Self;
     /// Applies overrides from environment variables.
@@ -247,7 +247,7 @@ impl Default for GatewayConfig {
     }
 }
 
-impl Part for GatewayConfig {
+impl ProgramSettings for GatewayConfig {
     fn of(settings: Settings) -> Self {
         settings.gateway
     }
@@ -307,7 +307,7 @@ impl Default for IngestConfig {
     }
 }
 
-impl Part for IngestConfig {
+impl ProgramSettings for IngestConfig {
     fn of(settings: Settings) -> Self {
         settings.ingest
     }

@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 
-use crate::stream::frame::{Front, next_answer, next_request};
+use crate::stream::frame::{NextFrame, next_answer, next_request};
 use crate::wire::{DataMessage, IngestRequest};
 
 const BODY_BYTES_MAX: usize = 1024;
@@ -10,7 +10,7 @@ const BODY_BYTES_MAX: usize = 1024;
 /// Parses `input` as request frames, as response frames, and as both kinds of JSON body.
 pub fn receive(input: &[u8]) {
     let mut requests = BytesMut::from(input);
-    while let Ok(Front::Request(_)) = next_request(&mut requests, BODY_BYTES_MAX) {}
+    while let Ok(NextFrame::Request(_)) = next_request(&mut requests, BODY_BYTES_MAX) {}
     let mut answers = BytesMut::from(input);
     while let Ok(Some(_)) = next_answer(&mut answers, BODY_BYTES_MAX) {}
     drop(IngestRequest::parse(input));

@@ -30,10 +30,10 @@ mod admin_port;
 mod counters;
 mod guard;
 mod headers;
+mod merge_stats;
 mod relay;
 mod route;
 mod status;
-mod sum;
 
 use admin_port::AdminPort;
 use counters::Counters;

@@ -60,7 +60,7 @@ pub mod proto {
 use auth::Authenticator;
 use metrics::CallMetrics;
 use proto::ingest_service_server::IngestServiceServer;
-use service::Calls;
+use service::IngestHandler;
 
 /// The largest message that is read.
 const MAX_MESSAGE_BYTES: usize = 4 << 20;
@@ -141,14 +141,14 @@ pub async fn start(config: GrpcConfig) -> Result<GrpcServer, StartError> {
     let admission = Admission::new(config.http.max_in_flight, config.http.max_in_flight_bytes);
     admission.register_gauges(&inner.registry);
     let bounded = arriving::bounded(Arc::clone(&guard), Arc::clone(&admission), config.http.body_timeout());
-    let calls = Calls {
+    let calls = IngestHandler {
         guard,
         processor: Arc::clone(&inner.processor),
         admission,
         metrics: CallMetrics::new(Arc::clone(&inner.registry)),
         validate: config.validate,
     };
-    health.set_serving::<IngestServiceServer<Calls>>().await;
+    health.set_serving::<IngestServiceServer<IngestHandler>>().await;
 
     let failed = |address| move |source| StartError::Listen { address, source };
     let listener = listen(config.address).await.map_err(failed(config.address))?;
@@ -225,7 +225,7 @@ impl GrpcServer {
     /// Stops accepting calls and waits up to `deadline` for those in flight. Returns whether all of them finished.
     pub async fn shutdown(&self, deadline: Duration) -> bool {
         let until = Instant::now() + deadline;
-        self.health.set_not_serving::<IngestServiceServer<Calls>>().await;
+        self.health.set_not_serving::<IngestServiceServer<IngestHandler>>().await;
         let drained = self.inner.lifecycle.finish(until).await;
         self.inner.processor.close(until).await;
         drained

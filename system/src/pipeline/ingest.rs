@@ -27,7 +27,7 @@ use super::http::{cannot_listen, service_metrics};
 use super::span::TraceSpan;
 use super::stream;
 use super::stream::frame::RequestFrame;
-use super::stream::server::{Answers, StreamLimits, StreamService};
+use super::stream::server::{ResponseSender, StreamLimits, StreamService};
 use super::upstream::{CallError, SharedPermit, Upstream};
 use super::validation;
 use super::wire::{IngestRequest, write_message};
@@ -314,7 +314,7 @@ impl StreamService for Inner {
         &self.admission
     }
 
-    async fn take(self: &Arc<Self>, requests: &mut Vec<RequestFrame>, answers: &Answers) {
+    async fn take(self: &Arc<Self>, requests: &mut Vec<RequestFrame>, answers: &ResponseSender) {
         for mut request in requests.drain(..) {
             let started = Instant::now();
             let id_on_stream = request.id;

@@ -19,8 +19,8 @@ use queuebench_queue::{AnyQueue, Durability, Queue, QueueError};
 mod backend;
 mod dead_letters;
 mod depth;
+mod enqueuer;
 mod feed;
-mod intake;
 mod message;
 mod partials;
 mod pool;
@@ -180,7 +180,7 @@ impl<Q: Queue> Control for Inner<Q> {
             // Closing a volatile queue waits until the workers have emptied it. With no publish pending, do not wait
             // long for a broker that is down.
             let mut left = until.saturating_duration_since(Instant::now());
-            if self.queue.promise().durability > Durability::Volatile && self.intake.is_idle() {
+            if self.queue.promise().durability > Durability::Volatile && self.enqueuer.is_idle() {
                 left = left.min(CLOSE_IDLE);
             }
             let closed = self.queue.close(left).await;

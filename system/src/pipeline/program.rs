@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use clap::{Arg, CommandFactory as _, FromArgMatches as _, Parser};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::config::{Env, Part, Settings};
+use super::config::{Env, ProgramSettings, Settings};
 use super::processor::{self, Processor};
 use super::{gateway, grpc, ingest};
 use queuebench_service::telemetry::logging;
@@ -198,7 +198,7 @@ fn run_service(kind: ServiceKind, program: Program, arguments: Vec<OsString>) ->
     }
 }
 
-fn run<C: Part, R: Running, E: Display>(
+fn run<C: ProgramSettings, R: Running, E: Display>(
     program: Program,
     arguments: Vec<OsString>,
     start: impl AsyncFnOnce(C) -> Result<R, E>,
@@ -235,7 +235,7 @@ fn run<C: Part, R: Running, E: Display>(
     code
 }
 
-async fn serve<C: Part, R: Running, E: Display>(
+async fn serve<C: ProgramSettings, R: Running, E: Display>(
     program: Program,
     arguments: &Arguments,
     start: impl AsyncFnOnce(C) -> Result<R, E>,

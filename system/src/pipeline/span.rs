@@ -86,7 +86,7 @@ impl TraceSpan {
     }
 
     fn begin(span: Span, context: &mut RequestContext) -> Self {
-        place_under(&span, context.trace, &context.trace_state);
+        set_span_parent(&span, context.trace, &context.trace_state);
         let own = span.context().span().span_context().clone();
         if own.is_valid() {
             context.trace = Some(TraceContext {
@@ -122,7 +122,7 @@ impl TraceSpan {
             message_id = message.id.as_str(),
             request_id = %String::from_utf8_lossy(header(X_REQUEST_ID.as_str())),
         );
-        place_under(&span, TraceContext::parse(header(TRACEPARENT)), header(TRACESTATE));
+        set_span_parent(&span, TraceContext::parse(header(TRACEPARENT)), header(TRACESTATE));
         Self { span, is_awaited: false }
     }
 
@@ -171,7 +171,7 @@ fn is_exported() -> bool {
     tracing::enabled!(target: TRACE_TARGET, tracing::Level::INFO)
 }
 
-fn place_under(span: &Span, parent: Option<TraceContext>, state: &[u8]) {
+fn set_span_parent(span: &Span, parent: Option<TraceContext>, state: &[u8]) {
     let Some(parent) = parent else { return };
     let parent = SpanContext::new(
         TraceId::from(parent.trace_id),

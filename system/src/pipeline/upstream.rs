@@ -2,7 +2,7 @@
 //! if it supports one and plain HTTP otherwise.
 //!
 //! A call tries each address at most once, and moves to the next only if nothing was sent. Every wait ends by the
-//! call's deadline. Concurrent calls share a connection attempt. The addresses may change at any time (`site.rs`); a
+//! call's deadline. Concurrent calls share a connection attempt. The addresses may change at any time (`endpoint.rs`); a
 //! call keeps those that it started with.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -27,12 +27,12 @@ use super::stream::frame::AnswerFrame;
 use super::stream::lane::{self, Lane, LaneError};
 use queuebench_service::telemetry::metrics::Registry;
 
+mod endpoint;
 mod plain;
-mod site;
 mod target;
 
+use endpoint::Endpoint;
 use plain::PlainClient;
-use site::Site;
 pub(crate) use target::Target;
 use target::Transport;
 
@@ -83,7 +83,7 @@ impl From<LaneError> for CallError {
 
 /// What the next service answered to a posted body.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Posted {
+pub(crate) struct PostResponse {
     pub(crate) status: u16,
     pub(crate) retry_after_s: u16,
     pub(crate) body: Bytes,
@@ -91,8 +91,8 @@ pub(crate) struct Posted {
 
 /// A response, by the transport that carried it.
 #[derive(Debug)]
-pub(crate) enum Answered {
-    OverStream(Posted),
+pub(crate) enum UpstreamResponse {
+    OverStream(PostResponse),
     Plain(Response<Bytes>),
 }
 
@@ -106,8 +106,8 @@ pub(crate) type SharedPermit = Arc<Permit>;
 #[derive(Debug)]
 pub(crate) struct Upstream {
     service: &'static str,
-    sites: Vec<Arc<Site>>,
-    /// The addresses of all sites.
+    endpoints: Vec<Arc<Endpoint>>,
+    /// The addresses of all endpoints.
     targets: ArcSwap<Vec<Arc<Target>>>,
     next: AtomicUsize,
     has_responded: AtomicBool,
@@ -122,12 +122,14 @@ impl Upstream {
     pub(crate) fn new(service: &'static str, config: &UpstreamConfig, registry: &Registry) -> Arc<Self> {
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
         let urls = config.url.split(',').map(str::trim);
-        let sites: Vec<_> =
-            urls.map(|url| Site::new(service, url, config, registry, &tasks, &stop)).collect();
+        let endpoints: Vec<_> =
+            urls.map(|url| Endpoint::new(service, url, config, registry, &tasks, &stop)).collect();
         let upstream = Arc::new(Self {
             service,
-            targets: ArcSwap::from_pointee(sites.iter().flat_map(|site| site.targets()).collect()),
-            sites,
+            targets: ArcSwap::from_pointee(
+                endpoints.iter().flat_map(|endpoint| endpoint.targets()).collect(),
+            ),
+            endpoints,
             next: AtomicUsize::new(0),
             has_responded: AtomicBool::new(false),
             plain: PlainClient::new(config),
@@ -135,7 +137,7 @@ impl Upstream {
             tasks,
             stop,
         });
-        if upstream.sites.iter().any(|site| site.is_name()) {
+        if upstream.endpoints.iter().any(|endpoint| endpoint.is_name()) {
             let looking_up = look_up(Arc::downgrade(&upstream), config.resolve_interval());
             upstream.tasks.spawn(upstream.stop.clone().run_until_cancelled_owned(looking_up));
         }
@@ -192,22 +194,22 @@ impl Upstream {
         body: Bytes,
         permit: SharedPermit,
         deadline: Instant,
-    ) -> Result<Posted, CallError> {
+    ) -> Result<PostResponse, CallError> {
         let head = || {
             let mut headers = HeaderMap::new();
             context.write(&mut headers);
             (Method::POST, PathAndQuery::from_static(path), headers)
         };
         let answer = match self.send(Some(context), head, body, permit, deadline).await? {
-            Answered::OverStream(posted) => return Ok(posted),
-            Answered::Plain(answer) => answer,
+            UpstreamResponse::OverStream(posted) => return Ok(posted),
+            UpstreamResponse::Plain(answer) => answer,
         };
         let retry_after_s = answer
             .headers()
             .get(http::header::RETRY_AFTER)
             .and_then(|value| value.to_str().ok()?.parse().ok())
             .unwrap_or(0);
-        Ok(Posted { status: answer.status().as_u16(), retry_after_s, body: answer.into_body() })
+        Ok(PostResponse { status: answer.status().as_u16(), retry_after_s, body: answer.into_body() })
     }
 
     /// Sends `body` over a stream if `streamed` has a context and the service supports streams. Otherwise it sends a
@@ -219,7 +221,7 @@ impl Upstream {
         body: Bytes,
         permit: SharedPermit,
         deadline: Instant,
-    ) -> Result<Answered, CallError> {
+    ) -> Result<UpstreamResponse, CallError> {
         if let Some(context) = streamed
             && let Some((lane, target)) = self.lane()
         {
@@ -244,7 +246,7 @@ impl Upstream {
         body: Bytes,
         permit: SharedPermit,
         deadline: Instant,
-    ) -> Result<Answered, CallError> {
+    ) -> Result<UpstreamResponse, CallError> {
         let watched = target.watch();
         let linked = match streamed {
             None => target.admit().map(|()| None),
@@ -266,7 +268,7 @@ impl Upstream {
             Err(error) => Err(error),
         };
         watched.record(answer.as_ref().err());
-        answer.map(Answered::Plain)
+        answer.map(UpstreamResponse::Plain)
     }
 
     /// A `GET` to every address at once.
@@ -355,9 +357,9 @@ async fn look_up(upstream: Weak<Upstream>, every: Duration) {
     loop {
         ticks.tick().await;
         let Some(upstream) = upstream.upgrade() else { return };
-        let changed = join_all(upstream.sites.iter().map(|site| site.look_up())).await;
+        let changed = join_all(upstream.endpoints.iter().map(|endpoint| endpoint.look_up())).await;
         if changed.contains(&true) {
-            let targets = upstream.sites.iter().flat_map(|site| site.targets()).collect();
+            let targets = upstream.endpoints.iter().flat_map(|endpoint| endpoint.targets()).collect();
             upstream.targets.store(Arc::new(targets));
         }
     }
@@ -372,14 +374,14 @@ async fn over(
     body: Bytes,
     permit: SharedPermit,
     deadline: Instant,
-) -> Result<Answered, CallError> {
+) -> Result<UpstreamResponse, CallError> {
     let ended = move |answer: &Result<AnswerFrame, LaneError>| {
         target.record(answer.as_ref().err().map(|error| CallError::from(*error)).as_ref());
         drop(permit);
     };
     let answer = tokio::time::timeout_at(deadline, lane::call(lane, context, body, ended)).await;
     let AnswerFrame { status, retry_after_s, body, .. } = answer.unwrap_or(Err(LaneError::TimedOut))?;
-    Ok(Answered::OverStream(Posted { status, retry_after_s, body }))
+    Ok(UpstreamResponse::OverStream(PostResponse { status, retry_after_s, body }))
 }
 
 /// A request ready to be sent.

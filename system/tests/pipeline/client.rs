@@ -37,13 +37,13 @@ pub(crate) async fn refusing_pipeline() -> Embedded {
 
 /// A response.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct TestResponse {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     pub(crate) body: String,
 }
 
-impl Answer {
+impl TestResponse {
     pub(crate) fn json(&self) -> serde_json::Value {
         serde_json::from_str(&self.body).unwrap_or_else(|error| panic!("{error}: {self:?}"))
     }
@@ -71,38 +71,49 @@ impl Http {
     }
 
     /// `None` if there is no response.
-    pub(crate) async fn try_post(&self, to: SocketAddr, path: &str, body: &'static str) -> Option<Answer> {
+    pub(crate) async fn try_post(
+        &self,
+        to: SocketAddr,
+        path: &str,
+        body: &'static str,
+    ) -> Option<TestResponse> {
         let request = Request::post(format!("http://{to}{path}")).body(Full::new(body.into())).unwrap();
         let (head, body) = self.0.request(request).await.ok()?.into_parts();
         let body = body.collect().await.ok()?.to_bytes();
-        Some(Answer {
+        Some(TestResponse {
             status: head.status,
             headers: head.headers,
             body: String::from_utf8(body.into()).unwrap(),
         })
     }
 
-    pub(crate) async fn send(&self, request: Request<Full<Bytes>>) -> Answer {
+    pub(crate) async fn send(&self, request: Request<Full<Bytes>>) -> TestResponse {
         let answer = self.0.request(request).await.expect("an answer");
         let (head, body) = answer.into_parts();
         let body = body.collect().await.expect("a whole body").to_bytes();
-        Answer {
+        TestResponse {
             status: head.status,
             headers: head.headers,
             body: String::from_utf8(body.into()).expect("UTF-8"),
         }
     }
 
-    pub(crate) async fn request(&self, method: Method, to: SocketAddr, path: &str, body: &str) -> Answer {
+    pub(crate) async fn request(
+        &self,
+        method: Method,
+        to: SocketAddr,
+        path: &str,
+        body: &str,
+    ) -> TestResponse {
         let request = Request::builder().method(method).uri(format!("http://{to}{path}"));
         self.send(request.body(Full::new(Bytes::copy_from_slice(body.as_bytes()))).unwrap()).await
     }
 
-    pub(crate) async fn get(&self, to: SocketAddr, path: &str) -> Answer {
+    pub(crate) async fn get(&self, to: SocketAddr, path: &str) -> TestResponse {
         self.request(Method::GET, to, path, "").await
     }
 
-    pub(crate) async fn post(&self, to: SocketAddr, path: &str, body: &str) -> Answer {
+    pub(crate) async fn post(&self, to: SocketAddr, path: &str, body: &str) -> TestResponse {
         self.request(Method::POST, to, path, body).await
     }
 

@@ -406,7 +406,7 @@ async fn batched_responses_match_their_requests() {
     pipeline.shutdown(Duration::from_secs(5)).await.unwrap();
 }
 
-impl crate::client::Answer {
+impl crate::client::TestResponse {
     fn json_id(&self) -> Option<String> {
         (self.status == 200).then(|| self.json()["messageId"].as_str().unwrap().to_owned())
     }

@@ -26,7 +26,7 @@ const OTHERS: [&str; 4] = ["SERVICE_THREADS", "SHUTDOWN_DEADLINE_S", "RUST_LOG",
 #[derive(Clone, Default)]
 pub struct Env {
     variables: BTreeMap<String, String>,
-    notes: Arc<Mutex<Notes>>,
+    notes: Arc<Mutex<ReadLog>>,
 }
 
 /// Shows names only: any value may be a secret.
@@ -38,7 +38,7 @@ impl std::fmt::Debug for Env {
 
 /// Which variables were read, and warnings about ignored values.
 #[derive(Debug, Default)]
-struct Notes {
+struct ReadLog {
     /// Names that were looked up.
     asked: BTreeSet<&'static str>,
     ignored: Vec<String>,
@@ -71,7 +71,7 @@ impl Env {
     }
 
     /// Warnings about ignored values, and about variables that look like misspellings of a name looked up in `all`.
-    pub(super) fn complaints(&self, all: &Self) -> Vec<String> {
+    pub(super) fn warnings(&self, all: &Self) -> Vec<String> {
         let known: Vec<_> = all.notes.lock().asked.iter().copied().chain(OTHERS).collect();
         let mistyped = self.variables.keys().filter(|name| !known.contains(&name.as_str()));
         let mistyped = mistyped.filter_map(|name| {

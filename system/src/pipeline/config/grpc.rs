@@ -7,7 +7,8 @@ use queuebench_service::telemetry::redact;
 use serde::Deserialize;
 
 use super::{
-    ConfigError, Env, GuardConfig, Part, ServerConfig, Settings, TlsConfig, TrustedProxies, UpstreamConfig,
+    ConfigError, Env, GuardConfig, ProgramSettings, ServerConfig, Settings, TlsConfig, TrustedProxies,
+    UpstreamConfig,
 };
 use crate::rate_limit::RateLimitConfig;
 
@@ -76,7 +77,7 @@ impl Default for GrpcConfig {
     }
 }
 
-impl Part for GrpcConfig {
+impl ProgramSettings for GrpcConfig {
     fn of(settings: Settings) -> Self {
         settings.grpc
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use queuebench_queue::address;
 use serde::Deserialize;
 
-use super::{ConfigError, Env, KafkaAccess, Part, ServerConfig, Settings};
+use super::{ConfigError, Env, KafkaAccess, ProgramSettings, ServerConfig, Settings};
 
 /// The processor: owns the queue and the workers.
 #[derive(Clone, Deserialize)]
@@ -113,7 +113,7 @@ impl Default for ProcessorConfig {
     }
 }
 
-impl Part for ProcessorConfig {
+impl ProgramSettings for ProcessorConfig {
     fn of(settings: Settings) -> Self {
         settings.processor
     }

@@ -130,9 +130,9 @@ fn ignored_values_are_reported_with_their_fallback() {
         ("MAX_IN_FLIGHT", "7"),
     ]);
     Settings::load(None, &env).unwrap();
-    let complaints = env.complaints(&Settings::names());
+    let warnings = env.warnings(&Settings::names());
     assert_eq!(
-        complaints[..],
+        warnings[..],
         [
             "API_PORT is `2208O`, which is not a whole number: using 8080",
             "METRICS_PORT is `x`, which is not a whole number: using none",

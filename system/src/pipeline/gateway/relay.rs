@@ -19,7 +19,7 @@ use crate::http::body::{self, BodyError};
 use crate::http::listener::OverTls;
 use crate::http::respond::{self, HttpResponse, X_REQUEST_ID};
 use crate::span::TraceSpan;
-use crate::upstream::{Answered, CallError, Posted};
+use crate::upstream::{CallError, PostResponse, UpstreamResponse};
 
 /// The suffix of a success response on the route whose clients expect a `message` field.
 const MESSAGE: &[u8] = b",\"message\":\"Data ingested successfully\"}";
@@ -87,8 +87,8 @@ impl Inner {
         let sent = upstream.send(streamable.then_some(context), plain, body, permit.into(), deadline).await;
         gone.disarm();
         let answer = match sent {
-            Ok(Answered::OverStream(posted)) => over_stream(counters, posted),
-            Ok(Answered::Plain(answer)) => in_plain_http(counters, answer),
+            Ok(UpstreamResponse::OverStream(posted)) => over_stream(counters, posted),
+            Ok(UpstreamResponse::Plain(answer)) => in_plain_http(counters, answer),
             Err(error) => unavailable(counters, &error),
         };
         let accepted_api =
@@ -98,8 +98,8 @@ impl Inner {
 }
 
 /// Converts a response that arrived over a stream into the client's response.
-fn over_stream(counters: &UpstreamCounters, posted: Posted) -> HttpResponse {
-    let Posted { status, retry_after_s, body } = posted;
+fn over_stream(counters: &UpstreamCounters, posted: PostResponse) -> HttpResponse {
+    let PostResponse { status, retry_after_s, body } = posted;
     counters.record(Some(status));
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY);
     let answer = match status {

@@ -12,7 +12,7 @@ use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use super::{Inner, sum};
+use super::{Inner, merge_stats};
 use crate::http::respond::{self, HttpResponse};
 use crate::upstream::{CallError, Upstream};
 
@@ -79,7 +79,7 @@ async fn ask(upstream: &Upstream) -> Dependency {
     for answer in stats {
         match read(answer) {
             Ok(stats) => match &mut total {
-                Some(total) => sum::add(total, stats),
+                Some(total) => merge_stats::add(total, stats),
                 None => total = Some(stats),
             },
             Err(reason) => error = Some(reason),

@@ -16,7 +16,7 @@ use queuebench_service::arriving::{Account, Bounded, REFLECTION};
 
 /// Charges the received bytes of an incomplete message to the in-flight limit and to its client's share.
 #[derive(Debug)]
-pub(super) struct Unfinished {
+pub(super) struct PartialMessage {
     admission: Arc<Admission>,
     client: IpAddr,
     taken: Option<(Arriving, Permit)>,
@@ -27,18 +27,18 @@ pub(super) fn bounded(
     guard: Arc<Guard>,
     admission: Arc<Admission>,
     limit: Duration,
-) -> impl Fn(Request<Body>) -> Request<Bounded<Body, Unfinished>> + Clone {
+) -> impl Fn(Request<Body>) -> Request<Bounded<Body, PartialMessage>> + Clone {
     move |request: Request<Body>| {
         let client = client(&guard, request.extensions(), request.headers());
         let path = request.uri().path();
         let many = path.starts_with(REFLECTION) || path.ends_with("/IngestStream");
-        let unfinished = Unfinished { admission: Arc::clone(&admission), client, taken: None };
+        let unfinished = PartialMessage { admission: Arc::clone(&admission), client, taken: None };
         request.map(|body| Bounded::new(body, unfinished, limit, many))
     }
 }
 
 /// Reports every failure in the form that existing clients expect.
-impl Account for Unfinished {
+impl Account for PartialMessage {
     fn announced(&self, bytes: usize) -> Result<(), Status> {
         if bytes <= MAX_MESSAGE_BYTES {
             return Ok(());

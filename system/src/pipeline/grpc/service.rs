@@ -29,7 +29,7 @@ use crate::wire::DataMessage;
 const PUSHBACK: &str = "grpc-retry-pushback-ms";
 
 #[derive(Debug)]
-pub(super) struct Calls {
+pub(super) struct IngestHandler {
     pub(super) guard: Arc<Guard>,
     pub(super) processor: Arc<Upstream>,
     pub(super) admission: Arc<Admission>,
@@ -43,7 +43,7 @@ pub(super) fn client(guard: &Guard, extensions: &Extensions, headers: &HeaderMap
     guard.client(peer.map_or(Ipv4Addr::UNSPECIFIED.into(), |address| address.ip()), headers)
 }
 
-impl Calls {
+impl IngestHandler {
     fn origin<T>(&self, request: &Request<T>) -> IpAddr {
         client(&self.guard, request.extensions(), request.metadata().as_ref())
     }
@@ -136,7 +136,7 @@ fn pushback(wait: Duration) -> MetadataMap {
 }
 
 #[tonic::async_trait]
-impl IngestService for Calls {
+impl IngestService for IngestHandler {
     async fn ingest(&self, request: Request<IngestRequest>) -> Result<Response<IngestResponse>, Status> {
         let started = Instant::now();
         let mut context = RequestContext::of_headers(request.metadata().as_ref());

@@ -16,20 +16,20 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Tokens {
     fixed: Option<String>,
-    file: Option<(PathBuf, Mutex<Read>)>,
+    file: Option<(PathBuf, Mutex<CachedTokens>)>,
 }
 
 queuebench_service::redacted_debug!(Tokens { fixed: redact::secret, file });
 
 /// The file's last valid tokens, and when it was last checked.
-struct Read {
+struct CachedTokens {
     at: Instant,
     tokens: Vec<String>,
 }
 
-impl std::fmt::Debug for Read {
+impl std::fmt::Debug for CachedTokens {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Read").field("tokens", &self.tokens.len()).finish_non_exhaustive()
+        f.debug_struct("CachedTokens").field("tokens", &self.tokens.len()).finish_non_exhaustive()
     }
 }
 
@@ -55,7 +55,7 @@ impl Tokens {
                 tracing::error!(file = %path.display(), %error, "cannot load the token file");
                 Vec::new()
             });
-            (path.to_owned(), Mutex::new(Read { at: Instant::now(), tokens }))
+            (path.to_owned(), Mutex::new(CachedTokens { at: Instant::now(), tokens }))
         });
         Some(Self { fixed: fixed.map(|token| token.trim_end_matches(['\r', '\n']).to_owned()), file })
     }

@@ -47,14 +47,14 @@ impl<P: Publisher> DeadLetterQueue for Producer<P> {
 }
 
 #[derive(Debug, Default)]
-struct Kept {
+struct Retained {
     letters: VecDeque<DeadLetter>,
     bytes: usize,
 }
 
 /// The letters of one processor.
 pub(super) struct DeadLetters {
-    kept: Mutex<Kept>,
+    kept: Mutex<Retained>,
     max: usize,
     queue: Option<std::sync::Arc<dyn DeadLetterQueue>>,
 }

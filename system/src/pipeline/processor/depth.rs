@@ -15,14 +15,14 @@ const UNKNOWN: u64 = u64::MAX;
 /// A broker that does not answer must not hold up statistics.
 const LIMIT: Duration = Duration::from_secs(1);
 
-type Answer = Result<Option<u64>, String>;
+type DepthResult = Result<Option<u64>, String>;
 
 /// The last known depth.
 #[derive(Debug)]
 pub(super) struct KnownDepth {
     known: AtomicU64,
     /// The last result and when it arrived. Locked while a query runs.
-    last: Mutex<Option<(Instant, Answer)>>,
+    last: Mutex<Option<(Instant, DepthResult)>>,
 }
 
 impl Default for KnownDepth {
@@ -33,7 +33,7 @@ impl Default for KnownDepth {
 
 impl KnownDepth {
     /// Queries the depth; `Ok(None)` if the queue does not know it.
-    pub(super) async fn refresh<Q: Queue>(&self, queue: &Q) -> Answer {
+    pub(super) async fn refresh<Q: Queue>(&self, queue: &Q) -> DepthResult {
         let asked = Instant::now();
         let mut last = self.last.lock().await;
         if let Some((at, answer)) = &*last

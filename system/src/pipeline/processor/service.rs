@@ -11,8 +11,8 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::depth::KnownDepth;
+use super::enqueuer::{EnqueueError, Enqueuer, Reply};
 use super::feed::{self, Feed};
-use super::intake::{EnqueueError, Intake, Reply};
 use super::pool::Pool;
 use super::processing::{Processing, ResultSink};
 use super::{Parts, StartError, message, stats};
@@ -29,7 +29,7 @@ use crate::http::service_metrics;
 use crate::span::TraceSpan;
 use crate::stream;
 use crate::stream::frame::RequestFrame;
-use crate::stream::server::{Answers, StreamLimits, StreamService};
+use crate::stream::server::{ResponseSender, StreamLimits, StreamService};
 use queuebench_queue::Queue;
 use queuebench_queue::message::Message;
 use queuebench_service::telemetry::metrics::{Counter, Registry};
@@ -49,7 +49,7 @@ pub(super) struct Inner<Q: Queue> {
     pub(super) lifecycle: Lifecycle,
     /// Ends the task that answers overdue messages.
     pub(super) background: CancellationToken,
-    pub(super) intake: Intake<Q::Publisher>,
+    pub(super) enqueuer: Enqueuer<Q::Publisher>,
     pub(super) config: ProcessorConfig,
     feed: Option<Arc<Feed>>,
     pub(super) depth: Arc<KnownDepth>,
@@ -77,10 +77,10 @@ impl<Q: Queue> Inner<Q> {
         let parts = Parts { queue: (), processing, dead_letters, results };
         let opened = async {
             let breaker = queue_breaker(queue.backend(), config.publish_timeout(), &registry);
-            let intake = Intake::open(&*queue, config.publish_timeout(), breaker).await?;
-            Ok((intake, Pool::start(&config, &queue, parts, &registry).await?))
+            let enqueuer = Enqueuer::open(&*queue, config.publish_timeout(), breaker).await?;
+            Ok((enqueuer, Pool::start(&config, &queue, parts, &registry).await?))
         };
-        let (intake, pool) = match opened.await {
+        let (enqueuer, pool) = match opened.await {
             Ok(opened) => opened,
             Err(error) => {
                 abandon(&*queue).await;
@@ -91,7 +91,7 @@ impl<Q: Queue> Inner<Q> {
             |reason| registry.counter("processor_refused_total", "Messages refused.", &[("reason", reason)]);
         let inner = Arc::new(Self {
             pool,
-            intake,
+            enqueuer,
             lifecycle: Lifecycle::default(),
             background: CancellationToken::new(),
             depth: Arc::default(),
@@ -190,7 +190,7 @@ impl<Q: Queue> Inner<Q> {
         let (limit, timeout) = (self.max_message_bytes(), self.config.server.body_timeout());
         let body = body::read(request.into_body(), client.ip(), limit, timeout, &mut permit).await?;
         let result = match self.read(&body, context) {
-            Some(message) => self.intake.enqueue(message).await,
+            Some(message) => self.enqueuer.enqueue(message).await,
             None => return Ok(respond::plain(StatusCode::BAD_REQUEST, "Invalid request body")),
         };
         let response = self.response_for(&result);
@@ -284,7 +284,7 @@ async fn answer_overdue<Q: Queue>(inner: Arc<Inner<Q>>) {
             // Keep running while requests drain, because this task fails the overdue ones.
             () = inner.lifecycle.drain.cancelled(), if inner.admission.in_flight() == 0 => return,
             () = inner.background.cancelled() => return,
-            _ = ticks.tick() => inner.intake.expire(),
+            _ = ticks.tick() => inner.enqueuer.expire(),
         }
     }
 }
@@ -350,9 +350,9 @@ impl<Q: Queue> StreamService for Inner<Q> {
         &self.admission
     }
 
-    async fn take(self: &Arc<Self>, requests: &mut Vec<RequestFrame>, answers: &Answers) {
+    async fn take(self: &Arc<Self>, requests: &mut Vec<RequestFrame>, answers: &ResponseSender) {
         let started = Instant::now();
-        let finish = move |inner: &Self, answers: &Answers, id, response: &EnqueueAnswer| {
+        let finish = move |inner: &Self, answers: &ResponseSender, id, response: &EnqueueAnswer| {
             inner.http.record(&Method::POST, ROUTE, response.status, started.elapsed());
             answers.send(id, response.status, response.retry_after_s, response.body);
         };
@@ -390,6 +390,6 @@ impl<Q: Queue> StreamService for Inner<Q> {
             });
             Some((message, reply))
         });
-        self.intake.enqueue_all(messages).await;
+        self.enqueuer.enqueue_all(messages).await;
     }
 }

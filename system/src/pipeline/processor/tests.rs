@@ -126,12 +126,12 @@ async fn overdue_messages_are_answered_in_time_while_the_broker_does_not_tell_it
     let (_, inner) = Inner::start(config, parts).await.unwrap();
     for _ in 0..5 {
         let begun = Instant::now();
-        inner.intake.enqueue(Message::new("x")).await.unwrap_err();
+        inner.enqueuer.enqueue(Message::new("x")).await.unwrap_err();
         let took = begun.elapsed();
         assert!((2_000..=2_200).contains(&took.as_millis()), "{took:?}");
     }
     let begun = Instant::now();
-    let refused = inner.intake.enqueue(Message::new("x")).await.unwrap_err();
+    let refused = inner.enqueuer.enqueue(Message::new("x")).await.unwrap_err();
     assert!(refused.can_be_sent_again(), "it was not given to the queue");
     assert_eq!(begun.elapsed(), Duration::ZERO, "nobody waits for a queue that acknowledges nothing");
     let begun = Instant::now();

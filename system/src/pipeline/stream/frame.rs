@@ -34,7 +34,7 @@ pub(crate) struct RequestFrame {
 
 /// What the read buffer starts with.
 #[derive(Debug)]
-pub(crate) enum Front {
+pub(crate) enum NextFrame {
     /// A whole request.
     Request(RequestFrame),
     /// An oversized request. `rest` more bytes of it will arrive and must be discarded.
@@ -120,13 +120,13 @@ fn next(buffer: &mut BytesMut, max_body_bytes: usize) -> Result<Option<Bytes>, F
 }
 
 /// Takes the next request.
-pub(crate) fn next_request(buffer: &mut BytesMut, max_body_bytes: usize) -> Result<Front, FrameError> {
+pub(crate) fn next_request(buffer: &mut BytesMut, max_body_bytes: usize) -> Result<NextFrame, FrameError> {
     if let Some((id, length)) = oversized(buffer, max_body_bytes) {
         let here = buffer.len().min(length);
         buffer.advance(here);
-        return Ok(Front::TooLarge { id, rest: length - here });
+        return Ok(NextFrame::TooLarge { id, rest: length - here });
     }
-    let Some(mut frame) = next(buffer, max_body_bytes)? else { return Ok(Front::Part) };
+    let Some(mut frame) = next(buffer, max_body_bytes)? else { return Ok(NextFrame::Part) };
     let id = frame.try_get_u64().map_err(|_| FrameError)?;
     let flags = frame.try_get_u8().map_err(|_| FrameError)?;
     let trace = if flags & 1 == 1 {
@@ -145,7 +145,7 @@ pub(crate) fn next_request(buffer: &mut BytesMut, max_body_bytes: usize) -> Resu
     let length = frame.try_get_u8().map_err(|_| FrameError)?;
     let request_id = take(&mut frame, length.into())?;
     let context = RequestContext::of_parts(request_id, trace, trace_state);
-    Ok(Front::Request(RequestFrame { id, context, body: frame }))
+    Ok(NextFrame::Request(RequestFrame { id, context, body: frame }))
 }
 
 fn take(frame: &mut Bytes, length: usize) -> Result<Bytes, FrameError> {
@@ -194,12 +194,12 @@ mod tests {
         write_request(&mut sent, 8, &context, |into| into.extend_from_slice(b"small"));
         // The first bytes reveal the size, before any memory is reserved.
         let mut buffer = BytesMut::from(&sent[..12]);
-        let Ok(Front::TooLarge { id: 7, rest }) = next_request(&mut buffer, MAX) else { panic!() };
+        let Ok(NextFrame::TooLarge { id: 7, rest }) = next_request(&mut buffer, MAX) else { panic!() };
         assert_eq!((rest, buffer.len()), (large - 12, 0));
         assert!(buffer.capacity() < MAX);
         let mut buffer = BytesMut::from(&sent[..]);
-        assert!(matches!(next_request(&mut buffer, MAX), Ok(Front::TooLarge { id: 7, rest: 0 })));
-        let Ok(Front::Request(next)) = next_request(&mut buffer, MAX) else { panic!() };
+        assert!(matches!(next_request(&mut buffer, MAX), Ok(NextFrame::TooLarge { id: 7, rest: 0 })));
+        let Ok(NextFrame::Request(next)) = next_request(&mut buffer, MAX) else { panic!() };
         assert_eq!((next.id, &next.body[..]), (8, &b"small"[..]));
     }
 
@@ -223,7 +223,7 @@ mod tests {
             let (mut buffer, mut seen) = (BytesMut::new(), Vec::new());
             for piece in requests.chunks(cut) {
                 buffer.extend_from_slice(piece);
-                while let Front::Request(frame) = next_request(&mut buffer, MAX).unwrap() {
+                while let NextFrame::Request(frame) = next_request(&mut buffer, MAX).unwrap() {
                     prop_assert_eq!(frame.id, seen.len() as u64);
                     prop_assert_eq!(frame.context.trace, trace);
                     prop_assert_eq!(&frame.context.trace_state, &state);
@@ -246,7 +246,7 @@ mod tests {
         #[test]
         fn any_bytes_are_survived(bytes in proptest::collection::vec(any::<u8>(), 0..400)) {
             let mut buffer = BytesMut::from(&bytes[..]);
-            while let Ok(Front::Request(_) | Front::TooLarge { .. }) = next_request(&mut buffer, MAX) {}
+            while let Ok(NextFrame::Request(_) | NextFrame::TooLarge { .. }) = next_request(&mut buffer, MAX) {}
             let mut buffer = BytesMut::from(&bytes[..]);
             while let Ok(Some(_)) = next_answer(&mut buffer, MAX) {}
         }

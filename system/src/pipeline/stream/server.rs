@@ -22,7 +22,7 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::time::Instant;
 
-use super::frame::{self, FAREWELL, Front, RequestFrame};
+use super::frame::{self, FAREWELL, NextFrame, RequestFrame};
 use super::outbox::Outbox;
 use super::{KEEP_BUFFER_BYTES, PROTOCOL};
 use crate::admission::Admission;
@@ -46,15 +46,15 @@ pub(crate) trait StreamService: Send + Sync + 'static {
     fn take(
         self: &Arc<Self>,
         requests: &mut Vec<RequestFrame>,
-        answers: &Answers,
+        answers: &ResponseSender,
     ) -> impl Future<Output = ()> + Send;
 }
 
 /// Where answers go.
 #[derive(Clone, Debug)]
-pub(crate) struct Answers(Arc<Outbox>);
+pub(crate) struct ResponseSender(Arc<Outbox>);
 
-impl Answers {
+impl ResponseSender {
     /// Sends the response to one request, or drops it if the connection has closed.
     pub(crate) fn send(&self, id: u64, status: StatusCode, retry_after_s: u16, body: &[u8]) {
         self.0.push_within(MAX_UNREAD_BYTES, |into| {
@@ -108,7 +108,8 @@ pub(crate) fn upgrade<S: StreamService>(
         let (mut reader, mut writer) = tokio::io::split(TokioIo::new(upgraded));
         let outbox = Arc::new(Outbox::default());
         let reading = async {
-            let ended = read(&mut reader, &service, &Answers(Arc::clone(&outbox)), limits, &of_task).await;
+            let ended =
+                read(&mut reader, &service, &ResponseSender(Arc::clone(&outbox)), limits, &of_task).await;
             outbox.close();
             ended
         };
@@ -131,7 +132,7 @@ pub(crate) fn upgrade<S: StreamService>(
 async fn read<S: StreamService>(
     reader: &mut (impl AsyncRead + Unpin),
     service: &Arc<S>,
-    answers: &Answers,
+    answers: &ResponseSender,
     limits: StreamLimits,
     lifecycle: &Lifecycle,
 ) -> io::Result<()> {
@@ -182,16 +183,16 @@ async fn read<S: StreamService>(
             buffer.advance(thrown_away);
             unwanted -= thrown_away;
             match frame::next_request(&mut buffer, limits.max_body_bytes).map_err(io::Error::other)? {
-                Front::Request(request) => {
+                NextFrame::Request(request) => {
                     arriving = None;
                     is_new = true;
                     requests.push(request);
                 }
-                Front::TooLarge { id, rest } => {
+                NextFrame::TooLarge { id, rest } => {
                     answers.send(id, StatusCode::PAYLOAD_TOO_LARGE, 0, b"Request body too large\n");
                     unwanted = rest;
                 }
-                Front::Part => break,
+                NextFrame::Part => break,
             }
         }
         if arriving.is_none()

@@ -24,13 +24,13 @@ use crate::config::{Resolver, UpstreamConfig};
 const MAX_ANSWER_BYTES: usize = 8 << 20;
 
 #[derive(Clone, Debug)]
-pub(super) struct PlainClient(Client<HttpConnector<Names>, Full<Bytes>>);
+pub(super) struct PlainClient(Client<HttpConnector<ResolverAdapter>, Full<Bytes>>);
 
 /// Adapts the configured resolver to hyper's client.
 #[derive(Clone, Debug)]
-struct Names(Resolver);
+struct ResolverAdapter(Resolver);
 
-impl tower::Service<Name> for Names {
+impl tower::Service<Name> for ResolverAdapter {
     type Response = std::vec::IntoIter<SocketAddr>;
     type Error = io::Error;
     type Future = BoxFuture<'static, io::Result<Self::Response>>;
@@ -52,7 +52,7 @@ impl tower::Service<Name> for Names {
 
 impl PlainClient {
     pub(super) fn new(config: &UpstreamConfig) -> Self {
-        let mut connector = HttpConnector::new_with_resolver(Names(config.resolver.clone()));
+        let mut connector = HttpConnector::new_with_resolver(ResolverAdapter(config.resolver.clone()));
         connector.set_nodelay(true);
         connector.set_connect_timeout(Some(config.connect_timeout()));
         Self(

@@ -127,9 +127,9 @@ impl Target {
         }
     }
 
-    /// Tracks a call until its outcome is [recorded](Watched::record). An earlier drop counts as a cancelled call.
-    pub(super) fn watch(self: &Arc<Self>) -> Watched {
-        Watched { target: Some(Arc::clone(self)), since: Instant::now() }
+    /// Tracks a call until its outcome is [recorded](BreakerCall::record). An earlier drop counts as a cancelled call.
+    pub(super) fn watch(self: &Arc<Self>) -> BreakerCall {
+        BreakerCall { target: Some(Arc::clone(self)), since: Instant::now() }
     }
 
     /// The stream, if it is open.
@@ -278,12 +278,12 @@ impl Target {
 
 /// A call whose outcome must be reported to the breaker.
 #[derive(Debug)]
-pub(super) struct Watched {
+pub(super) struct BreakerCall {
     target: Option<Arc<Target>>,
     since: Instant,
 }
 
-impl Watched {
+impl BreakerCall {
     pub(super) fn record(mut self, failure: Option<&CallError>) {
         if let Some(target) = self.target.take() {
             target.record(failure);
@@ -296,7 +296,7 @@ impl Watched {
     }
 }
 
-impl Drop for Watched {
+impl Drop for BreakerCall {
     fn drop(&mut self) {
         if let Some(target) = &self.target {
             target.breaker.abandoned(self.since.elapsed());

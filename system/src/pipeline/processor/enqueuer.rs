@@ -61,12 +61,12 @@ impl From<PublishError> for EnqueueError {
 pub(super) type Reply = Box<dyn FnOnce(Result<(), EnqueueError>) + Send>;
 
 /// Messages that wait for their outcome, by token.
-struct Waiting {
+struct PendingReplies {
     replies: Mutex<Pending<Reply>>,
     breaker: SharedBreaker,
 }
 
-impl Waiting {
+impl PendingReplies {
     fn settle(&self, token: Token, result: Result<(), EnqueueError>) {
         let reply = self.replies.lock().take(token.0);
         if let Some(reply) = reply {
@@ -83,7 +83,7 @@ impl Waiting {
     }
 }
 
-impl Completions for Waiting {
+impl Completions for PendingReplies {
     fn complete(&self, token: Token, outcome: Outcome) {
         let result = match outcome {
             Outcome::Acknowledged => Ok(()),
@@ -100,20 +100,20 @@ impl Completions for Waiting {
 }
 
 /// The processor's publisher and its pending messages.
-pub(super) struct Intake<P> {
+pub(super) struct Enqueuer<P> {
     publisher: P,
-    waiting: Arc<Waiting>,
+    waiting: Arc<PendingReplies>,
     timeout: Duration,
 }
 
-impl<P: Publisher> Intake<P> {
+impl<P: Publisher> Enqueuer<P> {
     pub(super) async fn open<Q: Queue<Publisher = P>>(
         queue: &Q,
         timeout: Duration,
         breaker: SharedBreaker,
     ) -> Result<Self, QueueError> {
         let replies = Mutex::new(Pending::new(MAX_WAITING));
-        let waiting = Arc::new(Waiting { replies, breaker });
+        let waiting = Arc::new(PendingReplies { replies, breaker });
         let publisher = queue.publisher(Arc::clone(&waiting) as Arc<dyn Completions>).await?;
         Ok(Self { publisher, waiting, timeout })
     }

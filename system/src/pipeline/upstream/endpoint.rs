@@ -20,7 +20,7 @@ use queuebench_service::telemetry::metrics::{Counter, Registry};
 const MAX_ADDRESSES: usize = 64;
 
 #[derive(Debug)]
-pub(super) struct Site {
+pub(super) struct Endpoint {
     service: &'static str,
     url: String,
     base: Base,
@@ -33,7 +33,7 @@ pub(super) struct Site {
     stop: CancellationToken,
 }
 
-impl Site {
+impl Endpoint {
     /// Starts with one target that connects by name, until the first lookup.
     pub(super) fn new(
         service: &'static str,
@@ -48,7 +48,7 @@ impl Site {
             tracing::warn!(service, url, "upstream URL cannot be used");
         }
         let labels = [("service", service), ("target", url)];
-        let site = Arc::new(Self {
+        let endpoint = Arc::new(Self {
             service,
             name: base.host().filter(|host| host.parse::<IpAddr>().is_err()).map(str::to_owned),
             base,
@@ -59,18 +59,18 @@ impl Site {
             tasks: tasks.clone(),
             stop: stop.clone(),
         });
-        site.targets.lock().push(site.target(None));
-        let shown = Arc::clone(&site);
+        endpoint.targets.lock().push(endpoint.target(None));
+        let shown = Arc::clone(&endpoint);
         registry.gauge_fn("upstream_breaker_open", "1 while a breaker is open.", &labels, move || {
             let is_open = shown.targets.lock().iter().any(|target| target.breaker_is_open());
             Some(if is_open { 1.0 } else { 0.0 })
         });
-        let counted = Arc::clone(&site);
+        let counted = Arc::clone(&endpoint);
         #[expect(clippy::cast_precision_loss, reason = "Prometheus numbers are floats")]
         registry.gauge_fn("upstream_addresses", "Upstream addresses in use.", &labels, move || {
             Some(counted.targets.lock().len() as f64)
         });
-        site
+        endpoint
     }
 
     fn target(&self, address: Option<IpAddr>) -> Arc<Target> {
