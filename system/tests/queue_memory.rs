@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use queuebench_system::message::Message;
 use queuebench_system::queue::composite::Strategy;
-use queuebench_system::queue::conformance::{self, Capabilities, Factory, Full, Wanted};
+use queuebench_system::queue::conformance::{self, Capabilities, Factory, Full, Requirements};
 use queuebench_system::queue::memory::FullPolicy;
 use queuebench_system::queue::{AnyQueue, CompositeConfig, Memory, MemoryConfig, QueueConfig, QueueError};
 
@@ -26,12 +26,12 @@ impl Factory for Memories {
         }
     }
 
-    async fn open(&self, wanted: Wanted) -> Result<Self::Queue, QueueError> {
+    async fn open(&self, wanted: Requirements) -> Result<Self::Queue, QueueError> {
         Memory::open(memory(wanted, self.0))
     }
 }
 
-fn memory(wanted: Wanted, full: FullPolicy) -> MemoryConfig {
+fn memory(wanted: Requirements, full: FullPolicy) -> MemoryConfig {
     MemoryConfig { capacity: wanted.capacity.unwrap_or(10_000), full, max_payload_bytes: Some(LIMIT) }
 }
 
@@ -49,7 +49,7 @@ impl Factory for Composites {
         Capabilities { deduplicates: true, ..Memories(self.full).capabilities() }
     }
 
-    async fn open(&self, wanted: Wanted) -> Result<Self::Queue, QueueError> {
+    async fn open(&self, wanted: Requirements) -> Result<Self::Queue, QueueError> {
         let child = || QueueConfig::Memory(memory(wanted, self.full));
         let children = (0..self.children).map(|_| child()).collect();
         let config = CompositeConfig { strategy: self.strategy, ..CompositeConfig::new(children) };

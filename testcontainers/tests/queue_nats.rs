@@ -12,7 +12,7 @@ use std::time::Duration;
 use async_nats::jetstream::consumer::{AckPolicy, PriorityPolicy, pull};
 use async_nats::jetstream::{self, stream};
 use queuebench_system::message::Message;
-use queuebench_system::queue::conformance::{self, Capabilities, Factory, Full, Wanted};
+use queuebench_system::queue::conformance::{self, Capabilities, Factory, Full, Requirements};
 use queuebench_system::queue::nats::{Nats, NatsConfig, NatsRetention};
 use queuebench_system::queue::{
     Acknowledge, Delivery, Durability, Outcome, Producer, Queue, QueueError, SubscribeError,
@@ -51,7 +51,7 @@ impl Factory for Streams {
         }
     }
 
-    async fn open(&self, wanted: Wanted) -> Result<Nats, QueueError> {
+    async fn open(&self, wanted: Requirements) -> Result<Nats, QueueError> {
         let number = self.opened.fetch_add(1, Ordering::Relaxed);
         Nats::open(NatsConfig {
             retention: NatsRetention::WorkQueue,

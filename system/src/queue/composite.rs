@@ -46,12 +46,16 @@ mod tests;
 pub use config::CompositeConfig;
 pub use delivery::CompositeDelivery;
 pub use publisher::CompositePublisher;
-pub use strategy::{Answers, ChildSet, Strategy};
+pub use strategy::{ChildOutcomes, ChildSet, Strategy};
+
+/// Deprecated name of [`ChildOutcomes`].
+#[deprecated(note = "renamed to `ChildOutcomes`")]
+pub type Answers = ChildOutcomes;
 pub use subscriber::CompositeSubscriber;
 
 use health::Health;
 use merge::Merge;
-use table::{Common, Table};
+use table::{Table, TableContext};
 
 const BACKEND: &str = "composite";
 
@@ -68,7 +72,7 @@ pub struct Partial {
     /// Its id. Publishing it again under this id completes it.
     pub id: MessageId,
     /// Each child's outcome, by its index in [`Composite::children`].
-    pub answers: Answers,
+    pub answers: ChildOutcomes,
 }
 
 /// Receives a report for each message that only some children acknowledged.
@@ -95,7 +99,7 @@ struct Inner<Q: Queue> {
     /// Name and queue.
     children: Vec<(String, Q)>,
     settings: Settings,
-    common: Common,
+    common: TableContext,
     groups: Mutex<HashMap<String, Arc<Merge<ChildDelivery<Q>>>>>,
     tables: Mutex<Vec<Weak<Table>>>,
     closed: AtomicBool,
@@ -159,7 +163,7 @@ impl<Q: Queue> Composite<Q> {
         let count = opened.len();
         Ok(Self {
             inner: Arc::new(Inner {
-                common: Common {
+                common: TableContext {
                     children: count,
                     strategy,
                     counters: Arc::new(Counters::default()),

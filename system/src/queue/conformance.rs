@@ -7,7 +7,7 @@
 //! # use std::time::Duration;
 //! # use queuebench_queue::{Memory, MemoryConfig, QueueError};
 //! use queuebench_queue::message::Message;
-//! use queuebench_queue::conformance::{self, Capabilities, Factory, Full, Wanted};
+//! use queuebench_queue::conformance::{self, Capabilities, Factory, Full, Requirements};
 //!
 //! struct Memories;
 //!
@@ -18,7 +18,7 @@
 //!         Capabilities { full: Full::Rejects, ..Capabilities::plain(Duration::from_secs(5)) }
 //!     }
 //!
-//!     async fn open(&self, wanted: Wanted) -> Result<Self::Queue, QueueError> {
+//!     async fn open(&self, wanted: Requirements) -> Result<Self::Queue, QueueError> {
 //!         Memory::open(MemoryConfig { capacity: wanted.capacity.unwrap_or(10_000), ..Default::default() })
 //!     }
 //! }
@@ -69,24 +69,28 @@ pub trait Factory {
 
     /// An empty queue that shares nothing with those opened before: a new stream, a new topic. The suite
     /// closes and removes it.
-    fn open(&self, wanted: Wanted) -> impl Future<Output = Result<Self::Queue, QueueError>> + Send;
+    fn open(&self, wanted: Requirements) -> impl Future<Output = Result<Self::Queue, QueueError>> + Send;
 }
 
 /// What a case requires of its queue.
 #[derive(Clone, Copy, Debug)]
-pub struct Wanted {
+pub struct Requirements {
     /// The case's name. It has only letters and underscores, so it can be part of a stream or topic name.
     pub case: &'static str,
     /// The number of messages after which the queue must be full; no case but [`full_queue`] asks for one.
     pub capacity: Option<usize>,
 }
 
+/// Deprecated name of [`Requirements`].
+#[deprecated(note = "renamed to `Requirements`")]
+pub type Wanted = Requirements;
+
 /// What a backend supports. A case that needs a missing capability is reported as skipped.
 #[derive(Clone, Copy, Debug)]
 pub struct Capabilities {
     /// The largest payload that is accepted, if there is such a limit.
     pub max_payload_bytes: Option<usize>,
-    /// What happens at [`Wanted::capacity`].
+    /// What happens at [`Requirements::capacity`].
     pub full: Full,
     /// Several groups can each get all messages.
     pub groups: bool,

@@ -40,7 +40,7 @@ use crate::{
     Acknowledge, Completions, DeliveryPromise, Depth, OutboxPublisher, Promise, Queue, QueueError,
     Statistics, SubscribeOptions, compiled_here,
 };
-use connection::{Connection, Failure};
+use connection::{Connection, ConnectionError};
 use consumer::Consumer;
 
 const BACKEND: &str = "rabbitmq";
@@ -265,8 +265,8 @@ impl Queue for Rabbitmq {
     }
 }
 
-impl From<Failure> for QueueError {
-    fn from(failure: Failure) -> Self {
+impl From<ConnectionError> for QueueError {
+    fn from(failure: ConnectionError) -> Self {
         Self::Failed { backend: BACKEND, reason: failure.to_string() }
     }
 }

@@ -22,14 +22,14 @@ impl SlotPool {
 
     /// Waits for a free slot; `None` once the pool is closed.
     pub(crate) async fn reserve(&self) -> Option<u32> {
-        Some(self.redeem(self.permits.acquire().await.ok()?))
+        Some(self.slot_for(self.permits.acquire().await.ok()?))
     }
 
     pub(crate) fn try_reserve(&self) -> Option<u32> {
-        Some(self.redeem(self.permits.try_acquire().ok()?))
+        Some(self.slot_for(self.permits.try_acquire().ok()?))
     }
 
-    fn redeem(&self, permit: SemaphorePermit<'_>) -> u32 {
+    fn slot_for(&self, permit: SemaphorePermit<'_>) -> u32 {
         permit.forget();
         self.free.lock().pop().expect("a permit stands for a free slot")
     }

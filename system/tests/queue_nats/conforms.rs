@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use queuebench_system::queue::QueueError;
-use queuebench_system::queue::conformance::{self, Capabilities, Factory, Full, Wanted};
+use queuebench_system::queue::conformance::{self, Capabilities, Factory, Full, Requirements};
 use queuebench_system::queue::nats::{Nats, NatsConfig, NatsRetention};
 
 use crate::server::Server;
@@ -34,7 +34,7 @@ impl Factory for Streams {
         }
     }
 
-    async fn open(&self, wanted: Wanted) -> Result<Nats, QueueError> {
+    async fn open(&self, wanted: Requirements) -> Result<Nats, QueueError> {
         let number = self.opened.fetch_add(1, Ordering::Relaxed);
         let config = self.server.lock().unwrap().config(&format!("{}-{number}", wanted.case));
         Nats::open(NatsConfig {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
 use queuebench_system::queue::composite::Strategy;
-use queuebench_system::queue::conformance::{self, Capabilities, Factory, Full, Verdict, Wanted};
+use queuebench_system::queue::conformance::{self, Capabilities, Factory, Full, Requirements, Verdict};
 use queuebench_system::queue::kafka::KafkaConfig;
 use queuebench_system::queue::nats::NatsConfig;
 use queuebench_system::queue::{AnyQueue, CompositeConfig, QueueConfig, QueueError};
@@ -44,7 +44,7 @@ impl Factory for Pairs {
         }
     }
 
-    async fn open(&self, wanted: Wanted) -> Result<AnyQueue, QueueError> {
+    async fn open(&self, wanted: Requirements) -> Result<AnyQueue, QueueError> {
         let name = format!("{}-{}", wanted.case, self.opened.fetch_add(1, SeqCst));
         let nats = NatsConfig {
             servers: vec![format!("nats://{}", self.nats.address().trim_start_matches("nats://"))],

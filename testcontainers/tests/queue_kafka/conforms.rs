@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
 use queuebench_system::queue::QueueError;
-use queuebench_system::queue::conformance::{self, Capabilities, Factory, Full, Wanted};
+use queuebench_system::queue::conformance::{self, Capabilities, Factory, Full, Requirements};
 use queuebench_system::queue::kafka::{Kafka, KafkaConfig, Transactions};
 
 use super::common::own_broker;
@@ -32,7 +32,7 @@ impl Factory for Topics {
         }
     }
 
-    async fn open(&self, wanted: Wanted) -> Result<Kafka, QueueError> {
+    async fn open(&self, wanted: Requirements) -> Result<Kafka, QueueError> {
         let number = self.opened.fetch_add(1, SeqCst);
         let mut config = KafkaConfig::new(&self.brokers, format!("{}-{number}", wanted.case));
         config.max_payload_bytes = 2 * 1024 * 1024;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use queuebench_queue::client::{Client, Place};
-use queuebench_queue::conformance::{self, Capabilities, Factory, Wanted};
+use queuebench_queue::conformance::{self, Capabilities, Factory, Requirements};
 use queuebench_queue::{Credentials, Durability, QueueError};
 use queuebench_testcontainers::{Running, StartOptions, Via, start};
 use serde_json::{Value, json};
@@ -66,7 +66,7 @@ impl<C: Client> Factory for Queues<C> {
         self.can
     }
 
-    async fn open(&self, _: Wanted) -> Result<C, QueueError> {
+    async fn open(&self, _: Requirements) -> Result<C, QueueError> {
         open(&self.address, &self.settings).await
     }
 }

@@ -14,9 +14,9 @@ use crate::message::MessageId;
 const MAX_COPIES: usize = 8;
 
 #[derive(Debug)]
-enum Known<D> {
+enum IdState<D> {
     /// Held by a consumer, or on the way to one. Copies that arrive meanwhile wait for its ack or nack.
-    Held { attempt: u32, copies: Vec<D> },
+    Delivered { attempt: u32, copies: Vec<D> },
     /// Returned: the next copy is delivered with this attempt number.
     Returned { attempt: u32, stamp: u64 },
     /// Processed: copies are acknowledged and dropped.
@@ -25,7 +25,7 @@ enum Known<D> {
 
 #[derive(Debug)]
 struct Ids<D> {
-    known: HashMap<MessageId, Known<D>>,
+    known: HashMap<MessageId, IdState<D>>,
     /// Processed and returned ids, oldest first, each with its stamp at insertion.
     order: VecDeque<(MessageId, u64)>,
     stamp: u64,
@@ -76,10 +76,10 @@ impl<D> Merge<D> {
         match ids.classify(id, copy) {
             Disposition::Wanted(copy) => {
                 let attempt = match ids.known.get(id) {
-                    Some(Known::Returned { attempt, .. }) => *attempt,
+                    Some(IdState::Returned { attempt, .. }) => *attempt,
                     _ => first,
                 };
-                ids.known.insert(id.clone(), Known::Held { attempt, copies: Vec::new() });
+                ids.known.insert(id.clone(), IdState::Delivered { attempt, copies: Vec::new() });
                 pass(copy, attempt);
                 Disposition::Passed
             }
@@ -92,7 +92,7 @@ impl<D> Merge<D> {
         let mut ids = self.ids.lock();
         ids.stamp += 1;
         let stamp = ids.stamp;
-        let before = ids.known.insert(id.clone(), Known::Settled { stamp });
+        let before = ids.known.insert(id.clone(), IdState::Settled { stamp });
         ids.remember(id, stamp, self.window);
         copies_of(before)
     }
@@ -104,11 +104,11 @@ impl<D> Merge<D> {
         ids.stamp += 1;
         let stamp = ids.stamp;
         let attempt = match ids.known.get(id) {
-            Some(Known::Held { attempt, .. } | Known::Returned { attempt, .. }) => *attempt,
+            Some(IdState::Delivered { attempt, .. } | IdState::Returned { attempt, .. }) => *attempt,
             _ => 1,
         };
         let attempt = attempt.saturating_add(u32::from(delivered));
-        let before = ids.known.insert(id.clone(), Known::Returned { attempt, stamp });
+        let before = ids.known.insert(id.clone(), IdState::Returned { attempt, stamp });
         ids.remember(id, stamp, self.window);
         copies_of(before)
     }
@@ -117,9 +117,9 @@ impl<D> Merge<D> {
 impl<D> Ids<D> {
     fn classify(&mut self, id: &MessageId, copy: D) -> Disposition<D> {
         match self.known.get_mut(id) {
-            None | Some(Known::Returned { .. }) => Disposition::Wanted(copy),
-            Some(Known::Settled { .. }) => Disposition::Late(copy),
-            Some(Known::Held { copies, .. }) => {
+            None | Some(IdState::Returned { .. }) => Disposition::Wanted(copy),
+            Some(IdState::Settled { .. }) => Disposition::Late(copy),
+            Some(IdState::Delivered { copies, .. }) => {
                 let displaced = (copies.len() == MAX_COPIES).then(|| copies.remove(0));
                 copies.push(copy);
                 Disposition::Kept(displaced)
@@ -132,8 +132,8 @@ impl<D> Ids<D> {
         while self.order.len() > window {
             let Some((oldest, stamp)) = self.order.pop_front() else { return };
             let current = match self.known.get(&oldest) {
-                Some(Known::Settled { stamp } | Known::Returned { stamp, .. }) => Some(*stamp),
-                Some(Known::Held { .. }) | None => None,
+                Some(IdState::Settled { stamp } | IdState::Returned { stamp, .. }) => Some(*stamp),
+                Some(IdState::Delivered { .. }) | None => None,
             };
             // An id that was inserted again has a later entry with a newer stamp.
             if current == Some(stamp) {
@@ -143,9 +143,9 @@ impl<D> Ids<D> {
     }
 }
 
-fn copies_of<D>(known: Option<Known<D>>) -> Vec<D> {
+fn copies_of<D>(known: Option<IdState<D>>) -> Vec<D> {
     match known {
-        Some(Known::Held { copies, .. }) => copies,
+        Some(IdState::Delivered { copies, .. }) => copies,
         _ => Vec::new(),
     }
 }

@@ -100,7 +100,7 @@ impl fmt::Debug for ChildSet {
 
 /// The children's outcomes for one message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Answers {
+pub struct ChildOutcomes {
     /// The children that have the message.
     pub acknowledged: ChildSet,
     /// The children that certainly do not have it, including those skipped as down.
@@ -116,7 +116,7 @@ pub struct Answers {
     unknown_reason: Option<UnknownReason>,
 }
 
-impl Answers {
+impl ChildOutcomes {
     /// The state before the first response. `tried` are pending, and `probes` are those among them that are down.
     pub(super) fn new(children: usize, tried: ChildSet, probes: ChildSet) -> Self {
         let skipped = ChildSet::all(children).without(tried);
@@ -202,7 +202,7 @@ mod tests {
 
     /// The decision after each of `answers`, which are in the children's order.
     fn decisions(strategy: Strategy, children: usize, answers: &[Outcome]) -> Vec<Option<Outcome>> {
-        let mut state = Answers::new(children, ChildSet::all(children), ChildSet::default());
+        let mut state = ChildOutcomes::new(children, ChildSet::all(children), ChildSet::default());
         let step = |(child, outcome): (usize, &Outcome)| {
             assert!(state.take(child, *outcome));
             state.decide(strategy)
@@ -243,7 +243,7 @@ mod tests {
     #[test]
     fn a_probe_is_not_waited_for_once_enough_others_have_the_message() {
         let one = ChildSet::default().with(1);
-        let mut answers = Answers::new(2, ChildSet::all(2), one);
+        let mut answers = ChildOutcomes::new(2, ChildSet::all(2), one);
         assert!(answers.take(0, ACK));
         assert_eq!(answers.decide(Strategy::BestEffort), Some(ACK));
         assert_eq!(answers.decide(Strategy::FailFast), None);
@@ -254,7 +254,7 @@ mod tests {
     fn a_probe_is_waited_for_while_it_may_be_the_one_that_has_the_message() {
         for (strategy, first) in [(Strategy::BestEffort, FULL), (Strategy::Quorum, ACK)] {
             let probes = ChildSet::default().with(1).with(2);
-            let mut answers = Answers::new(3, ChildSet::all(3), probes);
+            let mut answers = ChildOutcomes::new(3, ChildSet::all(3), probes);
             assert!(answers.take(0, first));
             assert_eq!(answers.decide(strategy), None, "{strategy:?}");
             assert!(answers.take(1, ACK));

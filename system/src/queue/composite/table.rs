@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::health::{Health, Plan};
-use super::strategy::{Answers, Strategy};
+use super::strategy::{ChildOutcomes, Strategy};
 use super::{Partial, Partials};
 use crate::counters::Counters;
 use crate::message::MessageId;
@@ -28,7 +28,7 @@ struct Entry {
 struct InFlight {
     token: Token,
     id: MessageId,
-    answers: Answers,
+    answers: ChildOutcomes,
     /// The value of [`Health::recoveries`] when the message was sent.
     recoveries: u64,
     /// True while the message is being submitted to the children. No outcome is reported until then.
@@ -50,7 +50,7 @@ struct Slots {
 #[derive(Default)]
 struct Notifications {
     outcome: Option<(Token, Outcome)>,
-    partial: Option<(Token, MessageId, Answers)>,
+    partial: Option<(Token, MessageId, ChildOutcomes)>,
     freed: Option<u32>,
     settled: bool,
 }
@@ -70,7 +70,7 @@ pub(super) struct Table {
 
 /// What every table of a composite shares.
 #[derive(Clone)]
-pub(super) struct Common {
+pub(super) struct TableContext {
     pub(super) children: usize,
     pub(super) strategy: Strategy,
     /// Counts logical messages. `deduplicated` counts the copies that are dropped or held beside the delivered one.
@@ -80,8 +80,8 @@ pub(super) struct Common {
 }
 
 impl Table {
-    pub(super) fn new(slots: u32, common: Common, completions: Arc<dyn Completions>) -> Self {
-        let Common { children, strategy, counters, health, partials } = common;
+    pub(super) fn new(slots: u32, common: TableContext, completions: Arc<dyn Completions>) -> Self {
+        let TableContext { children, strategy, counters, health, partials } = common;
         Self {
             slots: Mutex::new(Slots {
                 entries: (0..slots).map(|_| Entry { generation: 0, message: None }).collect(),
@@ -113,7 +113,7 @@ impl Table {
         entry.message = Some(InFlight {
             token,
             id,
-            answers: Answers::new(self.children, plan.tried, plan.probes),
+            answers: ChildOutcomes::new(self.children, plan.tried, plan.probes),
             recoveries: self.health.recoveries(),
             submitting: true,
             decided: false,
@@ -243,7 +243,7 @@ impl Table {
 
     /// Advances one tick, and times out responses that have been pending for more than `limit` ticks.
     pub(super) fn sweep(&self, limit: u64) {
-        let overdue: Vec<(Token, Answers)> = {
+        let overdue: Vec<(Token, ChildOutcomes)> = {
             let mut slots = self.slots.lock();
             slots.tick += 1;
             let tick = slots.tick;

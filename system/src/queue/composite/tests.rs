@@ -21,14 +21,14 @@ const DEAF: u8 = 3;
 const SLOW: u8 = 4;
 
 /// The sink and token of each message that is not acknowledged yet.
-type Owed = Arc<Mutex<Vec<(Arc<dyn Completions>, Token)>>>;
+type Unacknowledged = Arc<Mutex<Vec<(Arc<dyn Completions>, Token)>>>;
 
 /// A real queue behind a connection that a test can break.
 #[derive(Clone)]
 struct Child {
     queue: Memory<Message>,
     mode: Arc<AtomicU8>,
-    owed: Owed,
+    unacknowledged: Unacknowledged,
 }
 
 impl std::fmt::Debug for Child {
@@ -50,7 +50,11 @@ impl Child {
     }
 
     fn open(config: MemoryConfig) -> Self {
-        Self { queue: Memory::open(config).unwrap(), mode: Arc::default(), owed: Owed::default() }
+        Self {
+            queue: Memory::open(config).unwrap(),
+            mode: Arc::default(),
+            unacknowledged: Unacknowledged::default(),
+        }
     }
 
     fn is(&self, mode: u8) {
@@ -59,8 +63,8 @@ impl Child {
 
     /// Acknowledges the messages that it accepted while it was slow.
     fn acknowledge(&self) {
-        let owed = std::mem::take(&mut *self.owed.lock());
-        owed.into_iter().for_each(|(to, token)| to.complete(token, Outcome::Acknowledged));
+        let unacknowledged = std::mem::take(&mut *self.unacknowledged.lock());
+        unacknowledged.into_iter().for_each(|(to, token)| to.complete(token, Outcome::Acknowledged));
     }
 }
 
@@ -71,7 +75,7 @@ impl Publisher for ChildPublisher {
             SILENT => Ok(Submitted::Pending),
             SLOW => {
                 assert_eq!(self.inner.publish(message, token).await?, Submitted::Acknowledged);
-                self.child.owed.lock().push((Arc::clone(&self.completions), token));
+                self.child.unacknowledged.lock().push((Arc::clone(&self.completions), token));
                 Ok(Submitted::Pending)
             }
             _ => self.inner.publish(message, token).await,

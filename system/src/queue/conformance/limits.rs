@@ -10,7 +10,7 @@ use super::support::{
     ack, acknowledged, ensure, eventually, fail, in_step, numbered, on_queue, plain, producer, publish_all,
     receive, submit, subscriber, within,
 };
-use super::{CaseResult, Factory, Full, Verdict, Wanted};
+use super::{CaseResult, Factory, Full, Requirements, Verdict};
 use crate::message::Message;
 use crate::{Delivery, Depth, Outcome, PublishError, Queue, RejectReason};
 
@@ -21,7 +21,7 @@ pub async fn full_queue<F: Factory>(factory: &F) -> CaseResult {
     if full == Full::Never {
         return Ok(Verdict::Skipped("the backend has no bound that a test could reach"));
     }
-    let wanted = Wanted { case: "full_queue", capacity: Some(CAPACITY) };
+    let wanted = Requirements { case: "full_queue", capacity: Some(CAPACITY) };
     on_queue(factory, wanted, async |queue, patience| {
         let mut subscriber = subscriber(queue, "workers", patience).await?;
         let producer = producer(queue, patience).await?;

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::future::Future;
 use std::time::Duration;
 
-use super::{CaseResult, Factory, Failure, Verdict, Wanted};
+use super::{CaseResult, Factory, Failure, Requirements, Verdict};
 use crate::message::Message;
 use crate::{
     Acknowledge, Acknowledgement, Delivery, Outcome, Producer, Publisher, Queue, QueueError,
@@ -30,7 +30,7 @@ pub(super) use {ensure, fail};
 /// Runs `body` on a fresh queue, then closes and removes the queue whatever the result.
 pub(super) async fn on_queue<F: Factory>(
     factory: &F,
-    wanted: Wanted,
+    wanted: Requirements,
     body: impl AsyncFnOnce(&F::Queue, Duration) -> Result<(), Failure>,
 ) -> CaseResult {
     let patience = factory.capabilities().patience;
@@ -49,8 +49,8 @@ pub(super) async fn on_queue<F: Factory>(
     Ok(Verdict::Passed)
 }
 
-pub(super) fn plain(case: &'static str) -> Wanted {
-    Wanted { case, capacity: None }
+pub(super) fn plain(case: &'static str) -> Requirements {
+    Requirements { case, capacity: None }
 }
 
 /// Awaits `future` with a timeout of `patience`.

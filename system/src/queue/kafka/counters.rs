@@ -12,19 +12,19 @@ use crate::{Outcome, Statistics};
 /// Counters shared by every publisher and subscriber of one [`Kafka`](super::Kafka).
 #[derive(Debug, Default)]
 pub(super) struct Counters {
-    intake: CachePadded<Intake>,
-    answers: CachePadded<Answers>,
-    receive: CachePadded<Receive>,
+    intake: CachePadded<SubmitCounters>,
+    answers: CachePadded<OutcomeCounters>,
+    receive: CachePadded<ReceiveCounters>,
 }
 
 #[derive(Debug, Default)]
-struct Intake {
+struct SubmitCounters {
     accepted: AtomicU64,
     refused: AtomicU64,
 }
 
 #[derive(Debug, Default)]
-struct Answers {
+struct OutcomeCounters {
     acknowledged: AtomicU64,
     rejected: AtomicU64,
     unknown: AtomicU64,
@@ -32,7 +32,7 @@ struct Answers {
 }
 
 #[derive(Debug, Default)]
-struct Receive {
+struct ReceiveCounters {
     delivered: AtomicU64,
     redelivered: AtomicU64,
     acked: AtomicU64,

@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 
 /// Counts messages in flight up to a bound.
 #[derive(Debug)]
-pub(super) struct Window {
+pub(super) struct InFlightLimit {
     in_flight: CachePadded<AtomicUsize>,
     waiting: CachePadded<AtomicUsize>,
     most: usize,
@@ -30,7 +30,7 @@ pub(super) struct Window {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Closed;
 
-impl Window {
+impl InFlightLimit {
     /// A window for `most` messages, at least one.
     pub(super) fn new(most: usize) -> Self {
         let most = most.max(1);
@@ -171,7 +171,7 @@ mod tests {
     #[test]
     fn never_more_than_the_bound_is_in_flight_and_every_waiter_gets_in() {
         for most in [1, 2, 17, 64] {
-            let window = Arc::new(Window::new(most));
+            let window = Arc::new(InFlightLimit::new(most));
             let (inside, outside) = std::sync::mpsc::channel();
             let publishers: Vec<_> = (0..4)
                 .map(|_| {
@@ -198,7 +198,7 @@ mod tests {
 
     #[test]
     fn an_unused_permit_wakes_waiters_only_if_it_is_the_last() {
-        let window = Window::new(64);
+        let window = InFlightLimit::new(64);
         let mut context = std::task::Context::from_waker(std::task::Waker::noop());
         for _ in 0..3 {
             assert_eq!(window.try_enter(), Ok(true));
@@ -214,7 +214,7 @@ mod tests {
 
     #[test]
     fn closing_fails_every_waiter() {
-        let window = Arc::new(Window::new(1));
+        let window = Arc::new(InFlightLimit::new(1));
         assert_eq!(window.try_enter(), Ok(true));
         let waiters: Vec<_> = (0..3)
             .map(|_| {
@@ -234,7 +234,7 @@ mod tests {
 
     #[test]
     fn waiting_for_idle_ends_with_the_last_answer_or_the_deadline() {
-        let window = Arc::new(Window::new(4));
+        let window = Arc::new(InFlightLimit::new(4));
         assert_eq!(window.try_enter(), Ok(true));
         assert_eq!(window.wait_idle(Instant::now() + Duration::from_millis(10)), 1);
         let other = Arc::clone(&window);

@@ -52,12 +52,12 @@ pub(super) fn start(
             let Some(route) = Route::new(&consumer).map(Arc::new) else { return };
             *shared.route.lock() = Some(Arc::clone(&route));
             let mut poller = Poller {
-                unroute: Unroute(Arc::clone(&shared)),
+                unroute: RouteGuard(Arc::clone(&shared)),
                 queue: FetchQueue::new(route, BATCH),
                 shared: Arc::clone(&shared),
                 consumer,
                 fetched: Vec::with_capacity(BATCH),
-                joining: Some(Joining { joined, started: Instant::now(), limit, brokers }),
+                joining: Some(PendingJoin { joined, started: Instant::now(), limit, brokers }),
                 config,
                 assignors,
             };
@@ -83,9 +83,9 @@ fn member(
 
 /// Takes the route out of the shared state when dropped, also after an error or a panic. The route must not outlive
 /// the consumer.
-struct Unroute(Arc<Membership>);
+struct RouteGuard(Arc<Membership>);
 
-impl Drop for Unroute {
+impl Drop for RouteGuard {
     fn drop(&mut self) {
         *self.0.route.lock() = None;
     }
@@ -100,7 +100,7 @@ impl Drop for End {
 }
 
 /// A pending join whose result the caller awaits.
-struct Joining {
+struct PendingJoin {
     joined: oneshot::Sender<Result<(), QueueError>>,
     started: Instant,
     limit: Duration,
@@ -109,12 +109,12 @@ struct Joining {
 
 struct Poller {
     // These two are declared before the consumer, so that they are dropped first.
-    unroute: Unroute,
+    unroute: RouteGuard,
     queue: FetchQueue,
     shared: Arc<Membership>,
     consumer: BaseConsumer<GroupEvents>,
     fetched: Vec<Fetched>,
-    joining: Option<Joining>,
+    joining: Option<PendingJoin>,
     config: KafkaConfig,
     /// The assignors that this member offers to the group.
     assignors: Assignors,
@@ -366,7 +366,7 @@ mod tests {
         let fetched =
             |partition| Fetched { partition, offset: 4, record: Ok(Message::new(format!("{partition}"))) };
         let mut poller = Poller {
-            unroute: Unroute(Arc::clone(&shared)),
+            unroute: RouteGuard(Arc::clone(&shared)),
             queue: FetchQueue::new(route, BATCH),
             shared: Arc::clone(&shared),
             consumer,

@@ -2,7 +2,7 @@
 //!
 //! The caller's token travels through librdkafka as the message's opaque and comes back with the delivery
 //! report, on librdkafka's delivery thread, which calls the completions sink. Nothing is allocated per
-//! message on our side. In flight is bounded by a [`Window`]; at the bound `publish` waits.
+//! message on our side. In flight is bounded by a [`InFlightLimit`]; at the bound `publish` waits.
 //!
 //! The last clone of a publisher may be dropped with messages in flight. A background thread then waits until they are
 //! sent and reported, at most for the delivery timeout.
@@ -16,7 +16,7 @@ use rdkafka::producer::{Producer, PurgeConfig, ThreadedProducer};
 use rdkafka::types::RDKafkaErrorCode;
 
 use super::counters::Counters;
-use super::in_flight_limit::{Closed, Window};
+use super::in_flight_limit::{Closed, InFlightLimit};
 use super::native::{self, TopicHandle};
 use super::reports::Reports;
 use super::stats::ClientStatus;
@@ -53,7 +53,7 @@ impl Core {
         let started = Instant::now();
         let limit = config.connect_timeout();
         let status = Arc::new(ClientStatus::new(Arc::clone(counters)));
-        let window = Arc::new(Window::new(config.max_in_flight));
+        let window = Arc::new(InFlightLimit::new(config.max_in_flight));
         let transaction = config.transactions.clone().map(|settings| Arc::new(Transaction::new(settings)));
         let failed = |reason: String| QueueError::Failed { backend: BACKEND, reason };
         let unreachable = |status: &ClientStatus| QueueError::Unreachable {
@@ -112,7 +112,7 @@ impl Core {
         &self.reports
     }
 
-    pub(super) fn window(&self) -> &Window {
+    pub(super) fn window(&self) -> &InFlightLimit {
         &self.reports.window
     }
 

@@ -9,7 +9,7 @@ use rdkafka::types::RDKafkaErrorCode;
 use rdkafka::{ClientContext, Statistics};
 
 use super::counters::Counters;
-use super::in_flight_limit::Window;
+use super::in_flight_limit::InFlightLimit;
 use super::native::{self, Persisted};
 use super::stats::ClientStatus;
 use super::transaction::Transaction;
@@ -18,7 +18,7 @@ use crate::{Completions, Outcome, RejectReason, Token, UnknownReason};
 /// Receives delivery reports on librdkafka's thread.
 pub(super) struct Reports {
     pub(super) status: Arc<ClientStatus>,
-    pub(super) window: Arc<Window>,
+    pub(super) window: Arc<InFlightLimit>,
     pub(super) sink: Arc<dyn Completions>,
     pub(super) counters: Arc<Counters>,
     pub(super) transaction: Option<Arc<Transaction>>,

@@ -13,7 +13,7 @@ use super::envelope::Envelope;
 use super::group::Group;
 use super::lock::Lock;
 use super::publisher_buffer::PublisherBuffer;
-use super::state::{Found, Phase, Place, Refusal, State, Wakes};
+use super::state::{Phase, ReceiveResult, Refusal, State, SubscriberKey, Wakes};
 use super::{BACKEND, FullPolicy, MemoryConfig};
 use crate::{Acknowledge, Depth, QueueError, Statistics, SubscribeOptions};
 
@@ -143,28 +143,33 @@ impl<T: Clone> Shared<T> {
 
     /// The next message for `place`. If there is none, registers the waker of `context`, if given.
     #[inline(always)]
-    pub(super) fn take(&self, place: Place, context: Option<&Context<'_>>) -> Found<T> {
+    pub(super) fn take(&self, place: SubscriberKey, context: Option<&Context<'_>>) -> ReceiveResult<T> {
         let mut locked = self.begin();
         match locked.state.take(place, locked.counters, &mut locked.wakes) {
             Some(envelope) => {
                 self.end(locked);
-                Found::Message(envelope)
+                ReceiveResult::Message(envelope)
             }
             None => self.take_slow(locked, place, context),
         }
     }
 
     #[inline(never)]
-    fn take_slow(&self, locked: Locked<'_, T>, place: Place, context: Option<&Context<'_>>) -> Found<T> {
+    fn take_slow(
+        &self,
+        locked: Locked<'_, T>,
+        place: SubscriberKey,
+        context: Option<&Context<'_>>,
+    ) -> ReceiveResult<T> {
         self.step_in(locked, false, |state, counters, wakes| match state.take(place, counters, wakes) {
-            Some(envelope) => Found::Message(envelope),
-            None => state.found_nothing(place, context, wakes),
+            Some(envelope) => ReceiveResult::Message(envelope),
+            None => state.on_empty(place, context, wakes),
         })
     }
 
     /// Takes the envelope of a processed message back.
     #[inline(always)]
-    pub(super) fn finish(&self, place: Place, envelope: Box<Envelope<T>>) {
+    pub(super) fn finish(&self, place: SubscriberKey, envelope: Box<Envelope<T>>) {
         let mut locked = self.begin();
         if place.on_receive {
             locked.state.keep(envelope);
@@ -199,7 +204,7 @@ impl<T: Clone> Shared<T> {
     }
 
     /// Adds a subscriber to its group, and creates the group if it is new. `None`: the queue is closed.
-    pub(super) fn subscribe(&self, options: &SubscribeOptions) -> Option<Place> {
+    pub(super) fn subscribe(&self, options: &SubscribeOptions) -> Option<SubscriberKey> {
         self.step(|state, _, _| {
             if state.phase != Phase::Open {
                 return None;
@@ -224,12 +229,16 @@ impl<T: Clone> Shared<T> {
                 }
             });
             let subscriber = state.groups[group].subscribe(options.prefetch);
-            Some(Place { group, subscriber, on_receive: options.acknowledge == Acknowledge::OnReceive })
+            Some(SubscriberKey {
+                group,
+                subscriber,
+                on_receive: options.acknowledge == Acknowledge::OnReceive,
+            })
         })
     }
 
     /// Removes the subscriber at `place`. Its outstanding deliveries can still be acknowledged or returned.
-    pub(super) fn unsubscribe(&self, place: Place) {
+    pub(super) fn unsubscribe(&self, place: SubscriberKey) {
         self.step(|state, _, wakes| {
             state.stop_waiting(place, wakes);
             let group = &mut state.groups[place.group];

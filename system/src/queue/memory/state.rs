@@ -91,7 +91,7 @@ impl From<Refusal> for PublishError {
 
 /// What a receive found.
 #[derive(Debug)]
-pub(super) enum Found<T> {
+pub(super) enum ReceiveResult<T> {
     Message(Box<Envelope<T>>),
     /// No message now. Try again when woken, or at this time.
     Wait(Option<Instant>),
@@ -100,7 +100,7 @@ pub(super) enum Found<T> {
 
 /// Identifies a subscriber by its group and its slot in that group.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Place {
+pub(super) struct SubscriberKey {
     pub(super) group: usize,
     pub(super) subscriber: usize,
     /// Whether a message is acknowledged on receipt.
@@ -264,7 +264,7 @@ impl<T: Clone> State<T> {
     #[inline(always)]
     pub(super) fn take(
         &mut self,
-        place: Place,
+        place: SubscriberKey,
         counters: &Counters,
         wakes: &mut Wakes,
     ) -> Option<Box<Envelope<T>>> {
@@ -294,23 +294,23 @@ impl<T: Clone> State<T> {
         Some(envelope)
     }
 
-    pub(super) fn found_nothing(
+    pub(super) fn on_empty(
         &mut self,
-        place: Place,
+        place: SubscriberKey,
         context: Option<&Context<'_>>,
         wakes: &mut Wakes,
-    ) -> Found<T> {
+    ) -> ReceiveResult<T> {
         let group = &mut self.groups[place.group];
         let subscriber = &group.subscribers[place.subscriber];
         let is_over = self.phase == Phase::Draining && group.backlog == 0;
         if is_over || self.phase == Phase::Closed {
-            return Found::Closed;
+            return ReceiveResult::Closed;
         }
         let wants_message = subscriber.unacked < subscriber.prefetch;
         if let Some(context) = context {
             wakes.discard(group.wait(place.subscriber, context.waker(), wants_message));
         }
-        Found::Wait(if wants_message { group.next_due() } else { None })
+        ReceiveResult::Wait(if wants_message { group.next_due() } else { None })
     }
 
     /// Keeps an empty envelope for reuse, unless there are enough.
@@ -322,7 +322,7 @@ impl<T: Clone> State<T> {
     }
 
     #[inline]
-    fn release_prefetch(&mut self, place: Place, wakes: &mut Wakes) {
+    fn release_prefetch(&mut self, place: SubscriberKey, wakes: &mut Wakes) {
         let group = &mut self.groups[place.group];
         group.unacked -= 1;
         let subscriber = &mut group.subscribers[place.subscriber];
@@ -336,7 +336,7 @@ impl<T: Clone> State<T> {
     #[inline(always)]
     pub(super) fn ack(
         &mut self,
-        place: Place,
+        place: SubscriberKey,
         empty: Box<Envelope<T>>,
         counters: &Counters,
         wakes: &mut Wakes,
@@ -351,7 +351,7 @@ impl<T: Clone> State<T> {
     /// Takes a message back. Returns it when the queue is closed and will not deliver it again.
     pub(super) fn nack(
         &mut self,
-        place: Place,
+        place: SubscriberKey,
         back: Box<Envelope<T>>,
         due: Option<Instant>,
         counters: &Counters,
@@ -389,7 +389,7 @@ impl<T: Clone> State<T> {
     }
 
     /// Cancels a receive that was dropped while it waited, and passes its wake-up on to another subscriber.
-    pub(super) fn stop_waiting(&mut self, place: Place, wakes: &mut Wakes) {
+    pub(super) fn stop_waiting(&mut self, place: SubscriberKey, wakes: &mut Wakes) {
         let group = &mut self.groups[place.group];
         wakes.discard(group.stop_waiting(place.subscriber));
         if group.waiting() > 0 {

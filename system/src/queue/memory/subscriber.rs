@@ -10,7 +10,7 @@ use tokio::time::{Instant, Sleep};
 
 use super::delivery::MemoryDelivery;
 use super::shared::Shared;
-use super::state::{Found, Place};
+use super::state::{ReceiveResult, SubscriberKey};
 use crate::message::Message;
 use crate::{SubscribeError, SubscribeOptions, Subscriber};
 
@@ -18,7 +18,7 @@ use crate::{SubscribeError, SubscribeOptions, Subscriber};
 /// count.
 pub(super) struct Subscription<T> {
     pub(super) shared: Arc<Shared<T>>,
-    pub(super) place: Place,
+    pub(super) place: SubscriberKey,
 }
 
 /// Receives from a [`Memory`](super::Memory) queue.
@@ -52,14 +52,14 @@ impl<T: Clone> MemorySubscriber<T> {
     #[inline(always)]
     pub fn try_receive(&mut self) -> Result<Option<MemoryDelivery<T>>, SubscribeError> {
         match self.look(None) {
-            Found::Message(envelope) => Ok(Some(MemoryDelivery::new(&self.subscription, envelope))),
-            Found::Wait(_) => Ok(None),
-            Found::Closed => Err(SubscribeError::Closed),
+            ReceiveResult::Message(envelope) => Ok(Some(MemoryDelivery::new(&self.subscription, envelope))),
+            ReceiveResult::Wait(_) => Ok(None),
+            ReceiveResult::Closed => Err(SubscribeError::Closed),
         }
     }
 
     #[inline(always)]
-    fn look(&self, context: Option<&Context<'_>>) -> Found<T> {
+    fn look(&self, context: Option<&Context<'_>>) -> ReceiveResult<T> {
         self.subscription.shared.take(self.subscription.place, context)
     }
 
@@ -67,12 +67,12 @@ impl<T: Clone> MemorySubscriber<T> {
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Result<MemoryDelivery<T>, SubscribeError>> {
         loop {
             match self.look(Some(context)) {
-                Found::Message(envelope) => {
+                ReceiveResult::Message(envelope) => {
                     return Poll::Ready(Ok(MemoryDelivery::new(&self.subscription, envelope)));
                 }
-                Found::Closed => return Poll::Ready(Err(SubscribeError::Closed)),
-                Found::Wait(None) => return Poll::Pending,
-                Found::Wait(Some(due)) => ready!(self.poll_timer(due, context)),
+                ReceiveResult::Closed => return Poll::Ready(Err(SubscribeError::Closed)),
+                ReceiveResult::Wait(None) => return Poll::Pending,
+                ReceiveResult::Wait(Some(due)) => ready!(self.poll_timer(due, context)),
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Connects to the server, with a timeout and with errors that name the cause.
 //!
 //! A publishing connection does not reconnect by itself. Data written to a broken socket is lost silently, so its owner
-//! (`link`) must decide what to resend before any newer message goes out. Other connections reconnect by themselves,
+//! (`publish_connection`) must decide what to resend before any newer message goes out. Other connections reconnect by themselves,
 //! without limit, at most four seconds apart.
 //!
 //! This module, `stream` and `settings` box their futures. The client library's code then compiles once, with this

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use super::Inner;
-use super::link::PublishConnection;
+use super::publish_connection::PublishConnection;
 use crate::message::Message;
 use crate::{Completions, Outcome, PublishError, Publisher, Submitted, Token};
 

@@ -25,7 +25,7 @@ const PASSIVE: u8 = 1;
 const DURABLE: u8 = 2;
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Failure {
+pub(super) enum ConnectionError {
     #[error(transparent)]
     Broken(#[from] io::Error),
     /// The server closed the channel or the connection, with this reply code and text.
@@ -33,14 +33,14 @@ pub(super) enum Failure {
     Closed(u16, String),
 }
 
-impl From<bytes::TryGetError> for Failure {
+impl From<bytes::TryGetError> for ConnectionError {
     fn from(_: bytes::TryGetError) -> Self {
         Self::Broken(frame::malformed())
     }
 }
 
-pub(super) fn timed_out() -> Failure {
-    Failure::Broken(io::ErrorKind::TimedOut.into())
+pub(super) fn timed_out() -> ConnectionError {
+    ConnectionError::Broken(io::ErrorKind::TimedOut.into())
 }
 
 pub(super) struct Connection {
@@ -64,14 +64,14 @@ impl Connection {
         let attempts = async {
             loop {
                 match Self::connect(config).await {
-                    Err(Failure::Closed(ACCESS_REFUSED, _)) => {
-                        return Err(Failure::Closed(
+                    Err(ConnectionError::Closed(ACCESS_REFUSED, _)) => {
+                        return Err(ConnectionError::Closed(
                             ACCESS_REFUSED,
                             "the server refused the log-in".to_owned(),
                         ));
                     }
-                    Err(Failure::Closed(code, text)) if code != NOT_ALLOWED => reason = text,
-                    Err(Failure::Broken(error)) if error.kind() != io::ErrorKind::InvalidInput => {
+                    Err(ConnectionError::Closed(code, text)) if code != NOT_ALLOWED => reason = text,
+                    Err(ConnectionError::Broken(error)) if error.kind() != io::ErrorKind::InvalidInput => {
                         reason = error.to_string()
                     }
                     ended => return ended,
@@ -91,7 +91,7 @@ impl Connection {
     }
 
     /// Tries each node once. A frozen node takes only its share of the connect timeout.
-    pub(super) async fn connect(config: &RabbitmqConfig) -> Result<Self, Failure> {
+    pub(super) async fn connect(config: &RabbitmqConfig) -> Result<Self, ConnectionError> {
         let share = Duration::from_millis(config.connect_timeout_ms / config.nodes().count() as u64);
         let mut last = timed_out();
         for node in config.nodes() {
@@ -104,7 +104,7 @@ impl Connection {
         Err(last)
     }
 
-    async fn handshake(node: &str, config: &RabbitmqConfig) -> Result<Self, Failure> {
+    async fn handshake(node: &str, config: &RabbitmqConfig) -> Result<Self, ConnectionError> {
         let stream = wire::connect(node).await?;
         let (reader, writer) = tokio::io::split(match &config.tls {
             Some(tls) => tls.secure(stream, node).await?,
@@ -157,7 +157,7 @@ impl Connection {
     }
 
     /// Writes once, reads once or handles one heartbeat tick, whichever is ready first. Cancel-safe.
-    pub(super) async fn transfer(&mut self) -> Result<(), Failure> {
+    pub(super) async fn transfer(&mut self) -> Result<(), ConnectionError> {
         let Self { reader, writer, input, output, is_flushed, .. } = self;
         if input.capacity() - input.len() < 4096 {
             input.reserve(64 * 1024);
@@ -172,7 +172,7 @@ impl Connection {
             biased;
             written = write, if has_output => written?,
             read = reader.read_buf(input) => match read? {
-                0 => return Err(Failure::Broken(io::ErrorKind::UnexpectedEof.into())),
+                0 => return Err(ConnectionError::Broken(io::ErrorKind::UnexpectedEof.into())),
                 _ => self.last_read = Instant::now(),
             },
             _ = self.tick.tick() => {
@@ -188,11 +188,11 @@ impl Connection {
     }
 
     /// The next buffered frame, if it is complete. A close by the server is an error.
-    pub(super) fn next_frame(&mut self) -> Result<Option<Frame>, Failure> {
+    pub(super) fn next_frame(&mut self) -> Result<Option<Frame>, ConnectionError> {
         match frame::next(&mut self.input)? {
             Some(Frame::Method(frame::CONNECTION_CLOSE | frame::CHANNEL_CLOSE, mut reason)) => {
                 let (code, text) = (reason.try_get_u16()?, frame::short_string(&mut reason)?);
-                Err(Failure::Closed(code, String::from_utf8_lossy(&text).into_owned()))
+                Err(ConnectionError::Closed(code, String::from_utf8_lossy(&text).into_owned()))
             }
             other => Ok(other),
         }
@@ -207,12 +207,12 @@ impl Connection {
         &mut self,
         method: Method,
         arguments: impl FnOnce(Writer<'_>) -> Writer<'_>,
-    ) -> impl Future<Output = Result<Bytes, Failure>> {
+    ) -> impl Future<Output = Result<Bytes, ConnectionError>> {
         self.send(method, arguments);
         self.reply((method.0, method.1 + 1))
     }
 
-    async fn reply(&mut self, wanted: Method) -> Result<Bytes, Failure> {
+    async fn reply(&mut self, wanted: Method) -> Result<Bytes, ConnectionError> {
         let begin = Instant::now();
         loop {
             match self.next_frame()? {
@@ -225,28 +225,31 @@ impl Connection {
     }
 
     /// Maps "not found" to `None`. The server closes the channel on that error, so this reopens it.
-    async fn if_found(&mut self, reply: Result<Bytes, Failure>) -> Result<Option<Bytes>, Failure> {
-        let Err(Failure::Closed(NOT_FOUND, _)) = reply else { return reply.map(Some) };
+    async fn not_found_as_none(
+        &mut self,
+        reply: Result<Bytes, ConnectionError>,
+    ) -> Result<Option<Bytes>, ConnectionError> {
+        let Err(ConnectionError::Closed(NOT_FOUND, _)) = reply else { return reply.map(Some) };
         self.send(frame::CHANNEL_CLOSE_OK, |to| to);
         self.call(frame::CHANNEL_OPEN, |to| to.short("")).await.map(|_| None)
     }
 
     /// Declares the exchange and returns whether it is new.
-    pub(super) async fn ensure_exchange(&mut self, name: &str) -> Result<bool, Failure> {
+    pub(super) async fn ensure_exchange(&mut self, name: &str) -> Result<bool, ConnectionError> {
         let reply = self.declare_exchange(name, PASSIVE).await;
-        let is_new = self.if_found(reply).await?.is_none();
+        let is_new = self.not_found_as_none(reply).await?.is_none();
         self.declare_exchange(name, DURABLE).await?;
         Ok(is_new)
     }
 
-    async fn declare_exchange(&mut self, name: &str, flags: u8) -> Result<Bytes, Failure> {
+    async fn declare_exchange(&mut self, name: &str, flags: u8) -> Result<Bytes, ConnectionError> {
         self.call(frame::EXCHANGE_DECLARE, |to| to.u16(0).short(name).short("fanout").u8(flags).u32(0)).await
     }
 
     /// The number of ready messages; `None` if the queue does not exist.
-    pub(super) async fn ready_messages(&mut self, queue: &str) -> Result<Option<u32>, Failure> {
+    pub(super) async fn ready_messages(&mut self, queue: &str) -> Result<Option<u32>, ConnectionError> {
         let reply = self.call(frame::QUEUE_DECLARE, |to| to.u16(0).short(queue).u8(PASSIVE).u32(0)).await;
-        let Some(mut reply) = self.if_found(reply).await? else { return Ok(None) };
+        let Some(mut reply) = self.not_found_as_none(reply).await? else { return Ok(None) };
         frame::short_string(&mut reply)?;
         Ok(Some(reply.try_get_u32()?))
     }
@@ -255,7 +258,7 @@ impl Connection {
         &mut self,
         queue: &str,
         config: &RabbitmqConfig,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ConnectionError> {
         let replicas = config.replicas.into();
         let declared = self.call(frame::QUEUE_DECLARE, |to| {
             to.u16(0).short(queue).u8(DURABLE).sized(|to| {
@@ -272,18 +275,18 @@ impl Connection {
         declared.await.map(drop)
     }
 
-    pub(super) async fn bind(&mut self, queue: &str, exchange: &str) -> Result<(), Failure> {
+    pub(super) async fn bind(&mut self, queue: &str, exchange: &str) -> Result<(), ConnectionError> {
         self.call(frame::QUEUE_BIND, |to| to.u16(0).short(queue).short(exchange).short("").u8(0).u32(0))
             .await
             .map(drop)
     }
 
     /// Deletes a queue or an exchange.
-    pub(super) async fn delete(&mut self, method: Method, name: &str) -> Result<(), Failure> {
+    pub(super) async fn delete(&mut self, method: Method, name: &str) -> Result<(), ConnectionError> {
         self.call(method, |to| to.u16(0).short(name).u8(0)).await.map(drop)
     }
 
-    pub(super) async fn select_confirms(&mut self) -> Result<(), Failure> {
+    pub(super) async fn select_confirms(&mut self) -> Result<(), ConnectionError> {
         self.call(frame::CONFIRM_SELECT, |to| to.u8(0)).await.map(drop)
     }
 

@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::connection::{Connection, Failure, PAUSE};
+use super::connection::{Connection, ConnectionError, PAUSE};
 use super::content::Incoming;
 use super::frame::{self, Frame};
 use super::{RabbitmqConfig, RabbitmqKind};
@@ -47,7 +47,7 @@ struct Deliveries {
 }
 
 impl Consumer {
-    pub(super) async fn subscribe(&self, connection: &mut Connection) -> Result<(), Failure> {
+    pub(super) async fn subscribe(&self, connection: &mut Connection) -> Result<(), ConnectionError> {
         connection.call(frame::BASIC_QOS, |to| to.u32(0).u16(self.prefetch).u8(0)).await?;
         let consumed = connection.call(frame::BASIC_CONSUME, |to| {
             to.u16(0).short(&self.queue).short(CONSUMER_TAG).u8(0).sized(|to| match self.config.kind {
@@ -91,7 +91,7 @@ impl Consumer {
         &mut self,
         connection: &mut Connection,
         deliveries: &mut Deliveries,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ConnectionError> {
         let (mut answers, mut entries) = (Vec::with_capacity(BATCH), Vec::new());
         let (mut incoming, mut redelivered, mut is_ending) = (None, false, false);
         let mut stopped = std::pin::pin!(self.stop.clone().cancelled_owned());
@@ -105,7 +105,10 @@ impl Consumer {
                         redelivered = arguments.try_get_u8()? & 1 == 1;
                     }
                     Frame::Method(frame::BASIC_CANCEL, _) => {
-                        return Err(Failure::Closed(0, "the server cancelled the consumer".to_owned()));
+                        return Err(ConnectionError::Closed(
+                            0,
+                            "the server cancelled the consumer".to_owned(),
+                        ));
                     }
                     Frame::Header(header) => incoming = Some(Incoming::new(header)?),
                     Frame::Body(part) => incoming.as_mut().ok_or_else(frame::malformed)?.add(part),

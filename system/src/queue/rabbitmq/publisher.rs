@@ -8,7 +8,7 @@ use bytes::Buf as _;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::connection::{Connection, Failure, timed_out};
+use super::connection::{Connection, ConnectionError, timed_out};
 use super::frame::{self, Frame};
 use super::{RabbitmqConfig, content};
 use crate::outbox::Outbox;
@@ -33,7 +33,7 @@ pub(super) async fn run(
         let mut unconfirmed = Unconfirmed::default();
         let ended = stop.run_until_cancelled(send(&config, &mut connection, &outbox, &mut unconfirmed)).await;
         let reason = match &ended {
-            Some(Err(Failure::Broken(error))) if error.kind() == io::ErrorKind::TimedOut => {
+            Some(Err(ConnectionError::Broken(error))) if error.kind() == io::ErrorKind::TimedOut => {
                 UnknownReason::TimedOut
             }
             _ => UnknownReason::Disconnected,
@@ -52,7 +52,7 @@ async fn send(
     connection: &mut Connection,
     outbox: &Outbox,
     unconfirmed: &mut Unconfirmed,
-) -> Result<(), Failure> {
+) -> Result<(), ConnectionError> {
     let mut batch = Vec::with_capacity(BATCH);
     let mut progress = Instant::now();
     // The server returns an unroutable message and then confirms it like any other.

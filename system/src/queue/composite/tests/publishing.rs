@@ -9,9 +9,9 @@ use crate::memory::FullPolicy;
 use crate::{Delivery, SubscribeError, UnknownReason};
 
 #[derive(Default)]
-struct Told(Mutex<Vec<Partial>>);
+struct PartialLog(Mutex<Vec<Partial>>);
 
-impl Partials for Told {
+impl Partials for PartialLog {
     fn partial(&self, partial: &Partial) {
         self.0.lock().push(partial.clone());
     }
@@ -21,7 +21,7 @@ impl Partials for Told {
 async fn fail_fast_reports_partial_acceptance_and_a_retry_is_deduplicated() {
     let children = [Child::new(10), Child::new(1)];
     let queue = composite(Strategy::FailFast, &children).await;
-    let told = Arc::new(Told::default());
+    let told = Arc::new(PartialLog::default());
     assert!(queue.report_partials(Arc::clone(&told) as Arc<dyn Partials>));
     let producer = Producer::open(&queue, 8).await.unwrap();
     assert_eq!(outcome(&producer, "a").await, Outcome::Acknowledged);

@@ -49,11 +49,11 @@ impl PublishResponse {
         {
             return Self::Stored;
         }
-        Self::read_rare(payload, status)
+        Self::parse_slow(payload, status)
     }
 
     #[cold]
-    fn read_rare(payload: &[u8], status: Option<StatusCode>) -> Self {
+    fn parse_slow(payload: &[u8], status: Option<StatusCode>) -> Self {
         if status == Some(StatusCode::NO_RESPONDERS) {
             return Self::Unavailable;
         }

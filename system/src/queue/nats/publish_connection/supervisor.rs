@@ -10,8 +10,8 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::session::Session;
 use super::{PublishConnection, State, final_outcome, is_oversize};
-use crate::nats::answer::PublishResponse;
 use crate::nats::headers;
+use crate::nats::response::PublishResponse;
 use crate::{Outcome, QueueError, RejectReason, UnknownReason};
 
 /// The maximum number of acknowledgements handled between checks of the timeouts and the stop signal.
