@@ -156,7 +156,7 @@ async fn closed(publisher: &PipelinePublisher, end: u64) {
 async fn open(publisher: PipelinePublisher, schedule: impl Iterator<Item = u64> + Send + 'static) {
     let (done, finished) = tokio::sync::oneshot::channel();
     let pacer = std::thread::spawn(move || {
-        clock::sharpen_this_thread();
+        clock::minimize_timer_slack();
         for due in schedule {
             clock::sleep_until(due, Pacing::default(), || false);
             if futures_executor::block_on(publisher.publish(message(), Token(due))).is_err() {

@@ -164,7 +164,7 @@ impl Search {
     }
 
     /// Stops searching and goes on to confirm the best rate so far.
-    pub fn hurry(&mut self) {
+    pub fn skip_to_confirmation(&mut self) {
         self.restarts = RESTARTS_MAX;
         if let Stage::Search(..) = self.stage {
             self.hurried = true;
@@ -172,6 +172,12 @@ impl Search {
             let best = |good: f64| if self.bad.is_some() { good.min(self.safe_rate()) } else { good };
             self.stage = self.good.map(best).map_or(Stage::Done(None), confirm);
         }
+    }
+
+    /// Deprecated name of [`Self::skip_to_confirmation`].
+    #[deprecated(note = "renamed to `skip_to_confirmation`")]
+    pub fn skip_to_confirmation(&mut self) {
+        self.skip_to_confirmation();
     }
 
     /// Whether the search is repeating the found rate to confirm it.
@@ -381,14 +387,14 @@ mod tests {
         for _ in 0..3 {
             search.tell(Verdict::Held);
         }
-        search.hurry();
+        search.skip_to_confirmation();
         assert_eq!(search.next(), Some((4_000.0, ProbeKind::Confirmation)));
         for _ in 0..3 {
             search.tell(Verdict::Held);
         }
         assert_eq!(search.found(), (Some(4_000.0), CapacityLimit::Time));
         let mut fresh = Search::new(BOUNDS);
-        fresh.hurry();
+        fresh.skip_to_confirmation();
         assert_eq!((fresh.next(), fresh.found().0), (None, None));
     }
 

@@ -64,10 +64,16 @@ pub(crate) const SLICE_NS: u64 = 20_000_000;
 
 /// Sets this thread's timer slack to 1 ns instead of the kernel's default of 50 µs. If the kernel forbids that, sleeps
 /// end 50 µs later, which shows in the schedule lag.
-pub fn sharpen_this_thread() {
+pub fn minimize_timer_slack() {
     if let Err(error) = rustix::thread::set_current_timer_slack(NonZeroU64::new(1)) {
         tracing::warn!(%error, "timer slack stays at the kernel's default");
     }
+}
+
+/// Deprecated name of [`minimize_timer_slack`].
+#[deprecated(note = "renamed to `minimize_timer_slack`")]
+pub fn sharpen_this_thread() {
+    minimize_timer_slack();
 }
 
 /// Sleeps until `due`, unless `stopped` turns true first. Returns the time at which it ended.
@@ -104,7 +110,7 @@ mod tests {
 
     #[test]
     fn a_sleep_ends_at_or_after_its_due_time() {
-        sharpen_this_thread();
+        minimize_timer_slack();
         for pacing in [Pacing::Sleep, Pacing::Spin] {
             let due = now() + 3_000_000;
             assert!(sleep_until(due, pacing, || false) >= due);

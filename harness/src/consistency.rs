@@ -22,7 +22,7 @@ mod tests;
 
 use serde::{Deserialize, Serialize};
 
-use history::{Entry, Kind, Outcome};
+use history::{Completion, Entry, Kind};
 use register::{Effect, Op, Values};
 
 /// Steps of a search over one key before it is given up.
@@ -90,7 +90,7 @@ pub fn judge(entries: &[Entry], steps_max: u64) -> Judgement {
     let (mut searched, mut lost) = (0, 0);
     for (key, entries) in &by_key {
         lost += revisions::lost(entries);
-        if let Some(finding) = unwritten(key, entries) {
+        if let Some(finding) = find_unwritten_read(key, entries) {
             verdict = Verdict::Violated;
             findings.push(finding);
         }
@@ -111,7 +111,7 @@ pub fn judge(entries: &[Entry], steps_max: u64) -> Judgement {
             Some(true) => {}
             Some(false) => {
                 verdict = Verdict::Violated;
-                let proof = proof::fewest(&ops);
+                let proof = proof::minimal_subset(&ops);
                 let told: Vec<String> =
                     proof.iter().take(PROOF_SHOWN_MAX).map(|&place| who[place].to_string()).collect();
                 let more = match proof.len() - told.len() {
@@ -139,14 +139,14 @@ pub fn judge(entries: &[Entry], steps_max: u64) -> Judgement {
 }
 
 /// Finds a read, of any kind, that returned a value that was never written or was written only later.
-fn unwritten(key: &str, entries: &[&Entry]) -> Option<String> {
+fn find_unwritten_read(key: &str, entries: &[&Entry]) -> Option<String> {
     let writes: HashMap<&str, u64> = entries
         .iter()
-        .filter(|entry| entry.outcome != Outcome::Refused && entry.outcome != Outcome::Conflict)
+        .filter(|entry| entry.outcome != Completion::Refused && entry.outcome != Completion::Conflict)
         .filter_map(|entry| Some((entry.argument.as_deref()?, entry.start)))
         .collect();
     entries.iter().find_map(|entry| {
-        if !matches!(entry.operation, Kind::Get | Kind::GetStale) || entry.outcome != Outcome::Ok {
+        if !matches!(entry.operation, Kind::Get | Kind::GetStale) || entry.outcome != Completion::Ok {
             return None;
         }
         let read = entry.value.as_deref()?;
@@ -163,23 +163,25 @@ fn unwritten(key: &str, entries: &[&Entry]) -> Option<String> {
 /// The register operation of an entry; `None` if the entry does not constrain the order.
 fn op(entry: &Entry, values: &mut Values) -> Option<Op> {
     let effect = match (entry.operation, entry.outcome) {
-        (_, Outcome::Refused) | (Kind::GetStale, _) | (Kind::Get, Outcome::Unknown | Outcome::Conflict) => {
+        (_, Completion::Refused)
+        | (Kind::GetStale, _)
+        | (Kind::Get, Completion::Unknown | Completion::Conflict) => {
             return None;
         }
-        (Kind::Get, Outcome::Ok) => Effect::Read(values.of(entry.value.as_deref())),
-        (Kind::Put | Kind::Delete, Outcome::Conflict) => return None,
+        (Kind::Get, Completion::Ok) => Effect::Read(values.of(entry.value.as_deref())),
+        (Kind::Put | Kind::Delete, Completion::Conflict) => return None,
         (Kind::Put, _) => Effect::Write(values.of(entry.argument.as_deref())),
         (Kind::Delete, _) => Effect::Write(values.of(None)),
         (Kind::Cas, outcome) => {
             let expected = values.of(entry.expected.as_deref());
             let new = values.of(entry.argument.as_deref());
             match outcome {
-                Outcome::Ok => Effect::Swapped { expected, new },
-                Outcome::Conflict => Effect::Kept { expected },
+                Completion::Ok => Effect::Swapped { expected, new },
+                Completion::Conflict => Effect::Kept { expected },
                 _ => Effect::MaySwap { expected, new },
             }
         }
     };
-    let end = if entry.outcome == Outcome::Unknown { u64::MAX } else { entry.end.unwrap_or(u64::MAX) };
+    let end = if entry.outcome == Completion::Unknown { u64::MAX } else { entry.end.unwrap_or(u64::MAX) };
     Some(Op { start: entry.start, end, revision: entry.revision, effect })
 }

@@ -35,7 +35,7 @@ pub const SETTLE_DEADLINE: Duration = Duration::from_secs(30);
 
 /// How an operation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum OperationStatus {
     /// The subject gave a valid response, whatever its content.
     Done,
     /// Certainly not done.
@@ -43,6 +43,11 @@ pub enum Outcome {
     /// May or may not have been done.
     Unknown,
 }
+
+// A re-export, because `use Outcome::…` cannot import variants through a type alias.
+/// Deprecated name of [`OperationStatus`].
+#[deprecated(note = "renamed to `OperationStatus`")]
+pub use self::OperationStatus as Outcome;
 
 /// One operation of the plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +78,7 @@ pub trait Worker: 'static {
     type Leaves: Send + 'static;
 
     /// Runs one operation and returns its outcome. Up to `lanes - 1` others run concurrently.
-    fn operate(&self, operation: Operation) -> impl Future<Output = Outcome>;
+    fn operate(&self, operation: Operation) -> impl Future<Output = OperationStatus>;
 
     /// Disconnects and returns the worker's result.
     fn leave(self) -> Self::Leaves;

@@ -181,14 +181,14 @@ impl Profile {
     /// # Errors
     /// The first file that cannot be read, with the line where that is known.
     pub fn check_files(&self) -> Result<Size, ProfileError> {
-        self.check_files_telling(&mut |_| ()).map(|(longest, _)| longest)
+        self.check_files_verbose(&mut |_| ()).map(|(longest, _)| longest)
     }
 
     /// Like `check_files`, but also returns a summary of the trace. Reports progress and warnings to `say`.
     ///
     /// # Errors
     /// As [`check_files`](Self::check_files).
-    pub fn check_files_telling(
+    pub fn check_files_verbose(
         &self,
         say: &mut dyn FnMut(&str),
     ) -> Result<(Size, Option<String>), ProfileError> {

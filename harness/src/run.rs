@@ -32,7 +32,6 @@ mod gates;
 mod growth;
 mod nemesis;
 mod nodes;
-mod pass;
 mod process;
 mod rounds;
 mod sampler;
@@ -42,6 +41,7 @@ mod services;
 mod shard_coordinator;
 mod shards;
 mod timeline;
+mod trial_process;
 mod warm_up;
 
 pub use capacity::CapacityTask;
@@ -127,7 +127,7 @@ pub async fn run(spec: RunSpec, ui: &Ui, stop: &CancellationToken) -> anyhow::Re
     spec.gates.check_fit(&profile, &environment)?;
     let folder = RunFolder::create(&spec.out, &id)?;
     ui.log_to(folder.log_file()?);
-    let mut work = Work {
+    let mut work = ActiveRun {
         record: Run {
             format: record::FORMAT.to_owned(),
             id: id.clone(),
@@ -171,7 +171,7 @@ pub async fn run(spec: RunSpec, ui: &Ui, stop: &CancellationToken) -> anyhow::Re
 }
 
 /// A run under way.
-struct Work {
+struct ActiveRun {
     spec: RunSpec,
     record: Run,
     histograms: Histograms,
@@ -191,7 +191,7 @@ struct Work {
     folder: RunFolder,
 }
 
-impl Work {
+impl ActiveRun {
     async fn trials(
         &mut self,
         servers: &mut Servers,

@@ -163,7 +163,7 @@ pub fn run(
         .thread_name("queue")
         .enable_all()
         .build()?;
-    let task = Pass { plan, runtime: &runtime, orders, stop, spec: trial };
+    let task = QueueTrial { plan, runtime: &runtime, orders, stop, spec: trial };
     let workload = &task.spec.profile.workload;
     let (trial_id, groups) = (spec.trial_id, workload.groups);
     let has_keys = workload.has_keys();
@@ -254,7 +254,7 @@ fn write_operated(
 }
 
 /// A trial over whichever queue was opened.
-pub(crate) struct Pass<'a> {
+pub(crate) struct QueueTrial<'a> {
     plan: Arc<Plan>,
     runtime: &'a tokio::runtime::Runtime,
     orders: Option<mpsc::Receiver<Order>>,
@@ -266,7 +266,7 @@ type Settings = std::collections::BTreeMap<String, String>;
 
 pub(crate) type PassResult = Result<(TrialOutcome, queue::Promise, Settings), TrialError>;
 
-impl Task for Pass<'_> {
+impl Task for QueueTrial<'_> {
     type Output = PassResult;
 
     fn run<Q: Queue>(self, topics: Vec<Arc<Q>>) -> Self::Output {
@@ -274,7 +274,7 @@ impl Task for Pass<'_> {
     }
 }
 
-impl Pass<'_> {
+impl QueueTrial<'_> {
     fn over(self, topics: &[Arc<dyn Topic>]) -> PassResult {
         let mut tell = |event: Event| emit(&event);
         let outcome = trial::run_erased(topics, &self.plan, &self.spec, self.stop, self.orders, &mut tell);

@@ -7,7 +7,6 @@
 
 use serde::{Deserialize, Serialize};
 
-mod answer;
 mod check;
 mod client;
 mod etcd;
@@ -15,6 +14,7 @@ mod etcd_messages;
 mod http;
 mod ranges;
 mod recorder;
+mod response;
 mod subject;
 mod trial;
 

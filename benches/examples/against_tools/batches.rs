@@ -7,14 +7,14 @@
 
 use std::time::Instant;
 
-use super::{Bench, Failure, Row, children_cpu_s, output_of, profile, tool};
+use super::{Bench, BoxError, Row, children_cpu_s, output_of, profile, tool};
 
 /// The time in all ids that the Redis tool adds, so that they are known beforehand.
 const EPOCH_MS: u64 = 1_800_000_000_000;
 const BATCH: u32 = 500;
 
 /// Seconds that a tool took to publish, and to drain.
-type Times = Result<[f64; 2], Failure>;
+type Times = Result<[f64; 2], BoxError>;
 
 impl Bench {
     pub(super) fn beside(
@@ -22,7 +22,7 @@ impl Bench {
         system: &str,
         size: usize,
         theirs: fn(&Self, usize, u32) -> Times,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), BoxError> {
         let [mut publish, mut drain, mut cpu, mut floor] = [(); 4].map(|()| Row::default());
         // Single messages would weigh on our CPU a message, and the tools send none.
         let load =
@@ -124,7 +124,7 @@ impl Bench {
     }
 }
 
-fn timed(command: &mut std::process::Command) -> Result<f64, Failure> {
+fn timed(command: &mut std::process::Command) -> Result<f64, BoxError> {
     let begin = Instant::now();
     output_of(command).map(|_| begin.elapsed().as_secs_f64())
 }

@@ -7,12 +7,12 @@
 //! Where the disk falls behind, both sides stall for a second or two, and a row needs many rounds.
 //! `TMPDIR=/dev/shm queuebench up kafka --via native` keeps the disk out, and takes about 2 GB a round.
 
-use super::{Bench, Failure, Row, output_of, profile, tool};
+use super::{Bench, BoxError, Row, output_of, profile, tool};
 
 const WARM_UP_ROUNDS: usize = 2;
 
 impl Bench {
-    pub(super) fn kafka(&self, size: usize) -> Result<(), Failure> {
+    pub(super) fn kafka(&self, size: usize) -> Result<(), BoxError> {
         let [mut large, mut default, mut consume] = [(); 3].map(|()| Row::default());
         let small = size < 512;
         let (count, many) = if small { (3_000_000, 100_000) } else { (600_000, 10_000) };
@@ -40,11 +40,11 @@ impl Bench {
         Ok(())
     }
 
-    fn kafka_topic(&self, topic: &str, action: &str) -> Result<String, Failure> {
+    fn kafka_topic(&self, topic: &str, action: &str) -> Result<String, BoxError> {
         kafka_tool(&format!("TopicCommand --bootstrap-server {} --topic {topic} {action}", self.address))
     }
 
-    fn kafka_publish(&self, topic: &str, size: usize, count: u64, batch: u32) -> Result<f64, Failure> {
+    fn kafka_publish(&self, topic: &str, size: usize, count: u64, batch: u32) -> Result<f64, BoxError> {
         let said = kafka_tool(&format!(
             "ProducerPerformance --topic {topic} --num-records {count} --record-size {size} --throughput -1 \
              --producer-props bootstrap.servers={} acks=all linger.ms=5 batch.size={batch}",
@@ -55,7 +55,7 @@ impl Bench {
         Ok(last.split(", ").nth(1).and_then(|part| part.split(' ').next()).ok_or("no rate")?.parse()?)
     }
 
-    fn kafka_consume(&self, topic: &str, count: u64) -> Result<f64, Failure> {
+    fn kafka_consume(&self, topic: &str, count: u64) -> Result<f64, BoxError> {
         let said = kafka_tool(&format!(
             "ConsumerPerformance --bootstrap-server {} --topic {topic} --messages {count} --group {topic}-tool --hide-header",
             self.address
@@ -66,7 +66,7 @@ impl Bench {
     }
 }
 
-fn kafka_tool(words: &str) -> Result<String, Failure> {
+fn kafka_tool(words: &str) -> Result<String, BoxError> {
     output_of(tool("java").args(format!("-Xmx1g org.apache.kafka.tools.{words}").split(' ')))
 }
 

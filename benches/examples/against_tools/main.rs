@@ -21,9 +21,9 @@ mod batches;
 mod kafka;
 mod nats;
 
-type Failure = Box<dyn std::error::Error + Send + Sync>;
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-fn main() -> Result<(), Failure> {
+fn main() -> Result<(), BoxError> {
     let usage = "want `nats|nats-live|kafka|redis|postgres|rabbitmq ADDRESS [ROUNDS] [BYTES]`";
     let mut arguments = std::env::args().skip(1);
     let case = arguments.next().ok_or(usage)?;
@@ -45,7 +45,7 @@ fn main() -> Result<(), Failure> {
     result
 }
 
-fn scratch() -> Result<PathBuf, Failure> {
+fn scratch() -> Result<PathBuf, BoxError> {
     let folder = std::env::temp_dir().join(format!("queuebench-against-tools-{}", std::process::id()));
     std::fs::create_dir_all(&folder)?;
     Ok(folder)
@@ -72,7 +72,7 @@ struct Ours {
 
 impl Bench {
     /// One trial of the harness against the same server.
-    fn trial(&self, system: &str, profile: &str) -> Result<Trial, Failure> {
+    fn trial(&self, system: &str, profile: &str) -> Result<Trial, BoxError> {
         let file = self.scratch.join("profile.toml");
         std::fs::write(&file, profile)?;
         let out = self.scratch.join("runs");
@@ -85,7 +85,7 @@ impl Bench {
     }
 
     /// The figures of a [`profile`].
-    fn ours(&self, system: &str, profile: &str) -> Result<Ours, Failure> {
+    fn ours(&self, system: &str, profile: &str) -> Result<Ours, BoxError> {
         let trial = self.trial(system, profile)?;
         let phase = |name: &str| trial.phases.iter().find(|phase| phase.name == name);
         let publish = phase("publish").ok_or("no phase `publish`")?;
@@ -100,14 +100,14 @@ impl Bench {
 }
 
 /// A program of the same build.
-fn beside(name: &str) -> Result<PathBuf, Failure> {
+fn beside(name: &str) -> Result<PathBuf, BoxError> {
     let me = std::env::current_exe()?;
     let program = me.ancestors().nth(2).unwrap_or(Path::new(".")).join(name);
     if program.exists() { Ok(program) } else { Err("first: cargo build --release -p queuebench".into()) }
 }
 
 /// The only trial of the only run in `out`.
-fn trial(out: &Path) -> Result<Trial, Failure> {
+fn trial(out: &Path) -> Result<Trial, BoxError> {
     let records = std::fs::read_dir(out)?.filter_map(|entry| Some(entry.ok()?.path().join("result.json")));
     let record = records.into_iter().find(|path| path.is_file()).ok_or("no record")?;
     let run: Run = serde_json::from_slice(&std::fs::read(record)?)?;
@@ -158,7 +158,7 @@ fn tool(program: &str) -> Command {
 }
 
 /// What a program printed, if it ended well.
-fn output_of(command: &mut Command) -> Result<String, Failure> {
+fn output_of(command: &mut Command) -> Result<String, BoxError> {
     let output = command.output().map_err(|error| format!("{}: {error}", command.get_program().display()))?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     if !output.status.success() {
@@ -169,7 +169,7 @@ fn output_of(command: &mut Command) -> Result<String, Failure> {
 }
 
 /// User and system time of the programs that have ended: fields 16 and 17, in hundredths of a second.
-fn children_cpu_s() -> Result<f64, Failure> {
+fn children_cpu_s() -> Result<f64, BoxError> {
     let stat = std::fs::read_to_string("/proc/self/stat")?;
     stat.split(' ').skip(15).take(2).map(|ticks| Ok(ticks.parse::<f64>()? / 100.0)).sum()
 }

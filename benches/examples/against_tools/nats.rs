@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::{Bench, Failure, Row, children_cpu_s, output_of, profile, tool};
+use super::{Bench, BoxError, Row, children_cpu_s, output_of, profile, tool};
 
 /// What the tool sends; two to ten seconds of it.
 const MESSAGES: u32 = 300_000;
@@ -21,7 +21,7 @@ phase = [{ name = "publish", model = "closed", in_flight = 500, duration = "4s" 
 
 impl Bench {
     /// Publishes to a stream without consumers, then drains it.
-    pub(super) fn nats(&self, size: usize) -> Result<(), Failure> {
+    pub(super) fn nats(&self, size: usize) -> Result<(), BoxError> {
         let [mut publish, mut with_ids, mut consume, mut sync] = [(); 4].map(|()| Row::default());
         let rate_of = |words: &str| nats_rate(&self.nats_bench(words, MESSAGES, size)?);
         for _ in 0..self.rounds {
@@ -45,7 +45,7 @@ impl Bench {
     }
 
     /// Publishes while two consumers acknowledge each message. Only messages that were also received count.
-    pub(super) fn nats_live(&self, size: usize) -> Result<(), Failure> {
+    pub(super) fn nats_live(&self, size: usize) -> Result<(), BoxError> {
         let [mut rate, mut cpu] = [(); 2].map(|()| Row::default());
         for _ in 0..self.rounds {
             let ours = self.trial("nats", &LIVE_PROFILE.replace("SIZE", &size.to_string()))?;
@@ -61,7 +61,7 @@ impl Bench {
                     nats_rate(&self.nats_bench("pub async against --batch 500", MESSAGES, size)?)?;
                 let end = Instant::now();
                 consumers.join().map_err(|_| "the consumers' thread panicked")??;
-                Ok::<_, Failure>(f64::from(MESSAGES) / published + end.elapsed().as_secs_f64())
+                Ok::<_, BoxError>(f64::from(MESSAGES) / published + end.elapsed().as_secs_f64())
             })?;
             rate.push(ours.phases.first().ok_or("no phase")?.received_per_s, f64::from(MESSAGES) / seconds);
             cpu.push(
@@ -75,20 +75,20 @@ impl Bench {
         Ok(())
     }
 
-    fn fresh_stream(&self) -> Result<(), Failure> {
+    fn fresh_stream(&self) -> Result<(), BoxError> {
         // It may not be there.
         let _ = self.nats_tool("stream rm AGAINST -f");
         self.nats_tool("stream add AGAINST --subjects against --storage file --discard new --defaults")
             .map(drop)
     }
 
-    fn nats_bench(&self, words: &str, messages: u32, size: usize) -> Result<String, Failure> {
+    fn nats_bench(&self, words: &str, messages: u32, size: usize) -> Result<String, BoxError> {
         self.nats_tool(&format!(
             "bench js {words} --stream AGAINST --msgs {messages} --size {size} --no-progress"
         ))
     }
 
-    fn nats_tool(&self, words: &str) -> Result<String, Failure> {
+    fn nats_tool(&self, words: &str) -> Result<String, BoxError> {
         output_of(tool("nats").args(["--no-context", "-s", &self.address]).args(words.split(' ')))
     }
 }
@@ -98,13 +98,13 @@ fn nats_profile(size: usize, message_ids: &str) -> String {
 }
 
 /// The first "123,456 msgs/sec" of the tool.
-fn nats_rate(said: &str) -> Result<f64, Failure> {
+fn nats_rate(said: &str) -> Result<f64, BoxError> {
     let before = said.split(" msgs/sec").next().and_then(|head| head.rsplit(' ').next());
     Ok(before.ok_or("no rate")?.replace(',', "").parse()?)
 }
 
 /// "P90: 152.10us": the tool prints no p95, so p90 is compared.
-fn nats_p90_us(said: &str) -> Result<f64, Failure> {
+fn nats_p90_us(said: &str) -> Result<f64, BoxError> {
     let after = said.split("P90: ").nth(1).and_then(|tail| tail.split("us").next());
     Ok(after.ok_or("no P90")?.replace(',', "").parse()?)
 }

@@ -136,7 +136,7 @@ pub(super) fn run_task(
     check_users(&profile, &subjects)?;
     check_servers(&options, &subjects)?;
     // Find bad files and settings before any server starts.
-    let (longest, _) = profile.check_files_telling(&mut say)?;
+    let (longest, _) = profile.check_files_verbose(&mut say)?;
     for subject in &subjects {
         let is_external =
             |server| Deployment::of(subject).at.is_some() || external_server(&options, server).is_some();

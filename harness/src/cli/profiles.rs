@@ -46,7 +46,7 @@ impl Profiles {
             },
             Self::Check { file } => {
                 let profile = Profile::load(&file.display().to_string(), warn)?;
-                let (_, trace) = profile.check_files_telling(&mut say)?;
+                let (_, trace) = profile.check_files_verbose(&mut say)?;
                 print(&format!("{} is a profile: {}", file.display(), profile.name));
                 if let (Some(source), Some(trace)) = (&profile.workload.trace, trace) {
                     print(&format!("its trace {} is {trace}", source.path.display()));

@@ -40,13 +40,14 @@ async fn on_node(config: &ClusterConfig, endpoint: &str, written: &[Written]) ->
     let mut open: Vec<&Written> = written.iter().collect();
     loop {
         let found = read_all(&client, &open).await;
-        open = found.iter().filter(|(_, found)| *found != Found::Same).map(|(written, _)| *written).collect();
+        open =
+            found.iter().filter(|(_, found)| *found != ReadBack::Same).map(|(written, _)| *written).collect();
         if open.is_empty() {
             return KeysOnNode::All;
         }
         if Instant::now() >= deadline {
             let silent = found.iter().find_map(|(_, found)| match found {
-                Found::NoResponse(reason) => Some(reason.clone()),
+                ReadBack::NoResponse(reason) => Some(reason.clone()),
                 _ => None,
             });
             return match silent {
@@ -59,13 +60,13 @@ async fn on_node(config: &ClusterConfig, endpoint: &str, written: &[Written]) ->
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Found {
+enum ReadBack {
     Same,
     Other,
     NoResponse(String),
 }
 
-async fn read_all<'a>(client: &Client, written: &[&'a Written]) -> Vec<(&'a Written, Found)> {
+async fn read_all<'a>(client: &Client, written: &[&'a Written]) -> Vec<(&'a Written, ReadBack)> {
     let free = RefCell::new((0..LANES).collect::<Vec<_>>());
     let asked = futures_util::stream::iter(written.iter().copied()).map(|written| {
         let free = &free;
@@ -74,10 +75,10 @@ async fn read_all<'a>(client: &Client, written: &[&'a Written]) -> Vec<(&'a Writ
             let answer = client.ask(lane, Call::Get(&written.path())).await;
             free.borrow_mut().push(lane);
             let found = match answer {
-                Ok((StatusCode::OK, body)) if body == written.value() => Found::Same,
-                Ok((StatusCode::OK | StatusCode::NOT_FOUND, _)) => Found::Other,
-                Ok((status, _)) => Found::NoResponse(status.to_string()),
-                Err(failure) => Found::NoResponse(format!("{failure:?}")),
+                Ok((StatusCode::OK, body)) if body == written.value() => ReadBack::Same,
+                Ok((StatusCode::OK | StatusCode::NOT_FOUND, _)) => ReadBack::Other,
+                Ok((status, _)) => ReadBack::NoResponse(status.to_string()),
+                Err(failure) => ReadBack::NoResponse(format!("{failure:?}")),
             };
             (written, found)
         }

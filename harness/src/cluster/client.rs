@@ -17,7 +17,7 @@ const BACKOFF: Duration = Duration::from_millis(500);
 
 /// Why a request got no response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Failure {
+pub(super) enum RequestError {
     /// The request certainly had no effect.
     Refused(String),
     /// The request may have taken effect.
@@ -55,8 +55,8 @@ impl Client {
 
     /// Tries the nodes in turn, each at most once, until one responds. A write that may have taken effect is not
     /// retried.
-    pub(super) async fn ask(&self, lane: u32, ask: Call<'_>) -> Result<(StatusCode, Bytes), Failure> {
-        let mut last = Failure::Refused("there is no node".to_owned());
+    pub(super) async fn ask(&self, lane: u32, ask: Call<'_>) -> Result<(StatusCode, Bytes), RequestError> {
+        let mut last = RequestError::Refused("there is no node".to_owned());
         for node in self.order(lane as usize) {
             last = match timeout(self.timeout, self.exchange(lane, node, &ask)).await {
                 Ok(Ok(answer)) => {
@@ -64,18 +64,18 @@ impl Client {
                     return Ok(answer);
                 }
                 Ok(Err(failure)) => failure,
-                Err(_) => Failure::Unknown(format!("{}: no answer in time", self.nodes[node])),
+                Err(_) => RequestError::Unknown(format!("{}: no answer in time", self.nodes[node])),
             };
             // Drop the connection: its next response would belong to an earlier request.
             *self.connections[lane as usize].borrow_mut() = None;
             self.backoff_until.borrow_mut()[node] = Some(Instant::now() + BACKOFF);
-            if matches!((&ask, &last), (Call::Put(..), Failure::Unknown(_))) {
+            if matches!((&ask, &last), (Call::Put(..), RequestError::Unknown(_))) {
                 break;
             }
         }
         Err(match (ask, last) {
             // A read without a response had no effect.
-            (Call::Get(_), Failure::Unknown(reason)) => Failure::Refused(reason),
+            (Call::Get(_), RequestError::Unknown(reason)) => RequestError::Refused(reason),
             (_, last) => last,
         })
     }
@@ -91,16 +91,21 @@ impl Client {
         order
     }
 
-    async fn exchange(&self, lane: u32, node: usize, ask: &Call<'_>) -> Result<(StatusCode, Bytes), Failure> {
+    async fn exchange(
+        &self,
+        lane: u32,
+        node: usize,
+        ask: &Call<'_>,
+    ) -> Result<(StatusCode, Bytes), RequestError> {
         let target = &self.nodes[node];
         let builder = Request::builder().header(header::HOST, &**target);
         let request = match ask {
             Call::Get(path) => builder.uri(*path).body(Full::default()),
             Call::Put(path, value) => builder.method(Method::PUT).uri(*path).body(Full::new(value.clone())),
         };
-        let request = request.map_err(|e| Failure::Refused(e.to_string()))?;
-        let mut sender = self.sender(lane, node).await.map_err(Failure::Refused)?;
-        let broken = |error: hyper::Error| Failure::Unknown(format!("{target}: {error}"));
+        let request = request.map_err(|e| RequestError::Refused(e.to_string()))?;
+        let mut sender = self.sender(lane, node).await.map_err(RequestError::Refused)?;
+        let broken = |error: hyper::Error| RequestError::Unknown(format!("{target}: {error}"));
         let response = sender.send_request(request).await.map_err(broken)?;
         let status = response.status();
         let body = response.into_body().collect().await.map_err(broken)?.to_bytes();

@@ -9,10 +9,10 @@ use hyper::StatusCode;
 use md5::{Digest as _, Md5};
 use serde::Deserialize;
 
-use super::client::{Call, Client, Failure};
+use super::client::{Call, Client, RequestError};
 use super::{ClusterConfig, ClusterOperation};
 use crate::envelope;
-use crate::operation::{Operate, Operation, Outcome, Worker};
+use crate::operation::{Operate, Operation, OperationStatus, Worker};
 use crate::plan::Plan;
 
 /// A mixed phase has one write in this many operations.
@@ -106,7 +106,7 @@ impl Operate for Cluster {
 impl Worker for ClusterWorker {
     type Leaves = WorkerResult;
 
-    async fn operate(&self, operation: Operation) -> Outcome {
+    async fn operate(&self, operation: Operation) -> OperationStatus {
         match self.operations[operation.phase] {
             ClusterOperation::PutData => self.put(operation).await,
             ClusterOperation::Mixed if operation.slot % MIXED_EVERY == MIXED_EVERY - 1 => {
@@ -122,7 +122,7 @@ impl Worker for ClusterWorker {
 }
 
 impl ClusterWorker {
-    async fn look_up(&self, operation: Operation) -> Outcome {
+    async fn look_up(&self, operation: Operation) -> OperationStatus {
         #[derive(Deserialize)]
         struct Location<'a> {
             #[serde(borrow)]
@@ -148,16 +148,16 @@ impl ClusterWorker {
                     });
                 } else if location.is_some_and(|location| location.primary.is_none()) {
                     // The primary was removed, and the partition has no new one yet.
-                    return Outcome::Refused;
+                    return OperationStatus::Refused;
                 }
-                Outcome::Done
+                OperationStatus::Done
             }
-            Ok(_) | Err(_) => Outcome::Refused,
+            Ok(_) | Err(_) => OperationStatus::Refused,
         }
     }
 
     /// Writes each key only once: a write without a response may still take effect later and overwrite a newer one.
-    async fn put(&self, operation: Operation) -> Outcome {
+    async fn put(&self, operation: Operation) -> OperationStatus {
         let number = self.next.get();
         self.next.set(number + 1);
         let body = self.plan.phases[operation.phase].bodies.body(operation.slot);
@@ -170,10 +170,10 @@ impl ClusterWorker {
                 } else {
                     left.forgotten += 1;
                 }
-                Outcome::Done
+                OperationStatus::Done
             }
-            Ok((StatusCode::GATEWAY_TIMEOUT, _)) | Err(Failure::Unknown(_)) => Outcome::Unknown,
-            Ok(_) | Err(Failure::Refused(_)) => Outcome::Refused,
+            Ok((StatusCode::GATEWAY_TIMEOUT, _)) | Err(RequestError::Unknown(_)) => OperationStatus::Unknown,
+            Ok(_) | Err(RequestError::Refused(_)) => OperationStatus::Refused,
         }
     }
 }

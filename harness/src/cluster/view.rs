@@ -30,17 +30,17 @@ pub struct View {
 
 #[derive(Deserialize)]
 struct Body {
-    cluster: Shown,
+    cluster: ClusterJson,
 }
 
 #[derive(Deserialize)]
-struct Shown {
-    nodes: Vec<Named>,
+struct ClusterJson {
+    nodes: Vec<NodeJson>,
     partition_map: Partitions,
 }
 
 #[derive(Deserialize)]
-struct Named {
+struct NodeJson {
     id: String,
 }
 

@@ -26,7 +26,7 @@ pub enum Kind {
 /// How an operation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Outcome {
+pub enum Completion {
     /// Done.
     Ok,
     /// A compare-and-set that found something else than `expected`, and did nothing.
@@ -36,6 +36,11 @@ pub enum Outcome {
     /// May have been done at any time after `start`, or never.
     Unknown,
 }
+
+// A re-export, because `use Outcome::…` cannot import variants through a type alias.
+/// Deprecated name of [`Completion`].
+#[deprecated(note = "renamed to `Completion`")]
+pub use self::Completion as Outcome;
 
 /// One operation of one sequential process. Values are unique in a history: each is written once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,7 +60,7 @@ pub struct Entry {
     pub expected: Option<String>,
     /// How it ended.
     #[serde(rename = "result")]
-    pub outcome: Outcome,
+    pub outcome: Completion,
     /// What a read saw; absent for "no such key".
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
@@ -112,7 +117,7 @@ pub fn read(path: &Path) -> Result<Vec<Entry>, HistoryError> {
         if line.trim_ascii().is_empty() {
             continue;
         }
-        let parsed = serde_json::from_slice::<Entry>(&line).map_err(|error| in_line(&error));
+        let parsed = serde_json::from_slice::<Entry>(&line).map_err(|error| without_line_number(&error));
         let entry = parsed.and_then(|entry| entry.check().map(|()| entry));
         entries.push(entry.map_err(|reason| HistoryError::Line { line: index + 1, reason })?);
     }
@@ -120,7 +125,7 @@ pub fn read(path: &Path) -> Result<Vec<Entry>, HistoryError> {
 }
 
 /// Drops the parser's line number from its message: it parses one line at a time, so that number is always 1.
-fn in_line(error: &serde_json::Error) -> String {
+fn without_line_number(error: &serde_json::Error) -> String {
     let text = error.to_string();
     let place = format!(" at line {} column {}", error.line(), error.column());
     match text.strip_suffix(&place) {
@@ -141,10 +146,10 @@ impl fmt::Display for Entry {
             Kind::Delete => f.write_str("delete")?,
         }
         match self.outcome {
-            Outcome::Ok => {}
-            Outcome::Conflict => f.write_str(", refused for another value")?,
-            Outcome::Refused => f.write_str(", refused")?,
-            Outcome::Unknown => f.write_str(", without an answer")?,
+            Completion::Ok => {}
+            Completion::Conflict => f.write_str(", refused for another value")?,
+            Completion::Refused => f.write_str(", refused")?,
+            Completion::Unknown => f.write_str(", without an answer")?,
         }
         if let Some(revision) = self.revision {
             write!(f, " at revision {revision}")?;
@@ -161,13 +166,13 @@ impl Entry {
     /// Checks the rules that deserialization does not.
     fn check(&self) -> Result<(), String> {
         let writes = matches!(self.operation, Kind::Put | Kind::Cas);
-        let answered = matches!(self.outcome, Outcome::Ok | Outcome::Conflict);
+        let answered = matches!(self.outcome, Completion::Ok | Completion::Conflict);
         let rules = [
             (!writes || self.argument.is_some(), "`argument` is missing: it is the value that was written"),
             (!answered || self.end.is_some(), "`end` is missing: only an unknown result has none"),
             (self.end.is_none_or(|end| end >= self.start), "`end` is before `start`"),
             (
-                self.outcome != Outcome::Conflict || self.operation == Kind::Cas,
+                self.outcome != Completion::Conflict || self.operation == Kind::Cas,
                 "`result` is conflict, which only a cas can have",
             ),
         ];

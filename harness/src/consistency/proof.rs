@@ -13,7 +13,7 @@ use super::search;
 const WORK_MAX: usize = 20_000_000;
 
 /// Indices in `ops` of a subset without a legal order, as small as bisection finds.
-pub(super) fn fewest(ops: &[Op]) -> Vec<usize> {
+pub(super) fn minimal_subset(ops: &[Op]) -> Vec<usize> {
     let mut proof = Proof { ops, kept: (0..ops.len()).collect(), work: WORK_MAX };
     loop {
         let before = proof.kept.len();

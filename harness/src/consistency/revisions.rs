@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use super::history::{Entry, Kind, Outcome};
+use super::history::{Completion, Entry, Kind};
 
 /// The first few violations of these rules, each in a sentence.
 pub(super) fn broken(entries: &[Entry]) -> Vec<String> {
@@ -12,7 +12,7 @@ pub(super) fn broken(entries: &[Entry]) -> Vec<String> {
     let mut writes: Vec<(&Entry, i64)> = entries
         .iter()
         .filter(|entry| {
-            !matches!(entry.operation, Kind::Get | Kind::GetStale) && entry.outcome == Outcome::Ok
+            !matches!(entry.operation, Kind::Get | Kind::GetStale) && entry.outcome == Completion::Ok
         })
         .filter_map(|entry| Some((entry, entry.revision?)))
         .collect();
@@ -56,7 +56,7 @@ pub(super) fn broken(entries: &[Entry]) -> Vec<String> {
 /// Finds the first stale linearizable read of a key: one that returned an older revision than was acknowledged or read
 /// before it began. No order of the other operations can make it legal.
 pub(super) fn stale(key: &str, entries: &[&Entry]) -> Option<String> {
-    let is_answered = |entry: &Entry| entry.outcome == Outcome::Ok && entry.operation != Kind::GetStale;
+    let is_answered = |entry: &Entry| entry.outcome == Completion::Ok && entry.operation != Kind::GetStale;
     // After a delete, an absent key has no revision by which to tell when it was read.
     let deleted = entries.iter().any(|entry| entry.operation == Kind::Delete);
     // By end, each with the newest revision that was known by then.
@@ -92,12 +92,12 @@ pub(super) fn stale(key: &str, entries: &[&Entry]) -> Option<String> {
 /// Counts the acknowledged writes of one key that ended before its last read began and are newer than what that read
 /// returned.
 pub(super) fn lost(entries: &[&Entry]) -> u64 {
-    let is_read = |entry: &&&Entry| entry.operation == Kind::Get && entry.outcome == Outcome::Ok;
+    let is_read = |entry: &&&Entry| entry.operation == Kind::Get && entry.outcome == Completion::Ok;
     let Some(last) = entries.iter().filter(is_read).max_by_key(|entry| entry.start) else { return 0 };
     let seen = last.revision.unwrap_or(0);
     let acknowledged = entries.iter().filter(|entry| {
         matches!(entry.operation, Kind::Put | Kind::Cas)
-            && entry.outcome == Outcome::Ok
+            && entry.outcome == Completion::Ok
             && entry.end.is_some_and(|end| end < last.start)
             && entry.revision.is_some_and(|revision| revision > seen)
     });

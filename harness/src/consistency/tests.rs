@@ -5,7 +5,7 @@ use todc_utils::linearizability::WGLChecker;
 use todc_utils::linearizability::history::{Action, History};
 use todc_utils::specifications::Specification;
 
-use super::history::{Entry, Kind, Outcome};
+use super::history::{Completion, Entry, Kind};
 use super::register::{Effect, Op};
 use super::*;
 
@@ -31,7 +31,7 @@ fn entry(operation: Kind, key: &str, start: u64, end: u64) -> Entry {
         key: key.to_owned(),
         argument: None,
         expected: None,
-        outcome: Outcome::Ok,
+        outcome: Completion::Ok,
         value: None,
         revision: None,
         start,
@@ -84,7 +84,7 @@ fn one_lost_write_is_caught_and_counted() {
 #[test]
 fn an_unknown_write_may_show_later_or_never_but_not_vanish_again() {
     let unknown =
-        Entry { outcome: Outcome::Unknown, end: None, revision: None, ..put("a", "late", 0, 20, 0) };
+        Entry { outcome: Completion::Unknown, end: None, revision: None, ..put("a", "late", 0, 20, 0) };
     let before = [put("a", "x", 2, 0, 5), unknown];
     let with = |reads: &[Entry]| [&before[..], reads].concat();
     let old = |start| get("a", Some("x"), Some(2), start, start + 5);
@@ -104,12 +104,12 @@ fn compare_and_set_must_have_found_what_it_claims() {
         ..entry(Kind::Cas, "a", start, start + 5)
     };
     let first = put("a", "1", 2, 0, 5);
-    let swap = cas("1", "2", Outcome::Ok, Some(3), 10);
+    let swap = cas("1", "2", Completion::Ok, Some(3), 10);
     assert_eq!(verdict(&[first.clone(), swap.clone()]), Verdict::Linearizable);
-    let conflict = cas("1", "3", Outcome::Conflict, None, 20);
+    let conflict = cas("1", "3", Completion::Conflict, None, 20);
     assert_eq!(verdict(&[first.clone(), swap.clone(), conflict.clone()]), Verdict::Linearizable);
     // Two swaps from the same value cannot both have succeeded.
-    let second = cas("1", "3", Outcome::Ok, Some(4), 20);
+    let second = cas("1", "3", Completion::Ok, Some(4), 20);
     assert_eq!(verdict(&[first.clone(), swap, second]), Verdict::Violated);
     // A conflict with nothing that could have caused it.
     assert_eq!(verdict(&[first, conflict]), Verdict::Violated);
@@ -156,16 +156,16 @@ fn busy_key(count: u32, seed: u64) -> Vec<Entry> {
                 Entry { argument: new, ..entry(Kind::Put, "busy", start, end) }
             }
             3..6 => {
-                let outcome = if write(&expected) { Outcome::Ok } else { Outcome::Conflict };
+                let outcome = if write(&expected) { Completion::Ok } else { Completion::Conflict };
                 Entry { argument: new, expected, outcome, ..entry(Kind::Cas, "busy", start, end) }
             }
             _ => Entry { value: value.clone(), ..entry(Kind::Get, "busy", start, end) },
         };
-        if made.outcome == Outcome::Ok && (made.operation != Kind::Get || made.value.is_some()) {
+        if made.outcome == Completion::Ok && (made.operation != Kind::Get || made.value.is_some()) {
             made.revision = Some(revision);
         }
         if is_unknown {
-            made = Entry { outcome: Outcome::Unknown, end: None, revision: None, value: None, ..made };
+            made = Entry { outcome: Completion::Unknown, end: None, revision: None, value: None, ..made };
         }
         entries.push(made);
     }

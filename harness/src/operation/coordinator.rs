@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use super::worker::{self, Live, WorkerHandle, WorkerSpec};
+use super::worker::{self, LiveCounters, WorkerHandle, WorkerSpec};
 use super::{Operate, OperationOutcome, Worker};
 use crate::clock::{self, Nanos};
 use crate::event::{Event, Snapshot};
@@ -36,7 +36,7 @@ impl<L> WorkerPool<L> {
         }
     }
 
-    fn sum(&self, of: impl Fn(&Live) -> &AtomicU64) -> u64 {
+    fn sum(&self, of: impl Fn(&LiveCounters) -> &AtomicU64) -> u64 {
         self.workers.iter().map(|w| Progress::read(of(&w.live))).sum()
     }
 
@@ -158,7 +158,7 @@ async fn phase<L>(
     let start = if index == 0 { origin } else { clock::now() + LEAD_NS };
     let usage = OwnUsage::now();
     let order = PhaseOrder::new(index, start, spec.profile.workload.producers, plan, spec, &pool.halt);
-    let answers = order.give(pool.workers.iter().map(|w| &w.orders)).await;
+    let answers = order.broadcast(pool.workers.iter().map(|w| &w.orders)).await;
     let working = order.until_done(answers, "worker");
     with_progress(working, || pool.totals(origin), &pool.halt, stop, events).await?;
     Ok(PhaseMark {

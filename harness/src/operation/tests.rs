@@ -41,7 +41,7 @@ impl Operate for Shared {
 impl Worker for SlowWorker {
     type Leaves = u32;
 
-    async fn operate(&self, operation: Operation) -> Outcome {
+    async fn operate(&self, operation: Operation) -> OperationStatus {
         assert!(self.subject.slots.lock().unwrap().insert((operation.phase, operation.slot)), "a slot twice");
         assert!(self.busy_lanes.borrow_mut().insert(operation.lane), "a lane does one at a time");
         self.at_once.set(self.at_once.get() + 1);
@@ -50,9 +50,9 @@ impl Worker for SlowWorker {
         self.at_once.set(self.at_once.get() - 1);
         self.busy_lanes.borrow_mut().remove(&operation.lane);
         match operation.slot {
-            slot if slot % 100 == 99 => Outcome::Unknown,
-            slot if slot % 10 == 9 => Outcome::Refused,
-            _ => Outcome::Done,
+            slot if slot % 100 == 99 => OperationStatus::Unknown,
+            slot if slot % 10 == 9 => OperationStatus::Refused,
+            _ => OperationStatus::Done,
         }
     }
 

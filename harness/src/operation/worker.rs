@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::lanes::Lanes;
 use super::precise_timer::PreciseTimer;
-use super::{Operate, Operation, Outcome, SETTLE_DEADLINE, Worker};
+use super::{Operate, Operation, OperationStatus, SETTLE_DEADLINE, Worker};
 use crate::clock::{self, Nanos};
 use crate::ledger::ProducerLedger;
 use crate::plan::Plan;
@@ -23,7 +23,7 @@ use crate::trial::parts::{Inbox, Orders, PhaseOrder, ProducerResult, ReplySender
 
 /// What the coordinator reads while the load runs.
 #[derive(Debug, Default)]
-pub(super) struct Live {
+pub(super) struct LiveCounters {
     pub(super) sent: Progress,
     pub(super) settled: Progress,
     /// The 95th percentile of the response time in the last finished window; 0 before there is one.
@@ -33,7 +33,7 @@ pub(super) struct Live {
 /// The coordinator's end of a worker.
 pub(super) struct WorkerHandle<L> {
     pub(super) orders: Orders,
-    pub(super) live: Arc<Live>,
+    pub(super) live: Arc<LiveCounters>,
     pub(super) thread: JoinHandle<Result<(ProducerResult, L), TrialError>>,
 }
 
@@ -61,13 +61,14 @@ pub(super) fn start<O: Operate>(
     ready: ReplySender,
 ) -> std::io::Result<WorkerHandle<Leaves<O>>> {
     let ack = AckRecorder::new(plan.phases.len(), Windows::new(spec.windows.clone()));
-    let live = Arc::new(Live { recent_p95_ns: ack.windows.recent_p95_ns(), ..Live::default() });
+    let live =
+        Arc::new(LiveCounters { recent_p95_ns: ack.windows.recent_p95_ns(), ..LiveCounters::default() });
     let (orders, inbox) = mpsc::channel(1);
     let thread = {
         let live = Arc::clone(&live);
         let name = format!("worker-{}", spec.id);
         let body = move || {
-            clock::sharpen_this_thread();
+            clock::minimize_timer_slack();
             block_on_local(&on_this_thread()?, work(subject, plan, spec, live, ack, inbox, ready))
         };
         spawn_thread(name, Box::new(body))?
@@ -81,14 +82,14 @@ struct Shared<W> {
     send: RefCell<SendRecorder>,
     ack: RefCell<AckRecorder>,
     attempted: Cell<u64>,
-    live: Arc<Live>,
+    live: Arc<LiveCounters>,
 }
 
 async fn work<O: Operate>(
     subject: Arc<O>,
     plan: Arc<Plan>,
     spec: WorkerSpec,
-    live: Arc<Live>,
+    live: Arc<LiveCounters>,
     ack: AckRecorder,
     mut inbox: Inbox,
     ready: ReplySender,
@@ -160,15 +161,15 @@ impl<W: Worker> Shared<W> {
         let now = clock::now();
         let mut ack = self.ack.borrow_mut();
         match outcome {
-            Outcome::Done => {
+            OperationStatus::Done => {
                 ack.acknowledge(phase, due, sent, now);
                 Progress::add(&self.live.settled.done, 1);
             }
-            Outcome::Refused => {
+            OperationStatus::Refused => {
                 ack.reject(phase, now);
                 Progress::add(&self.live.settled.failed, 1);
             }
-            Outcome::Unknown => {
+            OperationStatus::Unknown => {
                 ack.unknown[phase] += 1;
                 Progress::add(&self.live.settled.unknown, 1);
             }

@@ -9,9 +9,9 @@ use queuebench_reports::record::{
 use queuebench_reports::statistics::Metric;
 use tokio_util::sync::CancellationToken;
 
-use super::pass::Pass;
 use super::shards::Finished;
-use super::{Servers, Work};
+use super::trial_process::TrialParams;
+use super::{ActiveRun, Servers};
 use crate::capacity::{Bounds, Search, Verdict};
 use crate::profile::{Consumers, Model, Phase, Profile, RateShape};
 use crate::subject::SubjectRequest;
@@ -71,7 +71,7 @@ struct SubjectSearch {
     failures: u32,
 }
 
-impl Work {
+impl ActiveRun {
     pub(super) async fn search(
         &mut self,
         task: &CapacityTask,
@@ -89,7 +89,7 @@ impl Work {
             for position in 0..requests.len() {
                 let at = (position + round) % requests.len();
                 if started.elapsed() >= task.time_limit.mul_f64(SEARCHING_SHARE) {
-                    searches[at].search.hurry();
+                    searches[at].search.skip_to_confirmation();
                 }
                 let (Some((rate, kind)), false) = (searches[at].next(), stop.is_cancelled()) else {
                     continue;
@@ -97,7 +97,7 @@ impl Work {
                 number += 1;
                 let request = &requests[at];
                 let profile = probe_profile(&self.spec.profile, rate, task.step_at(rate));
-                let pass = Pass {
+                let pass = TrialParams {
                     label: number.to_string(),
                     index: u32::try_from(searches[at].kept.len())?,
                     position: u32::try_from(position)?,

@@ -2,7 +2,7 @@
 
 use queuebench_reports::record::Warning;
 
-use super::{Servers, Work};
+use super::{ActiveRun, Servers};
 use crate::profile::Fault;
 use crate::subject::{Backend, SubjectRequest};
 use crate::victim::Victim;
@@ -28,7 +28,7 @@ pub(super) fn other_processes(shares: &[f64]) -> Option<Warning> {
     })
 }
 
-impl Work {
+impl ActiveRun {
     pub(super) fn warn_of_conditions(&mut self, request: &SubjectRequest, servers: &Servers) {
         self.warn_of_faults_left_out(request, servers);
         self.warn_of_one_shard(request);

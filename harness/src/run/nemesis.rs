@@ -74,7 +74,7 @@ impl<'a> ServerSet<'a> {
     }
 
     /// Breaks `victims`, waits, and returns when they serve again.
-    pub(super) async fn inflict(
+    pub(super) async fn apply_fault(
         self,
         kind: FaultKind,
         victims: &[usize],

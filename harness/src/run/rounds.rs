@@ -8,8 +8,8 @@ use queuebench_reports::record::Warning;
 use queuebench_reports::statistics::{TRIALS_MIN, summarize};
 use tokio_util::sync::CancellationToken;
 
-use super::pass::Pass;
-use super::{STOP_DEADLINE, Servers, Work};
+use super::trial_process::TrialParams;
+use super::{ActiveRun, STOP_DEADLINE, Servers};
 use crate::profile::Profile;
 use crate::subject::SubjectRequest;
 use crate::ui::Ui;
@@ -27,7 +27,7 @@ struct TrialSlot {
     round_size: usize,
 }
 
-impl Work {
+impl ActiveRun {
     pub(super) async fn rounds(
         &mut self,
         requests: &[SubjectRequest],
@@ -141,7 +141,8 @@ impl Work {
         let left = self.spec.profile.budget.0.saturating_sub(self.begun.elapsed());
         let bar = if rounds.is_none() { bar.within(left) } else { bar };
         let position = u32::try_from(position)?;
-        let pass = Pass { label: round.to_string(), index: round, position, profile: &self.spec.profile };
+        let pass =
+            TrialParams { label: round.to_string(), index: round, position, profile: &self.spec.profile };
         match self.pass(request, &pass, servers, &bar, stop).await {
             Ok(finished) => {
                 self.shares_of_others.extend(finished.usage.share_of_others());

@@ -169,7 +169,7 @@ impl<'a> Timeline<'a> {
                         .await?;
                 self.deaths.lock().push(died);
             }
-            _ => set.inflict(fault.kind, &victims, wait, seed).await?,
+            _ => set.apply_fault(fault.kind, &victims, wait, seed).await?,
         }
         self.end(place, &name, origin, bar);
         Ok(())

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use queuebench_reports::record::{Trial, Warning};
 use tokio_util::sync::CancellationToken;
 
-use super::pass::Pass;
-use super::{Servers, Work};
+use super::trial_process::TrialParams;
+use super::{ActiveRun, Servers};
 use crate::profile::{Consumers, Model, Phase, Profile, RateShape};
 use crate::subject::SubjectRequest;
 use crate::ui::Ui;
@@ -27,13 +27,13 @@ const STABLE_PASSES: u32 = 3;
 
 /// Detects when a subject has stopped getting faster.
 #[derive(Debug, Default)]
-struct Settling {
+struct SteadyStateDetector {
     /// Response time and CPU per message at their last improvement, so that small gains accumulate.
     levels: Option<[f64; 2]>,
     stable_passes: u32,
 }
 
-impl Settling {
+impl SteadyStateDetector {
     /// Records the figures of one pass.
     fn record(&mut self, figures: [f64; 2]) {
         self.stable_passes += 1;
@@ -49,7 +49,7 @@ impl Settling {
     }
 }
 
-impl Work {
+impl ActiveRun {
     /// Warms up the subject at index `at` of the record, if it keeps its servers between trials.
     pub(super) async fn warm_up(
         &mut self,
@@ -66,10 +66,10 @@ impl Work {
         let Some(profile) = &warm_up_profile(&self.spec.profile) else { return };
         let bar = ui.work(format!("{}, warming up", request.name), limit);
         let begun = Instant::now();
-        let mut settling = Settling::default();
+        let mut settling = SteadyStateDetector::default();
         let mut passes = 0;
         while !settling.is_settled() && (passes == 0 || begun.elapsed() < limit) && !stop.is_cancelled() {
-            let pass = Pass { label: format!("warm-{passes}"), index: 0, position: 0, profile };
+            let pass = TrialParams { label: format!("warm-{passes}"), index: 0, position: 0, profile };
             match self.pass(request, &pass, servers, &bar, stop).await {
                 Ok(finished) => {
                     let mut trial = finished.result.record.trial;
@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     fn passes_until_settled(p95: &[f64]) -> usize {
-        let mut settling = Settling::default();
+        let mut settling = SteadyStateDetector::default();
         p95.iter()
             .position(|p95| {
                 settling.record([*p95, 10.0]);

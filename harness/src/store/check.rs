@@ -8,9 +8,9 @@ use futures_util::StreamExt as _;
 use tokio::time::{Instant, sleep};
 
 use super::StoreConfig;
-use super::answer::{Answer, Failure, ValueId, encode};
 use super::client::{Client, Request};
 use super::recorder::{Record, Recorder};
+use super::response::{StoreError, StoreResponse, ValueId, encode};
 use super::subject::blank;
 use crate::clock;
 use crate::consistency::history::Kind;
@@ -65,7 +65,7 @@ async fn each<C: Client>(
                 recorder.borrow_mut().keep(attempt);
                 match answer {
                     // Each value is written only once, so a write with an unknown outcome is not retried.
-                    Err(Failure::Refused(_) | Failure::Elsewhere) if Instant::now() < deadline => {
+                    Err(StoreError::Refused(_) | StoreError::Elsewhere) if Instant::now() < deadline => {
                         sleep(Duration::from_millis(20)).await;
                     }
                     answer => break answer,
@@ -73,7 +73,7 @@ async fn each<C: Client>(
             };
             free.borrow_mut().push(lane);
             match answer {
-                Ok(Answer::Written(_) | Answer::Read(_)) => Ok(()),
+                Ok(StoreResponse::Written(_) | StoreResponse::Read(_)) => Ok(()),
                 other => Err(format!("{name}: {other:?}")),
             }
         }
@@ -84,7 +84,7 @@ async fn each<C: Client>(
 }
 
 /// Why the members' states were not seen to be equal.
-pub(super) enum Unequal {
+pub(super) enum StateCheckError {
     /// They differ.
     Differ(String),
     /// A member did not report its state, so the check is inconclusive.
@@ -92,8 +92,8 @@ pub(super) enum Unequal {
 }
 
 /// Waits until all members have the same state.
-pub(super) async fn equal_states<C: Client>(config: &StoreConfig) -> Result<(), Unequal> {
-    let client = C::connect(config, 1).await.map_err(Unequal::Unknown)?;
+pub(super) async fn equal_states<C: Client>(config: &StoreConfig) -> Result<(), StateCheckError> {
+    let client = C::connect(config, 1).await.map_err(StateCheckError::Unknown)?;
     let deadline = Instant::now() + EQUAL_LIMIT;
     loop {
         let states = client.states().await;
@@ -102,10 +102,10 @@ pub(super) async fn equal_states<C: Client>(config: &StoreConfig) -> Result<(), 
             _ if Instant::now() < deadline => sleep(Duration::from_millis(100)).await,
             Ok(states) => {
                 let text = format!("after {EQUAL_LIMIT:?} the members still differ: {states:?}");
-                return Err(Unequal::Differ(text));
+                return Err(StateCheckError::Differ(text));
             }
             Err(reason) => {
-                return Err(Unequal::Unknown(format!("a member's state is not known: {reason}")));
+                return Err(StateCheckError::Unknown(format!("a member's state is not known: {reason}")));
             }
         }
     }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::answer::{Answer, Failure};
+use super::response::{StoreError, StoreResponse};
 
 /// The timeout for asking a member whether it leads, so that a frozen member does not hold up the search.
 pub(super) const LEADER_QUERY_TIMEOUT: Duration = Duration::from_millis(500);
@@ -16,7 +16,7 @@ pub(super) const LEADER_QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Repeats a search until it has found the leader.
-pub(super) async fn until_found(limit: Duration, search: impl AsyncFn() -> bool) -> Result<(), String> {
+pub(super) async fn retry_until_found(limit: Duration, search: impl AsyncFn() -> bool) -> Result<(), String> {
     let found = async {
         while !search().await {
             sleep(LEADER_POLL_INTERVAL).await;
@@ -79,7 +79,12 @@ impl Request {
 pub(super) trait Client: Sized + 'static {
     fn connect(config: &super::StoreConfig, lanes: u32) -> impl Future<Output = Result<Self, String>>;
 
-    fn send(&self, lane: u32, key: &str, request: Request) -> impl Future<Output = Result<Answer, Failure>>;
+    fn send(
+        &self,
+        lane: u32,
+        key: &str,
+        request: Request,
+    ) -> impl Future<Output = Result<StoreResponse, StoreError>>;
 
     /// Each member's state: its revision and a hash of its data. Members with equal states return equal pairs.
     fn states(&self) -> impl Future<Output = Result<Vec<(i64, u64)>, String>>;

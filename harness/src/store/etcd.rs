@@ -15,12 +15,12 @@ use tonic::{Code, Status};
 use tonic_prost::ProstCodec;
 
 use super::StoreConfig;
-use super::answer::{Answer, Failure, Seen, decode};
-use super::client::{Client, LEADER_QUERY_TIMEOUT, LeaderSearch, Request, until_found};
+use super::client::{Client, LEADER_QUERY_TIMEOUT, LeaderSearch, Request, retry_until_found};
 use super::etcd_messages::{
     Compare, HashKvRequest, HashKvResponse, KeyValue, PutRequest, PutResponse, RangeRequest, RangeResponse,
     RequestOp, StatusRequest, StatusResponse, TxnRequest, TxnResponse,
 };
+use super::response::{ReadValue, StoreError, StoreResponse, decode};
 
 /// How long a connection may take to be made.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
@@ -47,17 +47,17 @@ impl Client for EtcdClient {
         let timeout_limit = Duration::from_millis(config.timeout_ms);
         let client =
             Self { members, leader: Cell::new(0), search: LeaderSearch::default(), timeout: timeout_limit };
-        until_found(timeout_limit, async || client.find_leader().await).await?;
+        retry_until_found(timeout_limit, async || client.find_leader().await).await?;
         Ok(client)
     }
 
-    async fn send(&self, lane: u32, key: &str, request: Request) -> Result<Answer, Failure> {
+    async fn send(&self, lane: u32, key: &str, request: Request) -> Result<StoreResponse, StoreError> {
         let is_write = request.is_write();
         let answer = match timeout(self.timeout, self.exchange(lane, key, request)).await {
             Ok(Ok(answer)) => return Ok(answer),
             Ok(Err(status)) => failure(&status, is_write),
-            Err(_) if is_write => Failure::Unknown("no answer in time".to_owned()),
-            Err(_) => Failure::Refused("no answer in time".to_owned()),
+            Err(_) if is_write => StoreError::Unknown("no answer in time".to_owned()),
+            Err(_) => StoreError::Refused("no answer in time".to_owned()),
         };
         self.find_leader().await;
         Err(answer)
@@ -108,21 +108,21 @@ impl EtcdClient {
         &connections[lane as usize % connections.len()]
     }
 
-    async fn exchange(&self, lane: u32, key: &str, request: Request) -> Result<Answer, Status> {
+    async fn exchange(&self, lane: u32, key: &str, request: Request) -> Result<StoreResponse, Status> {
         let key_bytes = Bytes::copy_from_slice(key.as_bytes());
         let leader = self.channel(lane, self.leader.get());
         match request {
             Request::Put { value } => {
                 let put = PutRequest { key: key_bytes, value };
                 let done: PutResponse = unary(leader, "/etcdserverpb.KV/Put", put).await?;
-                Ok(Answer::Written(done.header.map_or(0, |header| header.revision)))
+                Ok(StoreResponse::Written(done.header.map_or(0, |header| header.revision)))
             }
             Request::Get { serializable } => {
                 let own = lane as usize % self.members.len();
                 let channel = if serializable { self.channel(lane, own) } else { leader };
                 let range = RangeRequest { key: key_bytes, serializable, ..RangeRequest::default() };
                 let found: RangeResponse = unary(channel, "/etcdserverpb.KV/Range", range).await?;
-                Ok(Answer::Read(found.kvs.first().map(seen)))
+                Ok(StoreResponse::Read(found.kvs.first().map(seen)))
             }
             Request::Cas { expected, value } => {
                 let compare = Compare { target: MOD, key: key_bytes.clone(), mod_revision: Some(expected) };
@@ -130,9 +130,9 @@ impl EtcdClient {
                 let txn = TxnRequest { compare: vec![compare], success: vec![put] };
                 let done: TxnResponse = unary(leader, "/etcdserverpb.KV/Txn", txn).await?;
                 Ok(if done.succeeded {
-                    Answer::Written(done.header.map_or(0, |header| header.revision))
+                    StoreResponse::Written(done.header.map_or(0, |header| header.revision))
                 } else {
-                    Answer::Conflict
+                    StoreResponse::Conflict
                 })
             }
             Request::Range { limit } => {
@@ -146,14 +146,14 @@ impl EtcdClient {
                 };
                 let found: RangeResponse = unary(leader, "/etcdserverpb.KV/Range", range).await?;
                 let pair = |kv: &KeyValue| (String::from_utf8_lossy(&kv.key).into_owned(), seen(kv));
-                Ok(Answer::Ranged(found.kvs.iter().map(pair).collect()))
+                Ok(StoreResponse::Ranged(found.kvs.iter().map(pair).collect()))
             }
         }
     }
 }
 
-fn seen(kv: &KeyValue) -> Seen {
-    Seen { value: decode(&kv.value), revision: kv.mod_revision }
+fn seen(kv: &KeyValue) -> ReadValue {
+    ReadValue { value: decode(&kv.value), revision: kv.mod_revision }
 }
 
 async fn unary<Q, A>(channel: &Channel, path: &'static str, request: Q) -> Result<A, Status>
@@ -169,7 +169,7 @@ where
 }
 
 /// Classifies a failed call by whether it may have taken effect.
-fn failure(status: &Status, is_write: bool) -> Failure {
+fn failure(status: &Status, is_write: bool) -> StoreError {
     let text = status.to_string();
     let certain =
         matches!(
@@ -180,5 +180,5 @@ fn failure(status: &Status, is_write: bool) -> Failure {
                 | Code::NotFound
                 | Code::OutOfRange
         ) || ["not connected", "etcdserver: no leader"].iter().any(|known| status.message().contains(known));
-    if certain || !is_write { Failure::Refused(text) } else { Failure::Unknown(text) }
+    if certain || !is_write { StoreError::Refused(text) } else { StoreError::Unknown(text) }
 }

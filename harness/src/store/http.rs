@@ -16,8 +16,8 @@ use serde::Deserialize;
 use tokio::time::timeout;
 
 use super::StoreConfig;
-use super::answer::{Answer, Failure, Seen, decode};
-use super::client::{Client, LEADER_QUERY_TIMEOUT, LeaderSearch, Request, until_found};
+use super::client::{Client, LEADER_QUERY_TIMEOUT, LeaderSearch, Request, retry_until_found};
+use super::response::{ReadValue, StoreError, StoreResponse, decode};
 use crate::line::{Sender, ask, open};
 
 /// One lane's open connections: to the leader and to its assigned member.
@@ -57,10 +57,10 @@ struct Pair<'a> {
 }
 
 impl Pair<'_> {
-    fn seen(&self) -> Seen {
+    fn seen(&self) -> ReadValue {
         // Decode only the start, which holds the id: the rest may be long. 24 characters are 18 bytes.
         let head = self.value.get(..24).unwrap_or(&self.value);
-        Seen { value: decode(&STANDARD.decode(head).unwrap_or_default()), revision: self.mod_revision }
+        ReadValue { value: decode(&STANDARD.decode(head).unwrap_or_default()), revision: self.mod_revision }
     }
 }
 
@@ -75,11 +75,11 @@ impl Client for HttpClient {
             search: LeaderSearch::default(),
             timeout: Duration::from_millis(config.timeout_ms),
         };
-        until_found(client.timeout, async || client.find_leader().await).await?;
+        retry_until_found(client.timeout, async || client.find_leader().await).await?;
         Ok(client)
     }
 
-    async fn send(&self, lane: u32, key: &str, request: Request) -> Result<Answer, Failure> {
+    async fn send(&self, lane: u32, key: &str, request: Request) -> Result<StoreResponse, StoreError> {
         let is_write = request.is_write();
         match timeout(self.timeout, self.exchange(lane, key, &request)).await {
             Ok(Err(failure)) => {
@@ -92,7 +92,7 @@ impl Client for HttpClient {
                 *self.connections[lane as usize].borrow_mut() = LaneConnections::default();
                 self.find_leader().await;
                 let late = "no answer in time".to_owned();
-                Err(if is_write { Failure::Unknown(late) } else { Failure::Refused(late) })
+                Err(if is_write { StoreError::Unknown(late) } else { StoreError::Refused(late) })
             }
         }
     }
@@ -138,7 +138,7 @@ impl HttpClient {
             .await
     }
 
-    async fn exchange(&self, lane: u32, key: &str, request: &Request) -> Result<Answer, Failure> {
+    async fn exchange(&self, lane: u32, key: &str, request: &Request) -> Result<StoreResponse, StoreError> {
         let serializable = matches!(request, Request::Get { serializable: true });
         let target = if serializable {
             Rc::clone(&self.members[lane as usize % self.members.len()])
@@ -146,11 +146,11 @@ impl HttpClient {
             Rc::clone(&self.leader.borrow())
         };
         let is_write = request.is_write();
-        let http = build(&target, key, request).map_err(|e| Failure::Refused(e.to_string()))?;
-        let mut sender = self.sender(lane, serializable, &target).await.map_err(Failure::Refused)?;
+        let http = build(&target, key, request).map_err(|e| StoreError::Refused(e.to_string()))?;
+        let mut sender = self.sender(lane, serializable, &target).await.map_err(StoreError::Refused)?;
         let broken = |error: hyper::Error| {
             let text = format!("{target}: {error}");
-            if is_write { Failure::Unknown(text) } else { Failure::Refused(text) }
+            if is_write { StoreError::Unknown(text) } else { StoreError::Refused(text) }
         };
         let response = sender.send_request(http).await.map_err(broken)?;
         let (parts, body) = response.into_parts();
@@ -208,28 +208,28 @@ fn read(
     status: StatusCode,
     headers: &http::HeaderMap,
     body: &Bytes,
-) -> Result<Answer, Failure> {
+) -> Result<StoreResponse, StoreError> {
     let said = || format!("{status}: {}", String::from_utf8_lossy(&body[..body.len().min(200)]));
     match (status, request) {
         (StatusCode::OK, Request::Put { .. } | Request::Cas { .. }) => {
-            let written: Written = serde_json::from_slice(body).map_err(|_| Failure::Unknown(said()))?;
-            Ok(Answer::Written(written.revision))
+            let written: Written = serde_json::from_slice(body).map_err(|_| StoreError::Unknown(said()))?;
+            Ok(StoreResponse::Written(written.revision))
         }
         (StatusCode::OK, Request::Get { .. }) => {
             let revision = headers.get("x-kv-mod-revision").and_then(|r| r.to_str().ok()?.parse().ok());
-            let revision = revision.ok_or_else(|| Failure::Refused("no x-kv-mod-revision".to_owned()))?;
-            Ok(Answer::Read(Some(Seen { value: decode(body), revision })))
+            let revision = revision.ok_or_else(|| StoreError::Refused("no x-kv-mod-revision".to_owned()))?;
+            Ok(StoreResponse::Read(Some(ReadValue { value: decode(body), revision })))
         }
         (StatusCode::OK, Request::Range { .. }) => {
-            let page: Page<'_> = serde_json::from_slice(body).map_err(|_| Failure::Refused(said()))?;
-            Ok(Answer::Ranged(
+            let page: Page<'_> = serde_json::from_slice(body).map_err(|_| StoreError::Refused(said()))?;
+            Ok(StoreResponse::Ranged(
                 page.kvs.iter().map(|pair| (pair.key.clone().into_owned(), pair.seen())).collect(),
             ))
         }
-        (StatusCode::NOT_FOUND, Request::Get { .. }) => Ok(Answer::Read(None)),
-        (StatusCode::PRECONDITION_FAILED, Request::Cas { .. }) => Ok(Answer::Conflict),
-        (StatusCode::TEMPORARY_REDIRECT, _) => Err(Failure::Elsewhere),
-        (StatusCode::GATEWAY_TIMEOUT, request) if request.is_write() => Err(Failure::Unknown(said())),
-        _ => Err(Failure::Refused(said())),
+        (StatusCode::NOT_FOUND, Request::Get { .. }) => Ok(StoreResponse::Read(None)),
+        (StatusCode::PRECONDITION_FAILED, Request::Cas { .. }) => Ok(StoreResponse::Conflict),
+        (StatusCode::TEMPORARY_REDIRECT, _) => Err(StoreError::Elsewhere),
+        (StatusCode::GATEWAY_TIMEOUT, request) if request.is_write() => Err(StoreError::Unknown(said())),
+        _ => Err(StoreError::Refused(said())),
     }
 }

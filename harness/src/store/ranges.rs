@@ -4,7 +4,7 @@
 //! skipped is a read that found no key. Each key is checked as a separate register; the check does not cover that all
 //! were read at one revision.
 
-use super::answer::Seen;
+use super::response::ReadValue;
 
 /// The most absent keys recorded for one range. If few of many keys are written, a range skips thousands.
 const ABSENT_MAX: usize = 10;
@@ -30,8 +30,8 @@ impl Ranges {
         &self,
         names: &[String],
         from: u32,
-        found: &[(String, Seen)],
-    ) -> Vec<(u32, Option<Seen>)> {
+        found: &[(String, ReadValue)],
+    ) -> Vec<(u32, Option<ReadValue>)> {
         let mut reads = Vec::with_capacity(found.len());
         let mut absent = Vec::new();
         let mut next = self.position(names, &names[from as usize]).map_or(0, |position| position + 1);
@@ -50,7 +50,7 @@ impl Ranges {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::consistency::history::{Entry, Kind, Outcome};
+    use crate::consistency::history::{Completion, Entry, Kind};
     use crate::consistency::{Verdict, judge};
     use crate::store::recorder::{Record, Recorder};
     use crate::store::subject::blank;
@@ -60,8 +60,8 @@ mod tests {
         (0..12).map(|n| format!("t/{n}")).collect()
     }
 
-    fn seen(value: u64) -> Seen {
-        Seen { value, revision: i64::try_from(value).expect("a small number") }
+    fn seen(value: u64) -> ReadValue {
+        ReadValue { value, revision: i64::try_from(value).expect("a small number") }
     }
 
     /// Keys 2 and 3 are written twice each, all in time, then a range answers `found`.
@@ -75,7 +75,7 @@ mod tests {
             let record = Record {
                 argument: Some(value),
                 revision: Some(seen(value).revision),
-                outcome: Outcome::Ok,
+                outcome: Completion::Ok,
                 start: time,
                 end: time + 5,
                 ..blank(Kind::Put, 0, key)

@@ -1,9 +1,9 @@
 //! Records each worker's operations, compactly enough to keep them all in memory until the load is over.
 
-use super::answer::{Answer, FOREIGN, Failure, Seen, ValueId};
+use super::response::{FOREIGN, ReadValue, StoreError, StoreResponse, ValueId};
 use super::subject::blank;
 use crate::clock::Nanos;
-use crate::consistency::history::{Entry, Kind, Outcome};
+use crate::consistency::history::{Completion, Entry, Kind};
 
 /// The most operations that a worker records, at 72 bytes each. Beyond that the history is incomplete and proves
 /// nothing.
@@ -21,10 +21,10 @@ pub(super) struct Record {
     pub(super) lane: u32,
     pub(super) key: u32,
     pub(super) kind: Kind,
-    pub(super) outcome: Outcome,
+    pub(super) outcome: Completion,
     pub(super) argument: Option<ValueId>,
     pub(super) expected: Option<ValueId>,
-    pub(super) seen: Option<Seen>,
+    pub(super) seen: Option<ReadValue>,
     pub(super) revision: Option<i64>,
     pub(super) start: Nanos,
     pub(super) end: Nanos,
@@ -32,21 +32,21 @@ pub(super) struct Record {
 
 impl Record {
     /// Sets the operation's outcome from its response.
-    pub(super) fn settle(&mut self, answer: &Result<Answer, Failure>) {
+    pub(super) fn settle(&mut self, answer: &Result<StoreResponse, StoreError>) {
         match answer {
-            Ok(Answer::Written(revision)) => {
-                self.outcome = Outcome::Ok;
+            Ok(StoreResponse::Written(revision)) => {
+                self.outcome = Completion::Ok;
                 self.revision = Some(*revision);
             }
-            Ok(Answer::Conflict) => self.outcome = Outcome::Conflict,
-            Ok(Answer::Read(seen)) => {
-                self.outcome = Outcome::Ok;
+            Ok(StoreResponse::Conflict) => self.outcome = Completion::Conflict,
+            Ok(StoreResponse::Read(seen)) => {
+                self.outcome = Completion::Ok;
                 self.seen = *seen;
                 self.revision = seen.map(|seen| seen.revision);
             }
-            Ok(Answer::Ranged(_)) => self.outcome = Outcome::Ok,
-            Err(Failure::Refused(_) | Failure::Elsewhere) => self.outcome = Outcome::Refused,
-            Err(Failure::Unknown(_)) => self.outcome = Outcome::Unknown,
+            Ok(StoreResponse::Ranged(_)) => self.outcome = Completion::Ok,
+            Err(StoreError::Refused(_) | StoreError::Elsewhere) => self.outcome = Completion::Refused,
+            Err(StoreError::Unknown(_)) => self.outcome = Completion::Unknown,
         }
     }
 
@@ -63,7 +63,7 @@ impl Record {
             value: self.seen.map(|seen| text(seen.value)),
             revision: self.revision,
             start: self.start,
-            end: (self.outcome != Outcome::Unknown).then_some(self.end),
+            end: (self.outcome != Completion::Unknown).then_some(self.end),
         }
     }
 }
@@ -91,7 +91,7 @@ impl Recorder {
     /// `reads` is called only for those.
     pub(super) fn keep_range(
         &mut self,
-        reads: impl FnOnce() -> Vec<(u32, Option<Seen>)>,
+        reads: impl FnOnce() -> Vec<(u32, Option<ReadValue>)>,
         lane: u32,
         (start, end): (Nanos, Nanos),
     ) {
@@ -106,7 +106,7 @@ impl Recorder {
         }
         for (key, seen) in reads() {
             let mut record = Record { start, end, ..blank(Kind::Get, lane, key) };
-            record.settle(&Ok(Answer::Read(seen)));
+            record.settle(&Ok(StoreResponse::Read(seen)));
             self.keep(record);
         }
     }

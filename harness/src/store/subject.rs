@@ -8,14 +8,14 @@ use std::sync::Arc;
 
 use super::StoreConfig;
 use super::StoreOperation;
-use super::answer::{Answer, Failure, Seen, ValueId, encode};
 use super::client::{Client, Request};
 use super::ranges::Ranges;
 use super::recorder::{Record, Recorder};
+use super::response::{ReadValue, StoreError, StoreResponse, ValueId, encode};
 use crate::clock;
-use crate::consistency::history::{Kind, Outcome as Recorded};
+use crate::consistency::history::{Completion, Kind};
 use crate::envelope;
-use crate::operation::{Operate, Operation, Outcome, Worker};
+use crate::operation::{Operate, Operation, OperationStatus, Worker};
 use crate::plan::Plan;
 
 /// The number of keys on which compare-and-set operations contend.
@@ -70,14 +70,14 @@ pub(super) struct StoreWorker<C> {
     operations: Vec<StoreOperation>,
     recorder: RefCell<Recorder>,
     /// The last value that this worker saw for each hot key.
-    known: RefCell<HashMap<u32, Option<Seen>>>,
+    known: RefCell<HashMap<u32, Option<ReadValue>>>,
     next_value: Cell<ValueId>,
 }
 
 impl<C: Client> Worker for StoreWorker<C> {
     type Leaves = Recorder;
 
-    async fn operate(&self, operation: Operation) -> Outcome {
+    async fn operate(&self, operation: Operation) -> OperationStatus {
         let Operation { phase, slot, lane, .. } = operation;
         let key = self.plan.phases[phase].keys.of_slot(slot);
         let answer = match self.operations[phase] {
@@ -90,9 +90,9 @@ impl<C: Client> Worker for StoreWorker<C> {
             StoreOperation::Range => self.range(lane, key).await,
         };
         match answer {
-            Ok(_) => Outcome::Done,
-            Err(Failure::Refused(_) | Failure::Elsewhere) => Outcome::Refused,
-            Err(Failure::Unknown(_)) => Outcome::Unknown,
+            Ok(_) => OperationStatus::Done,
+            Err(StoreError::Refused(_) | StoreError::Elsewhere) => OperationStatus::Refused,
+            Err(StoreError::Unknown(_)) => OperationStatus::Unknown,
         }
     }
 
@@ -102,25 +102,25 @@ impl<C: Client> Worker for StoreWorker<C> {
 }
 
 impl<C: Client> StoreWorker<C> {
-    async fn put(&self, operation: Operation, key: u32) -> Result<Answer, Failure> {
+    async fn put(&self, operation: Operation, key: u32) -> Result<StoreResponse, StoreError> {
         let id = self.fresh();
         let value = self.value(operation, id);
         let record = Record { argument: Some(id), ..blank(Kind::Put, operation.lane, key) };
         self.recorded(record, Request::Put { value }).await
     }
 
-    async fn get(&self, lane: u32, key: u32, serializable: bool) -> Result<Answer, Failure> {
+    async fn get(&self, lane: u32, key: u32, serializable: bool) -> Result<StoreResponse, StoreError> {
         let kind = if serializable { Kind::GetStale } else { Kind::Get };
         self.recorded(blank(kind, lane, key), Request::Get { serializable }).await
     }
 
     /// Reads a range of keys, and records a read for each.
-    async fn range(&self, lane: u32, key: u32) -> Result<Answer, Failure> {
+    async fn range(&self, lane: u32, key: u32) -> Result<StoreResponse, StoreError> {
         let start = clock::now();
         let range = Request::Range { limit: RANGE_LIMIT };
         let answer = self.client.send(lane, &self.names[key as usize], range).await;
         let end = clock::now();
-        if let Ok(Answer::Ranged(found)) = &answer {
+        if let Ok(StoreResponse::Ranged(found)) = &answer {
             let reads = || self.ranges.reads(&self.names, key, found);
             self.recorder.borrow_mut().keep_range(reads, lane, (start, end));
         }
@@ -129,13 +129,13 @@ impl<C: Client> StoreWorker<C> {
 
     /// Sets a hot key if it still holds the last value seen. A conflict is a valid response; the next operation on that
     /// key reads its current value.
-    async fn cas(&self, operation: Operation, key: u32) -> Result<Answer, Failure> {
+    async fn cas(&self, operation: Operation, key: u32) -> Result<StoreResponse, StoreError> {
         let lane = operation.lane;
         let known = self.known.borrow().get(&key).copied();
         let expected = match known {
             Some(seen) => seen,
             None => match self.get(lane, key, false).await? {
-                Answer::Read(seen) => seen,
+                StoreResponse::Read(seen) => seen,
                 _ => None,
             },
         };
@@ -150,8 +150,8 @@ impl<C: Client> StoreWorker<C> {
         let answer = self.recorded(record, Request::Cas { expected: revision, value }).await;
         let mut known = self.known.borrow_mut();
         match &answer {
-            Ok(Answer::Written(revision)) => {
-                known.insert(key, Some(Seen { value: id, revision: *revision }));
+            Ok(StoreResponse::Written(revision)) => {
+                known.insert(key, Some(ReadValue { value: id, revision: *revision }));
             }
             _ => {
                 known.remove(&key);
@@ -161,12 +161,12 @@ impl<C: Client> StoreWorker<C> {
     }
 
     /// Sends a request, retries it if the member is not the leader, and records the outcome.
-    async fn recorded(&self, mut record: Record, request: Request) -> Result<Answer, Failure> {
+    async fn recorded(&self, mut record: Record, request: Request) -> Result<StoreResponse, StoreError> {
         record.start = clock::now();
         let name = &self.names[record.key as usize];
         let mut answer = self.client.send(record.lane, name, request.clone()).await;
         for _ in 0..RETRIES {
-            if answer != Err(Failure::Elsewhere) {
+            if answer != Err(StoreError::Elsewhere) {
                 break;
             }
             answer = self.client.send(record.lane, name, request.clone()).await;
@@ -194,7 +194,7 @@ pub(super) fn blank(kind: Kind, lane: u32, key: u32) -> Record {
         lane,
         key,
         kind,
-        outcome: Recorded::Unknown,
+        outcome: Completion::Unknown,
         argument: None,
         expected: None,
         seen: None,

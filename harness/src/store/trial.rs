@@ -131,11 +131,11 @@ fn with_client<C: Client>(
     }
     match equal {
         Ok(()) => {}
-        Err(check::Unequal::Differ(text)) => {
+        Err(check::StateCheckError::Differ(text)) => {
             verdict = Verdict::Violated;
             findings.push(text);
         }
-        Err(check::Unequal::Unknown(text)) => findings.push(text),
+        Err(check::StateCheckError::Unknown(text)) => findings.push(text),
     }
     if !findings.is_empty() {
         verdict = verdict.max(Verdict::Undecided);

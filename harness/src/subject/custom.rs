@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::overrides::Source;
 use super::{Backend, Opening, SettingsError};
 use crate::exit::Exit;
-use crate::shard::{Pass, PassResult};
+use crate::shard::{PassResult, QueueTrial};
 
 static ADDED: Mutex<Vec<Custom>> = Mutex::new(Vec::new());
 
@@ -21,7 +21,7 @@ pub struct Custom {
     pub(crate) name: &'static str,
     pub(crate) knows_ids: bool,
     pub(super) configure: fn(Source<'_>, &Place<'_>) -> Result<Value, SettingsError>,
-    pub(crate) run: fn(&Value, Opening<'_, Pass<'_>>) -> anyhow::Result<PassResult>,
+    pub(crate) run: fn(&Value, Opening<'_, QueueTrial<'_>>) -> anyhow::Result<PassResult>,
 }
 
 impl Custom {
@@ -32,7 +32,7 @@ impl Custom {
             knows_ids: C::KNOWS_IDS,
             configure: |source, place| {
                 let defaults = serde_json::to_value(C::fresh(place)).map_err(|error| source.refuse(error))?;
-                let (settings, config) = source.lay_over::<C::Config>(defaults)?;
+                let (settings, config) = source.read_over_with_json::<C::Config>(defaults)?;
                 C::check(&config).map(|()| settings).map_err(|error| source.refuse_setting(error))
             },
             run: |settings, opening| Ok(C::choose(&C::Config::deserialize(settings)?, opening)?),

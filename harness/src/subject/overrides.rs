@@ -39,11 +39,11 @@ impl Source<'_> {
 
     /// Applies the profile's overrides to the JSON object `settings` and deserializes the result.
     pub(super) fn read_over<T: DeserializeOwned>(self, settings: Value) -> Result<T, SettingsError> {
-        self.lay_over(settings).map(|(_, read)| read)
+        self.read_over_with_json(settings).map(|(_, read)| read)
     }
 
     /// Like `read_over`, but also returns the JSON, which keeps the secrets that `T` may not serialize.
-    pub(super) fn lay_over<T: DeserializeOwned>(
+    pub(super) fn read_over_with_json<T: DeserializeOwned>(
         self,
         mut settings: Value,
     ) -> Result<(Value, T), SettingsError> {

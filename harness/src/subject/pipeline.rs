@@ -32,7 +32,7 @@ pub use client::PipelinePublisher;
 pub(crate) use client::get;
 pub use feed::{PipelineDelivery, PipelineSubscriber};
 #[cfg(feature = "journeys")]
-pub(crate) use gateway_api::{Answer, GatewayAccess, PATH};
+pub(crate) use gateway_api::{GatewayAccess, GatewayResponse, PATH};
 use ids::Ids;
 
 /// A pipeline's settings.
@@ -148,7 +148,7 @@ impl Pipeline {
 
     /// Gateway access for simulated users, who have their own HTTP client. `None` if `queue` is not a pipeline.
     #[cfg(feature = "journeys")]
-    pub(crate) fn door_of<Q: Queue>(queue: &Q) -> Option<GatewayAccess> {
+    pub(crate) fn gateway_access<Q: Queue>(queue: &Q) -> Option<GatewayAccess> {
         let pipeline = (queue as &dyn std::any::Any).downcast_ref::<Self>()?;
         Some(GatewayAccess {
             url: format!("http://{}", pipeline.config.gateway),

@@ -208,7 +208,7 @@ impl<'a> Coordinator<'a> {
         let parity_deadline = phase.duration.0 + profile.drain_deadline.0;
         let parity = async {
             let before = watch_parity?;
-            timeout(parity_deadline, pool.until_parity(before, live_per_s, self.stop)).await.ok()
+            timeout(parity_deadline, pool.wait_until_caught_up(before, live_per_s, self.stop)).await.ok()
         };
         let mut sent_by = 0;
         let mut received_while = 0;
@@ -217,7 +217,7 @@ impl<'a> Coordinator<'a> {
             let mut producing = std::pin::pin!(order.until_done(answers, "producer"));
             let result = tokio::select! {
                 result = &mut producing => result,
-                () = pool.until_stuck(order.end), if phase.consumers != Consumers::Running => {
+                () = pool.wait_until_stalled(order.end), if phase.consumers != Consumers::Running => {
                     was_full = true;
                     pool.paused.send_replace(false);
                     let result = producing.await;

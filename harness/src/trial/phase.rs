@@ -69,7 +69,7 @@ impl PhaseOrder {
     }
 
     /// Sends the order to all threads; each replies when it is done.
-    pub(crate) async fn give<'a>(&self, all: impl Iterator<Item = &'a Orders>) -> Vec<ReplyReceiver> {
+    pub(crate) async fn broadcast<'a>(&self, all: impl Iterator<Item = &'a Orders>) -> Vec<ReplyReceiver> {
         let mut answers = Vec::new();
         for orders in all {
             let (answer, answered) = oneshot::channel();

@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::block_on::Parker;
 use super::phase::{Inbox, Orders, PhaseOrder, ReplySender};
-use super::sender::{BATCH_MAX, Due, Sender, Settlement};
+use super::sender::{BATCH_MAX, ScheduledSend, Sender, Settlement};
 use super::{SETTLE_DEADLINE, Topic, TrialError, TrialSpec, users};
 use crate::clock::{self, RealtimePriority};
 use crate::ledger::ProducerLedger;
@@ -174,7 +174,7 @@ async fn closed_phase<P: Publisher>(
                 }
             }
         };
-        let due = Due { phase: order.index, slot, at: None, place };
+        let due = ScheduledSend { phase: order.index, slot, at: None, place };
         spare = sender.send(due).await.map_err(|e| publish_error(sender.id, &e))?;
         slot += u64::from(spec.of);
         since_pause += 1;
@@ -217,7 +217,7 @@ async fn open_phase<P: Publisher>(
 }
 
 fn pace<P: Publisher>(sender: &mut Sender<P>, plan: &Plan, order: &PhaseOrder) -> Result<(), TrialError> {
-    clock::sharpen_this_thread();
+    clock::minimize_timer_slack();
     let mut priority = RealtimePriority::new(order.pacing);
     let parker = Parker::new();
     let settlement = Arc::clone(&sender.settlement);
@@ -248,7 +248,7 @@ fn pace<P: Publisher>(sender: &mut Sender<P>, plan: &Plan, order: &PhaseOrder) -
                 (place, true)
             }
         };
-        let due = Due { phase: order.index, slot, at: Some(due), place };
+        let due = ScheduledSend { phase: order.index, slot, at: Some(due), place };
         // A client applies back-pressure while its connections or its server's queue are full.
         let (sent, was_held) = parker.wait_for(sender.send(due));
         sender.recorder.blocked[usize::from(order.index)] += u64::from(was_full || was_held);

@@ -135,7 +135,7 @@ pub(super) struct Sender<P> {
 pub(super) const BATCH_MAX: u32 = 64;
 
 /// One message to send.
-pub(super) struct Due {
+pub(super) struct ScheduledSend {
     pub(super) phase: u16,
     /// Place in the phase's plan.
     pub(super) slot: u64,
@@ -186,7 +186,7 @@ impl<P: Publisher> Sender<P> {
 
     /// Sends one message. A refusal is recorded; only a permanent client failure is an error. If the outcome is known
     /// at once, returns the in-flight slot, for the next message or for [`free`](InFlight::free).
-    pub(super) async fn send(&mut self, due: Due) -> Result<Option<u32>, PublishError> {
+    pub(super) async fn send(&mut self, due: ScheduledSend) -> Result<Option<u32>, PublishError> {
         let (message, sent) = self.prepare(&due, None);
         match self.publisher.publish(message, Token(u64::from(due.place))).await {
             Ok(Submitted::Pending) => Ok(None),
@@ -217,7 +217,7 @@ impl<P: Publisher> Sender<P> {
     }
 
     /// Builds one message, with the plan's body unless another is given, and records it as sent.
-    pub(super) fn prepare(&mut self, due: &Due, body: Option<&Bytes>) -> (Message, Sent) {
+    pub(super) fn prepare(&mut self, due: &ScheduledSend, body: Option<&Bytes>) -> (Message, Sent) {
         let sequence = self.sequence;
         self.sequence += 1;
         let now = self.free_since.take().unwrap_or_else(clock::now);
@@ -231,7 +231,7 @@ impl<P: Publisher> Sender<P> {
         (message, sent)
     }
 
-    fn build(&mut self, due: &Due, at: Nanos, sequence: u64, body: Option<&Bytes>) -> Message {
+    fn build(&mut self, due: &ScheduledSend, at: Nanos, sequence: u64, body: Option<&Bytes>) -> Message {
         let phase = &self.plan.phases[usize::from(due.phase)];
         let planned;
         let body: &[u8] = if let Some(body) = body {

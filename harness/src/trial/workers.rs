@@ -119,7 +119,7 @@ impl WorkerPool {
 
     /// Opens a phase; every producer answers when it is done.
     pub(super) async fn open(&self, order: &PhaseOrder) -> Vec<ReplyReceiver> {
-        order.give(self.producers.iter().map(|producer| &producer.orders)).await
+        order.broadcast(self.producers.iter().map(|producer| &producer.orders)).await
     }
 
     fn sum(&self, of: impl Fn(&ProducerHandle) -> &AtomicU64) -> u64 {
@@ -191,7 +191,7 @@ impl WorkerPool {
     }
 
     /// Waits until the phase that ends at `end` is over or stopped, and its producers make no more progress.
-    pub(super) async fn until_stuck(&self, end: Nanos) {
+    pub(super) async fn wait_until_stalled(&self, end: Nanos) {
         let mut before = None;
         loop {
             tokio::time::sleep(STUCK).await;
@@ -206,7 +206,7 @@ impl WorkerPool {
 
     /// Waits until only the live load is outstanding: fifty milliseconds of it, or a hundred messages.
     /// Returns how many were received meanwhile and when that was.
-    pub(super) async fn until_parity(
+    pub(super) async fn wait_until_caught_up(
         &self,
         before: u64,
         live_per_s: f64,

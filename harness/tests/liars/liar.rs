@@ -167,7 +167,7 @@ fn stalling(
     let ns = |span: Duration| u64::try_from(span.as_nanos()).expect("a test does not last centuries");
     let (period, length) = (ns(period), ns(length));
     std::thread::spawn(move || {
-        clock::sharpen_this_thread();
+        clock::minimize_timer_slack();
         for token in receiver {
             let now = clock::now();
             let within = (now - origin) % period;

@@ -27,7 +27,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::gateway_api::{self, Answer};
+use super::gateway_api::{self, GatewayResponse};
 use super::ids::Ids;
 use super::{Counters, PipelineConfig, response};
 
@@ -287,7 +287,7 @@ async fn read_responses(shared: &Shared, number: u32, mut stream: OwnedReadHalf)
             state.waiting.take()
         };
         let waiting = waiting.ok_or_else(|| io::Error::other("a response without a request"))?;
-        let meant = Answer { status: answer.status, refused: answer.refused, body: answer.body };
+        let meant = GatewayResponse { status: answer.status, refused: answer.refused, body: answer.body };
         let outcome = gateway_api::outcome(meant, waiting.hash, &shared.parts.ids);
         let (length, close) = (answer.length, answer.close);
         if length != buffer.len() {

@@ -32,7 +32,7 @@ pub(super) fn write_body(into: &mut Vec<u8>, payload: &[u8]) {
 
 /// The parts of a response that determine the outcome.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Answer<'b> {
+pub(crate) struct GatewayResponse<'b> {
     pub(crate) status: u16,
     /// The response has `Retry-After`, which the server sends only if it certainly did not accept the request.
     pub(crate) refused: bool,
@@ -40,7 +40,7 @@ pub(crate) struct Answer<'b> {
 }
 
 /// Maps a response to the outcome of the message with this payload hash. Records an accepted message's id in `ids`.
-pub(super) fn outcome(answer: Answer<'_>, hash: u64, ids: &Ids) -> Outcome {
+pub(super) fn outcome(answer: GatewayResponse<'_>, hash: u64, ids: &Ids) -> Outcome {
     match answer.status {
         200 | 202 => {
             if let Some(id) = response::message_id(answer.body) {
@@ -78,7 +78,7 @@ impl GatewayAccess {
     }
 
     /// Maps the response for `payload` to an outcome.
-    pub(crate) fn outcome(&self, payload: &[u8], answer: Answer<'_>) -> Outcome {
+    pub(crate) fn outcome(&self, payload: &[u8], answer: GatewayResponse<'_>) -> Outcome {
         outcome(answer, xxhash_rust::xxh3::xxh3_64(payload), &self.ids)
     }
 }

@@ -23,11 +23,11 @@ use queuebench_system::queue::{Outcome, Publisher, Queue, UnknownReason};
 
 use super::super::TrialError;
 use super::super::phase::PhaseOrder;
-use super::super::sender::{Due, Sender, Settlement};
+use super::super::sender::{ScheduledSend, Sender, Settlement};
 use crate::clock;
 use crate::plan::{Bodies, mix};
 use crate::profile::Profile;
-use crate::subject::pipeline::{Answer, GatewayAccess, PATH, Pipeline};
+use crate::subject::pipeline::{GatewayAccess, GatewayResponse, PATH, Pipeline};
 
 /// The name of every request in goose's metrics.
 const NAME: &str = "record";
@@ -50,7 +50,7 @@ pub(in crate::trial) async fn phase<Q: Queue, P: Publisher>(
     profile: &Profile,
     order: PhaseOrder,
 ) -> Result<(Sender<P>, Result<(), TrialError>), TrialError> {
-    let gateway = Pipeline::door_of(queue).ok_or_else(|| {
+    let gateway = Pipeline::gateway_access(queue).ok_or_else(|| {
         TrialError::Users(format!("they need a pipeline, but {} is not one", queue.backend()))
     })?;
     let index = usize::from(order.index);
@@ -148,7 +148,7 @@ impl<P: Publisher> PhaseState<P> {
     async fn send(&self, user: &mut GooseUser, bodies: &Bodies) -> TransactionResult {
         let place = self.settlement.in_flight.take().await;
         let slot = u64::try_from(user.get_iterations()).unwrap_or(0) + user.weighted_users_index as u64;
-        let due = Due { phase: self.phase, slot, at: None, place };
+        let due = ScheduledSend { phase: self.phase, slot, at: None, place };
         let prepared =
             self.sender.lock().as_mut().map(|sender| sender.prepare(&due, Some(bodies.of_slot(slot))));
         let Some((message, sent)) = prepared else {
@@ -173,9 +173,9 @@ impl<P: Publisher> PhaseState<P> {
                 let status = response.status().as_u16();
                 let refused = response.headers().contains_key("retry-after");
                 match response.bytes().await {
-                    Ok(body) => {
-                        self.gateway.outcome(&message.payload, Answer { status, refused, body: &body })
-                    }
+                    Ok(body) => self
+                        .gateway
+                        .outcome(&message.payload, GatewayResponse { status, refused, body: &body }),
                     Err(_) => Outcome::Unknown(UnknownReason::Disconnected),
                 }
             }

@@ -7,27 +7,27 @@ pub(super) type ValueId = u64;
 
 /// What a read saw of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Seen {
+pub(super) struct ReadValue {
     pub(super) value: ValueId,
     pub(super) revision: i64,
 }
 
 /// A successful response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum StoreResponse {
     /// A write was done at this revision.
     Written(i64),
     /// A compare found something else.
     Conflict,
     /// A read of one key.
-    Read(Option<Seen>),
+    Read(Option<ReadValue>),
     /// A read of several, in the order of their names.
-    Ranged(Vec<(String, Seen)>),
+    Ranged(Vec<(String, ReadValue)>),
 }
 
 /// Why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Failure {
+pub(super) enum StoreError {
     /// Certainly not done: the member is not the leader.
     Elsewhere,
     /// Certainly not done.

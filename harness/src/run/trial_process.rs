@@ -8,7 +8,7 @@ use super::nodes::{NodeOptions, Nodes};
 use super::services::{Services, TaskWatch};
 use super::shards::{Finished, TrialContext, run_shards};
 use super::timeline::Timeline;
-use super::{Servers, Work};
+use super::{ActiveRun, Servers};
 use crate::cluster::ClusterConfig;
 use crate::plan::mix;
 use crate::profile::Profile;
@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 /// The parameters of one pass.
 #[derive(Debug)]
-pub(super) struct Pass<'a> {
+pub(super) struct TrialParams<'a> {
     /// Unique among the passes over this subject; part of the names of what it creates on servers.
     pub(super) label: String,
     /// The round, from 0.
@@ -31,12 +31,12 @@ pub(super) struct Pass<'a> {
     pub(super) profile: &'a Profile,
 }
 
-impl Work {
+impl ActiveRun {
     /// Runs one pass to its end.
     pub(super) async fn pass(
         &self,
         request: &SubjectRequest,
-        pass: &Pass<'_>,
+        pass: &TrialParams<'_>,
         servers: &Servers,
         bar: &TrialBar,
         stop: &CancellationToken,
