@@ -7,10 +7,10 @@
 
 mod capacity;
 mod clients;
-mod deaths;
+mod failover;
 mod faults;
 mod load;
-mod standing;
+mod ranking;
 
 pub(crate) use capacity::slo_words;
 pub(crate) use faults::describe_fault;
@@ -44,7 +44,7 @@ pub fn answer(run: &Run) -> Answer {
         return Answer { headline: "Nothing was measured.".to_owned(), details };
     }
     let (events, usual) = ranking_metrics(run);
-    let rank = |(metric, phase): &(Metric, String)| standing::standing(run, phase, *metric);
+    let rank = |(metric, phase): &(Metric, String)| ranking::by_metric(run, phase, *metric);
     let (events, usual): (Vec<_>, Vec<_>) =
         (events.iter().map(rank).collect(), usual.iter().map(rank).collect());
     let outage = faults::outage(run).filter(|_| events.is_empty());
@@ -64,7 +64,7 @@ pub fn answer(run: &Run) -> Answer {
     details.extend(faults::lines(run));
     details.extend(main.into_iter().flat_map(|one| one.more));
     details.extend(others.into_iter().flat_map(|one| std::iter::once(one.headline).chain(one.more)));
-    details.extend(run.subjects.iter().filter_map(|subject| deaths::sentence(run, subject)));
+    details.extend(run.subjects.iter().filter_map(|subject| failover::sentence(run, subject)));
     details.extend(clients::sentences(run));
     details.extend(fell_behind(run));
     details.extend(headline_phase(run).and_then(|phase| refused(run, &phase)));
@@ -87,12 +87,12 @@ pub struct Undecided {
 /// Lists the pairs of rankable subjects that neither differ for certain nor are within 10 % of each other. The run's
 /// statistics must be filled in.
 pub fn undecided(run: &Run) -> Vec<Undecided> {
-    pairs(run, standing::undecided)
+    pairs(run, ranking::undecided)
 }
 
 /// Lists the headline's ratios that are not yet known within a factor of 2.
 pub fn imprecise(run: &Run) -> Vec<Undecided> {
-    pairs(run, |run, phase, metric| standing::imprecise(run, phase, metric).into_iter().collect())
+    pairs(run, |run, phase, metric| ranking::imprecise(run, phase, metric).into_iter().collect())
 }
 
 fn pairs(run: &Run, find: fn(&Run, &str, Metric) -> Vec<[usize; 2]>) -> Vec<Undecided> {

@@ -15,7 +15,7 @@ use crate::{
 /// Selects the rows of a history.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Wanted {
+pub struct HistoryQuery {
     /// The metric.
     pub metric: Metric,
     /// Only this subject.
@@ -24,7 +24,7 @@ pub struct Wanted {
     pub phase: Option<String>,
 }
 
-impl Wanted {
+impl HistoryQuery {
     /// Selects a metric for every subject and phase.
     pub fn of(metric: Metric) -> Self {
         Self { metric, subject: None, phase: None }
@@ -73,7 +73,7 @@ pub struct Change {
 }
 
 /// The rows of a metric, the longest first.
-pub fn history(runs: &[StoredRun], wanted: &Wanted) -> Vec<Row> {
+pub fn history(runs: &[StoredRun], wanted: &HistoryQuery) -> Vec<Row> {
     let is = |wanted: &Option<String>, name: &str| wanted.as_deref().is_none_or(|wanted| wanted == name);
     let mut rows: Vec<Row> = Vec::new();
     let mut runs: Vec<&StoredRun> = runs.iter().collect();
@@ -196,7 +196,7 @@ mod tests {
     #[test]
     fn a_regression_is_marked_at_its_first_run() {
         let runs = runs(&[1.0, 1.02, 0.99, 1.01, 1.5, 1.52, 1.49, 1.51]);
-        let mut wanted = Wanted::of(Metric::ResponseP95);
+        let mut wanted = HistoryQuery::of(Metric::ResponseP95);
         assert_eq!(history(&runs, &wanted).len(), 4 * 3, "every subject and phase");
         (wanted.subject, wanted.phase) = (Some("nats".into()), Some("steady-2k".into()));
         let rows = history(&runs, &wanted);

@@ -11,17 +11,17 @@ use serde::{Deserialize, Serialize};
 use crate::gate::GateResult;
 
 mod capacity;
-mod death;
 mod delivery;
 mod environment;
+mod failover;
 mod phase;
 mod series;
 mod subject;
 
 pub use capacity::{Capacity, CapacityLimit, CapacitySearch, Probe, ProbeKind};
-pub use death::Death;
 pub use delivery::{Delivery, DeliveryVerdict, Promise};
 pub use environment::{ContainerEngine, Environment};
+pub use failover::Failover;
 pub use phase::{Latency, LoadVerdict, Model, Phase};
 pub use series::{Series, Window};
 pub use subject::{
@@ -146,3 +146,7 @@ pub struct Verdicts {
 
 /// Free-form settings, in the order in which they were given.
 pub type Settings = IndexMap<String, serde_json::Value>;
+
+/// Deprecated name of [`Failover`].
+#[deprecated(note = "renamed to `Failover`")]
+pub type Death = Failover;

@@ -18,7 +18,6 @@ use crate::{
 };
 
 mod axis;
-mod beside;
 mod canvas;
 mod curves;
 mod dots;
@@ -30,6 +29,7 @@ mod sheet;
 mod stored;
 mod tables;
 mod time;
+mod value_labels;
 
 pub use runs::RUNS_MAX;
 pub(crate) use stored::state;

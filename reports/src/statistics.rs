@@ -8,26 +8,26 @@ use std::collections::BTreeMap;
 
 use crate::record::{Interval, LoadVerdict, Phase, PhaseSummary, Run, Subject, Trial};
 
-mod across;
-mod aftermath;
 mod bootstrap;
 mod changes;
 mod comparison;
-mod deaths;
 mod difference;
+mod failover;
 mod metric;
+mod recovery;
+mod run_comparison;
 mod warning;
 
-pub(crate) use aftermath::{Aftermath, aftermath, phase_of};
 pub(crate) use bootstrap::median;
 pub(crate) use changes::changes;
-pub(crate) use deaths::{DeathFigure, deaths, over_deaths};
+pub(crate) use failover::{FailoverFigure, failover_median, failovers};
+pub(crate) use recovery::{FaultRecovery, phase_of, recovery_after};
 
-pub(crate) use across::ratio_across;
-pub use across::{RunComparison, compare_runs};
 pub(crate) use comparison::is_decided;
 pub use comparison::{AUTO, KEY_METRICS, NOISE_THRESHOLD};
 pub use metric::{Direction, Metric, Unit};
+pub(crate) use run_comparison::ratio_across;
+pub use run_comparison::{RunComparison, compare_runs};
 pub use warning::WarningCode;
 
 /// Minimum number of trials for an interval or a verdict.
@@ -93,7 +93,8 @@ fn summarize_phase(seed: u64, subject: &Subject, phase: &str) -> PhaseSummary {
 /// Skips rounds in which the harness was the bottleneck, as long as enough others remain for an interval: one disturbed
 /// trial is no reason to doubt a subject. Error metrics always include every round.
 pub(crate) fn by_round(subject: &Subject, phase: &str, metric: Metric) -> BTreeMap<u32, f64> {
-    let all = matches!(metric, Metric::Errors | Metric::ErrorShare) || !can_spare_limited(subject, phase);
+    let all =
+        matches!(metric, Metric::Errors | Metric::ErrorShare) || !has_enough_unlimited_trials(subject, phase);
     let values: BTreeMap<u32, f64> = measured_as(subject, phase)
         .filter(|(_, phase)| all || phase.load_verdict != LoadVerdict::GeneratorLimited)
         .filter_map(|(trial, phase)| Some((trial.index, metric.of(subject.provisioner, trial, phase)?)))
@@ -107,7 +108,7 @@ pub(crate) fn by_round(subject: &Subject, phase: &str, metric: Metric) -> BTreeM
 }
 
 /// Whether enough trials remain without those in which the harness was the limit.
-pub(crate) fn can_spare_limited(subject: &Subject, phase: &str) -> bool {
+pub(crate) fn has_enough_unlimited_trials(subject: &Subject, phase: &str) -> bool {
     let undisturbed =
         measured_as(subject, phase).filter(|(_, phase)| phase.load_verdict != LoadVerdict::GeneratorLimited);
     undisturbed.count() >= TRIALS_MIN

@@ -5,7 +5,7 @@ use crate::{
     figures::with_unit,
     record::{DeliveryVerdict, Run, Subject},
     statistics::Metric,
-    words::{Counted, answer_columns, column_scale, durability, missing_though_kept, provisioner},
+    words::{Counted, answer_columns, column_scale, describe_permitted_loss, durability, provisioner},
 };
 
 /// The table of the answer.
@@ -98,6 +98,6 @@ fn delivery(subject: &Subject) -> String {
         (_, true, 0) => "✗ promise broken".to_owned(),
         (_, true, lost) => format!("✗ {} lost", crate::figures::count(lost)),
         (_, false, 0) => "✓ none lost".to_owned(),
-        (_, false, lost) => format!("△ {}", missing_though_kept(subject, lost)),
+        (_, false, lost) => format!("△ {}", describe_permitted_loss(subject, lost)),
     }
 }

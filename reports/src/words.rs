@@ -99,7 +99,7 @@ pub(crate) fn provisioner(provisioner: Provisioner) -> &'static str {
 }
 
 /// Describes acknowledged messages that are missing although no guarantee was violated.
-pub(crate) fn missing_though_kept(subject: &Subject, lost: u64) -> String {
+pub(crate) fn describe_permitted_loss(subject: &Subject, lost: u64) -> String {
     // They may have been in transit when the trial stopped.
     let late =
         subject.trials.iter().any(|trial| trial.delivery.lost > 0 && trial.delivery.drain_deadline_passed);

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Context as _;
 use clap::Args;
-use queuebench_reports::history::{self, Wanted};
+use queuebench_reports::history::{self, HistoryQuery};
 use queuebench_reports::render;
 use queuebench_reports::statistics::Metric;
 use queuebench_reports::stored::{self, Filter, StoredRun};
@@ -125,7 +125,7 @@ fn metric(key: &str) -> Result<Metric, String> {
 impl History {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         let runs = self.which.read()?;
-        let mut wanted = Wanted::of(self.metric);
+        let mut wanted = HistoryQuery::of(self.metric);
         wanted.subject.clone_from(&self.which.subject);
         wanted.phase.clone_from(&self.phase);
         let rows = history::history(&runs, &wanted);

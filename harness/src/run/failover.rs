@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use queuebench_reports::record::Death;
+use queuebench_reports::record::Failover;
 use queuebench_testcontainers::FaultError;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -14,14 +14,14 @@ const RETURN_LIMIT: Duration = Duration::from_secs(30);
 
 /// Kills node `victim`, called `name` in the record, and restarts it after `lasts`. `at_s` is the time of the kill on
 /// the trial's clock. Polls the other nodes until they agree or the node is restarted.
-pub(super) async fn death(
+pub(super) async fn kill_and_restart(
     nodes: &Nodes,
     victim: usize,
     name: String,
     was_leader: bool,
     lasts: Duration,
     at_s: f64,
-) -> Result<Death, FaultError> {
+) -> Result<Failover, FaultError> {
     let others = nodes.others(victim);
     let before = nodes.views(&others).await.into_iter().flatten().next().unwrap_or_default();
     let hooks_before = nodes.hooks(&others).await;
@@ -50,7 +50,7 @@ pub(super) async fn death(
     let returned = nodes.agreement(&all_nodes, RETURN_LIMIT).await.map(|_| restarted.elapsed());
     let seconds = |span: Duration| span.as_secs_f64();
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
-    Ok(Death {
+    Ok(Failover {
         node: name,
         was_leader,
         nodes: count(nodes.count()),

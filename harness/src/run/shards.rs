@@ -27,7 +27,7 @@ pub(super) struct Finished {
     pub(super) usage: TrialUsage,
     pub(super) warnings: Vec<String>,
     pub(super) faults: Vec<record::Fault>,
-    pub(super) deaths: Vec<record::Death>,
+    pub(super) deaths: Vec<record::Failover>,
 }
 
 /// What the runner needs while the shards work.

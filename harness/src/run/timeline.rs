@@ -12,7 +12,7 @@ use queuebench_reports::record::{self, Durability};
 use queuebench_testcontainers::{Disk, FaultError, Running, Server, StartError};
 use tokio_util::sync::CancellationToken;
 
-use super::failover::death;
+use super::failover::kill_and_restart;
 use super::nemesis::{LEADER_LIMIT, ServerSet};
 use super::nodes::Nodes;
 use crate::clock::{self, Nanos};
@@ -34,7 +34,7 @@ pub(super) struct Timeline<'a> {
     /// One lock for each kind of server: a fault waits until those servers have recovered from the previous one.
     locks: HashMap<Server, tokio::sync::Mutex<()>>,
     done: Mutex<Vec<record::Fault>>,
-    deaths: Mutex<Vec<record::Death>>,
+    deaths: Mutex<Vec<record::Failover>>,
     over: CancellationToken,
 }
 
@@ -128,7 +128,7 @@ impl<'a> Timeline<'a> {
     }
 
     /// Takes the faults and node failures recorded so far, in order of time.
-    pub(super) fn take(&self) -> (Vec<record::Fault>, Vec<record::Death>) {
+    pub(super) fn take(&self) -> (Vec<record::Fault>, Vec<record::Failover>) {
         let mut done = std::mem::take(&mut *self.done.lock());
         done.sort_by(|a, b| a.start_s.total_cmp(&b.start_s));
         let mut deaths = std::mem::take(&mut *self.deaths.lock());
@@ -164,9 +164,15 @@ impl<'a> Timeline<'a> {
         let wait = fault.duration.map(|span| span.0).unwrap_or_default();
         match (self.nodes, fault.kind, fault.target) {
             (Some(nodes), FaultKind::Kill, Some(role @ (FaultTarget::Leader | FaultTarget::Follower))) => {
-                let died =
-                    death(nodes, victims[0], names, role == FaultTarget::Leader, wait, since_s(origin))
-                        .await?;
+                let died = kill_and_restart(
+                    nodes,
+                    victims[0],
+                    names,
+                    role == FaultTarget::Leader,
+                    wait,
+                    since_s(origin),
+                )
+                .await?;
                 self.deaths.lock().push(died);
             }
             _ => set.apply_fault(fault.kind, &victims, wait, seed).await?,

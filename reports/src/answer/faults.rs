@@ -3,7 +3,7 @@
 use crate::{
     figures::count,
     record::{Delivery, Fault, Phase, Run, Subject, Trial},
-    statistics::{Aftermath, Metric, aftermath, median, phase_of},
+    statistics::{FaultRecovery, Metric, median, phase_of, recovery_after},
     words::{Counted, and, plural},
 };
 
@@ -50,7 +50,7 @@ pub(super) fn fault_set(subject: &Subject, phase: &str) -> FaultSet {
 
 /// Whether a fault affects a phase. The effect lasts until the fault has ended and the subject has recovered.
 fn affects(trial: &Trial, fault: &Fault, phase: &Phase) -> bool {
-    let recovered_s = match aftermath(trial, fault) {
+    let recovered_s = match recovery_after(trial, fault) {
         Some(after) => after.recovery_s().map(|seconds| fault.start_s + seconds),
         None => Some(fault.start_s),
     };
@@ -102,7 +102,7 @@ pub(super) fn lines(run: &Run) -> Vec<String> {
 }
 
 fn line(run: &Run, subject: &Subject) -> Option<String> {
-    // The `deaths` module describes a cluster's node failures.
+    // The `failover` module describes a cluster's node failures.
     if subject.trials.iter().any(|trial| !trial.deaths.is_empty()) {
         return None;
     }
@@ -118,12 +118,12 @@ fn line(run: &Run, subject: &Subject) -> Option<String> {
         return None;
     }
     let descriptions: Vec<&str> = descriptions.iter().map(String::as_str).collect();
-    let after: Vec<Vec<Aftermath>> = hit
+    let after: Vec<Vec<FaultRecovery>> = hit
         .iter()
         .filter_map(|trial| {
             // A fault that had to wait for its servers may have come after the load.
             let under_load = trial.faults.iter().filter(|fault| phase_of(trial, fault).is_some());
-            under_load.map(|fault| aftermath(trial, fault)).collect()
+            under_load.map(|fault| recovery_after(trial, fault)).collect()
         })
         .filter(|after: &Vec<_>| !after.is_empty())
         .collect();
@@ -170,16 +170,16 @@ fn longest_delay(trials: &[&Trial]) -> Option<String> {
 
 /// Describes the recovery with medians over trials. With several faults in a trial, it takes the longest recovery time
 /// and the total unavailable time.
-fn recovery(trials: &[Vec<Aftermath>]) -> String {
+fn recovery(trials: &[Vec<FaultRecovery>]) -> String {
     if trials.is_empty() {
         return "too little data before the fault to measure recovery".to_owned();
     }
-    let over = |of: &dyn Fn(&[Aftermath]) -> Option<f64>| {
+    let over = |of: &dyn Fn(&[FaultRecovery]) -> Option<f64>| {
         let values: Vec<f64> = trials.iter().filter_map(|found| of(found)).collect();
         // Report a time only if most trials have one.
         (values.len() * 2 > trials.len()).then(|| median(&values)).flatten()
     };
-    let worst = |found: &[Aftermath], of: fn(&Aftermath) -> Option<f64>| {
+    let worst = |found: &[FaultRecovery], of: fn(&FaultRecovery) -> Option<f64>| {
         found.iter().map(of).collect::<Option<Vec<f64>>>()?.into_iter().reduce(f64::max)
     };
     let unavailable_s =

@@ -3,7 +3,7 @@
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
-use super::{Death, Delivery, Phase, Series, Settings, Window};
+use super::{Delivery, Failover, Phase, Series, Settings, Window};
 
 /// One system under comparison with its settings.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -65,7 +65,7 @@ pub struct Trial {
     pub backlog: Option<Backlog>,
     /// Cluster nodes that were killed, and how the others reacted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub deaths: Vec<Death>,
+    pub deaths: Vec<Failover>,
 }
 
 impl Trial {

@@ -5,9 +5,9 @@ use plotters::style::text_anchor::HPos;
 use super::{
     RenderError,
     axis::Axis,
-    beside::Figures,
     canvas::Ink,
     sheet::{Caption, Margin, Sheet, Size, bold_width, chart, text_width},
+    value_labels::ValueLabels,
 };
 use crate::record::Interval;
 
@@ -50,7 +50,7 @@ pub(super) fn draw(
         let (low, high) = reach(row.interval.as_ref()?);
         Some((low, high, row.text.as_str()))
     });
-    let figures = Figures::place(&axis, WIDTH, &mut margin, marks);
+    let figures = ValueLabels::place(&axis, WIDTH, &mut margin, marks);
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a few hundred pixels")]
     let size = Size { width: WIDTH, height: (rows_high + margin.top + margin.bottom) as u32 };
     chart(caption, size, margin, (axis, Axis::linear(0.0, 1.0)), |sheet| {
@@ -70,7 +70,7 @@ fn reach(interval: &Interval) -> (f64, f64) {
     (low.min(interval.median), high.max(interval.median))
 }
 
-fn draw_row(sheet: &Sheet<'_>, row: &Row, figures: Figures, y: f64) -> Result<(), RenderError> {
+fn draw_row(sheet: &Sheet<'_>, row: &Row, figures: ValueLabels, y: f64) -> Result<(), RenderError> {
     let fits = sheet.left() - 10.0;
     sheet.words((fits, y + 4.0), HPos::Right, Ink::Text, true, &shortened(&row.name, fits))?;
     let Some(interval) = row.interval else {

@@ -5,10 +5,10 @@ use plotters::style::text_anchor::HPos;
 use super::{
     RenderError,
     axis::{Axis, latency_tick},
-    beside::Figures,
     canvas::Ink,
     dots::shortened,
     sheet::{Caption, Margin, Size, chart},
+    value_labels::ValueLabels,
 };
 use crate::{figures::Scale, statistics::Unit};
 
@@ -39,7 +39,7 @@ pub(super) fn draw(
         Some((p50, p99, text.as_deref()?))
     });
     let mut margin = MARGIN;
-    let figures = Figures::place(&axis, SIZE.width, &mut margin, marks);
+    let figures = ValueLabels::place(&axis, SIZE.width, &mut margin, marks);
     chart(caption, SIZE, margin, (axis, Axis::linear(0.0, 1.0)), |sheet| {
         sheet.x_axis(&sheet.x().ticks(4), latency_tick)?;
         sheet.words((MARGIN.left, 13.0), HPos::Left, ink, true, &shortened(subject, 190.0))?;

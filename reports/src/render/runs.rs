@@ -82,7 +82,7 @@ struct Row {
 
 /// A run under its letter.
 #[derive(Clone, Copy)]
-struct Lettered<'r> {
+struct LabelledRun<'r> {
     letter: &'static str,
     run: &'r Run,
     histograms: &'r Histograms,
@@ -94,8 +94,8 @@ type Compared = (&'static str, Vec<RunComparison>);
 impl Page {
     pub(super) fn of(runs: &[(&Run, &Histograms)]) -> Result<Self, RenderError> {
         let letters = LETTERS.into_iter().zip(runs);
-        let runs: Vec<Lettered<'_>> =
-            letters.map(|(letter, &(run, histograms))| Lettered { letter, run, histograms }).collect();
+        let runs: Vec<LabelledRun<'_>> =
+            letters.map(|(letter, &(run, histograms))| LabelledRun { letter, run, histograms }).collect();
         let palette = Palette::of(runs.iter().map(|one| one.run));
         let compared: Vec<Compared> =
             runs.iter().skip(1).map(|one| (one.letter, compare_runs(runs[0].run, one.run))).collect();
@@ -126,7 +126,7 @@ impl Page {
             headline: headlines.join(" "),
             runs: runs
                 .iter()
-                .map(|Lettered { letter, run, .. }| RunHead {
+                .map(|LabelledRun { letter, run, .. }| RunHead {
                     letter,
                     id: run.id.clone(),
                     when: when(&run.started_at),
@@ -205,7 +205,7 @@ fn row(comparison: &RunComparison, palette: &Palette) -> Row {
 }
 
 fn sections(
-    runs: &[Lettered<'_>],
+    runs: &[LabelledRun<'_>],
     compared: &[Compared],
     phases: &[&str],
     palette: &Palette,
@@ -306,7 +306,7 @@ fn dots_of(
 fn percentiles_of(
     index: usize,
     phase: &str,
-    runs: &[Lettered<'_>],
+    runs: &[LabelledRun<'_>],
     palette: &Palette,
 ) -> Result<Option<Chart>, RenderError> {
     let mut curves = Vec::new();
@@ -315,7 +315,7 @@ fn percentiles_of(
     #[expect(clippy::cast_precision_loss, reason = "a handful of runs")]
     let step = (1.0 - PALEST) / (runs.len() - 1).max(1) as f64;
     let mut opacity = PALEST;
-    for Lettered { letter, run, histograms } in runs {
+    for LabelledRun { letter, run, histograms } in runs {
         for subject in &run.subjects {
             let Some(merged) = histograms.merged(&subject.name, phase, Kind::Response) else { continue };
             let rarest = rarest(merged.len());

@@ -20,7 +20,7 @@ use crate::{
 };
 
 mod capacity;
-mod deaths;
+mod failover;
 mod latency;
 mod over_time;
 mod rate;
@@ -41,7 +41,7 @@ pub(super) fn all(
     drawn.extend(sections.capacity()?);
     drawn.extend(sections.response()?);
     drawn.extend(sections.throughput()?);
-    drawn.extend(sections.deaths()?);
+    drawn.extend(sections.failovers()?);
     drawn.extend(sections.scaling()?);
     drawn.extend(sections.over_time()?);
     drawn.extend(sections.by_percentile()?);

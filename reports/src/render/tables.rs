@@ -9,7 +9,7 @@ use crate::{
     record::{Delivery, DeliveryVerdict, LoadVerdict, Provisioner, Run, Subject},
     statistics::{Metric, is_limited, measured_phases},
     words::{
-        Counted, answer_columns, capitalized, column_scale, durability, missing_though_kept, provisioner,
+        Counted, answer_columns, capitalized, column_scale, describe_permitted_loss, durability, provisioner,
     },
 };
 
@@ -24,12 +24,12 @@ pub(super) use faults::faults;
 pub(super) use gates::{Gates, gates};
 pub(super) use ledger::{Ledger, backlog, ledger};
 pub(super) use pairs::{Pairs, comparison_state, pairs};
-pub(super) use settings::{Settings, environment, gib, own_cost, settings};
+pub(super) use settings::{Settings, environment, gib, harness_overhead, settings};
 pub(super) use trials::{Trials, trials};
 
 /// The table right below the answer.
 #[derive(Debug, Serialize)]
-pub(super) struct Answer {
+pub(super) struct AnswerTable {
     /// Heading, unit and load of each column of figures.
     columns: Vec<Column>,
     rows: Vec<AnswerRow>,
@@ -104,7 +104,7 @@ fn how(subject: &Subject) -> String {
     }
 }
 
-pub(super) fn answer(run: &Run, palette: &Palette) -> Answer {
+pub(super) fn answer(run: &Run, palette: &Palette) -> AnswerTable {
     let mut answer = measured(run, palette);
     if let Some(search) = &run.capacity {
         let unit = format!("messages/s with {}", crate::answer::slo_words(search));
@@ -128,7 +128,7 @@ pub(super) fn answer(run: &Run, palette: &Palette) -> Answer {
     answer
 }
 
-fn measured(run: &Run, palette: &Palette) -> Answer {
+fn measured(run: &Run, palette: &Palette) -> AnswerTable {
     let counted = Counted::of(run);
     let columns: Vec<(Metric, String)> = answer_columns(run)
         .into_iter()
@@ -185,7 +185,7 @@ fn measured(run: &Run, palette: &Palette) -> Answer {
             promise: promise(subject),
         })
         .collect();
-    Answer { columns: heads, rows }
+    AnswerTable { columns: heads, rows }
 }
 
 fn short_load(run: &Run, phase: &str) -> String {
@@ -232,7 +232,11 @@ fn verdict(run: &Run, subject: &Subject) -> State {
     if undecided {
         return State::plain("?", "undecided");
     }
-    if lost > 0 { State::plain("△", missing_though_kept(subject, lost)) } else { State::good("none lost") }
+    if lost > 0 {
+        State::plain("△", describe_permitted_loss(subject, lost))
+    } else {
+        State::good("none lost")
+    }
 }
 
 fn promise(subject: &Subject) -> String {

@@ -4,7 +4,7 @@ use pretty_assertions::assert_eq;
 
 use super::*;
 use crate::{
-    record::{Backlog, Capacity, CapacityLimit, CapacitySearch, Death, Fault, Probe, ProbeKind},
+    record::{Backlog, Capacity, CapacityLimit, CapacitySearch, Failover, Fault, Probe, ProbeKind},
     sample,
     statistics::summarize,
 };
@@ -205,7 +205,7 @@ fn faults_and_backlogs_are_drawn() {
 #[test]
 fn node_deaths_are_drawn_and_described() {
     let (mut run, histograms) = sample::raw(3);
-    let death = |index: u32, agreed_s| Death {
+    let death = |index: u32, agreed_s| Failover {
         node: "node-2".into(),
         was_leader: index == 1,
         nodes: 3,

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use super::aftermath::{Aftermath, aftermath, phase_of};
+use super::recovery::{FaultRecovery, phase_of, recovery_after};
 use crate::record::{Latency, Phase, Provisioner, Trial, Usage};
 
 /// A figure of one phase of one trial.
@@ -218,10 +218,10 @@ fn drained_in(trial: &Trial) -> Option<&Phase> {
 }
 
 /// The recovery from each fault that began in a phase; `None` if there is no fault or one cannot be evaluated.
-fn after_faults(trial: &Trial, phase: &Phase) -> Option<Vec<Aftermath>> {
+fn after_faults(trial: &Trial, phase: &Phase) -> Option<Vec<FaultRecovery>> {
     let began =
         trial.faults.iter().filter(|fault| phase_of(trial, fault).is_some_and(|of| std::ptr::eq(of, phase)));
-    let found = began.map(|fault| aftermath(trial, fault)).collect::<Option<Vec<_>>>()?;
+    let found = began.map(|fault| recovery_after(trial, fault)).collect::<Option<Vec<_>>>()?;
     (!found.is_empty()).then_some(found)
 }
 

@@ -23,7 +23,7 @@ const CORES_TO_SHARE: u32 = 4;
 
 /// All warnings of a run, the most serious first.
 pub(super) fn find(run: &Run) -> Vec<Warning> {
-    let mut found = Found::default();
+    let mut found = Warnings::default();
     found.about_run(run);
     for subject in &run.subjects {
         found.about_promises(subject, Counted::of(run));
@@ -47,11 +47,11 @@ pub(super) fn delivery_verdict(run: &Run) -> Option<DeliveryVerdict> {
 }
 
 #[derive(Default)]
-struct Found {
+struct Warnings {
     warnings: Vec<(WarningCode, Warning)>,
 }
 
-impl Found {
+impl Warnings {
     fn push(&mut self, code: WarningCode, subject: Option<&Subject>, text: String) {
         let subject = subject.map(|subject| subject.name.clone());
         self.warnings.push((code, Warning { code: code.as_str().to_owned(), subject, text }));
@@ -227,7 +227,7 @@ impl Found {
             let trials: Vec<&Phase> = measured_of(subject).filter(|other| other.name == phase).collect();
             let limited =
                 trials.iter().filter(|phase| phase.load_verdict == LoadVerdict::GeneratorLimited).count();
-            let fate = if super::can_spare_limited(subject, phase) {
+            let fate = if super::has_enough_unlimited_trials(subject, phase) {
                 "which the figures leave out"
             } else {
                 "where the subject may be better than its figures"

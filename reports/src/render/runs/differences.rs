@@ -3,7 +3,7 @@
 use indexmap::{IndexMap, IndexSet};
 use serde_json::Value;
 
-use super::Lettered;
+use super::LabelledRun;
 use crate::{
     record::Subject,
     render::tables,
@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// Setup differences that may explain different results. Each row has a name and each run's value.
-pub(super) fn differences(runs: &[Lettered<'_>]) -> Vec<Vec<String>> {
+pub(super) fn differences(runs: &[LabelledRun<'_>]) -> Vec<Vec<String>> {
     let mut found = Vec::new();
     // Ignore a run that lacks the subject altogether.
     let mut differ = |key: String, values: Vec<Option<String>>| {
@@ -24,7 +24,7 @@ pub(super) fn differences(runs: &[Lettered<'_>]) -> Vec<Vec<String>> {
     };
     let none = || "–".to_owned();
     // The run id always differs.
-    let environment = |one: &Lettered<'_>| -> IndexMap<String, String> {
+    let environment = |one: &LabelledRun<'_>| -> IndexMap<String, String> {
         tables::environment(one.run).into_iter().filter(|(key, _)| key != "Run").collect()
     };
     let environments: Vec<_> = runs.iter().map(environment).collect();
@@ -81,7 +81,7 @@ fn values(profile: &Value) -> IndexMap<String, String> {
 }
 
 /// Subjects that are not in every run.
-pub(super) fn unmatched(runs: &[Lettered<'_>]) -> Vec<String> {
+pub(super) fn unmatched(runs: &[LabelledRun<'_>]) -> Vec<String> {
     let subjects = runs.iter().flat_map(|one| &one.run.subjects);
     let names: IndexSet<&String> = subjects.map(|subject| &subject.name).collect();
     let partly = names.into_iter().filter_map(|name| {

@@ -5,16 +5,16 @@ use crate::{
     figures::{count, significant},
     record::{Delivery, Fault, Run, Trial, Window},
     render::page::Table,
-    statistics::{aftermath, median, phase_of},
+    statistics::{median, phase_of, recovery_after},
 };
 
 /// A heading, the figure for one fault in one trial, and its formatter.
 type Column = (&'static str, fn(&Trial, &Fault) -> Option<f64>, fn(f64) -> String);
 
 const COLUMNS: [Column; 8] = [
-    ("Down, s", |trial, fault| Some(aftermath(trial, fault)?.unavailable_s), seconds),
-    ("Rate back, s", |trial, fault| aftermath(trial, fault)?.rate_back_s, seconds),
-    ("p95 back, s", |trial, fault| aftermath(trial, fault)?.p95_back_s, seconds),
+    ("Down, s", |trial, fault| Some(recovery_after(trial, fault)?.unavailable_s), seconds),
+    ("Rate back, s", |trial, fault| recovery_after(trial, fault)?.rate_back_s, seconds),
+    ("p95 back, s", |trial, fault| recovery_after(trial, fault)?.p95_back_s, seconds),
     (
         "p95 before, ms",
         |trial, fault| median(&p95s(trial, fault, 0.0, fault.start_s - trial.series.window_s)),
@@ -69,7 +69,7 @@ fn whole(value: f64) -> String {
 }
 
 fn recovered_s(trial: &Trial, fault: &Fault) -> Option<f64> {
-    Some((fault.start_s + aftermath(trial, fault)?.recovery_s()?).max(fault.end_s?))
+    Some((fault.start_s + recovery_after(trial, fault)?.recovery_s()?).max(fault.end_s?))
 }
 
 /// Time from the fault until the backlog, after its peak, is down to twice its median before the fault or to a

@@ -74,7 +74,7 @@ pub(in crate::render) fn environment(run: &Run) -> Vec<(String, String)> {
         .collect()
 }
 
-pub(in crate::render) fn own_cost(run: &Run) -> Vec<(String, String)> {
+pub(in crate::render) fn harness_overhead(run: &Run) -> Vec<(String, String)> {
     let Some(own) = run.calibration else { return Vec::new() };
     let us = |value| Scale::alone(Unit::Microseconds, value);
     let mut facts = vec![

@@ -20,7 +20,7 @@ const BEFORE_MIN: usize = 2;
 
 /// The outage and recovery times of one fault.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Aftermath {
+pub(crate) struct FaultRecovery {
     /// Total time without acknowledgements.
     pub(crate) unavailable_s: f64,
     /// From the fault until the rate recovered; `None` if it did not within the phase.
@@ -29,7 +29,7 @@ pub(crate) struct Aftermath {
     pub(crate) p95_back_s: Option<f64>,
 }
 
-impl Aftermath {
+impl FaultRecovery {
     /// From the fault until both rate and p95 recovered.
     pub(crate) fn recovery_s(self) -> Option<f64> {
         Some(self.rate_back_s?.max(self.p95_back_s?))
@@ -42,7 +42,7 @@ pub(crate) fn phase_of<'t>(trial: &'t Trial, fault: &Fault) -> Option<&'t Phase>
 }
 
 /// `None` if there is too little data before the fault to establish what is normal.
-pub(crate) fn aftermath(trial: &Trial, fault: &Fault) -> Option<Aftermath> {
+pub(crate) fn recovery_after(trial: &Trial, fault: &Fault) -> Option<FaultRecovery> {
     let phase = phase_of(trial, fault)?;
     let length_s = trial.series.window_s;
     let starts = || trial.faults.iter().map(|other| other.start_s).filter(|at_s| *at_s >= phase.start_s);
@@ -77,7 +77,7 @@ pub(crate) fn aftermath(trial: &Trial, fault: &Fault) -> Option<Aftermath> {
     let missing =
         after.iter().take_while(|window| window.start_s < until_s && window.start_s + length_s <= next_s);
     let unavailable_s = missing.map(|window| (1.0 - answered(window) / usual).max(0.0) * length_s).sum();
-    Some(Aftermath { unavailable_s, rate_back_s, p95_back_s })
+    Some(FaultRecovery { unavailable_s, rate_back_s, p95_back_s })
 }
 
 #[expect(clippy::cast_precision_loss, reason = "messages of one window")]
@@ -92,7 +92,7 @@ mod tests {
 
     #[expect(clippy::cast_possible_truncation, reason = "a few thousand messages")]
     /// nats answers 2,000 messages/s from 3 s to 11 s; each window of half a second is scaled.
-    fn after_a_kill(answered: &[(f64, f64, f64)]) -> Option<Aftermath> {
+    fn after_a_kill(answered: &[(f64, f64, f64)]) -> Option<FaultRecovery> {
         let (mut run, _) = sample::raw(1);
         let trial = &mut run.subjects[1].trials[0];
         for window in &mut trial.series.windows {
@@ -102,7 +102,7 @@ mod tests {
                 window.response_p95_us = (*share > 0.0).then_some(*p95);
             }
         }
-        aftermath(
+        recovery_after(
             trial,
             &Fault { kind: "kill".into(), target: "nats".into(), start_s: 5.2, end_s: Some(6.2) },
         )
@@ -140,7 +140,7 @@ mod tests {
             end_s: Some(start_s + 1.0),
         };
         trial.faults = vec![kill(4.0), kill(8.0)];
-        let found = trial.faults.iter().map(|fault| aftermath(trial, fault).unwrap());
+        let found = trial.faults.iter().map(|fault| recovery_after(trial, fault).unwrap());
         let found: Vec<_> = found.map(|after| (after.unavailable_s, after.recovery_s())).collect();
         assert_eq!(found, [(4.0, Some(5.0)), (1.0, Some(1.0))]);
     }

@@ -17,11 +17,11 @@ const OVERHANG: f64 = 12.0;
 
 /// The placement of a chart's value labels.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Figures {
+pub(super) struct ValueLabels {
     in_column: bool,
 }
 
-impl Figures {
+impl ValueLabels {
     /// Chooses the placement for `(low, high, label)` marks; widens the right margin if a column is needed.
     pub(super) fn place<'t>(
         axis: &Axis,

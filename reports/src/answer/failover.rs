@@ -3,27 +3,29 @@
 use crate::{
     figures::significant,
     record::{Run, Subject},
-    statistics::{DeathFigure, deaths, over_deaths},
+    statistics::{FailoverFigure, failover_median, failovers},
     words::plural,
 };
 
 /// Reports medians over all of a subject's node deaths. Returns `None` if no node died.
 pub(super) fn sentence(run: &Run, subject: &Subject) -> Option<String> {
-    let died = deaths(subject).count();
+    let died = failovers(subject).count();
     if died == 0 {
         return None;
     }
-    let figure = |figure| over_deaths(run, subject, figure).map(|interval| significant(interval.median, 3));
+    let figure =
+        |figure| failover_median(run, subject, figure).map(|interval| significant(interval.median, 3));
     let death_count = plural(died, "death");
-    let (Some(detected), Some(agreed)) = (figure(DeathFigure::Detected), figure(DeathFigure::Agreed)) else {
+    let (Some(detected), Some(agreed)) = (figure(FailoverFigure::Detected), figure(FailoverFigure::Agreed))
+    else {
         return Some(format!(
             "{}: in {death_count} the others did not agree before the node was back.",
             subject.name
         ));
     };
     // A median of counts is a multiple of 0.5, so it needs no rounding.
-    let moved = over_deaths(run, subject, DeathFigure::Moved).map_or(0.0, |interval| interval.median);
-    let undecided = deaths(subject).filter(|(_, death)| death.agreed_s.is_none()).count();
+    let moved = failover_median(run, subject, FailoverFigure::Moved).map_or(0.0, |interval| interval.median);
+    let undecided = failovers(subject).filter(|(_, failover)| failover.agreed_s.is_none()).count();
     let mut text = format!(
         "{}: a node death was detected after {detected} s and agreed on after {agreed} s, {moved} partitions moved \
          (medians of {death_count})",

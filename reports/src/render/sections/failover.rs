@@ -3,7 +3,7 @@
 use super::{Sections, Tick, in_unit, section};
 use crate::{
     figures::{Scale, count, significant},
-    record::{Death, Subject},
+    record::{Failover, Subject},
     render::{
         RenderError,
         axis::{Axis, count_tick, latency_tick},
@@ -11,16 +11,18 @@ use crate::{
         page::{Chart, Section, Table, Variant},
         sheet::Caption,
     },
-    statistics::{DeathFigure, deaths, over_deaths},
+    statistics::{FailoverFigure, failover_median, failovers},
 };
 
 impl Sections<'_> {
-    pub(super) fn deaths(&self) -> Result<Option<Section>, RenderError> {
-        if !self.run.subjects.iter().any(|subject| deaths(subject).next().is_some()) {
+    pub(super) fn failovers(&self) -> Result<Option<Section>, RenderError> {
+        if !self.run.subjects.iter().any(|subject| failovers(subject).next().is_some()) {
             return Ok(None);
         }
-        let charts =
-            DeathFigure::ALL.into_iter().map(|figure| self.death_chart(figure)).collect::<Result<_, _>>()?;
+        let charts = FailoverFigure::ALL
+            .into_iter()
+            .map(|figure| self.failover_chart(figure))
+            .collect::<Result<_, _>>()?;
         Ok(section(
             "deaths",
             "When a node dies",
@@ -33,18 +35,18 @@ impl Sections<'_> {
         ))
     }
 
-    fn death_chart(&self, figure: DeathFigure) -> Result<Chart, RenderError> {
+    fn failover_chart(&self, figure: FailoverFigure) -> Result<Chart, RenderError> {
         // Plot times in microseconds, the unit of the latency axes.
         let (factor, tick): (f64, Tick) =
-            if figure == DeathFigure::Moved { (1.0, count_tick) } else { (1e-6, latency_tick) };
+            if figure == FailoverFigure::Moved { (1.0, count_tick) } else { (1e-6, latency_tick) };
         let scale = Scale { factor, word: "" };
         let rows: Vec<dots::Row> = self
             .run
             .subjects
             .iter()
-            .filter(|subject| deaths(subject).next().is_some())
+            .filter(|subject| failovers(subject).next().is_some())
             .map(|subject| {
-                let interval = over_deaths(self.run, subject, figure);
+                let interval = failover_median(self.run, subject, figure);
                 let text = interval
                     .map_or_else(|| "did not happen".to_owned(), |interval| words(figure, interval.median));
                 let interval = interval.map(|interval| in_unit(interval, scale));
@@ -61,35 +63,35 @@ impl Sections<'_> {
             tick,
         )?;
         let variants = vec![Variant { id, class: "any", svg }];
-        let table = self.death_table(figure);
+        let table = self.failover_table(figure);
         Ok(Chart { caption, variants, table })
     }
 
     /// One row per death with the chart's figure. The last chart's table also has the hook counts.
-    fn death_table(&self, figure: DeathFigure) -> Table {
-        let moved = figure == DeathFigure::Moved;
+    fn failover_table(&self, figure: FailoverFigure) -> Table {
+        let moved = figure == FailoverFigure::Moved;
         let mut head = vec!["Subject", "Trial", "Node", "Part", "Killed at", caption(figure)];
         if moved {
             head.extend(["Hooks delivered", "Hooks missed"]);
         }
-        let row = |subject: &Subject, trial: u32, death: &Death| {
+        let row = |subject: &Subject, trial: u32, failover: &Failover| {
             let mut row = vec![
                 subject.name.clone(),
                 (trial + 1).to_string(),
-                death.node.clone(),
-                if death.was_leader { "leader" } else { "follower" }.to_owned(),
-                format!("{} s", significant(death.at_s, 3)),
-                figure.of(death).map_or_else(|| "–".to_owned(), |value| words(figure, value)),
+                failover.node.clone(),
+                if failover.was_leader { "leader" } else { "follower" }.to_owned(),
+                format!("{} s", significant(failover.at_s, 3)),
+                figure.of(failover).map_or_else(|| "–".to_owned(), |value| words(figure, value)),
             ];
             if moved {
-                row[5].push_str(&format!(" of {}", count(u64::from(death.partitions))));
-                row.extend([count(death.hooks_delivered), count(death.hooks_missed)]);
+                row[5].push_str(&format!(" of {}", count(u64::from(failover.partitions))));
+                row.extend([count(failover.hooks_delivered), count(failover.hooks_missed)]);
             }
             row
         };
         let rows = self.run.subjects.iter().flat_map(|subject| {
             let row = &row;
-            deaths(subject).map(move |(trial, death)| row(subject, trial, death))
+            failovers(subject).map(move |(trial, failover)| row(subject, trial, failover))
         });
         Table {
             caption: format!("{}, death by death", caption(figure)),
@@ -99,18 +101,18 @@ impl Sections<'_> {
     }
 }
 
-fn caption(figure: DeathFigure) -> &'static str {
+fn caption(figure: FailoverFigure) -> &'static str {
     match figure {
-        DeathFigure::Detected => "Until its death was known",
-        DeathFigure::Agreed => "Until the others agreed",
-        DeathFigure::Returned => "From its restart until all agreed",
-        DeathFigure::Moved => "Partitions moved",
+        FailoverFigure::Detected => "Until its death was known",
+        FailoverFigure::Agreed => "Until the others agreed",
+        FailoverFigure::Returned => "From its restart until all agreed",
+        FailoverFigure::Moved => "Partitions moved",
     }
 }
 
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a count of partitions")]
-fn words(figure: DeathFigure, value: f64) -> String {
-    if figure == DeathFigure::Moved {
+fn words(figure: FailoverFigure, value: f64) -> String {
+    if figure == FailoverFigure::Moved {
         count(value.round() as u64)
     } else {
         format!("{} s", significant(value, 3))

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// A cluster node that was killed and later restarted.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Death {
+pub struct Failover {
     /// Its id.
     pub node: String,
     /// Whether it was the leader.

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// The ranking of all subjects by one metric, in sentences.
-pub(super) struct Standing {
+pub(super) struct Ranking {
     /// Compares the best subject with the runner-up.
     pub(super) headline: String,
     /// The other subjects that the best one beats, and each subject's figure or the reason why it has none.
@@ -55,7 +55,7 @@ struct Ranker<'r> {
 /// Subjects that may be ranked against each other, the best first.
 type Group<'r> = (Conditions, Vec<Entry<'r>>);
 
-pub(super) fn standing(run: &Run, phase: &str, metric: Metric) -> Standing {
+pub(super) fn by_metric(run: &Run, phase: &str, metric: Metric) -> Ranking {
     let ranker = Ranker { run, phase, metric };
     let (groups, mut unranked) = ranker.groups();
     let Some(((conditions, main), others)) = groups.split_first() else {
@@ -70,7 +70,7 @@ pub(super) fn standing(run: &Run, phase: &str, metric: Metric) -> Standing {
         } else {
             format!("{} no subject has a {}.", ranker.load(), metric.title())
         };
-        return Standing { headline, more: vec![ranker.line(&[], &unranked)] };
+        return Ranking { headline, more: vec![ranker.line(&[], &unranked)] };
     };
     for (other_conditions, group) in others {
         let why = other_conditions.why_not_comparable(conditions);
@@ -86,7 +86,7 @@ pub(super) fn standing(run: &Run, phase: &str, metric: Metric) -> Standing {
     if run.subjects.len() > 1 {
         more.push(ranker.line(main, &unranked));
     }
-    Standing { headline, more }
+    Ranking { headline, more }
 }
 
 /// Lists the undecided pairs of a group's best subject and another member, as indices into the run's subjects.

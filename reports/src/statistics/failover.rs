@@ -1,11 +1,11 @@
 //! Figures of nodes that were killed, over all trials of a subject.
 
 use super::{bootstrap, interval};
-use crate::record::{Death, Interval, Run, Subject};
+use crate::record::{Failover, Interval, Run, Subject};
 
 /// A figure of one node failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DeathFigure {
+pub(crate) enum FailoverFigure {
     /// Time until the first other node detected it.
     Detected,
     /// Time until all other nodes agreed.
@@ -16,7 +16,7 @@ pub(crate) enum DeathFigure {
     Moved,
 }
 
-impl DeathFigure {
+impl FailoverFigure {
     /// In chronological order.
     pub(crate) const ALL: [Self; 4] = [Self::Detected, Self::Agreed, Self::Returned, Self::Moved];
 
@@ -31,23 +31,23 @@ impl DeathFigure {
     }
 
     /// In seconds, or a count; `None` if the event did not happen.
-    pub(crate) fn of(self, death: &Death) -> Option<f64> {
+    pub(crate) fn of(self, failover: &Failover) -> Option<f64> {
         match self {
-            Self::Detected => death.detected_s,
-            Self::Agreed => death.agreed_s,
-            Self::Returned => death.returned_s,
-            Self::Moved => death.agreed_s.map(|_| f64::from(death.partitions_moved)),
+            Self::Detected => failover.detected_s,
+            Self::Agreed => failover.agreed_s,
+            Self::Returned => failover.returned_s,
+            Self::Moved => failover.agreed_s.map(|_| f64::from(failover.partitions_moved)),
         }
     }
 }
 
 /// Every death of a subject's nodes with its round, in order.
-pub(crate) fn deaths(subject: &Subject) -> impl Iterator<Item = (u32, &Death)> {
-    subject.trials.iter().flat_map(|trial| trial.deaths.iter().map(|death| (trial.index, death)))
+pub(crate) fn failovers(subject: &Subject) -> impl Iterator<Item = (u32, &Failover)> {
+    subject.trials.iter().flat_map(|trial| trial.deaths.iter().map(|failover| (trial.index, failover)))
 }
 
 /// A figure's median over all deaths of a subject, those of followers and of leaders alike.
-pub(crate) fn over_deaths(run: &Run, subject: &Subject, figure: DeathFigure) -> Option<Interval> {
-    let values: Vec<f64> = deaths(subject).filter_map(|(_, death)| figure.of(death)).collect();
+pub(crate) fn failover_median(run: &Run, subject: &Subject, figure: FailoverFigure) -> Option<Interval> {
+    let values: Vec<f64> = failovers(subject).filter_map(|(_, failover)| figure.of(failover)).collect();
     interval(&values, bootstrap::seed_of(run.seed, &[&subject.name, "deaths", figure.key()]))
 }
