@@ -4,8 +4,8 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::provisioner::Provisioner;
 use crate::server::Server;
-use crate::way::Provisioner;
 
 /// A server could not be started. Anything that had already been started was stopped.
 #[derive(Debug, thiserror::Error)]

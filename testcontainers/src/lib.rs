@@ -44,13 +44,13 @@ mod options;
 mod orphans;
 mod ports;
 mod probe;
+mod provisioner;
 pub mod require;
 mod running;
 mod server;
 mod service;
 mod start;
 mod survey;
-mod way;
 mod workspace;
 
 pub use cluster::{Cluster, start_cluster};
@@ -60,13 +60,21 @@ pub use external::{Credentials, External};
 pub use native::{Degradation, LinkFault};
 pub use options::{ContainerNetwork, Progress, StartOptions};
 pub use ports::Port;
-pub use running::{Facts, Running};
+pub use provisioner::{Provisioner, UnknownWord, Via};
+pub use running::{Running, ServerInfo};
 pub use server::{MAX_PAYLOAD_BYTES, Server};
 pub use service::{Service, ServiceError, ServiceSpec};
 pub use start::{prepare, start, sweep};
-pub use survey::{Availability, Way, survey};
-pub use way::{Provisioner, UnknownWord, Via};
+pub use survey::{Availability, ProvisionerStatus, survey};
 
 /// Deprecated name of [`Server`].
 #[deprecated(note = "a backend is what is compared; this is its `Server`")]
 pub type Backend = Server;
+
+/// Deprecated name of [`ProvisionerStatus`].
+#[deprecated(note = "renamed to `ProvisionerStatus`")]
+pub type Way = ProvisionerStatus;
+
+/// Deprecated name of [`ServerInfo`].
+#[deprecated(note = "renamed to `ServerInfo`")]
+pub type Facts = ServerInfo;

@@ -9,8 +9,8 @@ use std::time::Duration;
 use queuebench_queue::Durability;
 
 use crate::external::External;
+use crate::provisioner::Via;
 use crate::server::Server;
-use crate::way::Via;
 
 /// How to start one server. `Default` uses the first available provisioner, with data and log in a temporary directory;
 /// [`StartOptions::from_env`] adds settings from environment variables.

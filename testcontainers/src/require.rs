@@ -25,7 +25,7 @@ fn lists(list: &str, words: &[&str]) -> bool {
 pub fn skip(words: &[&str], reason: &dyn std::fmt::Display) {
     assert!(!is_required(words), "{} is required by QUEUEBENCH_REQUIRE: {reason}", words.join("/"));
     if SKIPPED.fetch_add(1, Ordering::Relaxed) == 0 {
-        say_total_at_exit();
+        print_total_at_exit();
     }
     say(&format!("skipped: {}: {reason}", words.join("/")));
 }
@@ -41,7 +41,7 @@ fn say(line: &str) {
 }
 
 #[expect(unsafe_code, reason = "the test harness has no other place to say something after the last test")]
-fn say_total_at_exit() {
+fn print_total_at_exit() {
     extern "C" fn say_total() {
         say(&format!("skipped in all: {}, with the reasons above", skipped()));
     }

@@ -10,12 +10,12 @@ use crate::docker::DockerServer;
 use crate::error::FaultError;
 use crate::external::External;
 use crate::native::NativeServer;
+use crate::provisioner::Provisioner;
 use crate::server::Server;
-use crate::way::Provisioner;
 
 /// What a server was started with, as evidence for a report.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Facts {
+pub struct ServerInfo {
     /// The version that the server itself states; empty where it does not.
     pub version: String,
     /// Program and arguments; empty for an external server.
@@ -36,7 +36,7 @@ pub struct Running {
     address: String,
     /// The address that bypasses any proxy, if it differs from `address`.
     direct: Option<String>,
-    facts: Facts,
+    facts: ServerInfo,
     inner: Inner,
 }
 
@@ -60,17 +60,17 @@ impl fmt::Debug for Running {
 }
 
 impl Running {
-    pub(crate) fn native(backend: Server, server: NativeServer, facts: Facts) -> Self {
+    pub(crate) fn native(backend: Server, server: NativeServer, facts: ServerInfo) -> Self {
         let address = server.address();
         Self { backend, address, direct: None, facts, inner: Inner::Native(Box::new(server)) }
     }
 
-    pub(crate) fn docker(backend: Server, server: DockerServer, facts: Facts) -> Self {
+    pub(crate) fn docker(backend: Server, server: DockerServer, facts: ServerInfo) -> Self {
         let (address, direct) = (server.address(), server.direct_address());
         Self { backend, address, direct, facts, inner: Inner::Docker(Box::new(server)) }
     }
 
-    pub(crate) fn external(backend: Server, external: External, facts: Facts) -> Self {
+    pub(crate) fn external(backend: Server, external: External, facts: ServerInfo) -> Self {
         let address = external.address.clone();
         Self { backend, address, direct: None, facts, inner: Inner::External(Box::new(external)) }
     }
@@ -124,7 +124,7 @@ impl Running {
     }
 
     /// What it was started with.
-    pub fn facts(&self) -> &Facts {
+    pub fn facts(&self) -> &ServerInfo {
         &self.facts
     }
 

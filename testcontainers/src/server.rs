@@ -3,7 +3,7 @@
 //!
 //! A configuration is a pure function of a [`Layout`], so a container and a child process differ only in paths and
 //! addresses. The configuration sets everything that affects durability and limits, and the run's record quotes it
-//! through [`Facts`](crate::Facts).
+//! through [`ServerInfo`](crate::ServerInfo).
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -21,8 +21,8 @@ use crate::external::External;
 use crate::native::{Invocation, Program};
 use crate::options::StartOptions;
 use crate::probe::{NotReady, Ready, Target};
+use crate::provisioner::UnknownWord;
 use crate::running::Running;
-use crate::way::UnknownWord;
 
 mod clusternode;
 mod etcd;
@@ -276,7 +276,7 @@ pub(crate) trait Recipe: Sync {
     }
 
     /// The server in a container; `program` is what is mounted there.
-    fn contained(&self, layout: &Layout, program: Option<&Program>) -> Contained;
+    fn contained(&self, layout: &Layout, program: Option<&Program>) -> ContainerSpec;
 }
 
 /// The membership API of one kind of cluster.
@@ -318,7 +318,7 @@ pub(crate) trait Replicas: Sync {
 
 /// How a container runs a server.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Contained {
+pub(crate) struct ContainerSpec {
     /// `None` uses the image's entrypoint.
     pub(crate) entrypoint: Option<&'static str>,
     pub(crate) arguments: Vec<String>,

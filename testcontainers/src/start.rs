@@ -13,9 +13,9 @@ use crate::options::StartOptions;
 use crate::orphans;
 use crate::ports::{Port, Ports};
 use crate::probe::{NotReady, Target};
-use crate::running::{Facts, Running};
+use crate::provisioner::{Provisioner, Via};
+use crate::running::{Running, ServerInfo};
 use crate::server::Server;
-use crate::way::{Provisioner, Via};
 
 /// Attempts at a start whose port is taken between choosing and binding it.
 pub(crate) const PORT_ATTEMPTS: usize = 3;
@@ -109,7 +109,7 @@ pub(crate) async fn connect(
             NotReady::Yet(last) => StartError::Unreachable { backend, address, waited: limit, last },
         }
     })?;
-    let facts = Facts {
+    let facts = ServerInfo {
         version: ready.version.unwrap_or_default(),
         command: Vec::new(),
         configuration: Vec::new(),
@@ -122,7 +122,7 @@ pub(crate) async fn connect(
 pub(crate) async fn swept_engine(options: &StartOptions) -> Result<Engine, StartError> {
     let engine = Engine::connect().await;
     if let Ok(engine) = &engine {
-        say_swept(docker::sweep(engine).await, options);
+        report_swept(docker::sweep(engine).await, options);
     }
     // Sweep the records after the containers, which would otherwise still write into the recorded directories.
     sweep_for(options).await;
@@ -188,7 +188,7 @@ pub fn sweep(cache_dir: &Path) -> BoxFuture<'_, Vec<String>> {
 
 /// Removes what killed runs left in this cache; called before a start.
 pub(crate) async fn sweep_for(options: &StartOptions) {
-    say_swept(sweep_records(&options.cache_dir).await, options);
+    report_swept(sweep_records(&options.cache_dir).await, options);
 }
 
 async fn sweep_records(cache_dir: &Path) -> Vec<String> {
@@ -196,7 +196,7 @@ async fn sweep_records(cache_dir: &Path) -> Vec<String> {
     tokio::task::spawn_blocking(move || orphans::sweep(&cache_dir)).await.unwrap_or_default()
 }
 
-fn say_swept(swept: Vec<String>, options: &StartOptions) {
+fn report_swept(swept: Vec<String>, options: &StartOptions) {
     for what in swept {
         options.progress.say(&format!("left behind by a killed run: {what}"));
     }

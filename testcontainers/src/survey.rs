@@ -10,16 +10,16 @@ use crate::docker::{Choice, Engine, choose};
 use crate::external::External;
 use crate::native::Program;
 use crate::options::StartOptions;
+use crate::provisioner::Provisioner;
 use crate::server::Server;
 use crate::start::connect;
-use crate::way::Provisioner;
 
 /// How long an external server may take to answer.
 const EXTERNAL_LIMIT: Duration = Duration::from_secs(5);
 
 /// The availability of one provisioner for one backend.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Way {
+pub struct ProvisionerStatus {
     /// Which server.
     pub backend: Server,
     /// Which provisioner.
@@ -63,12 +63,13 @@ impl Availability {
 
 /// The three ways of starting `server` with these options, in the order in which
 /// [`Via::Auto`](crate::Via::Auto) tries them.
-pub fn survey(server: Server, options: &StartOptions) -> LocalBoxFuture<'_, [Way; 3]> {
+pub fn survey(server: Server, options: &StartOptions) -> LocalBoxFuture<'_, [ProvisionerStatus; 3]> {
     Box::pin(async move {
         let (external, docker, native) =
             tokio::join!(external(server, options), docker(server, options), native(server, options));
-        [(Provisioner::External, external), (Provisioner::Docker, docker), (Provisioner::Native, native)]
-            .map(|(provisioner, availability)| Way { backend: server, provisioner, availability })
+        [(Provisioner::External, external), (Provisioner::Docker, docker), (Provisioner::Native, native)].map(
+            |(provisioner, availability)| ProvisionerStatus { backend: server, provisioner, availability },
+        )
     })
 }
 

@@ -16,8 +16,8 @@ use crate::options::StartOptions;
 use crate::orphans::Record;
 use crate::ports::Ports;
 use crate::probe::{NotReady, Ready, Target};
+use crate::provisioner::Provisioner;
 use crate::server::{Layout, Membership, Server};
-use crate::way::Provisioner;
 
 /// How long to wait, once a server is ready, for its version to appear in the log.
 const VERSION_LIMIT: Duration = Duration::from_secs(5);

@@ -93,7 +93,7 @@ impl Servers {
         for backend in stores.flat_map(|request| request.backend.servers()) {
             let options = with_own_program(*backend, self.options(*backend));
             let ways = containers::survey(*backend, &options).await;
-            let open = |way: &containers::Way| {
+            let open = |way: &containers::ProvisionerStatus| {
                 way.provisioner == containers::Provisioner::Docker && way.availability.is_open()
             };
             if options.external.is_none() && !ways.iter().any(open) {

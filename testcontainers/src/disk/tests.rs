@@ -10,17 +10,17 @@ use tempfile::TempDir;
 
 use super::*;
 
-struct Scene {
+struct Fixture {
     mount: Mount,
     at: TempDir,
     _backing: TempDir,
 }
 
-fn scene() -> Option<Scene> {
+fn fixture() -> Option<Fixture> {
     let (backing, at) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let mount =
         Mount::new(backing.path(), at.path()).inspect_err(|error| crate::require::skip(&["fuse"], error));
-    Some(Scene { mount: mount.ok()?, at, _backing: backing })
+    Some(Fixture { mount: mount.ok()?, at, _backing: backing })
 }
 
 fn open(path: &Path) -> File {
@@ -59,7 +59,7 @@ struct Model {
 
 #[test]
 fn a_power_cut_leaves_exactly_what_was_flushed() {
-    let Some(Scene { mount, at, .. }) = &scene() else { return };
+    let Some(Fixture { mount, at, .. }) = &fixture() else { return };
     let mut runner = TestRunner::new(Config {
         cases: 64,
         rng_seed: RngSeed::Fixed(1),
@@ -121,7 +121,7 @@ fn a_power_cut_leaves_exactly_what_was_flushed() {
 
 #[test]
 fn a_torn_cut_keeps_what_was_flushed_and_whole_sectors_of_the_rest() {
-    let Some(Scene { mount, at, .. }) = &scene() else { return };
+    let Some(Fixture { mount, at, .. }) = &fixture() else { return };
     let path = at.path().join("log");
     fs::write(&path, [1; 700]).unwrap();
     mount.disk.sync();
@@ -134,7 +134,7 @@ fn a_torn_cut_keeps_what_was_flushed_and_whole_sectors_of_the_rest() {
 
 #[test]
 fn each_fault_reaches_the_writer_and_ends() {
-    let Some(Scene { mount: Mount { disk, .. }, at, .. }) = &scene() else { return };
+    let Some(Fixture { mount: Mount { disk, .. }, at, .. }) = &fixture() else { return };
     let file = open(&at.path().join("log"));
     file.write_all_at(b"a", 0).unwrap();
 

@@ -14,7 +14,7 @@ use super::peers::NetworkEndpoint;
 use super::{image, own, sweep};
 use crate::error::StartError;
 use crate::options::ContainerNetwork;
-use crate::server::{Contained, Layout};
+use crate::server::{ContainerSpec, Layout};
 use crate::workspace::Workspace;
 
 /// Where a container sees its configuration and its data.
@@ -47,13 +47,13 @@ pub(crate) async fn request(
     workspace: &Workspace,
     layout: &Layout,
     image: &Image,
-    contained: Contained,
+    contained: ContainerSpec,
     network: &Network,
     run_label: &str,
     start_limit: Duration,
 ) -> Result<ContainerRequest<GenericImage>, StartError> {
     let program = image.program.as_ref();
-    let Contained { entrypoint, arguments, environment } = contained;
+    let ContainerSpec { entrypoint, arguments, environment } = contained;
     let mut image = image::generic(&image.name);
     if let Some(entrypoint) = entrypoint {
         image = image.with_entrypoint(entrypoint);

@@ -22,9 +22,9 @@ use crate::native::MemberLinks;
 use crate::options::StartOptions;
 use crate::orphans::descendants;
 use crate::ports::Ports;
-use crate::running::Facts;
+use crate::provisioner::Provisioner;
+use crate::running::ServerInfo;
 use crate::server::{Layout, Membership, Server};
-use crate::way::Provisioner;
 use crate::workspace::Workspace;
 
 /// Timeout for one engine request, on top of any wait that the request itself specifies.
@@ -70,7 +70,7 @@ impl DockerServer {
         options: &StartOptions,
         ports: Ports,
         member: Option<(Membership, Option<NetworkEndpoint>, Option<MemberLinks>)>,
-    ) -> Result<(Self, Facts), StartError> {
+    ) -> Result<(Self, ServerInfo), StartError> {
         let image = image::obtain(engine, backend, options).await?;
         let workspace = Workspace::new(backend, Provisioner::Docker, options)?;
         // A member has a network of its own for its peers, and another one for clients.
@@ -146,7 +146,9 @@ impl DockerServer {
             Err(error) => Err(StartError::Engine { reason: error.to_string() }),
         };
         match served {
-            Ok(version) => Ok((server, Facts { version, command, configuration, image: Some(image.name) })),
+            Ok(version) => {
+                Ok((server, ServerInfo { version, command, configuration, image: Some(image.name) }))
+            }
             Err(error) => {
                 let _ = server.stop(Duration::ZERO).await;
                 Err(error)

@@ -16,9 +16,9 @@ use crate::error::{FaultError, StartError};
 use crate::options::StartOptions;
 use crate::orphans::{ProcessId, descendants, is_stopped};
 use crate::ports::Ports;
-use crate::running::Facts;
+use crate::provisioner::Provisioner;
+use crate::running::ServerInfo;
 use crate::server::{Layout, Membership, Server};
-use crate::way::Provisioner;
 use crate::workspace::Workspace;
 
 /// Timeout for a killed process to exit, and for a paused one to stop.
@@ -59,7 +59,7 @@ impl NativeServer {
         options: &StartOptions,
         ports: Ports,
         member: Option<(Membership, Option<MemberLinks>)>,
-    ) -> Result<(Self, Facts), StartError> {
+    ) -> Result<(Self, ServerInfo), StartError> {
         let workspace = Workspace::new(server, Provisioner::Native, options)?;
         let (membership, link) = member.map_or((None, None), |(membership, link)| (Some(membership), link));
         let layout = workspace.layout(options, &ports, membership);
@@ -87,7 +87,7 @@ impl NativeServer {
         let left = options.time_limit.saturating_sub(begin.elapsed());
         let (process, version) = started.serve(&mut workspace, left).await?;
         *started.state.get_mut() = State { process: Some(process), workspace: Some(workspace) };
-        Ok((started, Facts { version, command, configuration, image: None }))
+        Ok((started, ServerInfo { version, command, configuration, image: None }))
     }
 
     /// Starts the process and waits until it is ready; returns its version.

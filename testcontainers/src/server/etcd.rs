@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 use serde_json::{Value, json};
 
-use super::{Contained, Entry, Layout, Members, Membership, Peer, Recipe, STORE_QUOTA_BYTES};
+use super::{ContainerSpec, Entry, Layout, Members, Membership, Peer, Recipe, STORE_QUOTA_BYTES};
 use crate::docker::CONFIG_DIR;
 use crate::error::StartError;
 use crate::http::ask;
@@ -102,9 +102,9 @@ impl Recipe for Etcd {
         &[IMAGE, LOCAL_IMAGE]
     }
 
-    fn contained(&self, _: &Layout, _: Option<&Program>) -> Contained {
+    fn contained(&self, _: &Layout, _: Option<&Program>) -> ContainerSpec {
         let arguments = vec!["--config-file".to_owned(), format!("{CONFIG_DIR}/{CONFIG_FILE}")];
-        Contained { entrypoint: Some(PROGRAM), arguments, ..Contained::default() }
+        ContainerSpec { entrypoint: Some(PROGRAM), arguments, ..ContainerSpec::default() }
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::LocalBoxFuture;
 use queuebench_queue::Durability;
 
-use super::{Contained, Layout, MAX_MESSAGE_BYTES, Recipe, Replicas};
+use super::{ContainerSpec, Layout, MAX_MESSAGE_BYTES, Recipe, Replicas};
 use crate::docker::{CONFIG_DIR, DATA_DIR};
 use crate::error::StartError;
 use crate::external::{Credentials, External};
@@ -201,7 +201,7 @@ impl Recipe for Kafka {
 
     /// The official image's own entrypoint rewrites the configuration from variables and needs to write
     /// into the image; the distribution's scripts below it do not.
-    fn contained(&self, layout: &Layout, _: Option<&Program>) -> Contained {
+    fn contained(&self, layout: &Layout, _: Option<&Program>) -> ContainerSpec {
         let config = format!("{CONFIG_DIR}/{CONFIG_FILE}");
         let script = format!(
             "test -f {DATA_DIR}/meta.properties || \
@@ -209,7 +209,7 @@ impl Recipe for Kafka {
              exec /opt/kafka/bin/kafka-server-start.sh {config}",
             id = layout.identity(),
         );
-        Contained {
+        ContainerSpec {
             entrypoint: Some("/bin/sh"),
             arguments: vec!["-c".to_owned(), script],
             environment: vec![

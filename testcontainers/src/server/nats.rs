@@ -10,7 +10,7 @@ use futures_util::future::LocalBoxFuture;
 use queuebench_queue::Durability;
 use queuebench_queue::nats::take_login;
 
-use super::{Contained, Layout, MAX_MESSAGE_BYTES, Recipe, Replicas};
+use super::{ContainerSpec, Layout, MAX_MESSAGE_BYTES, Recipe, Replicas};
 use crate::docker::CONFIG_DIR;
 use crate::error::StartError;
 use crate::external::{Credentials, External};
@@ -174,10 +174,10 @@ impl Recipe for Nats {
         vec![layout.port, layout.side_port]
     }
 
-    fn contained(&self, _: &Layout, _: Option<&Program>) -> Contained {
+    fn contained(&self, _: &Layout, _: Option<&Program>) -> ContainerSpec {
         // The entrypoint of the official image (and of its Alpine variant) hands arguments to the server.
         let arguments = vec!["-c".to_owned(), format!("{CONFIG_DIR}/{CONFIG_FILE}")];
-        Contained { arguments, ..Contained::default() }
+        ContainerSpec { arguments, ..ContainerSpec::default() }
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 
-use super::{Contained, Layout, Members, Recipe};
+use super::{ContainerSpec, Layout, Members, Recipe};
 use crate::docker::MOUNTED_PROGRAM;
 use crate::error::StartError;
 use crate::native::{Invocation, Program, is_executable, on_path};
@@ -89,12 +89,12 @@ impl<N: OwnNode> Recipe for N {
         &[]
     }
 
-    fn contained(&self, layout: &Layout, program: Option<&Program>) -> Contained {
+    fn contained(&self, layout: &Layout, program: Option<&Program>) -> ContainerSpec {
         let before = program.map(|program| program.args.clone()).unwrap_or_default();
-        Contained {
+        ContainerSpec {
             entrypoint: Some(if program.is_some() { MOUNTED_PROGRAM } else { N::PROGRAM }),
             arguments: before.into_iter().chain(N::arguments(layout).lines().map(str::to_owned)).collect(),
-            ..Contained::default()
+            ..ContainerSpec::default()
         }
     }
 }

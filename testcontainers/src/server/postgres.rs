@@ -10,7 +10,7 @@ use queuebench_queue::client::{Client as _, Place};
 use queuebench_queue::postgres::{Postgres as Queue, PostgresConfig, inspect};
 use rustix::process::Signal;
 
-use super::{Contained, Layout, Recipe, Replicas};
+use super::{ContainerSpec, Layout, Recipe, Replicas};
 use crate::docker::{CONFIG_DIR, DATA_DIR};
 use crate::error::StartError;
 use crate::external::{External, url_credentials, with_default_port};
@@ -137,7 +137,7 @@ impl Recipe for Postgres {
     }
 
     /// The image's own entrypoint wants a password and keeps its data elsewhere.
-    fn contained(&self, layout: &Layout, _: Option<&Program>) -> Contained {
+    fn contained(&self, layout: &Layout, _: Option<&Program>) -> ContainerSpec {
         let script = format!(
             "if [ \"$(id -u)\" = 0 ]; then chown 65534 $1; as='setpriv --reuid=65534 --regid=65534 --clear-groups'; fi; \
              if ! test -s $1/PG_VERSION; then \
@@ -146,7 +146,7 @@ impl Recipe for Postgres {
             initialise = initialise(layout),
         );
         let arguments = vec!["-c".to_owned(), script, "sh".to_owned(), DATA_DIR.to_owned()];
-        Contained { entrypoint: Some("/bin/sh"), arguments, ..Contained::default() }
+        ContainerSpec { entrypoint: Some("/bin/sh"), arguments, ..ContainerSpec::default() }
     }
 }
 

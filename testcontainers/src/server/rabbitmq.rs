@@ -15,7 +15,7 @@ use queuebench_queue::message::Message;
 use queuebench_queue::rabbitmq::{Rabbitmq as Queue, RabbitmqConfig, inspect};
 use queuebench_queue::{Outcome, Producer, Queue as _};
 
-use super::{Contained, Layout, Peer, Recipe, Replicas};
+use super::{ContainerSpec, Layout, Peer, Recipe, Replicas};
 use crate::error::StartError;
 use crate::external::{External, url_credentials, with_default_port};
 use crate::native::{Invocation, Program, build, is_executable, on_path};
@@ -172,8 +172,8 @@ impl Recipe for Rabbitmq {
         &[IMAGE, super::CONDA_IMAGE]
     }
 
-    fn contained(&self, _: &Layout, _: Option<&Program>) -> Contained {
-        Contained { entrypoint: Some(PROGRAM), ..Contained::default() }
+    fn contained(&self, _: &Layout, _: Option<&Program>) -> ContainerSpec {
+        ContainerSpec { entrypoint: Some(PROGRAM), ..ContainerSpec::default() }
     }
 }
 

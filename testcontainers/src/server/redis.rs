@@ -8,7 +8,7 @@ use queuebench_queue::Durability;
 use queuebench_queue::address::Url;
 use queuebench_queue::redis::{Redis as Queue, RedisConfig, inspect};
 
-use super::{Contained, Layout, Recipe};
+use super::{ContainerSpec, Layout, Recipe};
 use crate::docker::CONFIG_DIR;
 use crate::error::StartError;
 use crate::external::{External, url_credentials, with_default_port};
@@ -89,10 +89,10 @@ impl Recipe for Redis {
         &[IMAGE, super::CONDA_IMAGE]
     }
 
-    fn contained(&self, _: &Layout, _: Option<&Program>) -> Contained {
+    fn contained(&self, _: &Layout, _: Option<&Program>) -> ContainerSpec {
         // Skip the image's entrypoint: it drops privileges that our containers never have.
         let arguments = vec![format!("{CONFIG_DIR}/{CONFIG_FILE}")];
-        Contained { entrypoint: Some(PROGRAM), arguments, ..Contained::default() }
+        ContainerSpec { entrypoint: Some(PROGRAM), arguments, ..ContainerSpec::default() }
     }
 }
 
