@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_that_held_once_by_luck_is_not_the_answer() {
+    fn a_rate_that_held_only_once_is_not_the_capacity() {
         let (search, _) = run(BOUNDS, |rate, kind| {
             let held = rate <= 5_000.0 || (rate <= 9_000.0 && kind != ProbeKind::Confirmation);
             if held { Verdict::Held } else { Verdict::Broke }
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn a_search_that_is_broken_off_has_the_best_rate_that_held() {
+    fn an_interrupted_search_reports_the_best_rate_that_held() {
         let mut search = Search::new(BOUNDS);
         assert_eq!(search.found(), (None, CapacityLimit::Time));
         for verdict in [Verdict::Held, Verdict::Held, Verdict::Broke] {

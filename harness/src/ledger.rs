@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_delivered_again_may_come_late_and_is_counted() {
+    fn redeliveries_may_be_out_of_order_and_are_counted() {
         let mut ledger = ledger(&[0, 1, 2], &[&[2]]);
         assert!(ledger.consumers[0].receive(0, 0, 0, || true));
         let delivery = ledger.judge(PROMISE, 1);
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn with_one_consumer_a_topic_each_is_alone_and_a_message_in_a_wrong_topic_is_stray() {
+    fn one_consumer_per_topic_counts_as_single_and_a_misrouted_message_is_stray() {
         let mut ledger = ledger(&[0, 1], &[]);
         let mut first = ConsumerLedger::of_topic(0, 0, 2, 1, |producer| producer == 0);
         let mut second = ConsumerLedger::of_topic(1, 0, 2, 1, |producer| producer == 1);

@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_connection_carries_is_counted_at_both_ends_and_stays_counted() {
+    fn traffic_is_counted_at_both_ends_and_stays_counted() {
         const BYTES: usize = 100_000;
         if let Err(error) = connections() {
             queuebench_testcontainers::require::skip(&["sock_diag"], &error);

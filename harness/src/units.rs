@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_unit_is_refused_with_what_would_be_right() {
+    fn a_wrong_unit_is_refused_with_the_valid_ones() {
         for (error, wants) in [
             ("5".parse::<Span>().unwrap_err(), "unit is missing"),
             ("5 parsecs".parse::<Span>().unwrap_err(), "none of ns, us, ms, s, m, h"),

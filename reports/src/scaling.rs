@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backend_has_one_curve_wherever_its_subjects_stand() {
+    fn a_backend_has_one_curve_for_any_order_of_subjects() {
         let (mut run, _) = crate::sample::run();
         for (subject, (backend, processors)) in run.subjects.iter_mut().zip([("a", 1), ("b", 1), ("a", 2)]) {
             subject.backend = backend.to_owned();

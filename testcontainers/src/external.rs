@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_environment_names_the_server_and_the_way_in() {
+    fn the_environment_names_the_server_and_its_credentials() {
         let external = External::from_lookup(Server::Kafka, |name| match name {
             "KAFKA_BROKERS" => Some("a:9092,b:9092".to_owned()),
             "KAFKA_SASL_PASSWORD" => Some("secret".to_owned()),

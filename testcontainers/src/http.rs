@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failure_is_told_in_the_servers_words() {
+    fn an_error_quotes_the_servers_response() {
         assert_eq!(read("HTTP/1.0 200 OK\r\na: b\r\n\r\n{\"x\":1}\n").unwrap()["x"], 1);
         let error = read("HTTP/1.1 503 Service Unavailable\r\n\r\n{\"error\":\"no_leader\"}").unwrap_err();
         assert_eq!(error, "status 503: {\"error\":\"no_leader\"}");

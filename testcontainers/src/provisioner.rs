@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_way_reads_back() {
+    fn every_provisioner_round_trips() {
         for via in [Via::Auto, Via::Docker, Via::Native] {
             assert_eq!(via.to_string().parse(), Ok(via));
         }

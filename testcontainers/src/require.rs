@@ -54,7 +54,7 @@ mod tests {
     use super::lists;
 
     #[test]
-    fn a_backend_or_a_way_can_be_required() {
+    fn a_backend_or_a_provisioner_can_be_required() {
         assert!(lists("nats, kafka", &["kafka", "docker"]));
         assert!(lists("docker", &["kafka", "docker"]));
         assert!(lists("all", &["nats"]));

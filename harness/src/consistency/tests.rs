@@ -177,7 +177,7 @@ fn past_value(past: &[Option<String>], back: usize) -> Option<String> {
 }
 
 #[test]
-fn a_busy_key_is_decided_in_few_steps_whatever_became_of_its_writes() {
+fn a_busy_key_is_decided_in_few_steps_for_any_write_outcomes() {
     for seed in 0..40 {
         let sound = busy_key(400, seed);
         let judgement = judge(&sound, 100_000);
@@ -220,7 +220,7 @@ fn a_search_without_budget_is_undecided_and_not_passed() {
 }
 
 #[test]
-fn what_nobody_wrote_cannot_be_read() {
+fn reading_a_value_that_was_never_written_is_a_violation() {
     let mut entries = sound(3);
     entries.push(Entry { operation: Kind::GetStale, ..get("a", Some("ghost"), None, 900, 905) });
     assert_eq!(verdict(&entries), Verdict::Violated);
@@ -313,7 +313,7 @@ proptest! {
 
     /// The search accepts whatever the revision order accepts.
     #[test]
-    fn a_witness_is_a_proof(
+    fn the_search_accepts_what_the_revision_order_accepts(
         ops in proptest::collection::vec((any_op(), proptest::option::of(0..6_i64)), 1..9)
     ) {
         let ops: Vec<Op> = ops.into_iter().map(|(op, revision)| Op { revision, ..op }).collect();

@@ -257,7 +257,7 @@ mod tests {
     proptest! {
         /// The set agrees with the standard library's on every operation.
         #[test]
-        fn it_is_a_set(a in sequences(), b in sequences()) {
+        fn behaves_as_a_set(a in sequences(), b in sequences()) {
             let mut left: SeqSet = a.iter().copied().collect();
             let right: SeqSet = b.iter().copied().collect();
             prop_assert_eq!(left.iter().collect::<BTreeSet<_>>(), a.clone());

@@ -97,7 +97,7 @@ fn every_slot_of_an_open_phase_is_operated_once_and_counted_by_its_outcome() {
 }
 
 #[test]
-fn a_phase_lasts_as_long_as_it_says_however_early_its_last_operation_is() {
+fn a_phase_lasts_its_full_duration_after_its_last_operation() {
     let text = r#"
         name = "sparse"
         [workload]
@@ -120,7 +120,7 @@ fn a_phase_lasts_as_long_as_it_says_however_early_its_last_operation_is() {
 }
 
 #[test]
-fn the_bound_on_operations_in_flight_holds_and_what_waits_for_it_is_late() {
+fn the_in_flight_limit_holds_and_blocked_operations_are_late() {
     let text = r#"
         name = "bound"
         [workload]

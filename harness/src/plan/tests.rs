@@ -33,7 +33,7 @@ fn every_message_that_is_due_before_the_end_belongs_to_the_phase() {
 }
 
 #[test]
-fn a_ramp_sends_its_mean_and_bends_as_it_should() {
+fn a_ramp_sends_its_mean_rate_and_rises_linearly() {
     let due = due(&RateShape::Ramp { from: rate(1_000.0), to: rate(3_000.0) }, 2.0, Shard::WHOLE);
     assert_eq!(due.len(), 4_000);
     // By half time a quarter less than half is due: N(1) = 1000 + 1000/2.
@@ -42,7 +42,7 @@ fn a_ramp_sends_its_mean_and_bends_as_it_should() {
 }
 
 #[test]
-fn a_spike_is_where_it_was_put() {
+fn a_spike_occurs_at_its_configured_time() {
     let shape = RateShape::Spike {
         base: rate(100.0),
         peak: rate(1_000.0),
@@ -90,7 +90,7 @@ fn a_trace_is_replayed_scaled_and_looped() {
 }
 
 #[test]
-fn zipf_prefers_the_first_keys_as_much_as_it_should() {
+fn zipf_keys_have_the_expected_skew() {
     let choice = KeyChoice::new(Keys::Zipf { count: 100, exponent: 1.0 }, None, 9, Shard::WHOLE);
     let mut counts = [0_u32; 100];
     for n in 0..100_000 {
@@ -112,7 +112,7 @@ fn json_bodies_are_json_of_the_right_size() {
 }
 
 #[test]
-fn compressible_bodies_have_the_zeros_they_should() {
+fn compressible_bodies_have_the_configured_share_of_zeros() {
     let payload = Payload::Random { size: crate::units::Size(1_048), random_ratio: 0.25 };
     let bodies = Bodies::new(&payload, None, 1).unwrap();
     assert!(bodies.of_slot(0)[250..].iter().all(|&b| b == 0));

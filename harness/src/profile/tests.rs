@@ -83,7 +83,7 @@ fn a_payload_may_name_a_file_or_a_trace_and_a_size() {
 }
 
 #[test]
-fn keys_are_the_traces_unless_the_profile_says_otherwise() {
+fn keys_come_from_the_trace_by_default() {
     let short = GOOD.replace("\"256B\"", "{ kind = \"trace\", path = \"t.jsonl\" }");
     let long = GOOD.replace("\"256B\"", &format!("{{ kind = \"trace\" }}\ntrace = {TRACE}"));
     let workload = |text: &str| Profile::parse(text, "test").unwrap().workload;
@@ -149,7 +149,7 @@ fn an_effective_profile_parses_to_itself() {
 }
 
 #[test]
-fn a_refusal_names_the_line_the_key_and_what_would_be_right() {
+fn an_error_names_the_line_the_key_and_the_valid_values() {
     let cases = [
         ("rate = \"2k/s\"", "rtae = \"2k/s\"", "line 13: unknown field `rtae`"),
         ("rate = \"2k/s\"", "rtae = \"2k/s\"", "did you mean `rate`?"),
@@ -230,7 +230,7 @@ fn faults_are_read_and_impossible_ones_refused_with_their_line() {
 }
 
 #[test]
-fn users_are_refused_what_they_cannot_do() {
+fn unsupported_settings_for_users_are_refused() {
     let users = "name = \"u\"\n[workload]\npayload = \"100B\"\n[[user]]\nname = \"a\"\n\
         think = { from = \"1s\", to = \"2s\" }\n[[phase]]\nname = \"p\"\nmodel = \"closed\"\nin_flight = 2\n\
         duration = \"2s\"\n";

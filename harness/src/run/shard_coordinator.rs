@@ -177,7 +177,7 @@ duration = "1s"
     }
 
     #[test]
-    fn what_one_shard_sent_and_the_other_received_adds_up() {
+    fn sent_and_received_counts_add_up_across_shards() {
         let (mut coordinator, now) = coordinator();
         for phase in 0..2 {
             coordinator.observe(0, &waiting(phase, 100, 0), now);

@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_names_itself_and_has_its_size() {
+    fn a_value_encodes_its_id_and_has_the_requested_size() {
         let value = encode(0xabc, 48, &[0; 16]);
         assert_eq!((value.len(), decode(&value)), (64, 0xabc));
         assert_eq!(decode(b"short"), FOREIGN);

@@ -70,7 +70,7 @@ fn every_message_is_accounted_for_in_every_group() {
 }
 
 #[test]
-fn a_phase_lasts_as_long_as_it_says_however_early_its_last_message_is() {
+fn a_phase_lasts_its_full_duration_after_its_last_message() {
     let sparse = OPEN.replace("2k/s", "15/m");
     let outcome = run_null(&sparse);
     let [sparse, burst] = &outcome.trial.phases[..] else { panic!("two phases") };

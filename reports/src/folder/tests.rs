@@ -15,7 +15,7 @@ fn id() -> String {
 }
 
 #[test]
-fn an_id_is_time_profile_and_short_id_whatever_the_profile_is_called() {
+fn an_id_is_time_profile_and_short_id_for_any_profile_name() {
     assert_eq!(id(), "20261120T104200Z-standard-4f2a");
     assert_eq!(RunFolder::id_of(stamp(), "../a b/ü", "x"), "20261120T104200Z----a-b---x");
     assert_eq!(RunFolder::id_of(stamp(), "", "x"), "20261120T104200Z-unnamed-x");

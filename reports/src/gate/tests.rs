@@ -179,7 +179,7 @@ fn parse_error(text: &str) -> (usize, String) {
 }
 
 #[test]
-fn an_error_points_at_the_column_and_says_what_would_be_right() {
+fn an_error_names_the_column_and_the_valid_values() {
     assert_eq!(
         parse_error("kafka.steady.response_p95_us"),
         (29, "expected <, <=, >, >=, == or != and a value".into())

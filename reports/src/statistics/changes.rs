@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_is_marked_where_it_was_and_noise_is_not() {
+    fn a_change_point_is_marked_and_noise_is_not() {
         assert_eq!(changes(&row(&[(12, 100.0), (10, 130.0)], 0.08, 1)), [12]);
         assert_eq!(changes(&row(&[(8, 100.0), (8, 200.0), (8, 100.0)], 0.05, 2)), [8, 16]);
         assert_eq!(changes(&[100.0; 20]), Vec::<usize>::new());

@@ -169,13 +169,13 @@ mod tests {
     }
 
     #[test]
-    fn nothing_changes_nothing_moves() {
+    fn an_unchanged_assignment_moves_nothing() {
         assert_eq!(orders("a b c", "a b c", ""), []);
         assert_eq!(orders("a b c", "a c b", ""), [], "only the order of replicas changed");
     }
 
     #[test]
-    fn a_new_primary_copies_from_all_who_had_it() {
+    fn a_new_primary_copies_from_all_previous_holders() {
         assert_eq!(
             orders("a b c", "d a b", ""),
             [order("d", "a b c", false), order("a", "b c", true)],
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_promoted_replica_holds_it_and_is_no_source() {
+    fn a_promoted_replica_has_the_data_and_is_not_a_source() {
         assert_eq!(orders("a b c", "b c d", ""), [order("b", "a c", true), order("d", "a c", false)]);
     }
 

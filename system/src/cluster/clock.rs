@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn it_counts_by_itself_from_the_first_command_of_a_term_on() {
+    fn the_clock_is_monotonic_from_the_first_command_of_a_term() {
         let mut clock = TermClock::default();
         assert_eq!(clock.now(0, ms(1)), None);
         assert_eq!(clock.announce(3, wall(0), wall(-9)), wall(0));

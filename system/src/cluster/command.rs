@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_again() {
+    fn commands_round_trip() {
         let at = "2026-11-21T09:00:00.25Z".parse().unwrap();
         let remove = RemoveNode {
             incarnation: Some(7),

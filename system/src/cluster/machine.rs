@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_that_is_sent_the_state_is_told_what_it_has_to_copy() {
+    async fn a_snapshot_tells_a_node_which_partitions_to_copy() {
         let (ahead, behind) = (ClusterMachine::default(), ClusterMachine::default());
         behind.go_live();
         let both = [&ahead, &behind];
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_new_machine_is_told_nothing_of_what_was_before_it() {
+    async fn a_new_node_gets_no_events_from_before_its_join() {
         let machine = ClusterMachine::default();
         let mut events = machine.bus().listen();
         // The same node id first appears with its predecessor's Raft id.
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_new_machine_that_is_sent_the_state_copies_all_it_is_in_charge_of() {
+    async fn a_new_node_that_gets_a_snapshot_copies_all_its_partitions() {
         let (ahead, new) = (ClusterMachine::default(), ClusterMachine::default());
         let config =
             ClusterConfig { cluster_name: "c".to_owned(), partition_count: 16, replication_factor: 2 };
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_restored_state_is_shown_and_told() {
+    async fn a_restore_updates_the_topology_and_emits_an_event() {
         let source = ClusterMachine::default();
         source.apply(7, init());
         let mut snapshot = Vec::new();

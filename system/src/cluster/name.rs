@@ -203,7 +203,7 @@ mod tests {
     use super::{NodeId, PartitionId, check_key, default_node_name};
 
     #[test]
-    fn a_node_id_cannot_climb_out_of_a_directory() {
+    fn a_node_id_allows_no_path_traversal() {
         for bad in ["", "..", ".", "../x", "a/b", "a\\b", ".hidden", "-flag", "a b", "a\0", "ä"] {
             assert!(bad.parse::<NodeId>().is_err(), "{bad:?} was taken");
         }
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_may_have_segments_but_cannot_climb() {
+    fn a_key_may_have_segments_but_no_path_traversal() {
         for bad in ["", "/etc/passwd", "a/../b", "..", "a/.", "a\\b", "a\nb"] {
             assert!(check_key("key", bad).is_err(), "{bad:?} was taken");
         }
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_id_is_read_only_as_it_is_written() {
+    fn a_partition_id_parses_only_in_canonical_form() {
         assert_eq!("partition-63".parse(), Ok(PartitionId(63)));
         for bad in ["partition-", "partition-:", "partition-063", "partition-+1", "Partition-1", "1"] {
             assert!(bad.parse::<PartitionId>().is_err(), "{bad:?} was taken");

@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_that_climbs_is_refused_on_reading() {
+    fn an_id_with_path_traversal_does_not_deserialize() {
         assert!(serde_json::from_str::<Node>(r#"{"id":"../n","ip":":1"}"#).is_err());
     }
 
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn services_are_refused_with_the_known_texts() {
+    fn invalid_services_are_refused_with_the_specified_messages() {
         let said = |name: &str, address: &str| {
             check_services(&[(name.to_owned(), address.to_owned())].into()).unwrap_err().to_string()
         };

@@ -331,13 +331,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_said_in_the_known_words() {
+    fn missing_options_are_reported_with_the_specified_messages() {
         let said = check(Options::default()).unwrap_err();
         assert_eq!(said, "NodeID is required\nHTTPAddr is required");
     }
 
     #[test]
-    fn the_rest_has_defaults() {
+    fn optional_settings_have_defaults() {
         let settings = check(Options::new("node-1", ":8080")).unwrap();
         assert_eq!((settings.node.name.as_str(), settings.node.ip.as_str()), ("Server-1", ":8080"));
         assert_eq!((settings.cluster.partition_count, settings.cluster.replication_factor), (16, 3));
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_that_means_another_machine_everywhere_is_refused_early() {
+    fn a_wildcard_address_cannot_be_advertised() {
         let options = || Options { raft_addr: "0.0.0.0:9001".to_owned(), ..Options::new("n", ":8080") };
         assert!(check(options()).unwrap_err().contains("set AdvertiseRaftAddr"));
         let advertise_raft_addr = "10.0.0.5:9001".to_owned();
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_for_other_machines_has_a_raft_address_for_them_too() {
+    fn a_remotely_reachable_node_needs_a_reachable_raft_address() {
         let options = |advertise_addr: &str| Options {
             advertise_addr: advertise_addr.to_owned(),
             ..Options::new("n", ":8080")

@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_says_so_first() {
+    fn a_new_leader_announces_itself_first() {
         let announce = Operation::LeaderStarted { leader: id(1), term: 2 };
         assert_eq!(Leader::of(3).next(2, 0), Some(Action::Propose(announce)));
     }
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_without_a_member_and_a_member_without_a_vote_are_mended() {
+    fn voters_and_members_are_reconciled() {
         let mut leader = Leader::of(3);
         leader.voters.insert(9);
         assert_eq!(leader.next(1, 0), Some(Action::RemoveVoter(9)));
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_failed_join_leaves_behind_is_taken_away() {
+    fn a_failed_join_is_cleaned_up() {
         let mut leader = Leader::of(3);
         leader.learners.insert(9);
         leader.joining.insert(9);
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_whose_name_was_taken_lets_its_vote_go() {
+    fn a_replaced_leader_removes_itself_as_a_voter() {
         let mut leader = Leader::of(3);
         // Node 1 is another machine now, with a vote of its own.
         leader.voters.insert(99);
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_takes_its_own_vote_only_after_it_was_removed() {
+    fn a_leader_stays_a_voter_until_it_is_removed_as_a_member() {
         let mut leader = Leader::of(0);
         leader.voters = [1, 2, 3].into();
         leader.add(2);
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_its_own_majority_would_not_answer_is_not_begun() {
+    fn a_change_that_would_lose_the_quorum_is_not_started() {
         let mut leader = Leader::of(3);
         leader.voters.insert(9);
         leader.answering = [1, 9].into();
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removal_is_finished_by_whoever_leads_next() {
+    fn the_next_leader_finishes_a_removal() {
         let mut leader = Leader::of(4);
         leader.apply(create());
         leader.verdict = Some(id(4));
@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn joins_are_gathered_before_one_rebalance() {
+    fn joins_are_batched_into_one_rebalance() {
         let mut leader = Leader::of(3);
         leader.apply(create());
         leader.voters.insert(4);
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn leases_that_are_due_are_ended() {
+    fn expired_leases_are_ended() {
         let mut leader = Leader::of(2);
         let (lease, owner) = ("l".to_owned(), "o".to_owned());
         leader.apply(Operation::GrantLease { lease, owner, ttl_ms: 2_000 });

@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn secret_or_certificate_let_in_whichever_is_asked_for() {
+    fn the_configured_secret_or_certificate_is_required() {
         let remote = |certified| Some(Remote { address: "127.0.0.1:1".parse().unwrap(), certified });
         let headers = |text: &str| HeaderMap::from_iter([(header::AUTHORIZATION, text.parse().unwrap())]);
         let open = Options::default();

@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn readers_never_see_half_a_change() {
+    fn readers_see_changes_atomically() {
         let cell = TopologyCell::new(topology(3, 1..=3));
         let cell = &cell;
         thread::scope(|scope| {

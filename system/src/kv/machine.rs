@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frozen_state_stays() {
+    fn a_frozen_state_ignores_later_writes() {
         let machine = KvMachine::default();
         machine.apply(0, Command::put("a", "1").encode_bytes());
         let frozen = machine.freeze();

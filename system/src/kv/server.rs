@@ -207,7 +207,7 @@ mod tests {
     use super::at_port;
 
     #[test]
-    fn peers_are_sent_to_the_same_host() {
+    fn the_peer_redirect_keeps_the_host() {
         assert_eq!(at_port("http://kv1:8080", 9080), "http://kv1:9080/raft/stream");
         assert_eq!(at_port("https://[::1]:8080", 1), "https://[::1]:1/raft/stream");
     }

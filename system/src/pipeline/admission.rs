@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_bounds_hold_and_shares_come_back() {
+    fn both_limits_hold_and_permits_are_released() {
         let admission = Admission::new(2, 100);
         let first = admission.admit(60).unwrap();
         assert!(admission.admit(41).is_none());

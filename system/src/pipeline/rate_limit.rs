@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn one_client_that_wants_everything_leaves_others_their_share() {
+    fn a_greedy_client_leaves_others_their_share() {
         let start = Instant::now();
         let config = RateLimitConfig { total_per_s: 100.0, client_per_s: 0.0, burst_s: 1.0 };
         let mut limiter = RateLimiter::new(config, start);

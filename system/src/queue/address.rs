@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_foreign_host_is_elsewhere() {
+    fn a_remote_host_is_detected() {
         for (addresses, host) in [
             ("unix:///var/run/docker.sock", None),
             ("/run/podman/podman.sock", None),
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_may_say_who_we_are() {
+    fn an_address_may_hold_credentials() {
         let url = Url::read("rediss://me:p%40ss@host:1/2");
         assert_eq!((url.scheme.as_str(), url.place.as_str()), ("rediss", "host:1/2"));
         assert_eq!((url.user.as_deref(), url.password), (Some("me"), Some(Secret::new("p@ss"))));

@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_range_begins_with_its_first_address_if_it_is_of_version_4() {
+    fn an_ipv4_range_begins_with_its_first_address() {
         assert_eq!(begin("172.18.0.0/16"), Some(Ipv4Addr::new(172, 18, 0, 0)));
         assert_eq!(begin("fd00::/64"), None);
     }

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn libraries_and_the_loader_are_found_and_what_the_kernel_brings_is_not() {
+    fn libraries_and_the_loader_are_found_but_not_the_vdso() {
         let listed = "\tlinux-vdso.so.1 (0x00007ffe)\n\tlibc.so.6 => /lib/x/libc.so.6 (0x00007f10)\n\
                       \t/lib64/ld-linux-x86-64.so.2 (0x00007f20)\n";
         let found = libraries(listed);

@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_cut_silences_a_members_link_and_a_healed_one_is_made_anew() {
+    async fn a_cut_silences_a_members_link_and_a_healed_one_reconnects() {
         let (link, proxy) = scene().await;
         link.runs_as(i32::try_from(std::process::id()).unwrap());
         let mut stream = TcpStream::connect(proxy).await.unwrap();
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_parts_one_side_from_the_rest_in_the_stated_direction() {
+    fn a_fault_partitions_one_side_in_the_stated_direction() {
         let met = |fault, side: &[usize]| {
             let at = SocketAddr::from(([127, 0, 0, 1], 1));
             let connection = Connection { from: at, proxy: at, to: 1, dialer: Dialer::Member(0).into() };
@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_is_no_member_is_not_cut_off() {
+    async fn non_members_are_not_cut_off() {
         let (link, proxy) = scene().await;
         link.cut().await;
         echo(&mut TcpStream::connect(proxy).await.unwrap()).await.unwrap();

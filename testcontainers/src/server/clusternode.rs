@@ -81,7 +81,7 @@ mod tests {
     use crate::server::sample;
 
     #[test]
-    fn one_founder_begins_the_cluster_and_all_know_each_other() {
+    fn one_member_bootstraps_and_all_know_each_other() {
         let mut layout = sample();
         let text = Clusternode::arguments(&layout);
         assert!(text.contains("--bootstrap=false\n--join-addr=127.0.0.1:3,127.0.0.1:5\n"), "{text}");

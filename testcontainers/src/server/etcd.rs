@@ -205,7 +205,7 @@ mod tests {
     use crate::server::sample;
 
     #[test]
-    fn the_stand_in_has_the_version_that_is_built() {
+    fn the_local_image_has_the_version_that_is_built() {
         let script = include_str!("../../images/build-local.sh");
         assert!(script.contains(&format!("etcd_version={VERSION}\n")) && script.contains(GO_PACKAGE));
         assert_eq!(LOCAL_IMAGE, format!("queuebench/etcd:{VERSION}"));

@@ -402,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn the_stand_in_has_the_version_that_is_fetched() {
+    fn the_local_image_has_the_version_that_is_fetched() {
         let script = include_str!("../../images/build-local.sh");
         assert!(script.contains(&format!("kafka_version={VERSION}\n")));
         assert!(script.contains(&format!("log_binding_version={LOG_BINDING_VERSION}\n")));

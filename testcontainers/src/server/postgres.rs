@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_url_names_the_server_and_the_way_in() {
+    fn a_url_names_the_server_and_its_credentials() {
         let url = "postgres://me:s%40cret@host/jobs?sslmode=require".to_owned();
         let external = Postgres.external(url, &|_| None);
         assert_eq!(external.address, "host:5432/jobs");

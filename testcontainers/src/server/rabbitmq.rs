@@ -282,7 +282,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_url_names_the_server_and_the_way_in() {
+    fn a_url_names_the_server_and_its_credentials() {
         let external = Rabbitmq.external("amqps://me:s%40cret@host/%2f?heartbeat=5".to_owned(), &|_| None);
         let config = Queue::fresh(&Place::new("q", &external.address));
         assert_eq!((config.address.as_str(), config.vhost.as_str()), ("host:5671", "/"));

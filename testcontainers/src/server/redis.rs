@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_url_names_the_server_and_the_way_in() {
+    fn a_url_names_the_server_and_its_credentials() {
         let external = Redis.external("rediss://me:s%40cret@host/3".to_owned(), &|_| None);
         assert_eq!(external.address, "host:6379/3");
         assert_eq!(external.credentials.password.as_deref(), Some("s@cret"));

@@ -98,7 +98,7 @@ fn options_are_read_as_people_write_them() {
 }
 
 #[test]
-fn rates_count_by_their_unit_of_time_and_grow_from_nothing() {
+fn rates_use_their_time_unit_and_ramp_from_zero() {
     let profile = imported(
         r#"{ "scenarios": {
             "trickle": { "executor": "constant-arrival-rate", "rate": 30, "timeUnit": "1m", "duration": "1d2h",
@@ -175,7 +175,7 @@ fn unsupported_settings_that_change_the_load_are_refused_with_their_line() {
 }
 
 #[test]
-fn what_has_no_counterpart_is_named() {
+fn unsupported_options_are_reported() {
     for (from, to, wants) in [
         (
             "\"vus\"",

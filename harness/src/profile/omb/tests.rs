@@ -47,7 +47,7 @@ fn a_workload_becomes_an_equivalent_profile() {
 }
 
 #[test]
-fn what_cannot_be_taken_over_is_named_with_its_line() {
+fn unsupported_keys_are_reported_with_their_line() {
     for (from, to, wants) in [
         (
             "producerRate: 2_000",
@@ -134,7 +134,7 @@ fn values_are_read_as_yaml_has_them_and_names_in_any_script() {
 }
 
 #[test]
-fn a_backlog_is_built_by_resting_consumers_and_then_drained() {
+fn a_backlog_is_built_by_pausing_consumers_and_then_drained() {
     let text = ORDERS.replace("SizeGB: 0", "SizeGB: 1").replace("producerRate: 2_000", "producerRate: 8192");
     let Import { profile, remarks } = imported(&text);
     let phases: Vec<_> = profile.phases.iter().map(|p| (p.name.as_str(), p.consumers, p.duration)).collect();

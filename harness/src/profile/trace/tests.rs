@@ -33,7 +33,7 @@ fn the_three_formats_read_the_same_and_in_order_of_time() {
 }
 
 #[test]
-fn times_are_told_apart_unless_their_format_is_given() {
+fn the_time_format_is_detected_unless_given() {
     let trace = |first: &str, second: &str| {
         let text = format!("{{\"at\":{first},\"who\":\"a\"}}\n{{\"at\":{second},\"who\":\"a\"}}\n");
         load(&text, TraceFormat::Jsonl, "auto").map(|trace| trace.records[1].at_ns)

@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_come_out_in_order_whatever_is_asked_for() {
+    fn messages_come_out_in_order_for_any_batch_size() {
         let mut inbox = Inbox::default();
         let (mut sent, mut received, mut emptied) = (0_usize, 0_usize, None);
         for most in (0..400).chain([1, 127, 128, 129, 1_000]) {

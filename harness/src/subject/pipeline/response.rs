@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_is_read_once_it_is_whole_and_what_follows_is_left() {
+    fn a_response_is_parsed_when_complete_and_later_bytes_are_kept() {
         let text = b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 5\r\nretry-after: 1\r\n\
             connection: close\r\n\r\nfull\nHTTP/1.1 200 OK\r\n";
         for cut in 0..text.len() - 17 {

@@ -70,14 +70,14 @@ fn const_id(members: &BTreeMap<NodeId, Duration>) -> &NodeId {
 }
 
 #[test]
-fn two_who_failed_as_often_as_the_threshold_remove() {
+fn two_observers_at_the_failure_threshold_remove_a_member() {
     assert_eq!(Case::of(3).failed(2, 3).heard(3, 2, 3, 99).verdict(), Some(id(2)));
     assert_eq!(Case::of(3).failed(2, 2).heard(3, 2, 3, 99).verdict(), None);
     assert_eq!(Case::of(3).failed(2, 3).heard(3, 2, 2, 99).verdict(), None);
 }
 
 #[test]
-fn one_broken_link_removes_nobody() {
+fn one_broken_link_removes_no_member() {
     assert_eq!(Case::of(3).failed(2, 99).verdict(), None, "nobody else said anything");
     assert_eq!(Case::of(3).failed(2, 99).heard(3, 2, 0, 99).verdict(), None, "another hears it");
     let split = Case::of(5).failed(2, 99).heard(3, 2, 9, 99).heard(4, 2, 0, 99);
@@ -86,7 +86,7 @@ fn one_broken_link_removes_nobody() {
 }
 
 #[test]
-fn old_news_do_not_count() {
+fn stale_reports_are_ignored() {
     assert_eq!(Case::of(3).failed(2, 3).heard(3, 2, 3, 87).verdict(), None);
     assert_eq!(Case::of(3).failed(2, 3).heard(3, 2, 3, 88).verdict(), Some(id(2)));
     let outdated_veto = Case::of(4).failed(2, 3).heard(3, 2, 3, 99).heard(4, 2, 0, 10);
@@ -94,13 +94,13 @@ fn old_news_do_not_count() {
 }
 
 #[test]
-fn a_strangers_and_the_suspects_own_word_do_not_count() {
+fn reports_from_non_members_and_from_the_suspect_are_ignored() {
     assert_eq!(Case::of(3).failed(2, 3).heard(9, 2, 3, 99).verdict(), None);
     assert_eq!(Case::of(3).failed(2, 3).heard(2, 2, 3, 99).verdict(), None);
 }
 
 #[test]
-fn a_majority_must_be_left() {
+fn a_removal_must_leave_a_majority() {
     assert_eq!(Case::of(2).failed(2, 9).verdict(), None);
     let three_of_five =
         Case::of(5).failed(2, 3).failed(3, 3).failed(4, 3).heard(5, 2, 3, 99).heard(5, 3, 3, 99);
@@ -113,7 +113,7 @@ fn a_majority_must_be_left() {
 }
 
 #[test]
-fn a_new_leader_and_a_new_member_are_given_time() {
+fn a_new_leader_and_a_new_member_get_a_grace_period() {
     let mut case = Case::of(4).failed(2, 3).heard(3, 2, 3, 99);
     case.members.insert(id(2), secs(86));
     assert_eq!(case.verdict(), None);
@@ -124,7 +124,7 @@ fn a_new_leader_and_a_new_member_are_given_time() {
 }
 
 #[test]
-fn a_new_leader_need_not_wait_once_everybody_has_told_it() {
+fn a_new_leader_skips_the_grace_period_once_all_have_reported() {
     let mut case = Case::of(5).failed(2, 3).failed(5, 3).heard(3, 2, 3, 99);
     case.judge.since = secs(86);
     assert_eq!(case.verdict(), None, "node 4 may have heard from it");
@@ -147,7 +147,7 @@ fn an_answer_clears_a_member() {
 }
 
 #[test]
-fn the_silence_of_a_leader_is_counted_on_though_another_leads() {
+fn failed_probes_of_a_leader_still_count_after_a_leader_change() {
     let watched: BTreeSet<_> = [id(2)].into();
     let mut seen = Observations::default();
     // Nodes 3 and 4 led one after the other, and 9 is no member any more.
@@ -166,7 +166,7 @@ fn the_silence_of_a_leader_is_counted_on_though_another_leads() {
 }
 
 #[test]
-fn everybody_is_watched_by_a_few() {
+fn every_member_has_a_few_observers() {
     for size in [1, 2, 3, 4, 5, 40] {
         let members: Vec<_> = (0..size).map(id).collect();
         let mut watched = BTreeMap::<NodeId, usize>::new();
@@ -183,7 +183,7 @@ fn everybody_is_watched_by_a_few() {
 }
 
 #[test]
-fn without_a_majority_or_leader_it_is_critical() {
+fn health_is_critical_without_a_majority_or_leader() {
     assert_eq!(status(3, 0, true), ClusterStatus::Healthy);
     assert_eq!(status(3, 1, true), ClusterStatus::Degraded);
     assert_eq!(status(3, 2, true), ClusterStatus::Critical);

@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_hook_is_told_in_order_and_survives_its_panic() {
+    async fn a_hook_gets_events_in_order_and_survives_its_panic() {
         let (bus, stop) = (EventBus::default(), CancellationToken::new());
         let (recorder, heard, _go) = recorder();
         bus.publish(0, vec![event(0)]);
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_waits_at_the_end_is_told_and_what_is_abandoned_is_noted() {
+    async fn pending_events_are_delivered_at_shutdown_and_abandoned_ones_recorded() {
         let (bus, stop) = (EventBus::default(), CancellationToken::new());
         let (recorder, heard, go) = recorder();
         let driving = bus.drive(recorder.clone(), stop.clone());
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_slow_hook_holds_up_nobody_and_is_told_what_it_missed() {
+    async fn a_slow_hook_blocks_no_other_and_learns_how_many_events_it_missed() {
         let (bus, stop) = (EventBus::with_capacity(4), CancellationToken::new());
         let (slow, slow_heard, go) = recorder();
         let (quick, quick_heard, _) = recorder();
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn hooks_of_a_group_are_told_of_each_event_in_turn() {
+    async fn hooks_of_a_group_get_each_event_in_turn() {
         let (bus, group) = (EventBus::default(), HookGroup::default());
         let (told, heard) = mpsc::channel();
         let named = |name| Arc::new(Named { name, told: Mutex::new(told.clone()) });

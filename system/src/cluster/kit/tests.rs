@@ -108,7 +108,7 @@ async fn next(heard: &mut UnboundedReceiver<Event>) -> Event {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_leader_moves_votes_and_every_handle_keeps_leases_and_locks() {
+async fn the_leader_changes_voters_and_every_node_serves_leases_and_locks() {
     let directory = tempfile::tempdir().unwrap();
     let nodes = three(directory.path(), |options| options).await;
     let leader = nodes.iter().find(|kit| kit.is_leader()).unwrap();
@@ -166,7 +166,7 @@ async fn the_leader_moves_votes_and_every_handle_keeps_leases_and_locks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_missed_more_than_the_log_keeps_is_sent_the_state_and_told_so() {
+async fn a_member_behind_the_purged_log_gets_a_snapshot_and_an_event() {
     let directory = tempfile::tempdir().unwrap();
     let often = |options| Options { snapshot_entries: 100, ..options };
     let mut nodes = three(directory.path(), often).await;
@@ -205,7 +205,7 @@ async fn a_member_that_missed_more_than_the_log_keeps_is_sent_the_state_and_told
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_is_one_still_when_it_is_told_another_name_of_its_cluster() {
+async fn a_member_rejoins_after_a_restart_with_another_cluster_name() {
     let directory = tempfile::tempdir().unwrap();
     let first = start(1, directory.path(), &[]).await;
     until("a cluster of one", || agreed(&first, 1)).await;
@@ -223,7 +223,7 @@ async fn a_member_is_one_still_when_it_is_told_another_name_of_its_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_machine_under_an_old_name_is_not_given_its_predecessors_orders() {
+async fn a_replacement_node_does_not_get_its_predecessors_events() {
     let directory = tempfile::tempdir().unwrap();
     let first = start(1, directory.path(), &[]).await;
     until("a cluster of one", || agreed(&first, 1)).await;

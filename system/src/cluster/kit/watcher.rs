@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn whom_the_leader_suspects_before_it_is_listed_here_does_not_count() {
+    fn suspects_that_are_not_yet_listed_as_members_are_ignored() {
         let id = |number: u32| -> NodeId { format!("node-{number}").parse().unwrap() };
         let members: BTreeMap<_, _> = [(id(1), ()), (id(2), ())].into();
         let suspects: BTreeSet<_> = (2..=6).map(id).collect();

@@ -73,7 +73,7 @@ fn three_members_get_the_known_assignment() {
 }
 
 #[test]
-fn a_fourth_member_takes_what_is_its_own_and_nothing_else() {
+fn a_fourth_member_moves_only_the_partitions_that_it_gains() {
     let before = Assignment::compute(64, 3, &nodes(1..=3)).unwrap();
     assert_eq!(counts(&before), (vec![17, 25, 22], vec![47, 39, 42]));
     let after = Assignment::compute(64, 3, &nodes(1..=4)).unwrap();
@@ -133,7 +133,7 @@ proptest! {
     /// A member that joins (or, read backwards, leaves) changes exactly the partitions in which it ranks
     /// among the first R, and there only makes room for itself.
     #[test]
-    fn one_member_changes_only_where_it_ranks(
+    fn a_join_changes_only_the_partitions_of_the_new_member(
         members in btree_set(0_u32..500, 1..16),
         joining in 500_u32..600,
         partitions in 1_u32..64,

@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn values_have_the_known_bounds_and_texts() {
+    fn values_have_the_specified_limits_and_messages() {
         let mut data = CustomData::default();
         assert_eq!(data.set("", &value(1)).unwrap_err().to_string(), "key cannot be empty");
         let said = data.set("k", &value(MAX_VALUE_BYTES + 1)).unwrap_err().to_string();

@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_that_is_not_kept_frees_its_locks() {
+    fn an_expired_lease_frees_its_locks() {
         let mut leases = Leases::default();
         leases.grant("a", "alice", 1_000, at(0)).unwrap();
         leases.grant("b", "bob", 5_000, at(0)).unwrap();

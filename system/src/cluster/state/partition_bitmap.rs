@@ -51,7 +51,7 @@ mod tests {
     struct Partitions(#[serde(with = "super")] Vec<PartitionId>);
 
     #[test]
-    fn long_lists_are_short_and_all_are_read_again() {
+    fn long_lists_are_compact_and_all_lists_round_trip() {
         let every = |step| Partitions((0..MAX_PARTITIONS).step_by(step).map(PartitionId).collect());
         for list in [Partitions(Vec::new()), every(200), every(3), every(1)] {
             let text = serde_json::to_string(&list).unwrap();

@@ -131,7 +131,7 @@ fn partitions_wait_for_enough_members() {
 }
 
 #[test]
-fn a_join_is_told_before_its_rebalance() {
+fn a_join_event_precedes_its_rebalance() {
     let mut cluster = Cluster::with_partitions(3);
     let mut events = cluster.done(add(4, 4, 1));
     assert_eq!(cluster.state.rebalance_due().map(|due| due.trigger), Some(Trigger::NodeJoin));
@@ -226,7 +226,7 @@ fn a_removal_decided_before_a_restart_does_not_hit_the_restarted() {
 }
 
 #[test]
-fn a_plan_is_what_then_happens_or_is_refused() {
+fn a_plan_is_applied_exactly_or_refused() {
     let mut cluster = Cluster::with_partitions(3);
     cluster.done(add(4, 4, 1));
     let plan = cluster.state.plan_rebalance().unwrap();
@@ -294,7 +294,7 @@ async fn a_hook_that_keeps_up_misses_nothing_when_the_largest_cluster_is_assigne
 }
 
 #[test]
-fn a_clusters_numbers_never_change() {
+fn the_cluster_configuration_is_immutable() {
     let mut cluster = Cluster::of(1, 16);
     let config = |partition_count| {
         let cluster_name = "c".to_owned();

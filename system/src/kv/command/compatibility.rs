@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_stops_at_what_it_does_not_know() {
+    fn a_member_stops_at_an_unknown_command() {
         let known =
             [Command::put("k", "v"), Command::put("k", "v").with_request_id("id"), Command::default()];
         let newer_action = Bytes::from_static(&[0x82, 0x01, 0]);

@@ -35,7 +35,7 @@ fn written(store: &Store) -> Vec<u8> {
 }
 
 #[test]
-fn what_older_versions_wrote_is_read_and_applied() {
+fn data_of_older_versions_is_read_and_applied() {
     let mut store = read(&mut &bytes(FORMAT_1)[..]).unwrap();
     let at = |store: &Store, revision| {
         let pairs = store.range(&"a".into(), &Bytes::from_static(&[0]), revision, 0).unwrap();
@@ -61,7 +61,7 @@ fn what_older_versions_wrote_is_read_and_applied() {
 }
 
 #[test]
-fn answers_of_an_older_version_make_no_other_state() {
+fn cached_results_of_an_older_version_do_not_change_the_hash() {
     let put = Command::put("a", "1").with_request_id("x");
     let (mut old, mut new) = (Store::default(), Store::default());
     // It had no checksums.
@@ -74,7 +74,7 @@ fn answers_of_an_older_version_make_no_other_state() {
 }
 
 #[test]
-fn leases_and_their_keys_come_back() {
+fn leases_and_their_keys_round_trip() {
     let mut store = Store::default();
     let grant = Action::Grant(Grant { id: 7, ttl: 60 });
     apply(&mut store, &Command { request_id: Bytes::new(), action: Some(grant) });
@@ -92,7 +92,7 @@ fn leases_and_their_keys_come_back() {
 }
 
 #[test]
-fn an_unknown_format_and_every_early_end_are_refused() {
+fn an_unknown_format_and_every_truncation_are_refused() {
     let whole = bytes(FORMAT_1);
     for length in 0..whole.len() {
         read(&mut &whole[..length]).unwrap_err();

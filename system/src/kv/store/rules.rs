@@ -79,7 +79,7 @@ fn nested_compares_are_judged_before_anything_is_written() {
 }
 
 #[test]
-fn a_step_that_cannot_be_done_undoes_all() {
+fn a_failed_step_rolls_the_transaction_back() {
     let mut store = filled();
     apply(&mut store, Action::Compact(Compact { revision: 4, ..Compact::default() }));
     let cases = [
@@ -152,7 +152,7 @@ fn compares_see_ranges_leases_and_absent_keys_as_etcd_does() {
 }
 
 #[test]
-fn a_lease_takes_its_keys_along_at_one_revision() {
+fn revoking_a_lease_deletes_its_keys_at_one_revision() {
     let mut store = filled();
     let grant = |id| Action::Grant(Grant { id, ttl: 10 });
     assert_eq!(apply(&mut store, grant(1)).revision, 8);

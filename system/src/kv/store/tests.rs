@@ -88,7 +88,7 @@ fn compaction_keeps_what_the_revision_shows() {
 }
 
 #[test]
-fn prefixes_end_where_they_should() {
+fn a_prefix_has_the_right_range_end() {
     assert_eq!(prefix_end(b"a/"), "a0");
     assert_eq!(prefix_end(b"a\xff"), "b");
     assert_eq!(prefix_end(b"\xff\xff"), &b"\0"[..]);
@@ -98,7 +98,7 @@ fn prefixes_end_where_they_should() {
 proptest! {
     /// At every revision that can be read, the store shows what a map replayed up to there holds.
     #[test]
-    fn history_is_what_happened(
+    fn history_matches_a_model(
         steps in proptest::collection::vec((0u8..6, any::<Option<u8>>()), 1..60),
         compact_at in 1i64..30,
     ) {

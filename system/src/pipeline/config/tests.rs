@@ -87,7 +87,7 @@ fn a_mistyped_limit_or_host_is_refused_by_name() {
 }
 
 #[test]
-fn a_program_starts_whatever_the_environment_says_of_the_others() {
+fn a_program_ignores_the_variables_of_other_programs() {
     let env = Env::of(&[("PROCESSOR_WORKERS", "0"), ("GRPC_ADDR", "here"), ("API_PORT", "7")]);
     assert_eq!(Settings::load_part::<GatewayConfig>(None, &env).unwrap().server.port, 7);
     assert!(Settings::load_part::<IngestConfig>(None, &env).is_ok());

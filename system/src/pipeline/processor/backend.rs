@@ -312,7 +312,7 @@ mod tests {
 
     #[test]
     #[cfg(feature = "kafka")]
-    fn the_log_in_of_kafka_reaches_its_client() {
+    fn kafka_credentials_reach_the_client() {
         let env =
             [("QUEUE_TYPE", "kafka"), ("KAFKA_SASL_USERNAME", "bench"), ("KAFKA_SASL_PASSWORD", "hunter2")];
         let settings = crate::config::Settings::load(None, &crate::config::Env::of(&env)).unwrap();
@@ -327,7 +327,7 @@ mod tests {
 
     #[test]
     #[cfg(all(feature = "nats", feature = "kafka"))]
-    fn no_client_goes_on_sending_what_the_caller_was_told_is_lost() {
+    fn no_client_retries_after_the_caller_got_a_failure() {
         let config = ProcessorConfig::default();
         for kind in ["nats", "kafka"] {
             let queue = single(&config, kind).unwrap().unwrap();

@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn where_all_are_needed_a_child_is_not_tried_without_the_others() {
+    async fn a_child_is_not_probed_alone_when_all_are_required() {
         let health = Health::new(2, Duration::from_secs(1));
         let both = ChildSet::all(2);
         health.down(0);

@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_given_back_is_delivered_once_more() {
+    fn a_released_message_is_redelivered_once() {
         let merge = Merge::new(10);
         deliver(&merge, "a", 1);
         deliver(&merge, "a", 2);
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_are_remembered_for_the_window_and_no_longer_and_in_hand_for_ever() {
+    fn settled_ids_expire_with_the_window_and_unsettled_ones_never() {
         let merge = Merge::new(3);
         deliver(&merge, "held", 0);
         for id in ["a", "b", "c", "d"] {
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_that_came_back_is_not_forgotten_with_its_first_coming() {
+    fn a_redelivered_id_does_not_expire_with_its_first_delivery() {
         let merge = Merge::new(3);
         deliver(&merge, "a", 0);
         merge.give_back(&"a".into(), true);

@@ -264,7 +264,7 @@ mod tests {
 
     /// Any complete set of answers gives an outcome, and the outcome never claims more than the answers show.
     #[test]
-    fn every_complete_set_of_answers_decides_and_claims_no_more_than_is_so() {
+    fn every_complete_set_of_outcomes_decides_without_overclaiming() {
         for strategy in [Strategy::FailFast, Strategy::BestEffort, Strategy::Quorum] {
             for children in 2..=4 {
                 for code in 0..81 {

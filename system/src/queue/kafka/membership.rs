@@ -341,7 +341,7 @@ mod tests {
     use crate::kafka::tracker::Revoked;
 
     #[tokio::test]
-    async fn what_was_processed_since_the_last_store_is_committed_when_its_partition_leaves() {
+    async fn processed_offsets_are_committed_when_their_partition_is_revoked() {
         let broker = Broker::start(1);
         let mut config = broker.config();
         // Nothing but the revocation commits.

@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_was_certainly_not_stored_is_rejected() {
+    fn only_messages_that_were_certainly_not_stored_are_rejected() {
         use RDKafkaErrorCode as Code;
         let of = |code, persisted| outcome_of(Some(code), persisted);
         assert_eq!(of(Code::MessageTimedOut, Persisted::No), Outcome::Rejected(RejectReason::NotSent));

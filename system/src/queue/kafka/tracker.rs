@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_received_before_a_revocation_does_not_count_after_it() {
+    fn messages_received_before_a_revocation_do_not_count_after_it() {
         let mut tracker = Tracker::new(10);
         assert_eq!(tracker.arrived(0, 1), None, "not assigned");
         tracker.assign(0);

@@ -63,7 +63,7 @@ fn requeued_messages_are_delivered_first_and_oldest_first() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_delayed_message_comes_after_its_delay_to_whoever_waits() {
+async fn a_delayed_message_reaches_a_waiting_subscriber_after_its_delay() {
     let queue = open(10, FullPolicy::Reject);
     let (sender, mut receiver) = (queue.sender().unwrap(), queue.receiver(&explicit("g")).unwrap());
     let mut other = queue.receiver(&explicit("g")).unwrap();

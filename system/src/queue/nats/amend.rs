@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stream_keeps_what_was_not_named() {
+    fn a_stream_keeps_settings_that_were_not_given() {
         let found = Config {
             name: "MINE".to_owned(),
             subjects: vec!["mine.>".to_owned(), "other".to_owned()],
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subject_of_ours_joins_those_that_are_there() {
+    fn our_subject_is_added_to_the_existing_ones() {
         let stream = |subjects: &[&str]| Config {
             subjects: subjects.iter().map(|&s| s.into()).collect(),
             ..Config::default()

@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_may_take_more_than_its_queue_but_not_something_else() {
+    fn a_streams_subject_pattern_must_cover_the_queues_subject() {
         for (pattern, covered) in [
             ("diplom.*", true),
             ("diplom.>", true),

@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_delay_is_said_in_nanoseconds() {
+    fn a_delay_is_sent_in_nanoseconds() {
         assert_eq!(nak_after(Duration::from_millis(1500)), "-NAK {\"delay\":1500000000}");
     }
 }

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_comes_back_as_it_went_out() {
+    fn headers_round_trip() {
         let mut message = Message::new("päyload").with_id("id-1 ü").with_key("k 1");
         message.headers = vec![(Bytes::from("A"), Bytes::from("1")), (Bytes::from("A"), Bytes::from("ß"))];
         assert_eq!(round_trip(&message), message);

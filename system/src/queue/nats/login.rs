@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_log_in_goes_to_the_settings_and_not_into_the_address() {
+    fn credentials_go_into_the_settings_and_not_the_address() {
         let user = |password: &str| NatsAuth::UserPassword {
             user: "me".to_owned(),
             password: Secret::new(password),
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_in_comes_out_of_an_address_as_it_was_put_in() {
+    fn credentials_round_trip_through_an_address() {
         let auth = NatsAuth::UserPassword { user: "m:e".to_owned(), password: Secret::new("p@s/s,1") };
         for auth in [auth, NatsAuth::Token(Secret::new("t:0@ken"))] {
             let urls = with_login("nats://n:1,m:2", &auth);

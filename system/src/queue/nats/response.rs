@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn usual_answers_are_told_apart() {
+    fn common_responses_are_classified() {
         let read = |text: &str| PublishResponse::read(text.as_bytes(), None);
         assert_eq!(read(r#"{"stream":"S","seq":17}"#), PublishResponse::Stored);
         assert_eq!(read(r#"{"stream":"S","seq":17,"domain":"hub"}"#), PublishResponse::Stored);

@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_message_is_confirmed_once_whatever_the_order() {
+    fn each_message_is_confirmed_once_in_any_order() {
         let mut sent = Unconfirmed { confirmed: 0, tokens: (1..=5).map(|n| Some(Token(n))).collect() };
         let confirms: [(u64, bool, &[u64]); 5] =
             [(2, false, &[2]), (3, true, &[1, 3]), (3, false, &[]), (9, false, &[]), (5, true, &[4, 5])];

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_older_copy_does_not_know_what_came_after_it() {
+    fn an_older_copy_lacks_the_later_starts() {
         let dir = tempfile::tempdir().unwrap();
         let begin = || StartHistory::begin(dir.path()).unwrap();
         let first = begin();

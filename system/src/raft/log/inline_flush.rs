@@ -56,14 +56,14 @@ mod tests {
     }
 
     #[test]
-    fn a_writer_is_alone_after_some_flushes_without_others() {
+    fn a_single_writer_is_detected_after_some_flushes() {
         let mut single_writer = SingleWriterDetector::default();
         assert!(!after(&mut single_writer, ALONE_AFTER - 1));
         assert!(after(&mut single_writer, 1));
     }
 
     #[test]
-    fn every_sign_of_others_counts() {
+    fn any_concurrent_read_or_write_resets_the_detector() {
         type Sign = fn(&mut SingleWriterDetector) -> bool;
         let signs: [(&str, Sign); 3] = [
             ("a read", |single_writer| single_writer.is_single(1)),
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_disk_is_left_to_the_other_thread_as_long_as_it_is_slow() {
+    fn a_slow_disk_is_not_flushed_inline() {
         let mut single_writer = SingleWriterDetector::default();
         assert!(after(&mut single_writer, ALONE_AFTER));
         single_writer.flushed(SHORT_FLUSH, 0);

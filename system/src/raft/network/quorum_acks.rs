@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_of_each_configuration_must_have_followed_in_this_term_since_then() {
+    fn each_configuration_needs_a_majority_of_recent_acks_in_this_term() {
         let quorum_acks = QuorumAcks::default();
         let then = BootInstant::now();
         let later = BootInstant(then.0 + Duration::from_nanos(1));

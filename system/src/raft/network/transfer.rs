@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_transfer_may_be_slow_but_not_stand_still() {
+    async fn a_transfer_may_be_slow_but_must_not_stall() {
         let dir = tempfile::tempdir().unwrap();
         let store = SnapshotStore::open(Arc::new(RealDisk), dir.path().into()).unwrap();
         let mut writer = store.begin(&SnapshotHead { meta: SnapshotMeta::default() }).unwrap();

@@ -87,7 +87,7 @@ async fn echoes(node: &Node<Echo>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_write_for_another_term_is_not_done() {
+async fn a_write_for_another_term_is_not_applied() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(dir.path(), founder(&[URL])).await.unwrap();
     echoes(&node).await;
@@ -100,7 +100,7 @@ async fn a_write_for_another_term_is_not_done() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_whose_log_is_gone_does_not_begin_another() {
+async fn a_member_whose_log_is_missing_refuses_to_start() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(dir.path(), founder(&[URL])).await.unwrap();
     echoes(&node).await;
@@ -111,7 +111,7 @@ async fn a_member_whose_log_is_gone_does_not_begin_another() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_never_joined_may_found_a_cluster() {
+async fn a_node_that_never_joined_may_bootstrap_a_cluster() {
     let dir = tempfile::tempdir().unwrap();
     stop(start(dir.path(), Membership::Joiner).await.unwrap()).await;
     let node = start(dir.path(), founder(&[URL])).await.unwrap();
@@ -120,7 +120,7 @@ async fn a_node_that_never_joined_may_found_a_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_was_asked_to_join_founds_nothing() {
+async fn a_node_that_was_asked_to_join_does_not_bootstrap() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(dir.path(), Membership::Joiner).await.unwrap();
     let hello = Hello { cluster: 7, from: 9, to: node.identity.node(), name: "peer".into(), incarnation: 1 };
@@ -133,7 +133,7 @@ async fn a_node_that_was_asked_to_join_founds_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn other_peers_than_those_of_the_beginning_are_refused() {
+async fn a_changed_list_of_initial_peers_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(dir.path(), founder(&[URL, OTHER])).await.unwrap();
     // As if the other had answered.
@@ -217,7 +217,7 @@ async fn a_disk_that_hangs_with_the_runtime_is_noticed_from_outside() {
 
 /// Simulates a crash after a snapshot was received and before the conflicting log entries were removed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_that_contradicts_the_newest_snapshot_follows_it() {
+async fn the_newest_snapshot_overrides_a_conflicting_log() {
     let dir = tempfile::tempdir().unwrap();
     let membership = founder(&[URL, OTHER]);
     let identity = Identity::open(dir.path(), "own", URL, &membership).unwrap();
@@ -302,7 +302,7 @@ async fn send(connection: &mut Connection, content: &[u8], from: u64, to: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broken_transfer_of_a_snapshot_goes_on_and_a_damaged_one_begins_again() {
+async fn an_interrupted_snapshot_transfer_resumes_and_a_corrupt_one_restarts() {
     let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let peers = [(9, Peer { url: OTHER.into() })];
     let members = crate::types::Membership::new(vec![BTreeSet::from([9])], BTreeMap::from(peers)).unwrap();

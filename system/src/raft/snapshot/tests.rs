@@ -54,7 +54,7 @@ fn a_damaged_file_is_refused_wherever_the_damage_is() {
 }
 
 #[test]
-fn a_transfer_that_a_power_loss_broke_ends_with_the_whole_snapshot_or_begins_again() {
+fn a_transfer_completes_or_restarts_after_a_power_loss() {
     let sent = bytes(&write(&store(&MemoryDisk::new()), 9));
     for survives in [0, 1, u64::MAX] {
         let disk = MemoryDisk::new();

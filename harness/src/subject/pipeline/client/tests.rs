@@ -90,7 +90,7 @@ async fn long_requests_go_out_whole_one_after_another() {
 }
 
 #[tokio::test]
-async fn an_overdue_answer_costs_its_own_request_only() {
+async fn a_response_timeout_fails_only_its_own_request() {
     let (_pipeline, publisher, _sink, mut heard) = client(300, &[b"", ANSWER]).await;
     let wanted = [Outcome::Unknown(UnknownReason::TimedOut), Outcome::Acknowledged];
     for (token, outcome) in (0..).zip(wanted) {
@@ -100,7 +100,7 @@ async fn an_overdue_answer_costs_its_own_request_only() {
 }
 
 #[tokio::test]
-async fn an_overdue_answer_ends_a_request_that_is_still_going_out() {
+async fn a_response_timeout_ends_a_partly_written_request() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_send_buffer_size(4 << 10).unwrap();
@@ -122,7 +122,7 @@ async fn an_overdue_answer_ends_a_request_that_is_still_going_out() {
 }
 
 #[tokio::test]
-async fn what_is_sent_while_a_connection_ends_goes_out_on_the_next() {
+async fn a_request_sent_while_a_connection_closes_uses_the_next_one() {
     let (_pipeline, publisher, sink, mut heard) = client(5_000, &[LAST_ANSWER, ANSWER]).await;
     assert!(sink.next.set(publisher.clone()).is_ok());
     let _ = publisher.publish(Message::new("last"), Token(0)).await.unwrap();

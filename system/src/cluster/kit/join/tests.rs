@@ -8,7 +8,7 @@ use crate::{
 };
 
 #[test]
-fn an_identity_without_a_cluster_is_no_cluster() {
+fn an_identity_alone_does_not_count_as_a_cluster() {
     let directory = tempfile::tempdir().unwrap();
     assert!(!has_cluster(directory.path()));
     std::fs::create_dir(directory.path().join("raft")).unwrap();
@@ -21,7 +21,7 @@ fn an_identity_without_a_cluster_is_no_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn beside_a_cluster_that_is_closed_to_it_a_node_begins_no_other() {
+async fn a_node_that_a_cluster_refuses_does_not_bootstrap_another() {
     let directory = tempfile::tempdir().unwrap();
     let shared_secret = Some("s3cret".to_owned());
     let closed = Options { shared_secret, protect_reads: true, ..options(1, directory.path(), &[]) };
@@ -33,7 +33,7 @@ async fn beside_a_cluster_that_is_closed_to_it_a_node_begins_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_set_up_for_another_cluster_is_not_taken_in() {
+async fn a_node_configured_for_another_cluster_is_refused() {
     let directory = tempfile::tempdir().unwrap();
     let named = |name: &str, number, known: &[&ClusterKit]| Options {
         cluster_name: name.to_owned(),

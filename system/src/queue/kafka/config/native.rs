@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn properties_go_over_the_settings_and_our_own_choices_by_either_name() {
+    fn properties_override_settings_and_defaults_under_either_name() {
         let mut config = KafkaConfig::default();
         for (name, value) in
             [("compression.codec", "lz4"), ("linger.ms", "7"), ("queued.min.messages", "5"), ("debug", "msg")]

@@ -28,7 +28,7 @@ fn without_session() -> Arc<PublishConnection> {
 
 /// The link ends after a message reserves its slot and before it fills the slot.
 #[tokio::test]
-async fn a_message_is_not_accepted_after_the_link_ends() {
+async fn a_message_is_not_accepted_after_the_connection_ends() {
     let link = without_session();
     let owner = Arc::new(Owner::new(Arc::new(NoOutcomeExpected)));
     let slot = link.slots.reserve().await.unwrap();

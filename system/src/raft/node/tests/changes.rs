@@ -61,7 +61,7 @@ fn halfway(metrics: &RaftMetrics<Types>) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_that_a_dead_leader_left_halfway_is_ended_by_the_next() {
+async fn the_next_leader_finishes_an_interrupted_membership_change() {
     let dir = tempfile::tempdir().unwrap();
     let mut nodes = found(dir.path(), 3).await;
     let began = Instant::now();

@@ -33,7 +33,7 @@ fn config(dir: &Path, member: usize, detours: BTreeMap<String, String>) -> NodeC
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_go_on_with_what_the_first_release_wrote() {
+async fn members_start_from_the_data_of_the_first_release() {
     let dir = tempfile::tempdir().unwrap();
     unpack(dir.path());
     let (mut listeners, mut detours) = (Vec::new(), BTreeMap::new());

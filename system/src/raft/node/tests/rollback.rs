@@ -93,7 +93,7 @@ impl Members {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_lost_what_it_confirmed_takes_no_part() {
+async fn a_member_that_lost_acknowledged_data_is_excluded() {
     let mut members = Members::found().await;
     members.write().await;
     let (own, copy) = (members.path(0), members.dir.path().join("copy"));
