@@ -77,7 +77,7 @@ pub(super) fn warn_if_unauthenticated(options: &Options) {
     };
     let administer = if options.admin_token.is_none() { "remove members, rebalance, " } else { "" };
     tracing::warn!(
-        "any client that reaches this node may {replicate}{administer}read and change custom data: set CLUSTER_SECRET, or {closed_by}"
+        "anyone who can reach this node can {replicate}{administer}read and change custom data: set CLUSTER_SECRET, or {closed_by}"
     );
 }
 

@@ -74,7 +74,7 @@ impl Access {
         let all = [
             (
                 Caller::Client,
-                "read and write every key (closed by --tls-cert with --tls-client-certificates)",
+                "read and write every key (restrict with --tls-cert and --tls-client-certificates)",
             ),
             (Caller::Admin, "change the members (KV_ADMIN_TOKEN)"),
             (Caller::Peer, "replicate (KV_CLUSTER_SECRET or --tls-cert)"),
