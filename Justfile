@@ -32,7 +32,7 @@ test-restart KEYS="1000000" *ARGS:
     QUEUEBENCH_KV_KEYS={{KEYS}} cargo test --release -p queuebench-system --test kv_cluster members_serve {{ARGS}} -- --nocapture
 
 # The long form of the membership storms: 10,000 simulated ones, then five minutes of kills and pauses of real
-# processes, and 24 deaths with their times.
+# processes, and 24 timed failovers.
 test-storms SEEDS="10000" SECONDS="300" *ARGS:
     QUEUEBENCH_SIM_SEEDS={{SEEDS}} cargo test --release -p queuebench-system --no-default-features --features cluster --test cluster_simulation {{ARGS}} -- --nocapture
     QUEUEBENCH_STORM_SECONDS={{SECONDS}} cargo test --release -p queuebench-system --no-default-features --features cluster --test cluster_nodes storm {{ARGS}} -- --nocapture --test-threads 1
@@ -41,20 +41,20 @@ test-storms SEEDS="10000" SECONDS="300" *ARGS:
 cluster-scale:
     cargo test --release -p queuebench-system --no-default-features --features cluster --test cluster_simulation agree -- --nocapture --test-threads 1
 
-# The cluster library at work: three nodes, a load, one killed, nothing acknowledged lost.
+# Run the cluster example: kill one of three nodes under load, and check that no acknowledged write is lost.
 cluster-examples:
     for mode in server-side sync-replication async-replication custom-data; do system/examples/cluster/run-$mode.sh; done
 
-# The benches, named after the modules they measure, and what a message allocates.
+# The benches, named after the modules they measure, and the allocations per message.
 bench *ARGS:
     cargo bench {{ARGS}}
 
-# Our Raft log and key-value state beside the crates that could take their place: `just engines logs`, `just engines
+# Compare our Raft log and key-value state with the crates that could replace them: `just engines logs`, `just engines
 # states`.
 engines *ARGS:
     cargo run --release --manifest-path benches/engines/Cargo.toml -- {{ARGS}}
 
-# Fuzz one parser; `ls harness/fuzz/targets` names them (needs cargo-fuzz). A panic, a hang or 256 MB is a finding.
+# Fuzz one parser; `ls harness/fuzz/targets` lists them (needs cargo-fuzz). A panic, a hang or 256 MB is a finding.
 fuzz TARGET SECONDS="3600":
     cp Cargo.lock harness/fuzz && mkdir -p harness/fuzz/corpus/{{TARGET}}
     cd harness && cargo fuzz run --dev --sanitizer none {{TARGET}} fuzz/corpus/{{TARGET}} fuzz/seeds/{{TARGET}} -- -max_total_time={{SECONDS}} -rss_limit_mb=256 -timeout=30

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# What the link proxies and the FUSE disk cost while nothing is broken: fault_costs.sh [ROUNDS]
+# Measures the overhead of the link proxies and the FUSE disk while no fault is active: fault_costs.sh [ROUNDS]
 #
-# A run gets them when its profile has such a fault. So each case runs twice in turn, once with a fault after its
+# A run uses them only if its profile has such a fault. So each case runs twice, once with a fault after its
 # measured phases.
 set -euo pipefail
 cd "$(dirname "$0")/.."

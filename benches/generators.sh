@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Our HTTP load generator against wrk, oha and goose, in turns on the same server and the same cores: closed with 16
 # and 64 connections, open at 5,000 requests a second, and the same on a server that stalls 200 ms of every second.
-# Ends with the ratios that are wanted.
+# Prints the ratios and their targets at the end.
 #
 #   cargo build --release -p queuebench-benches --features goose \
 #       --example three_hops --example http_generator --example goose_generator
@@ -9,8 +9,8 @@
 #
 # Programs: $EXAMPLES (target/release/examples), wrk, and oha from PATH or $OHA. The server has $THREADS threads (2).
 # In closed loads ours and wrk have as many threads as oha takes on two cores: $PRODUCERS (2).
-# CPU is what the generator's process took, in core-seconds. Latencies of open loads count from when a request was
-# due, so a stalled server shows in all that it kept waiting: a fifth of them.
+# CPU is the generator's process time, in core-seconds. Latencies of open loads count from when a request was
+# due, so a stall shows in every request that it delayed: a fifth of them.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 rounds=${1:-3} seconds=${2:-5} rate=5000
@@ -50,7 +50,7 @@ run_oha() {
     "$oha" --no-tui --output-format json -z "${seconds}s" -c "$2" ${3:+-q "$3" --latency-correction} \
         -m POST -T application/json -d "$body" "http://127.0.0.1:$1/ingest"
 }
-# oha's report as a line like the others'.
+# Converts oha's report to the line format of the others.
 line_of_oha() {
     python3 -c '
 import json, sys
@@ -79,7 +79,7 @@ for round in $(seq "$rounds"); do
     done
     for tool in ours oha; do measure "$round" open "$tool" "$port" 64 "$rate"; done
     for tool in ours oha; do
-        # From the middle of a second to the middle of another: no stall is cut in half.
+        # Start and end in the middle of a second, so that no stall is cut in half.
         sleep "$(date +%N | awk '{ print (1.5 - $1 / 1e9) % 1 }')"
         measure "$round" stalling "$tool" "$stalling" 64 "$rate"
     done

@@ -1,8 +1,8 @@
 # shellcheck shell=bash
-# Figures of subjects that run in turns, and how one stands to another; sourced by the scripts beside it.
+# Records figures of subjects that run alternately, and prints their ratios. Sourced by the scripts in this folder.
 #
-# A ratio is taken within each round, where both met the same machine, and the median of the rounds is held against
-# its target.
+# Ratios are computed per round, so that both subjects ran under the same conditions. The median over the rounds is
+# compared with the target.
 
 figures=$(mktemp)
 
@@ -11,13 +11,13 @@ value() { # NAME LINE
     sed -n "s/.* $1=\([0-9.]*\).*/\1/p" <<<"$2"
 }
 
-# Remembers one figure.
+# Records one figure.
 note() { # ROUND WHAT SUBJECT VALUE
     [[ -n $4 ]] || { echo "no figure for $2 of $3" >&2; return 1; }
     printf '%s\t%s\t%s\t%s\n' "$@" >>"$figures"
 }
 
-# Says how OURS stands to THEIRS, and whether that is what is wanted.
+# Prints the ratio of OURS to THEIRS, and whether it meets the target.
 ratio() { # WHAT OURS THEIRS [at-least|at-most|within LIMIT]
     awk -F'\t' -v what="$1" -v ours="$2" -v theirs="$3" '
         $2 == what && $3 == ours { a[$1] = $4 }

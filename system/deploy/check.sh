@@ -5,7 +5,7 @@
 # or a panel names must be in it, and every panel's expression must give a value. A real OpenTelemetry collector must
 # receive a span for one record from every service, in one trace.
 #
-# Programs are looked for in $PROGRAMS (target/debug). A tool that is not there is named and left out; with
+# Programs come from $PROGRAMS (target/debug). A missing tool is reported and skipped; with
 # QUEUEBENCH_REQUIRE_TOOLS="promtool prometheus helm" its absence is a failure.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)

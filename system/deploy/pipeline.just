@@ -16,7 +16,7 @@ build:
 proto:
     cargo check -p queuebench-system --no-default-features --features pipeline
 
-# The gRPC server alone.
+# Only the gRPC server.
 grpc-server:
     cargo build --release -p queuebench-system --bin grpc-server
 
@@ -116,27 +116,27 @@ fmt:
 tidy:
     cargo machete
 
-# Where the three programs spend their time under wrk: perf records into results/profiles (needs perf and wrk).
+# Profile the three programs under wrk: perf writes to results/profiles (needs perf and wrk).
 profile-complete SECONDS="10":
     cargo build --profile profiling -p queuebench-system {{programs}}
     system/deploy/scripts/profile.sh {{SECONDS}}
 
-# Helm, Prometheus, alerts and dashboards against the real tools and a live scrape; absent tools are named.
+# Helm, Prometheus, alerts and dashboards against the real tools and a live scrape; missing tools are reported.
 check-deploy:
     cargo build -p queuebench-system {{programs}}
     system/deploy/check.sh
 
-# A stock OpenTelemetry collector in target/otelcol, made by its own builder (needs Go).
+# Build a stock OpenTelemetry collector into target/otelcol with its builder (needs Go).
 otelcol:
     GOBIN={{justfile_directory()}}/target/otelcol go install go.opentelemetry.io/collector/cmd/builder@v0.165.0
     target/otelcol/builder --config system/deploy/otelcol/builder.yaml
 
-# One record's trace through the services and the queue, as that collector gets it.
+# Check that an OpenTelemetry collector gets one record's trace through the services and the queue.
 traces QUEUE="memory":
     cargo build -p queuebench-system {{programs}}
     QUEUE_TYPE={{QUEUE}} system/deploy/scripts/traces.sh
 
-# k6, the one tool that the scenarios need.
+# Install k6, the only tool that the scenarios need.
 phase4-install:
     go install go.k6.io/k6@v1.8.1
 
@@ -144,7 +144,7 @@ phase4-install:
 phase4-check:
     system/deploy/scripts/readiness.sh
 
-# The full suite, each test against a fresh pipeline with its number of processors; --short squeezes it, SKIP_SOAK=true
+# The full suite, each test against a fresh pipeline with its number of processors; --short shortens it, SKIP_SOAK=true
 # leaves out the two hours at its end, and KEEP_MONITORING=true leaves the Prometheus that watched it running.
 phase4-run *ARGS: build
     system/deploy/k6/run.sh --local --suite {{ARGS}}

@@ -1,4 +1,4 @@
-# Sourced by the scripts that start our programs on free ports: they set `root` and `logs` before.
+# Sourced by the scripts that start our programs on free ports: they must set `root` and `logs` first.
 # shellcheck shell=bash
 
 pids=()

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The recipes that need no more than running services, on real ones: programs of $PROGRAMS (target/debug).
+# Runs the recipes that need only running services, against the programs in $PROGRAMS (target/debug).
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 work=$(mktemp -d)

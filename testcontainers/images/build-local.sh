@@ -1,12 +1,12 @@
 #!/bin/sh
-# Makes container images of the servers on a machine whose engine reaches no registry.
+# Builds container images of the servers, for machines that cannot reach a registry.
 #
 #   testcontainers/images/build-local.sh [nats] [kafka] [etcd] [conda]
 #
-# An image that is already there is left as it is. Needs a running engine; for nats and etcd Go; for kafka Maven
+# Existing images are kept. Needs a running engine; for nats and etcd Go; for kafka Maven
 # and mmdebstrap (Debian); for conda, which holds PostgreSQL, RabbitMQ and Redis, micromamba and mmdebstrap.
 # Set QUEUEBENCH_NATS_IMAGE, QUEUEBENCH_KAFKA_IMAGE and QUEUEBENCH_ETCD_IMAGE to other
-# images to use those. Nodes of our own need no image: they run in an empty one, from the program itself.
+# images to use those. Our own nodes need no image: their executable is mounted into an empty one.
 set -eu
 
 nats_version=2.15.2
@@ -51,7 +51,7 @@ build_etcd() {
     say "building etcd $etcd_version with go"
     context=$work/etcd
     mkdir "$context"
-    # Its module replaces its own dependencies, so it is built from a module of ours.
+    # Its go.mod has replace directives, so it is built from a wrapper module.
     printf 'module queuebench/etcd\n\nrequire go.etcd.io/etcd/server/v3 v%s\n' "$etcd_version" >"$context/go.mod"
     (cd "$context" && CGO_ENABLED=0 GOOS='' GOARCH='' \
         go build -mod=mod -trimpath -o etcd go.etcd.io/etcd/server/v3)

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Fails with 3 when a queue has become slower than in the run that is kept from last week.
+# Exits with 3 if a queue is slower than in last week's baseline run.
 #
 #   slow-down.sh KEPT [arguments of `queuebench compare queues`]
 #
-# KEPT is a folder that the CI keeps between jobs. It gets a run for each kind of machine, since only runs on the same one
-# can be compared, and a newer one when that is a week old.
+# KEPT is a folder that the CI keeps between jobs. It holds one baseline per machine type, because only runs on the
+# same type are comparable. A baseline is replaced when it is a week old.
 set -euo pipefail
 kept=${1:?the folder that is kept between jobs}
 shift

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Starts compose.yaml once, with an image of the program that is built already ($PROGRAMS, target/debug): all three
+# Starts compose.yaml once, with an image of the prebuilt program ($PROGRAMS, target/debug): all three
 # nodes must be ready, and healthy by the file's own check. Needs a container engine, docker compose or
-# docker-compose, and no registry. Runs beside a cluster of the same file: it takes ports, volumes and an image of its
-# own.
+# docker-compose, and no registry. It uses its own ports, volumes and image, so it does not disturb a running cluster
+# from the same file.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 programs=${PROGRAMS:-$here/../../../target/debug}
@@ -24,7 +24,7 @@ sed -e '/^name:/d' -e 's/"127.0.0.1:[0-9]*:/"127.0.0.1::/g' -e "s|image: .*|imag
     "$here/compose.yaml" >"$work/compose.yaml"
 env -i PATH="$PATH" HOME="$HOME" "${compose[@]}" config --quiet
 
-# The program, what the health check calls, and the libraries of all of them.
+# The program, the health check's tools, and their shared libraries.
 mkdir -p "$work/root/usr/local/bin" "$work/root/data"
 cp "$programs/clusternode" "$work/root/usr/local/bin/program"
 chown 10001 "$work/root/data"

@@ -3,7 +3,7 @@
 #   docker compose -f system/deploy/cluster/compose.yaml up --build
 #   curl -s localhost:8080/cluster
 #
-# Ports are published on the loopback interface only. CLUSTER_SECRET, if set, is asked for on joining,
+# Ports are published on the loopback interface only. CLUSTER_SECRET, if set, is required for joining,
 # replication, administration and custom data.
 name: queuebench-cluster
 

@@ -3,9 +3,9 @@
 #   kubectl create secret generic clusternode --from-literal=secret="$(openssl rand -hex 32)"
 #   kubectl apply -f system/deploy/cluster/statefulset.yaml
 #
-# Pods start in parallel and are found before they are ready: readiness needs as many members as the
-# replication factor, so the first pod alone is never ready. A pod that is restarted keeps its place; to take
-# one out for good, POST /remove-node first, then scale down.
+# Pods start in parallel and resolve in DNS before they are ready: readiness needs as many members as the
+# replication factor, so the first pod alone is never ready. A restarted pod stays a member; to remove
+# one permanently, POST /remove-node first, then scale down.
 apiVersion: v1
 kind: Service
 metadata:
@@ -52,7 +52,7 @@ spec:
     metadata:
       labels: { app: clusternode }
     spec:
-      # A Service called kv or http beside this one would otherwise set KV_PORT or HTTP_PORT, to a URL.
+      # A Service called kv or http in this namespace would otherwise set KV_PORT or HTTP_PORT, to a URL.
       enableServiceLinks: false
       terminationGracePeriodSeconds: 20
       securityContext:

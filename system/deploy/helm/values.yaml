@@ -27,7 +27,7 @@ otlpEndpoint: ""       # trace collector, such as http://collector:4317; empty d
 prometheusScrape: true # annotations that scrapers look for
 extraEnv: []           # further variables of every pod, as Kubernetes writes them; each service has its own list too
 
-# The memory of each service is for maxInFlightBytes of bodies, three times over, and 30 kB for each of 4,096 connections.
+# Each service's memory covers three times maxInFlightBytes, plus 30 kB for each of 4,096 connections.
 #
 # Ingest and the processor are headless services: their names resolve to all their pods, and the calling service
 # keeps a stream to each.

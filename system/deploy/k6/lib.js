@@ -49,7 +49,7 @@ export function post(url, body, headers, timeout) {
   return http.post(url, JSON.stringify(body), {
     headers: Object.assign({ 'Content-Type': 'application/json' }, headers || {}),
     timeout: timeout || '10s',
-    // One series for each route, whatever the query.
+    // One series for each route, regardless of the query.
     tags: { name: url },
   });
 }

@@ -4,12 +4,12 @@
 #   system/deploy/k6/run.sh [--local] [--short] [--suite] [--out DIR] TEST…
 #
 # A TEST is a scenario (smoke load simple-load scaled-load quick-4x quick-8x quick-demo spike soak; all of them
-# unless given) or NAME=SCENARIO:PROCESSORS, which --local starts with so many processors. --suite names the five
+# unless given) or NAME=SCENARIO:PROCESSORS, which --local starts with that many processors. --suite names the five
 # tests of the full suite, with 50 posts and a pause before each and a pause after it (none with --short);
 # SKIP_SOAK=true leaves out its last one, which takes two hours. A suite is watched by Prometheus (monitoring.sh);
 # KEEP_MONITORING=true leaves that running.
 #
-# Programs are looked for in $PROGRAMS (target/release), k6 on PATH or in $K6. Ends with the first failed threshold.
+# Programs come from $PROGRAMS (target/release), k6 on PATH or in $K6. Stops at the first failed threshold.
 # DIR gets test_info.json and for each test <name>_summary.json, <name>_analysis.md (with grades), <name>_output.log
 # and, with RAW=1, k6's own lines as <name>_results.json (gigabytes for the long ones).
 set -euo pipefail

@@ -1,5 +1,5 @@
 # Every series named here is exposed by the services themselves or by node-exporter and cAdvisor beside them;
-# a test compares this file with live scrapes, and rules_test.yaml lets every alert fire.
+# a test compares this file with live scrapes, and rules_test.yaml fires every alert.
 groups:
   - name: application
     rules:
@@ -68,7 +68,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} runs 100 tasks more than a quarter of an hour ago"
-  # Of the exporters beside the services: node-exporter and cAdvisor.
+  # Alerts on the exporters: node-exporter and cAdvisor.
   - name: system
     rules:
       - alert: HighCPUUsage
@@ -114,7 +114,7 @@ groups:
         annotations:
           summary: "{{ $labels.name }} uses more than 80 % of a core"
       - alert: ContainerHighMemory
-        # Without a limit the ratio is infinite, which is no alarm.
+        # Without a limit the ratio is infinite, which must not fire the alert.
         expr: 100 * container_memory_usage_bytes{name!=""} / (container_spec_memory_limit_bytes{name!=""} > 0) > 90
         for: 3m
         labels: { severity: critical }

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# ApacheBench at a running gateway: load-test.sh [REQUESTS] [CONCURRENCY]. Fails if an answer was not 2xx or if
-# what was accepted is not processed.
+# Runs ApacheBench against a running gateway: load-test.sh [REQUESTS] [CONCURRENCY]. Fails on a non-2xx response,
+# or if an accepted message is not processed.
 set -euo pipefail
 gateway=${BASE_URL:-http://127.0.0.1:8080}
 requests=${1:-1000} concurrency=${2:-10}

@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# curl at a running gateway: load_test.sh [REQUESTS] [CONCURRENCY] [DIR]. Writes into DIR each answer's status and
-# time (results.csv), those that were refused (errors.csv) and the figures (summary.txt). Fails if one was refused.
+# Loads a running gateway with curl: load_test.sh [REQUESTS] [CONCURRENCY] [DIR]. Writes into DIR each response's
+# status and time (results.csv), the refused requests (errors.csv) and the figures (summary.txt). Fails on a refusal.
 set -euo pipefail
 gateway=${BASE_URL:-http://127.0.0.1:8080}
 requests=${1:-1000} concurrency=${2:-10} out=${3:-results/load_test/$(date +%Y%m%d_%H%M%S)}
 mkdir -p "$out"
 curl -fsS -o /dev/null "$gateway/health"
 begun=$(date +%s%N)
-# What follows the # numbers the requests and is not sent.
+# The URL fragment numbers the requests and is not sent.
 curl -sS --no-progress-meter --parallel --parallel-max "$concurrency" -o /dev/null -w '%{http_code},%{time_total}\n' \
     -H 'content-type: application/json' -d '{"source":"load-test","data":"x","metadata":{"tool":"curl"}}' \
     "$gateway/api/v1/ingest#[1-$requests]" >"$out/answers" 2>"$out/curl.log" || true

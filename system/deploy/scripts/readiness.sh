@@ -21,6 +21,6 @@ for file in system/deploy/k6/{run.sh,monitoring.sh,lib.js,smoke.js,load.js,spike
 done
 [[ -n ${missing-} ]] || row files good "all there"
 for port in 8080 8081 8082 9090 3000 9093; do
-    (exec 3<>"/dev/tcp/127.0.0.1/$port") 2>/dev/null && row "$port" no "somebody listens there" || row "$port" good free
+    (exec 3<>"/dev/tcp/127.0.0.1/$port") 2>/dev/null && row "$port" no "in use" || row "$port" good free
 done
 exit $bad

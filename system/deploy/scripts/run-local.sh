@@ -3,12 +3,12 @@
 # one before it to be healthy.
 set -euo pipefail
 programs=${PROGRAMS:-$(cd "$(dirname "$0")/../../.." && pwd)/target/release}
-# On other ports they have to find one another, too.
+# The URLs follow the ports, in case those are overridden.
 export PROCESSOR_URL=${PROCESSOR_URL:-http://127.0.0.1:${PROCESSOR_PORT:-8082}}
 export INGEST_URL=${INGEST_URL:-http://127.0.0.1:${INGEST_PORT:-8081}}
 pids=()
 finish() {
-    # From the front to the back, so that what was accepted is still processed.
+    # Stop the gateway first and the processor last, so that accepted messages are still processed.
     for ((i = ${#pids[@]} - 1; i >= 0; i--)); do
         kill -TERM "${pids[i]}" 2>/dev/null || true
         wait "${pids[i]}" 2>/dev/null || true
@@ -17,7 +17,7 @@ finish() {
 trap finish EXIT
 trap 'exit 130' INT TERM
 for service in processor:${PROCESSOR_PORT:-8082} ingest:${INGEST_PORT:-8081} api-gateway:${API_PORT:-8080}; do
-    # In a group of its own, so that Ctrl-C reaches this script only.
+    # In its own process group, so that Ctrl-C reaches this script only.
     setsid "$programs/${service%:*}" &
     pids+=($!)
     for _ in $(seq 100); do

@@ -55,7 +55,7 @@ case ${QUEUE_TYPE:-memory} in
     kafka) destination=diplom-messages ;;
     *) destination=${QUEUE_TYPE:-memory} ;;
 esac
-# Each line on standard input is a service and a span of it, the child of the one before.
+# Each line on standard input names a service and a span, which must be a child of the previous line's.
 follow() { # TRACE
     local trace=$1 parent=$client service name span
     echo "trace $trace"

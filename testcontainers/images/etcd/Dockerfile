@@ -1,4 +1,4 @@
-# Stands in for the official image of etcd where no registry answers: the program is at the same place.
+# Replaces the official etcd image when no registry is reachable: the program has the same path.
 # The build context holds `etcd`, linked statically.
 FROM scratch
 COPY etcd /usr/local/bin/etcd

@@ -1,4 +1,4 @@
-# Stands in for the official image `apache/kafka` where no registry answers: the same scripts at the same
+# Replaces the official image `apache/kafka` when no registry is reachable: the same scripts at the same
 # paths, with the same variables. The build context holds `libs` (Kafka's jars) and `bin`.
 FROM queuebench/java:17
 COPY libs /opt/kafka/libs

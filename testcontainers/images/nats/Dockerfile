@@ -1,4 +1,4 @@
-# Stands in for the official image `nats` where no registry answers: same entrypoint, same arguments.
+# Replaces the official image `nats` when no registry is reachable: same entrypoint, same arguments.
 # The build context holds `nats-server`, linked statically.
 FROM scratch
 COPY nats-server /nats-server

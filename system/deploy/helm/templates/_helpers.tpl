@@ -69,7 +69,7 @@ spec:
       imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}
       automountServiceAccountToken: false
-      # Variables such as PROCESSOR_PORT=tcp://… for every service would be taken for settings.
+      # Variables such as PROCESSOR_PORT=tcp://… for every service would be read as settings.
       enableServiceLinks: false
       securityContext: {{- toYaml .root.Values.podSecurityContext | nindent 8 }}
       # Covers endpoint removal, the drain and a margin.
@@ -92,7 +92,7 @@ spec:
             {{- end }}
             {{- range .env }}
             {{- if .value }}
-            {{- /* A million would be written as 1e+06, which is no integer. */}}
+            {{- /* A million would be written as 1e+06, which does not parse as an integer. */}}
             - { name: {{ .name }}, value: {{ ternary (printf "%.15g" .value) (toString .value) (kindIs "float64" .value) | quote }} }
             {{- else if .valueFrom }}
             - name: {{ .name }}
@@ -119,7 +119,7 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 3
           lifecycle:
-            # Endpoints are updated while this waits; requests that still come are answered.
+            # Endpoints are updated while this waits; late requests are still served.
             preStop: { sleep: { seconds: 3 } }
           resources: {{- toYaml .config.resources | nindent 12 }}
           {{- if or .tls .token }}

@@ -3,7 +3,7 @@
 # queuebench sets: KAFKA_HEAP_OPTS, KAFKA_JVM_PERFORMANCE_OPTS, KAFKA_LOG4J_OPTS, KAFKA_OPTS.
 set -eu
 libs=$(dirname "$0")/../libs
-# The variables hold several options each; the star is Java's own.
+# The variables hold several options each; Java expands the classpath wildcard itself.
 # shellcheck disable=SC2086
 exec java ${KAFKA_HEAP_OPTS:--Xmx256M} \
     ${KAFKA_JVM_PERFORMANCE_OPTS:--server -XX:+UseG1GC -Djava.awt.headless=true} \
