@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use queuebench_queue;
 use queuebench_reports::record::{Delivery, DeliveryVerdict, Promise};
-use queuebench_system::queue;
 use serde::{Deserialize, Serialize};
 
 mod consumer;

@@ -31,7 +31,3 @@ pub mod trial;
 pub mod ui;
 pub mod units;
 mod victim;
-
-extern crate self as queuebench_system;
-use queuebench_queue as queue;
-use queuebench_queue::message;

@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use futures_util::future::join_all;
+use queuebench_queue::{self, Queue};
 use queuebench_reports::histograms::Histograms;
 use queuebench_reports::record::Durability;
-use queuebench_system::queue::{self, Queue};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;

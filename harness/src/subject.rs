@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use queuebench_system::queue::{Durability, QueueConfig, QueueError};
+use queuebench_queue::{Durability, QueueConfig, QueueError};
 use queuebench_testcontainers::Server;
 use serde::de::{Deserializer, Error as _};
 use serde::{Deserialize, Serialize, Serializer};
@@ -56,7 +56,7 @@ const UNDER_PIPELINE: [(Backend, Backend); 4] = [
 static SERVERS: [Server; Server::ALL.len()] = Server::ALL;
 
 /// A kind of subject, parsed from its name by [`FromStr`]. Every queue that has a
-/// [`Client`](queuebench_system::queue::Client) is a backend.
+/// [`Client`](queuebench_queue::Client) is a backend.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Backend(&'static str);
 

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use queuebench_system::queue::{Queue, QueueError};
+use queuebench_queue::{Queue, QueueError};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 

@@ -8,8 +8,8 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use queuebench_system::message::Message;
-use queuebench_system::queue::{Producer, Queue, Subscriber as _};
+use queuebench_queue::message::Message;
+use queuebench_queue::{Producer, Queue, Subscriber as _};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

@@ -179,7 +179,7 @@ pub(super) fn run_task(
     }
     command.push_str(&format!(" --seed {}", options.seed));
     if let Some(class) = options.place.durability {
-        let class: queuebench_system::queue::Durability = class.into();
+        let class: queuebench_queue::Durability = class.into();
         let word = serde_json::to_value(class)?;
         command.push_str(&format!(" --durability {}", word.as_str().unwrap_or_default()));
     }

@@ -4,7 +4,7 @@
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
-use queuebench_system::queue::address::elsewhere;
+use queuebench_queue::address::elsewhere;
 use queuebench_testcontainers::{External, Server};
 use tokio_util::sync::CancellationToken;
 

@@ -1,7 +1,7 @@
 //! Options for a subject's servers: addresses, durability class and replicas.
 
 use clap::{Args, ValueEnum};
-use queuebench_system::queue::Durability;
+use queuebench_queue::Durability;
 use queuebench_testcontainers::{External, Server};
 
 use super::{Usage, warn};

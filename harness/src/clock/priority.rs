@@ -78,8 +78,8 @@ mod tests {
     use std::sync::{Arc, mpsc};
     use std::time::{Duration, Instant};
 
-    use queuebench_system::queue::memory::FullPolicy;
-    use queuebench_system::queue::{Memory, MemoryConfig};
+    use queuebench_queue::memory::FullPolicy;
+    use queuebench_queue::{Memory, MemoryConfig};
     use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
     use super::*;

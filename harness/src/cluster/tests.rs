@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use queuebench_reports::record::{Delivery, DeliveryVerdict};
-use queuebench_system_::cluster::placement::partition_of;
+use queuebench_system::cluster::placement::partition_of;
 use tokio_util::sync::CancellationToken;
 
 use super::ClusterConfig;

@@ -1,6 +1,6 @@
 //! What one consumer saw.
 
-use queuebench_system::queue::Position;
+use queuebench_queue::Position;
 use serde::{Deserialize, Serialize};
 
 use super::SeqSet;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use queuebench_system::queue::Position;
+use queuebench_queue::Position;
 use serde::{Deserialize, Serialize};
 
 use crate::plan::mix;

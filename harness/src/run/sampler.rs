@@ -227,8 +227,8 @@ impl TrialUsage {
 
 #[cfg(test)]
 mod tests {
+    use queuebench_queue::{DeliveryPromise, Durability, Promise};
     use queuebench_reports::record::{Resources, Series, Window};
-    use queuebench_system::queue::{DeliveryPromise, Durability, Promise};
 
     use super::*;
     use crate::ledger::Ledger;

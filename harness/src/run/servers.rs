@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use queuebench_queue::Durability;
 use queuebench_reports::record::Provisioner;
-use queuebench_system::queue::Durability;
 use queuebench_testcontainers as containers;
 use tokio_util::sync::CancellationToken;
 

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use queuebench_system::queue::nats::with_login;
+use queuebench_queue::nats::with_login;
 use queuebench_testcontainers::{Server, Service, ServiceSpec};
 use tokio::task::JoinHandle;
 

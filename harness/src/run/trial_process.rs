@@ -1,8 +1,8 @@
 //! One pass of a profile over one subject: prepares the trial's process, runs it and collects its result.
 
 use anyhow::Context as _;
+use queuebench_queue::Durability;
 use queuebench_reports::record;
-use queuebench_system::queue::Durability;
 
 use super::nodes::{NodeOptions, Nodes};
 use super::services::{Services, TaskWatch};

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use queuebench_system::queue::kafka::KafkaConfig;
-use queuebench_system::queue::nats::NatsConfig;
-use queuebench_system::queue::{CompositeConfig, MemoryConfig, QueueConfig};
+use queuebench_queue::kafka::KafkaConfig;
+use queuebench_queue::nats::NatsConfig;
+use queuebench_queue::{CompositeConfig, MemoryConfig, QueueConfig};
 use serde::de::{Deserializer, Error as _};
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;

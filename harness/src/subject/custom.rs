@@ -4,7 +4,7 @@
 //! process runs the same program and so has the same list.
 
 use parking_lot::Mutex;
-use queuebench_system::queue::client::{Client, Place};
+use queuebench_queue::client::{Client, Place};
 use serde::Deserialize as _;
 use serde_json::Value;
 

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use queuebench_system::queue::Durability;
+use queuebench_queue::Durability;
 
 use super::overrides::Source;
 use super::{SettingsError, SubjectRequest};

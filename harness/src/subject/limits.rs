@@ -34,6 +34,6 @@ pub fn longest_message(backend: Backend, config: &Value, is_given: impl Fn(Serve
 mod tests {
     #[test]
     fn the_request_limit_is_that_of_our_store() {
-        assert_eq!(super::REQUEST_BYTES_MAX, ::queuebench_system_::kv::service::REQUEST_BYTES_MAX);
+        assert_eq!(super::REQUEST_BYTES_MAX, queuebench_system::kv::service::REQUEST_BYTES_MAX);
     }
 }

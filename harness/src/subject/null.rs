@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use crossbeam_utils::CachePadded;
 use parking_lot::{Mutex, RwLock};
-use queuebench_system::message::Message;
-use queuebench_system::queue::{
+use queuebench_queue::message::Message;
+use queuebench_queue::{
     AckError, Completions, Delivery, DeliveryPromise, Depth, Durability, Outcome, Promise, PublishError,
     Publisher, Queue, QueueError, Statistics, Submitted, SubscribeError, SubscribeOptions, Subscriber, Token,
 };

@@ -7,8 +7,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use queuebench_system::queue::client::{Client, Visit};
-use queuebench_system::queue::{Queue, QueueConfig, QueueError};
+use queuebench_queue::client::{Client, Visit};
+use queuebench_queue::{Queue, QueueConfig, QueueError};
 
 use super::null::Null;
 use super::pipeline::Pipeline;

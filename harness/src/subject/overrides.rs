@@ -1,7 +1,7 @@
 //! Applies a profile's overrides to a subject's defaults. Keys are applied one at a time, so that an error names the
 //! wrong key and its line.
 
-use queuebench_system::queue::QueueError;
+use queuebench_queue::QueueError;
 use serde::Deserialize as _;
 use serde::de::DeserializeOwned;
 use serde_json::Value;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use queuebench_system::queue::{
+use queuebench_queue::{
     Completions, DeliveryPromise, Depth, Durability, Promise, Queue, QueueError, Statistics, SubscribeOptions,
 };
 use serde::{Deserialize, Serialize};

@@ -1,8 +1,8 @@
 //! Builds a subject's settings from its request, the profile and the servers' addresses.
 
-use queuebench_system::queue::client::Place;
-use queuebench_system::queue::composite::CompositeConfig;
-use queuebench_system::queue::{Durability, QueueConfig};
+use queuebench_queue::client::Place;
+use queuebench_queue::composite::CompositeConfig;
+use queuebench_queue::{Durability, QueueConfig};
 use queuebench_testcontainers::{Running, Server};
 use serde_json::Value;
 

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use queuebench_system::queue::{
+use queuebench_queue::{
     Acknowledge, Delivery, Queue, QueueError, SubscribeError, SubscribeOptions, Subscriber,
 };
 use tokio::sync::watch;

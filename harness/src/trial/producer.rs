@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use queuebench_system::queue::{Publisher, Queue};
+use queuebench_queue::{Publisher, Queue};
 use tokio::sync::{mpsc, oneshot};
 
 use super::block_on::Parker;
@@ -259,6 +259,6 @@ fn pace<P: Publisher>(sender: &mut Sender<P>, plan: &Plan, order: &PhaseOrder) -
     }
 }
 
-fn publish_error(producer: u16, error: &queuebench_system::queue::PublishError) -> TrialError {
+fn publish_error(producer: u16, error: &queuebench_queue::PublishError) -> TrialError {
     TrialError::Publish { producer, reason: error.to_string() }
 }

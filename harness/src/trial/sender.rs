@@ -6,10 +6,8 @@ use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use queuebench_system::message::{Message, MessageId};
-use queuebench_system::queue::{
-    Completions, Outcome, PublishError, Publisher, RejectReason, Submitted, Token,
-};
+use queuebench_queue::message::{Message, MessageId};
+use queuebench_queue::{Completions, Outcome, PublishError, Publisher, RejectReason, Submitted, Token};
 
 use super::blocks::{Blocks, Lengths, Piece};
 use super::in_flight::{InFlight, Sent};

@@ -1,8 +1,8 @@
 //! Trials over the null subject, which check the harness's own accounting.
 
+use queuebench_queue::memory::{FullPolicy, Memory, MemoryConfig};
+use queuebench_queue::message::Message;
 use queuebench_reports::record::LoadVerdict;
-use queuebench_system::message::Message;
-use queuebench_system::queue::memory::{FullPolicy, Memory, MemoryConfig};
 
 use super::*;
 use crate::ledger::{Ledger, ProducerLedger};

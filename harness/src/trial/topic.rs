@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
-use queuebench_system::queue::{Depth, Promise, Queue, QueueError, Storage};
+use queuebench_queue::{Depth, Promise, Queue, QueueError, Storage};
 
 use super::TrialError;
 use super::consumer::{self, ConsumerResult, ConsumerTask};

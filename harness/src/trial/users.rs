@@ -8,7 +8,7 @@ pub(super) use user_phase::phase;
 
 /// Always fails: this program was built without the feature `journeys`.
 #[cfg(not(feature = "journeys"))]
-pub(super) async fn phase<Q: queuebench_system::queue::Queue, P>(
+pub(super) async fn phase<Q: queuebench_queue::Queue, P>(
     _sender: super::sender::Sender<P>,
     _queue: &Q,
     _profile: &crate::profile::Profile,

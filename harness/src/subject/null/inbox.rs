@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use queuebench_system::message::Message;
+use queuebench_queue::message::Message;
 
 use super::NullDelivery;
 

@@ -15,8 +15,8 @@ use std::time::Duration;
 use bytes::BytesMut;
 use crossbeam_queue::ArrayQueue;
 use parking_lot::Mutex;
-use queuebench_system::message::Message;
-use queuebench_system::queue::{
+use queuebench_queue::message::Message;
+use queuebench_queue::{
     Completions, Outcome, PublishError, Publisher, RejectReason, Submitted, Token, UnknownReason,
 };
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

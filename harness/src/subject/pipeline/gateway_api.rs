@@ -3,7 +3,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use queuebench_system::queue::{Outcome, RejectReason, UnknownReason};
+use queuebench_queue::{Outcome, RejectReason, UnknownReason};
 
 use super::ids::Ids;
 use super::response;

@@ -19,7 +19,7 @@ use goose::goose::{
 use goose::metrics::GooseMetrics;
 use goose::{GooseAttack, GooseError, GooseScheduler};
 use parking_lot::Mutex;
-use queuebench_system::queue::{Outcome, Publisher, Queue, UnknownReason};
+use queuebench_queue::{Outcome, Publisher, Queue, UnknownReason};
 
 use super::super::TrialError;
 use super::super::phase::PhaseOrder;

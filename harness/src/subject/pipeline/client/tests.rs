@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 
 use futures_util::FutureExt as _;
-use queuebench_system::queue::Queue as _;
+use queuebench_queue::Queue as _;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::mpsc;
 
