@@ -103,8 +103,7 @@ impl ActiveRun {
                     position: u32::try_from(position)?,
                     profile: &profile,
                 };
-                let title =
-                    format!("[{number}] {}, {} at {}", request.name, word(kind), Rate::per_second(rate));
+                let title = format!("[{number}] {}, {} at {}", request.name, word(kind), per_second(rate));
                 let bar = ui.work(title, profile.planned_duration());
                 match self.pass(request, &pass, servers, &bar, stop).await {
                     Ok(finished) => {
@@ -281,6 +280,11 @@ fn outcome_line(probe: &Probe, slo: &[Slo]) -> String {
         None => format!("✓ {}", slo.join(", ")),
         Some(reason) => format!("✗ {reason}"),
     }
+}
+
+/// `Rate` would show 3.93 a second as 14148/h.
+fn per_second(rate: f64) -> String {
+    if rate < 100.0 { format!("{rate:.2}/s") } else { Rate::per_second(rate.round()).to_string() }
 }
 
 fn word(kind: ProbeKind) -> &'static str {

@@ -82,11 +82,15 @@ fn names<'c>(capacities: &[&'c Capacity]) -> Vec<&'c str> {
 }
 
 fn carries(capacity: &Capacity, highest: f64) -> String {
-    let found = rate(highest);
-    if capacity.limited_by != CapacityLimit::Slo {
-        return format!("{} carries at least {found} messages/s", capacity.subject);
-    }
-    let interval =
-        capacity.limit_ci95.map(|[low, high]| format!(" (limit between {} and {})", rate(low), rate(high)));
-    format!("{} carries {found} messages/s{}", capacity.subject, interval.unwrap_or_default())
+    let at_least = if capacity.limited_by == CapacityLimit::Slo { "" } else { "at least " };
+    // A search that ran out of time has its doubt too. Any other interval would be that of the harness.
+    let is_of_subject = matches!(capacity.limited_by, CapacityLimit::Slo | CapacityLimit::Time);
+    let interval = capacity.limit_ci95.filter(|_| is_of_subject);
+    let interval = interval.map(|[low, high]| format!(" (limit between {} and {})", rate(low), rate(high)));
+    format!(
+        "{} carries {at_least}{} messages/s{}",
+        capacity.subject,
+        rate(highest),
+        interval.unwrap_or_default()
+    )
 }

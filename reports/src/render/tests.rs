@@ -367,7 +367,12 @@ fn a_search_for_the_highest_rate_is_answered_drawn_and_tabled() {
     let headline = crate::answer::answer(&run).headline;
     assert!(headline.ends_with("The search ended before a rate was found for kafka."), "{headline}");
 
-    // Neither does a search whose confirmations all failed, and its interval describes nothing.
+    let mut hurried = run.clone();
+    hurried.capacity.as_mut().unwrap().subjects[1].limited_by = CapacityLimit::Time;
+    let headline = crate::answer::answer(&hurried).headline;
+    assert!(headline.contains("at least 42,100 messages/s (limit between 41,680 and 42,940)"), "{headline}");
+
+    // Nor is that proven by a search whose confirmations all failed, and its interval describes nothing.
     let unsteady = &mut run.capacity.as_mut().unwrap().subjects[2];
     (unsteady.limited_by, unsteady.limit_ci95) = (CapacityLimit::Slo, Some([7_770.0, 8_880.0]));
     let headline = crate::answer::answer(&run).headline;
