@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use criterion::{Criterion, SamplingMode, Throughput};
-use queuebench::queue::client::Place;
+use queuebench::queue::client::QueueSpec;
 use queuebench::queue::message::Message;
 use queuebench::queue::{
     Acknowledge, AnyQueue, Delivery as _, Durability, Outcome, Producer, Queue, QueueConfig,
@@ -54,9 +54,9 @@ impl Subject {
             }
             Err(_) => None,
         };
-        let place = Place::new("bench", server.as_ref().map_or("", Running::address));
-        let place = Place { in_flight: BATCH, durability: Durability::ProcessCrash, ..place };
-        let queue = QueueConfig::fresh(backend, &place).ok_or("no such backend")?.open().await?;
+        let spec = QueueSpec::new("bench", server.as_ref().map_or("", Running::address));
+        let spec = QueueSpec { in_flight: BATCH, durability: Durability::ProcessCrash, ..spec };
+        let queue = QueueConfig::fresh(backend, &spec).ok_or("no such backend")?.open().await?;
         let options = SubscribeOptions {
             group: "bench".to_owned(),
             prefetch: PREFETCH,

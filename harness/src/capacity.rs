@@ -176,7 +176,7 @@ impl Search {
 
     /// Deprecated name of [`Self::skip_to_confirmation`].
     #[deprecated(note = "renamed to `skip_to_confirmation`")]
-    pub fn skip_to_confirmation(&mut self) {
+    pub fn hurry(&mut self) {
         self.skip_to_confirmation();
     }
 

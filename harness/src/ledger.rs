@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use queuebench_queue;
+use queuebench_queue as queue;
 use queuebench_reports::record::{Delivery, DeliveryVerdict, Promise};
 use serde::{Deserialize, Serialize};
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use futures_util::future::join_all;
-use queuebench_queue::{self, Queue};
+use queuebench_queue::{self as queue, Queue};
 use queuebench_reports::histograms::Histograms;
 use queuebench_reports::record::Durability;
 use serde::{Deserialize, Serialize};

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use queuebench_queue::QueueError;
-use queuebench_queue::client::{Client, Place};
+use queuebench_queue::client::{Client, QueueSpec};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::external::Credentials;
@@ -50,7 +50,7 @@ impl Target<'_> {
     pub(crate) fn settings<C: Client>(&self) -> Result<C::Config, NotReady> {
         let never = |error: serde_json::Error| NotReady::Never(error.to_string());
         let mut settings =
-            serde_json::to_value(C::fresh(&Place::new("queuebench", self.address))).map_err(never)?;
+            serde_json::to_value(C::fresh(&QueueSpec::new("queuebench", self.address))).map_err(never)?;
         C::admit(&mut settings, self.credentials);
         serde_json::from_value(settings).map_err(never)
     }

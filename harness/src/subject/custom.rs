@@ -4,7 +4,7 @@
 //! process runs the same program and so has the same list.
 
 use parking_lot::Mutex;
-use queuebench_queue::client::{Client, Place};
+use queuebench_queue::client::{Client, QueueSpec};
 use serde::Deserialize as _;
 use serde_json::Value;
 
@@ -20,7 +20,7 @@ static ADDED: Mutex<Vec<Custom>> = Mutex::new(Vec::new());
 pub struct Custom {
     pub(crate) name: &'static str,
     pub(crate) knows_ids: bool,
-    pub(super) configure: fn(Source<'_>, &Place<'_>) -> Result<Value, SettingsError>,
+    pub(super) configure: fn(Source<'_>, &QueueSpec<'_>) -> Result<Value, SettingsError>,
     pub(crate) run: fn(&Value, Opening<'_, QueueTrial<'_>>) -> anyhow::Result<PassResult>,
 }
 
@@ -30,8 +30,8 @@ impl Custom {
         Self {
             name: C::NAME,
             knows_ids: C::KNOWS_IDS,
-            configure: |source, place| {
-                let defaults = serde_json::to_value(C::fresh(place)).map_err(|error| source.refuse(error))?;
+            configure: |source, spec| {
+                let defaults = serde_json::to_value(C::fresh(spec)).map_err(|error| source.refuse(error))?;
                 let (settings, config) = source.read_over_with_json::<C::Config>(defaults)?;
                 C::check(&config).map(|()| settings).map_err(|error| source.refuse_setting(error))
             },

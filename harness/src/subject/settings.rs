@@ -1,6 +1,6 @@
 //! Builds a subject's settings from its request, the profile and the servers' addresses.
 
-use queuebench_queue::client::Place;
+use queuebench_queue::client::QueueSpec;
 use queuebench_queue::composite::CompositeConfig;
 use queuebench_queue::{Durability, QueueConfig};
 use queuebench_testcontainers::{Running, Server};
@@ -92,7 +92,7 @@ pub(crate) fn configure_at(
         }
         return pipeline(request, profile, queue);
     }
-    let place = Place {
+    let spec = QueueSpec {
         name,
         address: deployment.at.as_deref(),
         monitoring: None,
@@ -102,9 +102,9 @@ pub(crate) fn configure_at(
         replicas: deployment.replicas,
     };
     if let Some(custom) = super::custom::find(request.backend.name()) {
-        return Ok(serde_json::json!({ custom.name: (custom.configure)(source, &place)? }));
+        return Ok(serde_json::json!({ custom.name: (custom.configure)(source, &spec)? }));
     }
-    let one = |backend: Backend| queue(backend, endpoints, place);
+    let one = |backend: Backend| queue(backend, endpoints, spec);
     let base = match request.backend {
         Backend::Null => SubjectConfig::Null,
         Backend::Composite => SubjectConfig::Composite(CompositeConfig {
@@ -131,7 +131,7 @@ pub(crate) fn configure_at(
 }
 
 /// The default settings of a single-backend queue, or `None` if `backend` is not one.
-fn queue(backend: Backend, endpoints: &Endpoints<'_>, place: Place<'_>) -> Option<QueueConfig> {
+fn queue(backend: Backend, endpoints: &Endpoints<'_>, spec: QueueSpec<'_>) -> Option<QueueConfig> {
     let server = backend.servers().first().copied();
     let running: Vec<_> = server.into_iter().flat_map(|server| endpoints.of(server)).collect();
     let monitoring = match running.first() {
@@ -142,7 +142,7 @@ fn queue(backend: Backend, endpoints: &Endpoints<'_>, place: Place<'_>) -> Optio
     };
     let address = server.map(|server| endpoints.addresses(server)).unwrap_or_default();
     let address = Some(address.as_str()).filter(|address| !address.is_empty());
-    QueueConfig::fresh(backend.name(), &Place { address, monitoring: monitoring.as_deref(), ..place })
+    QueueConfig::fresh(backend.name(), &QueueSpec { address, monitoring: monitoring.as_deref(), ..spec })
 }
 
 /// The pipeline's settings. The addresses of its services are filled in when they run.

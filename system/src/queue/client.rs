@@ -31,8 +31,8 @@ pub trait Client: Queue + Sized {
     /// The first invalid setting.
     fn check(config: &Self::Config) -> Result<(), QueueError>;
 
-    /// The default settings of a new queue at `place`.
-    fn fresh(place: &Place<'_>) -> Self::Config;
+    /// The default settings of a new queue that fits `spec`.
+    fn fresh(spec: &QueueSpec<'_>) -> Self::Config;
 
     /// Gives the queue a distinct name as queue `number` of several. Queue 0 keeps its name.
     fn among(config: &mut Self::Config, number: u16);
@@ -82,7 +82,7 @@ pub trait Visit {
 
 /// Where to create a queue, and what it must provide.
 #[derive(Clone, Copy, Debug)]
-pub struct Place<'a> {
+pub struct QueueSpec<'a> {
     /// Letters, digits and dashes. Everything created on the server is named after it.
     pub name: &'a str,
     /// The server's address; `None` keeps the backend's default.
@@ -99,7 +99,7 @@ pub struct Place<'a> {
     pub replicas: u8,
 }
 
-impl<'a> Place<'a> {
+impl<'a> QueueSpec<'a> {
     /// A queue with one partition, one replica and no durability.
     pub fn new(name: &'a str, address: &'a str) -> Self {
         Self {

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::any::{AnyQueue, SingleQueue};
-use super::client::{Client, Credentials, Place, Visit};
+use super::client::{Client, Credentials, QueueSpec, Visit};
 use super::composite::{Composite, CompositeConfig};
 use super::{Memory, MemoryConfig, QueueError};
 use crate::message::Message;
@@ -28,14 +28,14 @@ macro_rules! configurations {
             pub const SINGLE: &'static [&'static str] =
                 &[<Memory<Message> as Client>::NAME, $($(#[cfg($gate)])? <$client as Client>::NAME),+];
 
-            /// The default settings of a new `backend` queue at `place`; `None` if `backend` is not in
+            /// The default settings of a new `backend` queue that fits `spec`; `None` if `backend` is not in
             /// [`SINGLE`](Self::SINGLE).
-            pub fn fresh(backend: &str, place: &Place<'_>) -> Option<Self> {
+            pub fn fresh(backend: &str, spec: &QueueSpec<'_>) -> Option<Self> {
                 if backend == <Memory<Message> as Client>::NAME {
-                    return Some(Self::Memory(Memory::<Message>::fresh(place)));
+                    return Some(Self::Memory(Memory::<Message>::fresh(spec)));
                 }
                 $($(#[cfg($gate)])? if backend == <$client as Client>::NAME {
-                    return Some(Self::$variant(Box::new(<$client>::fresh(place))));
+                    return Some(Self::$variant(Box::new(<$client>::fresh(spec))));
                 })+
                 None
             }

@@ -44,7 +44,7 @@ impl<I> Entry<I> {
 
 /// An acknowledgement or release that the subscriber's task sends to the server.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Answer<I> {
+pub(crate) enum Disposition<I> {
     /// Processed.
     Done(I),
     /// Released for redelivery to the group.
@@ -56,7 +56,7 @@ pub(crate) enum Answer<I> {
 pub(crate) struct DeliveryContext<I> {
     pub(crate) backend: &'static str,
     pub(crate) counters: Arc<Counters>,
-    pub(crate) answers: mpsc::UnboundedSender<Answer<I>>,
+    pub(crate) answers: mpsc::UnboundedSender<Disposition<I>>,
     /// Whether the server waits for acknowledgements.
     pub(crate) needs_acks: bool,
     /// Unacknowledged messages, each with the round in which it arrived or was last reported as in progress.
@@ -82,7 +82,7 @@ impl<I: Name> DeliveryContext<I> {
         backend: &'static str,
         needs_acks: bool,
         counters: Arc<Counters>,
-    ) -> (Arc<Self>, mpsc::UnboundedReceiver<Answer<I>>) {
+    ) -> (Arc<Self>, mpsc::UnboundedReceiver<Disposition<I>>) {
         let (answers, receiver) = mpsc::unbounded_channel();
         let context = Self {
             backend,
@@ -187,7 +187,7 @@ impl<I: Name> DeliveryContext<I> {
     fn give_up(&self, entry: &Entry<I>) {
         self.forget(entry);
         // The task lives as long as the queue. After that, the server redelivers the message by itself.
-        let _ = self.answers.send(Answer::GivenUp(entry.id));
+        let _ = self.answers.send(Disposition::GivenUp(entry.id));
     }
 
     /// Requeues a message for this subscriber, or releases it to the group if the subscriber has ended.
@@ -249,7 +249,7 @@ impl<I: Name> Delivery for TrackedDelivery<I> {
 
     async fn ack(mut self) -> Result<(), AckError> {
         let Some(entry) = self.release(true) else { return Ok(()) };
-        if self.context.needs_acks && self.context.answers.send(Answer::Done(entry.id)).is_err() {
+        if self.context.needs_acks && self.context.answers.send(Disposition::Done(entry.id)).is_err() {
             return Err(AckError { backend: self.context.backend, reason: "the queue is closed".to_owned() });
         }
         Ok(())

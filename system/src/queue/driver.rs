@@ -13,7 +13,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
-use crate::client::{Client, Place};
+use crate::client::{Client, QueueSpec};
 use crate::connections::Connections;
 use crate::message::Message;
 use crate::{
@@ -62,8 +62,8 @@ pub trait Driver: Sized + Send + Sync + 'static {
     /// All that is needed to acknowledge one message.
     type Receipt: Send + 'static;
 
-    /// The default settings of a queue at `place`.
-    fn fresh(place: &Place<'_>) -> Self::Config;
+    /// The default settings of a queue that fits `spec`.
+    fn fresh(spec: &QueueSpec<'_>) -> Self::Config;
 
     /// Gives the queue a distinct name as topic `number` of several.
     fn among(config: &mut Self::Config, number: u16);
@@ -161,8 +161,8 @@ impl<D: Driver> Client for Driven<D> {
         D::check(config)
     }
 
-    fn fresh(place: &Place<'_>) -> D::Config {
-        D::fresh(place)
+    fn fresh(spec: &QueueSpec<'_>) -> D::Config {
+        D::fresh(spec)
     }
 
     fn among(config: &mut D::Config, number: u16) {

@@ -106,7 +106,8 @@ impl Postgres {
     pub async fn open(config: PostgresConfig) -> Result<Self, QueueError> {
         config.validate()?;
         let control = connection::open(&config, None).await?;
-        let to_error = |error: tokio_postgres::Error| failed(&connection::Failure::from(error).to_string());
+        let to_error =
+            |error: tokio_postgres::Error| failed(&connection::ConnectionError::from(error).to_string());
         if config.durability == Durability::PowerLoss {
             let fsync: String = control.query_one("SHOW fsync", &[]).await.map_err(to_error)?.get(0);
             if fsync != "on" {
@@ -156,8 +157,12 @@ impl Postgres {
         answer: impl Future<Output = Result<T, tokio_postgres::Error>>,
     ) -> Result<T, QueueError> {
         match timeout(self.config.answer_timeout(), answer).await {
-            Ok(answer) => answer.map_err(|error| failed(&connection::Failure::from(error).to_string())),
-            Err(_) => Err(failed(&connection::Failure::TimedOut(self.config.answer_timeout()).to_string())),
+            Ok(answer) => {
+                answer.map_err(|error| failed(&connection::ConnectionError::from(error).to_string()))
+            }
+            Err(_) => {
+                Err(failed(&connection::ConnectionError::TimedOut(self.config.answer_timeout()).to_string()))
+            }
         }
     }
 }

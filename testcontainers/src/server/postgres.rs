@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::LocalBoxFuture;
 use queuebench_queue::Durability;
 use queuebench_queue::address::Url;
-use queuebench_queue::client::{Client as _, Place};
+use queuebench_queue::client::{Client as _, QueueSpec};
 use queuebench_queue::postgres::{Postgres as Queue, PostgresConfig, inspect};
 use rustix::process::Signal;
 
@@ -38,7 +38,7 @@ pub(super) struct Postgres;
 impl Replicas for Postgres {
     fn in_sync<'a>(&'a self, replicas: &'a [Running]) -> LocalBoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
-            let primary = Queue::fresh(&Place::new("queuebench", replicas[0].address()));
+            let primary = Queue::fresh(&QueueSpec::new("queuebench", replicas[0].address()));
             let standbys = &inspect(&primary).await.map_err(|error| error.to_string())?["standbys"];
             if standbys.parse() == Ok(replicas.len() - 1) {
                 Ok(())

@@ -10,7 +10,7 @@ use std::{env, fs, thread};
 
 use futures_util::future::LocalBoxFuture;
 use queuebench_queue::address::Url;
-use queuebench_queue::client::{Client as _, Place};
+use queuebench_queue::client::{Client as _, QueueSpec};
 use queuebench_queue::message::Message;
 use queuebench_queue::rabbitmq::{Rabbitmq as Queue, RabbitmqConfig, inspect};
 use queuebench_queue::{Outcome, Producer, Queue as _};
@@ -181,7 +181,7 @@ impl Replicas for Rabbitmq {
     /// AMQP cannot list nodes. They are one cluster if each of them routes a message to a queue of the first.
     fn in_sync<'a>(&'a self, replicas: &'a [Running]) -> LocalBoxFuture<'a, Result<(), String>> {
         let open =
-            |node: &Running| Queue::open(Queue::fresh(&Place::new("queuebench-probe", node.address())));
+            |node: &Running| Queue::open(Queue::fresh(&QueueSpec::new("queuebench-probe", node.address())));
         let attempt = async move {
             let first = open(&replicas[0]).await?;
             first.declare_group("probe").await?;
@@ -284,7 +284,7 @@ mod tests {
     #[test]
     fn a_url_names_the_server_and_its_credentials() {
         let external = Rabbitmq.external("amqps://me:s%40cret@host/%2f?heartbeat=5".to_owned(), &|_| None);
-        let config = Queue::fresh(&Place::new("q", &external.address));
+        let config = Queue::fresh(&QueueSpec::new("q", &external.address));
         assert_eq!((config.address.as_str(), config.vhost.as_str()), ("host:5671", "/"));
         assert_eq!(external.credentials.password.as_deref(), Some("s@cret"));
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use queuebench_queue::client::{Client, Place};
+use queuebench_queue::client::{Client, QueueSpec};
 use queuebench_queue::conformance::{self, Capabilities, Factory, Requirements};
 use queuebench_queue::{Credentials, Durability, QueueError};
 use queuebench_testcontainers::{Running, StartOptions, Via, start};
@@ -26,8 +26,10 @@ pub(crate) async fn server(name: &str, durability: Durability) -> Option<Running
 pub(crate) async fn open<C: Client>(address: &str, settings: &Value) -> Result<C, QueueError> {
     static OPENED: AtomicUsize = AtomicUsize::new(0);
     let name = format!("queue-{}", OPENED.fetch_add(1, Ordering::Relaxed));
-    let mut config =
-        json!(C::fresh(&Place { durability: Durability::ProcessCrash, ..Place::new(&name, address) }));
+    let mut config = json!(C::fresh(&QueueSpec {
+        durability: Durability::ProcessCrash,
+        ..QueueSpec::new(&name, address)
+    }));
     config.as_object_mut().unwrap().extend(settings.as_object().unwrap().clone());
     C::connect(serde_json::from_value(config).unwrap()).await
 }

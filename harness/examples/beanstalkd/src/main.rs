@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use queuebench::queue::client::Place;
+use queuebench::queue::client::QueueSpec;
 use queuebench::queue::driver::{Driven, Driver, DriverResult, Received};
 use queuebench::queue::message::Message;
 use queuebench::queue::{DeliveryPromise, Durability, Outcome, Promise, RejectReason, SubscribeOptions};
@@ -59,8 +59,8 @@ impl Driver for Beanstalkd {
     type Consumer = Connection;
     type Receipt = (Arc<Mutex<OwnedWriteHalf>>, u64);
 
-    fn fresh(place: &Place<'_>) -> Self {
-        Self { address: place.address.unwrap_or("127.0.0.1:11300").to_owned(), tube: place.name.to_owned() }
+    fn fresh(spec: &QueueSpec<'_>) -> Self {
+        Self { address: spec.address.unwrap_or("127.0.0.1:11300").to_owned(), tube: spec.name.to_owned() }
     }
 
     fn among(config: &mut Self, number: u16) {

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{BACKEND, Kafka, KafkaConfig};
-use crate::client::{Client, ClientKind, Credentials, Place, Visit};
+use crate::client::{Client, ClientKind, Credentials, QueueSpec, Visit};
 use crate::driver::Driven;
 use crate::{Durability, QueueError};
 
@@ -19,16 +19,16 @@ impl Client for Kafka {
         config.validate()
     }
 
-    fn fresh(place: &Place<'_>) -> KafkaConfig {
+    fn fresh(spec: &QueueSpec<'_>) -> KafkaConfig {
         let default = KafkaConfig::default();
         KafkaConfig {
-            brokers: place.address.map_or(default.brokers, str::to_owned),
-            topic: place.name.to_owned(),
-            partitions: place.partitions.into(),
-            replication: place.replicas.into(),
+            brokers: spec.address.map_or(default.brokers, str::to_owned),
+            topic: spec.name.to_owned(),
+            partitions: spec.partitions.into(),
+            replication: spec.replicas.into(),
             // Kafka's weakest promise is the page cache.
-            durability: place.durability.max(Durability::ProcessCrash),
-            max_in_flight: place.in_flight.max(1),
+            durability: spec.durability.max(Durability::ProcessCrash),
+            max_in_flight: spec.in_flight.max(1),
             ..default
         }
     }

@@ -14,7 +14,7 @@ use rdkafka::message::{Header, Headers as _, OwnedHeaders};
 use rdkafka::producer::{FutureProducer, FutureRecord};
 
 use super::{BACKEND, Kafka, KafkaConfig};
-use crate::client::{Client as _, ClientKind, Place};
+use crate::client::{Client as _, ClientKind, QueueSpec};
 use crate::driver::{Driver, DriverResult, Received};
 use crate::message::{Message, MessageId};
 use crate::{Depth, Outcome, Promise, Queue as _, QueueError, RejectReason, SubscribeOptions, UnknownReason};
@@ -35,8 +35,8 @@ impl Driver for StockKafka {
     /// The consumer, the partition and the offset.
     type Receipt = (Self::Consumer, i32, i64);
 
-    fn fresh(place: &Place<'_>) -> KafkaConfig {
-        KafkaConfig { client: ClientKind::Stock, ..Kafka::fresh(place) }
+    fn fresh(spec: &QueueSpec<'_>) -> KafkaConfig {
+        KafkaConfig { client: ClientKind::Stock, ..Kafka::fresh(spec) }
     }
 
     fn among(config: &mut KafkaConfig, number: u16) {

@@ -2,7 +2,7 @@
 
 use super::{BACKEND, FullPolicy, Memory, MemoryConfig};
 use crate::QueueError;
-use crate::client::{Client, Place};
+use crate::client::{Client, QueueSpec};
 use crate::message::Message;
 
 /// The minimum capacity: at 10,000/s, enough for consumers to stall for a second.
@@ -20,9 +20,9 @@ impl Client for Memory<Message> {
         config.validate()
     }
 
-    fn fresh(place: &Place<'_>) -> MemoryConfig {
+    fn fresh(spec: &QueueSpec<'_>) -> MemoryConfig {
         MemoryConfig {
-            capacity: CAPACITY.max(place.in_flight),
+            capacity: CAPACITY.max(spec.in_flight),
             full: FullPolicy::Wait,
             ..MemoryConfig::default()
         }

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{BACKEND, Nats, NatsAuth, NatsConfig, NatsStorage, Secret};
 use crate::address::{split, split_scheme};
-use crate::client::{Client, ClientKind, Credentials, Place, Visit};
+use crate::client::{Client, ClientKind, Credentials, QueueSpec, Visit};
 use crate::driver::Driven;
 use crate::{Durability, QueueError};
 
@@ -21,26 +21,26 @@ impl Client for Nats {
         config.validate()
     }
 
-    fn fresh(place: &Place<'_>) -> NatsConfig {
+    fn fresh(spec: &QueueSpec<'_>) -> NatsConfig {
         let default = NatsConfig::default();
         let with_scheme = |address: &str| match split_scheme(address) {
             ("", host) => format!("nats://{host}"),
             _ => address.to_owned(),
         };
         NatsConfig {
-            servers: place
+            servers: spec
                 .address
                 .map_or(default.servers, |all| split(all).into_iter().map(with_scheme).collect()),
-            stream: place.name.to_owned(),
-            subject: format!("{}.messages", place.name),
-            storage: match place.durability {
+            stream: spec.name.to_owned(),
+            subject: format!("{}.messages", spec.name),
+            storage: match spec.durability {
                 Durability::Volatile => NatsStorage::Memory,
                 Durability::ProcessCrash | Durability::PowerLoss | Durability::NodeLoss => NatsStorage::File,
             },
-            replicas: place.replicas.into(),
-            durability: place.durability,
-            max_in_flight: place.in_flight.max(1),
-            monitor_url: place.monitoring.map(str::to_owned),
+            replicas: spec.replicas.into(),
+            durability: spec.durability,
+            max_in_flight: spec.in_flight.max(1),
+            monitor_url: spec.monitoring.map(str::to_owned),
             ..default
         }
     }

@@ -11,7 +11,7 @@ use async_nats::{Event, Subject};
 use futures_util::StreamExt as _;
 
 use super::{BACKEND, Nats, NatsConfig, connect, headers, stream};
-use crate::client::{Client as _, ClientKind, Place};
+use crate::client::{Client as _, ClientKind, QueueSpec};
 use crate::driver::{Driver, DriverResult, Received};
 use crate::message::Message;
 use crate::{
@@ -43,8 +43,8 @@ impl Driver for StockNats {
     type Consumer = pull::Stream;
     type Receipt = Acker;
 
-    fn fresh(place: &Place<'_>) -> NatsConfig {
-        NatsConfig { client: ClientKind::Stock, ..Nats::fresh(place) }
+    fn fresh(spec: &QueueSpec<'_>) -> NatsConfig {
+        NatsConfig { client: ClientKind::Stock, ..Nats::fresh(spec) }
     }
 
     fn among(config: &mut NatsConfig, number: u16) {

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::config::LONGEST_PAYLOAD;
 use super::{BACKEND, Postgres, PostgresConfig, Tls};
 use crate::QueueError;
-use crate::client::{Client, Credentials, Place};
+use crate::client::{Client, Credentials, QueueSpec};
 
 impl Client for Postgres {
     const NAME: &'static str = BACKEND;
@@ -19,18 +19,18 @@ impl Client for Postgres {
         config.validate()
     }
 
-    fn fresh(place: &Place<'_>) -> PostgresConfig {
+    fn fresh(spec: &QueueSpec<'_>) -> PostgresConfig {
         let default = PostgresConfig::default();
         // As in a URL, a path names the database.
-        let address = place.address.unwrap_or(&default.address);
+        let address = spec.address.unwrap_or(&default.address);
         let (address, database) = address.split_once('/').unwrap_or((address, &default.database));
         PostgresConfig {
             // Of several servers the first is the primary, and PostgreSQL does not fail over by itself.
             address: address.split(',').next().unwrap_or(address).to_owned(),
             database: database.to_owned(),
-            table: place.name.to_owned(),
-            durability: place.durability,
-            max_in_flight: place.in_flight.max(1),
+            table: spec.name.to_owned(),
+            durability: spec.durability,
+            max_in_flight: spec.in_flight.max(1),
             ..default
         }
     }

@@ -18,7 +18,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// What went wrong with a connection.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Failure {
+pub(super) enum ConnectionError {
     /// Connecting failed, or the connection broke.
     #[error("{0}")]
     Io(#[from] std::io::Error),
@@ -35,7 +35,7 @@ fn error_message(error: &tokio_postgres::Error) -> String {
     error.as_db_error().map_or_else(|| error.to_string(), |error| error.message().to_owned())
 }
 
-impl Failure {
+impl ConnectionError {
     /// Whether authentication failed.
     fn is_login(&self) -> bool {
         let Self::Postgres(error) = self else { return false };
@@ -62,7 +62,7 @@ pub(super) async fn open(config: &PostgresConfig, wakeup: Option<Arc<Notify>>) -
         let failure = match timeout(left, connect(config, wakeup.clone())).await {
             Ok(Ok(client)) => return Ok(client),
             Ok(Err(failure)) => failure,
-            Err(_) => Failure::TimedOut(left),
+            Err(_) => ConnectionError::TimedOut(left),
         };
         if failure.is_login() {
             return Err(failed("the server refused the log-in"));
@@ -83,7 +83,10 @@ pub(super) async fn open(config: &PostgresConfig, wakeup: Option<Arc<Notify>>) -
 }
 
 /// Connects once. A task that ends with the client reads the server's asynchronous messages.
-pub(super) async fn connect(config: &PostgresConfig, wakeup: Option<Arc<Notify>>) -> Result<Client, Failure> {
+pub(super) async fn connect(
+    config: &PostgresConfig,
+    wakeup: Option<Arc<Notify>>,
+) -> Result<Client, ConnectionError> {
     let stream = wire::connect(&config.address).await?;
     let stream: Box<dyn Stream> = match &config.tls {
         Some(tls) => tls.secure_after(stream, &config.address, &SSL_REQUEST, b'S').await?,

@@ -10,9 +10,9 @@ use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tokio_postgres::{Client, Row, Statement};
 use tokio_util::sync::CancellationToken;
 
-use super::connection::{self, Failure};
+use super::connection::{self, ConnectionError};
 use super::{PostgresConfig, sql};
-use crate::delivery::{Answer, DeliveryContext, Entry};
+use crate::delivery::{DeliveryContext, Disposition, Entry};
 use crate::message::{Message, MessageId};
 
 /// The longest interval between two polls for expired leases, which cause no notification.
@@ -21,7 +21,7 @@ const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct Consumer {
     pub(super) config: Arc<PostgresConfig>,
     pub(super) context: Weak<DeliveryContext<i64>>,
-    pub(super) answers: mpsc::UnboundedReceiver<Answer<i64>>,
+    pub(super) answers: mpsc::UnboundedReceiver<Disposition<i64>>,
     pub(super) prefetch: usize,
     /// Whether messages are acknowledged on receipt.
     pub(super) acks_on_receipt: bool,
@@ -60,7 +60,11 @@ impl Consumer {
 
     /// Ends when the subscriber and all its deliveries are dropped, or when the queue is closed and all
     /// acknowledgements are sent. After an error, those that were not sent remain in `unsent`.
-    async fn serve(&mut self, client: &Client, unsent: &mut Vec<Answer<i64>>) -> Result<(), Failure> {
+    async fn serve(
+        &mut self,
+        client: &Client,
+        unsent: &mut Vec<Disposition<i64>>,
+    ) -> Result<(), ConnectionError> {
         let table = &self.config.table;
         client.batch_execute(sql::INDEX_SCANS_ONLY).await?;
         client.batch_execute(&sql::listen(table)).await?;
@@ -110,14 +114,19 @@ impl Consumer {
                     self.take(client, &statements, room)
                 )
             };
-            let ((), taken) = timeout(limit, both).await.map_err(|_| Failure::TimedOut(limit))??;
+            let ((), taken) = timeout(limit, both).await.map_err(|_| ConnectionError::TimedOut(limit))??;
             unsent.clear();
             may_be_more = room > 0 && taken == room || may_be_more && room == 0;
         }
         Ok(())
     }
 
-    async fn take(&self, client: &Client, statements: &Statements, room: usize) -> Result<usize, Failure> {
+    async fn take(
+        &self,
+        client: &Client,
+        statements: &Statements,
+        room: usize,
+    ) -> Result<usize, ConnectionError> {
         let Some(context) = self.context.upgrade().filter(|_| room > 0) else { return Ok(0) };
         let (count, wait) = (i64::try_from(room).unwrap_or(i64::MAX), self.lease_ms());
         let rows = client.query(&statements.take, &[&count, &wait]).await?;
@@ -133,13 +142,13 @@ impl Consumer {
         &self,
         client: &Client,
         statements: &Statements,
-        unsent: &[Answer<i64>],
-    ) -> Result<(), Failure> {
+        unsent: &[Disposition<i64>],
+    ) -> Result<(), ConnectionError> {
         let (mut done, mut given_up) = (Vec::new(), Vec::new());
         for answer in unsent {
             match answer {
-                Answer::Done(id) => done.push(*id),
-                Answer::GivenUp(id) => given_up.push(*id),
+                Disposition::Done(id) => done.push(*id),
+                Disposition::GivenUp(id) => given_up.push(*id),
             }
         }
         if !done.is_empty() && !self.acks_on_receipt {
@@ -153,7 +162,7 @@ impl Consumer {
     }
 
     /// Renews the leases of messages that are still in progress.
-    async fn renew_leases(&self, client: &Client, statements: &Statements) -> Result<(), Failure> {
+    async fn renew_leases(&self, client: &Client, statements: &Statements) -> Result<(), ConnectionError> {
         let in_progress = self
             .context
             .upgrade()

@@ -9,7 +9,7 @@ use tokio_postgres::error::{DbError, Severity};
 use tokio_postgres::{Client, Statement};
 use tokio_util::sync::CancellationToken;
 
-use super::connection::{self, Failure};
+use super::connection::{self, ConnectionError};
 use super::{PostgresConfig, sql};
 use crate::message::Message;
 use crate::outbox::Outbox;
@@ -39,7 +39,7 @@ impl Sender {
         }
     }
 
-    async fn serve(&self, client: Client) -> Result<(), Failure> {
+    async fn serve(&self, client: Client) -> Result<(), ConnectionError> {
         let insert = client.prepare(&sql::insert(&self.config.table)).await?;
         let (most, limit) = (self.config.batch_messages, self.config.answer_timeout());
         let (client, insert) = (&client, &insert);
@@ -78,7 +78,7 @@ impl Sender {
         &self,
         taken: Vec<(Message, Token)>,
         inserted: Option<Result<(), tokio_postgres::Error>>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ConnectionError> {
         let (outcome, ended) = match inserted {
             Some(Ok(())) => (Outcome::Acknowledged, Ok(())),
             // An ordinary error rolls back. A fatal one may come after the commit was written.
@@ -93,7 +93,7 @@ impl Sender {
             Some(Err(error)) => (Outcome::Unknown(UnknownReason::Disconnected), Err(error.into())),
             None => (
                 Outcome::Unknown(UnknownReason::TimedOut),
-                Err(Failure::TimedOut(self.config.answer_timeout())),
+                Err(ConnectionError::TimedOut(self.config.answer_timeout())),
             ),
         };
         self.outbox.settle(taken.into_iter().map(|(_, token)| (token, outcome)));

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{BACKEND, Rabbitmq, Secret, Tls};
-use crate::client::{Client, Credentials, Place};
+use crate::client::{Client, Credentials, QueueSpec};
 use crate::{Durability, QueueError};
 
 /// One exchange of a RabbitMQ server and the queues behind it. Times are whole milliseconds.
@@ -164,18 +164,18 @@ impl Client for Rabbitmq {
         config.validate()
     }
 
-    fn fresh(place: &Place<'_>) -> RabbitmqConfig {
+    fn fresh(spec: &QueueSpec<'_>) -> RabbitmqConfig {
         let default = RabbitmqConfig::default();
         // As in a URL, a path names the virtual host.
-        let address = place.address.unwrap_or(&default.address);
+        let address = spec.address.unwrap_or(&default.address);
         let (address, vhost) = address.split_once('/').unwrap_or((address, &default.vhost));
         RabbitmqConfig {
             address: address.to_owned(),
             vhost: percent_encoding::percent_decode_str(vhost).decode_utf8_lossy().into_owned(),
-            exchange: place.name.to_owned(),
-            replicas: place.replicas,
-            durability: place.durability,
-            max_in_flight: place.in_flight.max(1),
+            exchange: spec.name.to_owned(),
+            replicas: spec.replicas,
+            durability: spec.durability,
+            max_in_flight: spec.in_flight.max(1),
             ..default
         }
     }

@@ -13,7 +13,7 @@ use super::connection::{Connection, ConnectionError, PAUSE};
 use super::content::Incoming;
 use super::frame::{self, Frame};
 use super::{RabbitmqConfig, RabbitmqKind};
-use crate::delivery::{Answer, DeliveryContext, Entry};
+use crate::delivery::{DeliveryContext, Disposition, Entry};
 
 const CONSUMER_TAG: &str = "qb";
 /// The maximum number of acks and nacks sent together.
@@ -29,7 +29,7 @@ pub(super) struct Consumer {
     /// For delivery at most once.
     pub(super) drops_redelivered: bool,
     pub(super) context: Weak<DeliveryContext<u64>>,
-    pub(super) answers: mpsc::UnboundedReceiver<Answer<u64>>,
+    pub(super) answers: mpsc::UnboundedReceiver<Disposition<u64>>,
     pub(super) unacknowledged: Arc<AtomicU64>,
     pub(super) stop: CancellationToken,
     /// The stream offset at which to resume after a reconnect.
@@ -120,7 +120,7 @@ impl Consumer {
                 self.unacknowledged.fetch_add(1, Ordering::Relaxed);
                 next_offset = whole.offset.map_or(next_offset, |offset| offset.saturating_add(1));
                 if redelivered && self.drops_redelivered {
-                    answers.push(Answer::Done(id));
+                    answers.push(Disposition::Done(id));
                 } else {
                     entries.push(Entry::new(id, whole.message, (!redelivered).then_some(1)));
                 }
@@ -149,19 +149,19 @@ impl Consumer {
         &self,
         connection: &mut Connection,
         deliveries: &mut Deliveries,
-        answers: impl Iterator<Item = Answer<u64>>,
+        answers: impl Iterator<Item = Disposition<u64>>,
     ) {
         let before = deliveries.open.len();
         let mut in_order = None;
         for answer in answers {
-            let (Answer::Done(id) | Answer::GivenUp(id)) = answer;
+            let (Disposition::Done(id) | Disposition::GivenUp(id)) = answer;
             let Ok(place) = deliveries.open.binary_search(&id) else { continue };
             deliveries.open.remove(place);
             let tag = id - deliveries.base;
             match answer {
-                Answer::Done(_) if place == 0 => in_order = Some(tag),
-                Answer::Done(_) => connection.send(frame::BASIC_ACK, |to| to.u64(tag).u8(0)),
-                Answer::GivenUp(_) => {
+                Disposition::Done(_) if place == 0 => in_order = Some(tag),
+                Disposition::Done(_) => connection.send(frame::BASIC_ACK, |to| to.u64(tag).u8(0)),
+                Disposition::GivenUp(_) => {
                     // The subscriber is gone, and the message must not come back to this channel.
                     if !std::mem::replace(&mut deliveries.is_cancelled, true) {
                         connection.send(frame::BASIC_CANCEL, |to| to.short(CONSUMER_TAG).u8(NO_WAIT));

@@ -12,10 +12,10 @@ use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::connection::{Connection, Failure, within};
+use super::connection::{Connection, ConnectionError, within};
 use super::entry::{self, EntryId};
 use super::{RedisConfig, resp};
-use crate::delivery::{Answer, DeliveryContext};
+use crate::delivery::{DeliveryContext, Disposition};
 
 /// The maximum number of messages in one command.
 const BATCH: usize = 1_000;
@@ -29,7 +29,7 @@ pub(super) struct Acknowledger {
     pub(super) group: String,
     pub(super) consumer: String,
     pub(super) context: Weak<DeliveryContext<EntryId>>,
-    pub(super) answers: mpsc::UnboundedReceiver<Answer<EntryId>>,
+    pub(super) answers: mpsc::UnboundedReceiver<Disposition<EntryId>>,
     pub(super) prefetch: usize,
     pub(super) stop: CancellationToken,
 }
@@ -84,13 +84,13 @@ impl Acknowledger {
     async fn send_answers(
         &self,
         connection: &mut Connection,
-        answers: &[Answer<EntryId>],
-    ) -> Result<(), Failure> {
+        answers: &[Disposition<EntryId>],
+    ) -> Result<(), ConnectionError> {
         let (mut done, mut given_up) = (Vec::new(), Vec::new());
         for answer in answers {
             match answer {
-                Answer::Done(id) => done.push(*id),
-                Answer::GivenUp(id) => given_up.push(*id),
+                Disposition::Done(id) => done.push(*id),
+                Disposition::GivenUp(id) => given_up.push(*id),
             }
         }
         if !done.is_empty() {
@@ -113,7 +113,7 @@ impl Acknowledger {
         &self,
         connection: &mut Connection,
         context: &DeliveryContext<EntryId>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ConnectionError> {
         for ids in context.in_progress().chunks(BATCH) {
             self.claim(connection, ids, &[b"JUSTID"]).await?;
         }
@@ -125,7 +125,7 @@ impl Acknowledger {
         &self,
         connection: &mut Connection,
         context: &DeliveryContext<EntryId>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ConnectionError> {
         let room = context.room(self.prefetch).min(BATCH);
         if room == 0 || context.is_over.load(Ordering::Acquire) {
             return Ok(());
@@ -135,7 +135,7 @@ impl Acknowledger {
         let words: &[&[u8]] = &[b"XAUTOCLAIM", stream, group, self.consumer.as_bytes(), ack_wait.as_bytes()];
         let mut reply = match connection.request(&[words, &[b"0", b"COUNT", room.as_bytes()]].concat()).await
         {
-            Err(Failure::Refused(reason)) if reason.starts_with("NOGROUP") => return Ok(()),
+            Err(ConnectionError::Refused(reason)) if reason.starts_with("NOGROUP") => return Ok(()),
             reply => reply?,
         };
         reply.list()?;
@@ -154,7 +154,7 @@ impl Acknowledger {
         connection: &mut Connection,
         ids: &[EntryId],
         options: &[&[u8]],
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ConnectionError> {
         self.request(connection, b"XCLAIM", &[self.consumer.as_bytes(), b"0"], ids, options).await
     }
 
@@ -165,7 +165,7 @@ impl Acknowledger {
         consumer: &[&[u8]],
         ids: &[EntryId],
         options: &[&[u8]],
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ConnectionError> {
         let prefix: &[&[u8]] = &[command, self.config.stream.as_bytes(), self.group.as_bytes()];
         let output = &mut connection.output;
         resp::begin(output, prefix.len() + consumer.len() + ids.len() + options.len());
@@ -174,7 +174,7 @@ impl Acknowledger {
         options.iter().for_each(|word| resp::word(output, word));
         match connection.answer().await {
             // The stream or the group was deleted, so there is nothing left to acknowledge or claim.
-            Err(Failure::Refused(reason)) if reason.starts_with("NOGROUP") => Ok(()),
+            Err(ConnectionError::Refused(reason)) if reason.starts_with("NOGROUP") => Ok(()),
             answer => answer.map(drop),
         }
     }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::config::LONGEST_PAYLOAD;
 use super::{BACKEND, Redis, RedisConfig, Tls};
 use crate::QueueError;
-use crate::client::{Client, Credentials, Place};
+use crate::client::{Client, Credentials, QueueSpec};
 
 impl Client for Redis {
     const NAME: &'static str = BACKEND;
@@ -19,17 +19,17 @@ impl Client for Redis {
         config.validate()
     }
 
-    fn fresh(place: &Place<'_>) -> RedisConfig {
+    fn fresh(spec: &QueueSpec<'_>) -> RedisConfig {
         let default = RedisConfig::default();
         // As in a URL, a path names the database.
-        let address = place.address.unwrap_or(&default.address);
+        let address = spec.address.unwrap_or(&default.address);
         let (address, database) = address.split_once('/').unwrap_or((address, ""));
         RedisConfig {
             address: address.to_owned(),
             database: database.parse().unwrap_or(default.database),
-            stream: place.name.to_owned(),
-            durability: place.durability,
-            max_in_flight: place.in_flight.max(1),
+            stream: spec.name.to_owned(),
+            durability: spec.durability,
+            max_in_flight: spec.in_flight.max(1),
             ..default
         }
     }

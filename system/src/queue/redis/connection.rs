@@ -17,7 +17,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Failure {
+pub(super) enum ConnectionError {
     /// The connection is unusable.
     #[error("{0}")]
     Broken(#[from] io::Error),
@@ -29,7 +29,7 @@ pub(super) enum Failure {
     Refused(String),
 }
 
-impl Failure {
+impl ConnectionError {
     /// Classifies an error reply by its code, which is its first word.
     fn from_reply(text: &[u8]) -> Self {
         let text = String::from_utf8_lossy(text).into_owned();
@@ -41,7 +41,7 @@ impl Failure {
     }
 }
 
-impl From<resp::Malformed> for Failure {
+impl From<resp::Malformed> for ConnectionError {
     fn from(malformed: resp::Malformed) -> Self {
         Self::Broken(io::Error::new(io::ErrorKind::InvalidData, malformed))
     }
@@ -50,9 +50,11 @@ impl From<resp::Malformed> for Failure {
 /// Treats a request that takes longer than `limit` as a broken connection.
 pub(super) async fn within<T>(
     limit: Duration,
-    request: impl Future<Output = Result<T, Failure>>,
-) -> Result<T, Failure> {
-    timeout(limit, request).await.unwrap_or_else(|_| Err(Failure::Broken(io::ErrorKind::TimedOut.into())))
+    request: impl Future<Output = Result<T, ConnectionError>>,
+) -> Result<T, ConnectionError> {
+    timeout(limit, request)
+        .await
+        .unwrap_or_else(|_| Err(ConnectionError::Broken(io::ErrorKind::TimedOut.into())))
 }
 
 /// The buffers live here, so a cancelled read or write can be resumed without losing data.
@@ -79,13 +81,13 @@ impl Connection {
             let left = deadline.saturating_duration_since(Instant::now());
             let reason = match timeout(left, Self::connect(config)).await {
                 Ok(Ok(connection)) => return Ok(connection),
-                Ok(Err(Failure::Refused(reason))) => {
+                Ok(Err(ConnectionError::Refused(reason))) => {
                     return Err(failed(&match reason.split(' ').next() {
                         Some("WRONGPASS" | "NOAUTH") => "the server refused the log-in".to_owned(),
                         _ => reason,
                     }));
                 }
-                Ok(Err(Failure::Broken(error))) if error.kind() == io::ErrorKind::InvalidInput => {
+                Ok(Err(ConnectionError::Broken(error))) if error.kind() == io::ErrorKind::InvalidInput => {
                     return Err(failed(&error.to_string()));
                 }
                 Ok(Err(error)) => error.to_string(),
@@ -104,11 +106,11 @@ impl Connection {
     }
 
     /// Makes one attempt to connect and log in, within the answer timeout. Fails while the server is not ready.
-    pub(super) async fn connect(config: &RedisConfig) -> Result<Self, Failure> {
+    pub(super) async fn connect(config: &RedisConfig) -> Result<Self, ConnectionError> {
         within(config.answer_timeout(), Self::handshake(config)).await
     }
 
-    async fn handshake(config: &RedisConfig) -> Result<Self, Failure> {
+    async fn handshake(config: &RedisConfig) -> Result<Self, ConnectionError> {
         let stream = wire::connect(&config.address).await?;
         let stream = match &config.tls {
             Some(tls) => tls.secure(stream, &config.address).await?,
@@ -129,19 +131,19 @@ impl Connection {
         connection.request(&[b"SELECT", config.database.to_string().as_bytes()]).await?;
         // A server that loads its data accepts `AUTH` and `SELECT`, but not `PING`. An ACL may forbid `PING`.
         match connection.request(&[b"PING"]).await {
-            Ok(_) | Err(Failure::Refused(_)) => Ok(connection),
+            Ok(_) | Err(ConnectionError::Refused(_)) => Ok(connection),
             Err(failure) => Err(failure),
         }
     }
 
     /// Sends one command and waits for its reply.
-    pub(super) async fn request(&mut self, words: &[&[u8]]) -> Result<Reply, Failure> {
+    pub(super) async fn request(&mut self, words: &[&[u8]]) -> Result<Reply, ConnectionError> {
         resp::command(&mut self.output, words);
         self.answer().await
     }
 
     /// Flushes the output buffer and reads the next reply. An error reply becomes an `Err`.
-    pub(super) async fn answer(&mut self) -> Result<Reply, Failure> {
+    pub(super) async fn answer(&mut self) -> Result<Reply, ConnectionError> {
         while !self.output.is_empty() {
             self.stream.write_buf(&mut self.output).await?;
         }
@@ -151,14 +153,14 @@ impl Connection {
                 self.last_length = frame.len();
                 let reply = Reply::new(frame);
                 if let Item::Error(words) = reply.clone().next()? {
-                    return Err(Failure::from_reply(&words));
+                    return Err(ConnectionError::from_reply(&words));
                 }
                 return Ok(reply);
             }
             // A reply is often as long as the last one. Room for all of it saves reads and copies.
             self.input.reserve(self.last_length.saturating_sub(self.input.len()) + 16 * 1024);
             if self.stream.read_buf(&mut self.input).await? == 0 {
-                return Err(Failure::Broken(io::ErrorKind::UnexpectedEof.into()));
+                return Err(ConnectionError::Broken(io::ErrorKind::UnexpectedEof.into()));
             }
         }
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::sync::Mutex;
 
 use super::config::setting;
-use super::connection::{Connection, Failure, within};
+use super::connection::{Connection, ConnectionError, within};
 use super::entry::EntryId;
 use super::resp::{Item, Malformed, Reply};
 use super::{BACKEND, RedisConfig, failed};
@@ -50,7 +50,7 @@ impl Control {
         Ok(Self { config, connection: Mutex::new(Some(connection)) })
     }
 
-    async fn request(&self, words: &[&[u8]]) -> Result<Reply, Failure> {
+    async fn request(&self, words: &[&[u8]]) -> Result<Reply, ConnectionError> {
         let mut slot = self.connection.lock().await;
         // Take the connection out, so that cancelling this call drops it together with its unread reply.
         let mut connection = match slot.take() {
@@ -59,11 +59,11 @@ impl Control {
         };
         let limit = self.config.answer_timeout();
         let mut answer = within(limit, connection.request(words)).await;
-        if matches!(answer, Err(Failure::Broken(_))) {
+        if matches!(answer, Err(ConnectionError::Broken(_))) {
             connection = Connection::connect(&self.config).await?;
             answer = within(limit, connection.request(words)).await;
         }
-        if !matches!(answer, Err(Failure::Broken(_))) {
+        if !matches!(answer, Err(ConnectionError::Broken(_))) {
             *slot = Some(connection);
         }
         answer
@@ -135,7 +135,7 @@ impl Control {
         // Only creating a group creates an empty stream. The stream remains after the group is destroyed.
         let what = "creating the stream";
         match self.request(&[b"XGROUP", b"CREATE", stream, OPENING, b"$", b"MKSTREAM"]).await {
-            Err(Failure::Refused(reason)) if reason.starts_with("BUSYGROUP") => return Ok(false),
+            Err(ConnectionError::Refused(reason)) if reason.starts_with("BUSYGROUP") => return Ok(false),
             made => made.map_err(|error| failed(&format!("{what}: {error}")))?,
         };
         self.request_with_context(what, &[b"XGROUP", b"DESTROY", stream, OPENING]).await?;
@@ -149,12 +149,12 @@ impl Control {
             .request(&[b"XGROUP", b"CREATE", stream, group.as_bytes(), b"0", b"ENTRIESREAD", b"0"])
             .await
         {
-            Err(Failure::Refused(reason)) if reason.starts_with("BUSYGROUP") => Ok(()),
+            Err(ConnectionError::Refused(reason)) if reason.starts_with("BUSYGROUP") => Ok(()),
             made => made.map(drop).map_err(|error| failed(&format!("creating group `{group}`: {error}"))),
         }
     }
 
-    async fn groups(&self) -> Result<Vec<Group>, Failure> {
+    async fn groups(&self) -> Result<Vec<Group>, ConnectionError> {
         let mut reply = self.request(&[b"XINFO", b"GROUPS", self.config.stream.as_bytes()]).await?;
         let mut groups = Vec::new();
         for _ in 0..reply.list()? {
@@ -165,7 +165,7 @@ impl Control {
 
     /// The depth of the deepest of `groups`, or the stream's length if `groups` is empty.
     pub(super) async fn depth(&self, groups: &BTreeSet<String>) -> Result<Depth, QueueError> {
-        let to_error = |error: Failure| failed(&format!("asking for the depth: {error}"));
+        let to_error = |error: ConnectionError| failed(&format!("asking for the depth: {error}"));
         if groups.is_empty() {
             let mut length =
                 self.request(&[b"XLEN", self.config.stream.as_bytes()]).await.map_err(to_error)?;
@@ -183,7 +183,7 @@ impl Control {
     }
 
     /// Removes entries that all groups have processed. It removes only whole blocks, which is cheapest.
-    pub(super) async fn trim(&self) -> Result<(), Failure> {
+    pub(super) async fn trim(&self) -> Result<(), ConnectionError> {
         let stream = self.config.stream.as_bytes();
         let mut needed: Option<EntryId> = None;
         for group in self.groups().await? {

@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::time::{Instant, Interval};
 use tokio_util::sync::CancellationToken;
 
-use super::connection::{Connection, Failure};
+use super::connection::{Connection, ConnectionError};
 use super::entry::{self, EntryId};
 use super::resp::{self, Item, Malformed, Reply};
 use super::{BACKEND, RedisConfig, RedisDelivery};
@@ -74,7 +74,7 @@ impl RedisSubscriber {
                     (self.connection, self.has_request, self.waiting_since) =
                         (Some(connection), false, Instant::now())
                 }
-                Err(Failure::Refused(reason)) => return Err(broken(&reason)),
+                Err(ConnectionError::Refused(reason)) => return Err(broken(&reason)),
                 Err(error) => {
                     tracing::debug!(group = self.group, %error, "the subscriber cannot connect");
                     self.check.tick().await;
@@ -114,19 +114,19 @@ impl RedisSubscriber {
                 if self.waiting_since.elapsed() <= BLOCK + self.config.answer_timeout() {
                     return Ok(());
                 }
-                Err(Failure::Broken(io::ErrorKind::TimedOut.into()))
+                Err(ConnectionError::Broken(io::ErrorKind::TimedOut.into()))
             }
         };
         self.has_request = false;
         match answer.and_then(|reply| Ok(self.read(reply)?)) {
             Ok(()) => Ok(()),
             // The group was deleted with the stream, which another client may have recreated.
-            Err(Failure::Refused(reason)) => Err(broken(&reason)),
-            Err(error @ (Failure::Broken(_) | Failure::NotReady(_))) => {
+            Err(ConnectionError::Refused(reason)) => Err(broken(&reason)),
+            Err(error @ (ConnectionError::Broken(_) | ConnectionError::NotReady(_))) => {
                 tracing::debug!(group = self.group, %error, "receiving connection broke");
                 context.counters.reconnects.fetch_add(1, Ordering::Relaxed);
                 self.connection = None;
-                if matches!(error, Failure::NotReady(_)) {
+                if matches!(error, ConnectionError::NotReady(_)) {
                     self.check.tick().await;
                 }
                 Ok(())
