@@ -66,6 +66,10 @@ verify:
     RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
     INSTA_UPDATE=no PROPTEST_DISABLE_FAILURE_PERSISTENCE=true cargo test --workspace --locked
 
+# Package every crate, and run the main job from the packages.
+packages:
+    .ci/packages
+
 # Apply automatic fixes.
 fix:
     cargo fmt --all
