@@ -170,6 +170,9 @@ pub struct Identity {
 #[derive(Default)]
 struct Evidence(OnceLock<(Acknowledged, Box<dyn Fn() -> bool + Send + Sync>)>);
 
+// Keeps `Identity` unwind-safe, which users may rely on. The cell is set once and only read after that.
+impl std::panic::UnwindSafe for Evidence {}
+
 impl fmt::Debug for Evidence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Evidence")

@@ -29,6 +29,10 @@ pub struct Env {
     notes: Arc<Mutex<ReadLog>>,
 }
 
+// The lock hides these auto traits, which users may rely on. A panic cannot leave the notes half-written.
+impl std::panic::UnwindSafe for Env {}
+impl std::panic::RefUnwindSafe for Env {}
+
 /// Shows names only: any value may be a secret.
 impl std::fmt::Debug for Env {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
