@@ -57,7 +57,7 @@ static SERVERS: [Server; Server::ALL.len()] = Server::ALL;
 
 /// A kind of subject, parsed from its name by [`FromStr`]. Every queue that has a
 /// [`Client`](queuebench_queue::Client) is a backend.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Backend(&'static str);
 
 #[expect(non_upper_case_globals, reason = "these were the variants of an enum")]
@@ -170,6 +170,21 @@ impl Backend {
     /// The queue that this pipeline runs over, or `None` if it is not a pipeline.
     pub fn of_pipeline(self) -> Option<Self> {
         UNDER_PIPELINE.iter().find(|(_, pipeline)| *pipeline == self).map(|(queue, _)| *queue)
+    }
+}
+
+/// The order of [`Backend::ALL`], then a user's own backends by name.
+impl Ord for Backend {
+    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
+        let key =
+            |backend: &Self| (Self::ALL.iter().take_while(|listed| *listed != backend).count(), backend.0);
+        key(self).cmp(&key(other))
+    }
+}
+
+impl PartialOrd for Backend {
+    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
+        Some(self.cmp(other))
     }
 }
 
