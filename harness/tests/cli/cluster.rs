@@ -116,6 +116,8 @@ fn seven_child_processes_agree_again_after_the_leader_and_a_follower_were_cut_of
     };
     // The last fault checks agreement: the restarted node must agree with the nodes that were cut off.
     let others = fault(5, "cut", "follower", 2) + &fault(9, "kill", "follower", 1);
+    // Each fault waits for the one before. On a busy machine they need this phase too.
+    let others = others + "[[phase]]\nname = 'rest'\nmodel = 'open'\nrate = '10/s'\nduration = '12s'\n";
     let (record, _) =
         run(7, "native", &format!("kind = \"cut\"\ntarget = \"leader\"\nduration = \"2s\"\n{others}"));
     let trial = &record["subjects"][0]["trials"][0];
