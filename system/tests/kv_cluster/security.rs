@@ -64,7 +64,7 @@ async fn administration_and_replication_each_have_their_own_secret() {
     assert_eq!(ask(Method::DELETE, &member, "root").await, StatusCode::OK);
     let log = cluster.log_of(leader);
     assert!(log.contains(&format!("{member}\" asked_by=127.0.0.1:")), "{log}");
-    assert!(log.contains("may read and write every key") && !log.contains("KV_ADMIN_TOKEN"), "{log}");
+    assert!(log.contains("can read and write every key") && !log.contains("KV_ADMIN_TOKEN"), "{log}");
 }
 
 #[test]
