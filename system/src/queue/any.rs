@@ -18,18 +18,19 @@ type PublisherOf<Q> = <Q as Queue>::Publisher;
 type SubscriberOf<Q> = <Q as Queue>::Subscriber;
 type DeliveryOf<Q> = <SubscriberOf<Q> as Subscriber>::Delivery;
 
-/// Defines four enums with the same variants and implements the queue traits for them.
+/// Defines four enums with the same variants and implements the queue traits for them. Attributes after the names apply
+/// to all four.
 macro_rules! family {
     (
         $(#[$about:meta])*
-        $queue:ident, $publisher:ident, $subscriber:ident, $delivery:ident {
+        $queue:ident, $publisher:ident, $subscriber:ident, $delivery:ident $(#[$each:meta])* {
             $($(#[cfg($gate:meta)])? $variant:ident($inner:ty)),+ $(,)?
         }
     ) => {
         $(#[$about])*
         #[derive(Debug)]
         #[expect(missing_docs, reason = "a variant is named after what it holds")]
-        #[non_exhaustive]
+        $(#[$each])*
         pub enum $queue {
             $($(#[cfg($gate)])? $variant($inner)),+
         }
@@ -37,7 +38,7 @@ macro_rules! family {
         #[doc = concat!("The publisher of a [`", stringify!($queue), "`].")]
         #[derive(Clone)]
         #[expect(missing_docs, reason = "a variant is named after what it holds")]
-        #[non_exhaustive]
+        $(#[$each])*
         pub enum $publisher {
             $($(#[cfg($gate)])? $variant(PublisherOf<$inner>)),+
         }
@@ -45,14 +46,14 @@ macro_rules! family {
         #[doc = concat!("The subscriber of a [`", stringify!($queue), "`], beside a buffer that batches pass through.")]
         #[expect(missing_docs, reason = "a variant is named after what it holds")]
         #[expect(clippy::large_enum_variant, reason = "one of a consumer's life, never moved on the measured path")]
-        #[non_exhaustive]
+        $(#[$each])*
         pub enum $subscriber {
             $($(#[cfg($gate)])? $variant(SubscriberOf<$inner>, Vec<DeliveryOf<$inner>>)),+
         }
 
         #[doc = concat!("A message delivered by a [`", stringify!($queue), "`].")]
         #[expect(missing_docs, reason = "a variant is named after what it holds")]
-        #[non_exhaustive]
+        $(#[$each])*
         pub enum $delivery {
             $($(#[cfg($gate)])? $variant(DeliveryOf<$inner>)),+
         }
@@ -223,7 +224,7 @@ macro_rules! single {
     ($($clients:tt)+) => {
         family! {
             /// A queue of one backend.
-            SingleQueue, SinglePublisher, SingleSubscriber, SingleDelivery {
+            SingleQueue, SinglePublisher, SingleSubscriber, SingleDelivery #[non_exhaustive] {
                 Memory(Memory<Message>),
                 $($clients)+
             }
