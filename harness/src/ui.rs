@@ -339,7 +339,11 @@ pub(crate) fn width() -> usize {
 
 /// A latency with a unit that suits it.
 fn latency(us: f64) -> String {
-    if us < 1_000.0 { format!("{us:.0} µs") } else { format!("{:.2} ms", us / 1e3) }
+    match us {
+        ..10.0 => format!("{us:.1} µs"),
+        ..1_000.0 => format!("{us:.0} µs"),
+        _ => format!("{:.2} ms", us / 1e3),
+    }
 }
 
 /// A count with a prefix that suits it.
