@@ -266,14 +266,15 @@ impl<'a> Coordinator<'a> {
     async fn drain(&self, pool: &WorkerPool, deadline: Duration) -> bool {
         let counts_uncertain = !self.spec.profile.faults.is_empty();
         let arrived = async {
-            let mut empty_since = None;
+            let (begin, mut empty_since) = (Instant::now(), None);
             loop {
                 let arrival = pool.arrival(counts_uncertain);
                 if arrival.is_complete() || self.is_exhausted(arrival, &mut empty_since).await {
                     return;
                 }
-                tokio::time::sleep(if arrival.is_silent() { QUEUE_POLL_INTERVAL } else { POLL_INTERVAL })
-                    .await;
+                // Frequent wake-ups during a long drain would show in the CPU per message.
+                let pause = (begin.elapsed() / 50).clamp(POLL_INTERVAL, QUEUE_POLL_INTERVAL);
+                tokio::time::sleep(if arrival.is_silent() { QUEUE_POLL_INTERVAL } else { pause }).await;
             }
         };
         timeout(deadline, arrived).await.is_ok() || pool.outstanding() == 0
