@@ -172,7 +172,7 @@ impl<I: Name> DeliveryContext<I> {
             self.counters.delivered.fetch_add(count as u64, Relaxed);
             self.counters.redelivered.fetch_add(again as u64, Relaxed);
             self.count.fetch_add(count, Ordering::AcqRel);
-            let delivery = |entry| TrackedDelivery { entry: Some(entry), context: Arc::clone(self) };
+            let delivery = |entry| TrackedDelivery { entry, is_settled: false, context: Arc::clone(self) };
             from.drain(..count).map(delivery).for_each(sink);
         }
         count
@@ -204,59 +204,60 @@ impl<I: Name> DeliveryContext<I> {
 /// A delivered message. If it is dropped without an ack or nack, it is redelivered at once.
 #[derive(Debug)]
 pub struct TrackedDelivery<I: Name> {
-    entry: Option<Entry<I>>,
+    entry: Entry<I>,
+    /// A flag, because taking the entry out of an `Option` would copy it twice for each message.
+    is_settled: bool,
     context: Arc<DeliveryContext<I>>,
 }
 
 impl<I: Name> TrackedDelivery<I> {
-    fn entry(&self) -> &Entry<I> {
-        self.entry.as_ref().expect("only ack and nack take the entry, and they consume the delivery")
-    }
-
-    /// Takes the entry out of the delivery and updates the counters.
-    fn release(&mut self, is_processed: bool) -> Option<Entry<I>> {
-        let entry = self.entry.take()?;
+    /// Updates the counters, and wakes a subscriber that waits for room.
+    fn settle(&mut self, is_processed: bool) {
+        self.is_settled = true;
         let context = &self.context;
         let counter = if is_processed { &context.counters.acked } else { &context.counters.nacked };
         counter.fetch_add(1, Relaxed);
-        if is_processed {
-            context.forget(&entry);
-        }
         if context.count.fetch_sub(1, Ordering::SeqCst) == context.wake_at.load(Ordering::SeqCst) {
             context.changed.notify_one();
         }
-        Some(entry)
+    }
+
+    /// Settles the delivery as not processed, and returns its entry for redelivery.
+    fn release(&mut self) -> Entry<I> {
+        self.settle(false);
+        Entry { message: std::mem::take(&mut self.entry.message), ..self.entry }
     }
 }
 
 impl<I: Name> Delivery for TrackedDelivery<I> {
     fn message(&self) -> &Message {
-        &self.entry().message
+        &self.entry.message
     }
 
     fn take_message(&mut self) -> Message {
         // Keep a copy for redelivery. The payload is reference-counted, so it is not copied.
-        self.entry().message.clone()
+        self.entry.message.clone()
     }
 
     fn attempt(&self) -> Option<u32> {
-        self.entry().attempt
+        self.entry.attempt
     }
 
     fn redelivered(&self) -> bool {
-        self.entry().attempt != Some(1)
+        self.entry.attempt != Some(1)
     }
 
     async fn ack(mut self) -> Result<(), AckError> {
-        let Some(entry) = self.release(true) else { return Ok(()) };
-        if self.context.needs_acks && self.context.answers.send(Disposition::Done(entry.id)).is_err() {
+        self.context.forget(&self.entry);
+        self.settle(true);
+        if self.context.needs_acks && self.context.answers.send(Disposition::Done(self.entry.id)).is_err() {
             return Err(AckError { backend: self.context.backend, reason: "the queue is closed".to_owned() });
         }
         Ok(())
     }
 
     async fn nack(mut self, delay: Duration) -> Result<(), AckError> {
-        let Some(entry) = self.release(false) else { return Ok(()) };
+        let entry = self.release();
         if delay.is_zero() {
             self.context.give_back(entry);
         } else {
@@ -272,7 +273,8 @@ impl<I: Name> Delivery for TrackedDelivery<I> {
 
 impl<I: Name> Drop for TrackedDelivery<I> {
     fn drop(&mut self) {
-        if let Some(entry) = self.release(false) {
+        if !self.is_settled {
+            let entry = self.release();
             self.context.give_back(entry);
         }
     }
