@@ -35,6 +35,7 @@ impl std::fmt::Display for EntryId {
 }
 
 /// The next entry of a reply; `None` for one that was deleted while it was pending.
+#[inline]
 pub(super) fn read(reply: &mut Reply, attempt: Option<u32>) -> Result<Option<Entry<EntryId>>, Malformed> {
     reply.list()?;
     let id = EntryId::read(reply.word()?).ok_or(Malformed)?;

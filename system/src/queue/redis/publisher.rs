@@ -19,6 +19,8 @@ use crate::{Outcome, RejectReason, Token, UnknownReason};
 
 /// The maximum number of messages in one write.
 const BATCH: usize = 512;
+/// With so many messages unanswered, further ones are collected into larger writes.
+const BUSY: usize = 128;
 /// How often the reply timeout is checked.
 const CHECK: Duration = Duration::from_millis(250);
 
@@ -60,6 +62,7 @@ impl Sender {
         let (mut reader, mut writer) = tokio::io::split(stream);
         let mut taken = Vec::with_capacity(BATCH);
         let mut outcomes = Vec::with_capacity(BATCH);
+        let prefix = prefix(&self.config.stream);
         let mut check = interval(CHECK);
         let mut waiting_since = Instant::now();
         loop {
@@ -69,7 +72,7 @@ impl Sender {
                     waiting_since = Instant::now();
                 }
                 for (message, token) in taken.drain(..) {
-                    add(&mut output, &self.config.stream, &message);
+                    add(&mut output, &prefix, &message);
                     pending.push_back(token);
                 }
             }
@@ -77,6 +80,9 @@ impl Sender {
                 return Ok(());
             }
             input.reserve(16 * 1024);
+            // A busy server gains nothing from a small write, and each costs both sides a system call. Any reply ends
+            // this wait too.
+            let least = if pending.len() < BUSY { 1 } else { (pending.len() / 2).min(BATCH) };
             tokio::select! {
                 biased;
                 read = reader.read_buf(&mut input) => {
@@ -93,7 +99,7 @@ impl Sender {
                         writer.flush().await?;
                     }
                 }
-                () = self.outbox.arrived(), if output.is_empty() && !self.outbox.is_drained() => {}
+                () = self.outbox.has_at_least(least), if output.is_empty() && !self.outbox.is_drained() => {}
                 _ = check.tick() => {
                     if !pending.is_empty() && waiting_since.elapsed() > self.config.answer_timeout() {
                         return Err(io::ErrorKind::TimedOut.into());
@@ -127,18 +133,24 @@ fn settle(
     Ok(())
 }
 
+/// The encoded words that are the same in every `XADD` to `stream`, up to the payload.
+fn prefix(stream: &str) -> BytesMut {
+    let mut prefix = BytesMut::new();
+    for word in [b"XADD", stream.as_bytes(), b"*", super::PAYLOAD] {
+        resp::word(&mut prefix, word);
+    }
+    prefix
+}
+
 /// Appends the command that adds `message` to the stream.
-fn add(into: &mut BytesMut, stream: &str, message: &Message) {
+fn add(into: &mut BytesMut, prefix: &[u8], message: &Message) {
     let fields = 1
         + usize::from(!message.key.is_empty())
         + usize::from(!message.id.is_empty())
         + message.headers.len();
     into.reserve(message.payload.len() + 128);
     resp::begin(into, 3 + 2 * fields);
-    resp::word(into, b"XADD");
-    resp::word(into, stream.as_bytes());
-    resp::word(into, b"*");
-    resp::word(into, super::PAYLOAD);
+    into.extend_from_slice(prefix);
     resp::word(into, &message.payload);
     if !message.key.is_empty() {
         resp::word(into, super::KEY);

@@ -71,6 +71,13 @@ impl Scanner {
     /// As [`whole`]. After `None`, the next call must pass the same buffer with more bytes appended.
     pub(super) fn whole(&mut self, buffer: &[u8]) -> Result<Option<usize>, Malformed> {
         while self.items_left > 0 {
+            if let Some((kind, length, next)) = short_header(buffer, self.at) {
+                (self.at, self.items_left) = match kind {
+                    b'$' => (next + length + 2, self.items_left - 1),
+                    _ => (next, (self.items_left - 1).saturating_add(length)),
+                };
+                continue;
+            }
             let Some((kind, text, next)) = line(buffer, self.at)? else { return Ok(None) };
             let (bytes, items) = match kind {
                 b'+' | b'-' | b':' => (0, 0),
@@ -82,6 +89,22 @@ impl Scanner {
             self.items_left = (self.items_left - 1).saturating_add(items);
         }
         Ok((self.at <= buffer.len()).then(|| std::mem::take(self).at))
+    }
+}
+
+/// The header of a bulk string or an array with a length below 1,000, as nearly all are: its kind, the length, and
+/// where the next line begins. Matching it whole is several times faster than searching for its end.
+#[inline]
+fn short_header(buffer: &[u8], at: usize) -> Option<(u8, usize, usize)> {
+    let digit = |byte: u8| byte.is_ascii_digit().then(|| usize::from(byte - b'0'));
+    let [kind @ (b'$' | b'*'), ref rest @ ..] = *buffer.get(at..)? else { return None };
+    match *rest {
+        [ones, b'\r', _, ..] => Some((kind, digit(ones)?, at + 4)),
+        [tens, ones, b'\r', _, ..] => Some((kind, digit(tens)? * 10 + digit(ones)?, at + 5)),
+        [hundreds, tens, ones, b'\r', _, ..] => {
+            Some((kind, digit(hundreds)? * 100 + digit(tens)? * 10 + digit(ones)?, at + 6))
+        }
+        _ => None,
     }
 }
 
@@ -164,7 +187,12 @@ impl Reply {
     }
 
     /// Reads an array header and returns the number of items; 0 for a null array.
+    #[inline]
     pub(super) fn list(&mut self) -> Result<usize, Malformed> {
+        if let Some((b'*', count, next)) = short_header(&self.frame, self.at) {
+            self.at = next;
+            return Ok(count);
+        }
         match self.next()? {
             Item::List(count) => Ok(count),
             Item::Nothing => Ok(0),
@@ -172,12 +200,22 @@ impl Reply {
         }
     }
 
+    #[inline]
     pub(super) fn text(&mut self) -> Result<Bytes, Malformed> {
+        if let Some((b'$', length, next)) = short_header(&self.frame, self.at) {
+            self.at = next + length + 2;
+            return Ok(self.frame.slice(next..next + length));
+        }
         if let Item::Text(text) = self.next()? { Ok(text) } else { Err(Malformed) }
     }
 
     /// As [`text`](Self::text) for a bulk string, without the cost of sharing the buffer.
+    #[inline]
     pub(super) fn word(&mut self) -> Result<&[u8], Malformed> {
+        if let Some((b'$', length, next)) = short_header(&self.frame, self.at) {
+            self.at = next + length + 2;
+            return Ok(&self.frame[next..next + length]);
+        }
         let Some((b'$', length, next)) = line(&self.frame, self.at)? else { return Err(Malformed) };
         let end = next + usize::try_from(number(length)?).map_err(|_| Malformed)?;
         self.at = end + 2;
@@ -199,6 +237,22 @@ impl Reply {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn short_and_long_headers_are_read_alike() {
+        for length in [0, 9, 10, 99, 100, 999, 1_000] {
+            let (text, mut frame) = (vec![b'\r'; length], BytesMut::new());
+            command(&mut frame, &vec![&text[..]; length.max(2)]);
+            assert_eq!(whole(&frame), Ok(Some(frame.len())));
+            assert!(
+                (0..frame.len().min(30)).chain([frame.len() - 1]).all(|cut| whole(&frame[..cut]) == Ok(None))
+            );
+            let mut reply = Reply::new(frame.freeze());
+            assert_eq!(reply.list(), Ok(length.max(2)));
+            assert_eq!(reply.word(), Ok(&text[..]));
+            assert_eq!(reply.text(), Ok(text.into()));
+        }
+    }
 
     #[test]
     fn a_reply_is_whole_when_its_last_byte_is_there() {
