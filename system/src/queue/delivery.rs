@@ -5,7 +5,6 @@
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
-use std::hash::Hash;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering, Ordering::Relaxed};
 use std::time::Duration;
@@ -21,9 +20,9 @@ use crate::message::Message;
 use crate::{AckError, Delivery, SubscribeError, Subscriber};
 
 /// The server's id of a message.
-pub trait Name: Copy + Debug + Eq + Hash + Send + Sync + 'static {}
+pub trait Name: Copy + Debug + Send + Sync + 'static {}
 
-impl<T: Copy + Debug + Eq + Hash + Send + Sync + 'static> Name for T {}
+impl<T: Copy + Debug + Send + Sync + 'static> Name for T {}
 
 /// A received message.
 #[derive(Debug)]

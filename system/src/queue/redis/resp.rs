@@ -93,7 +93,7 @@ impl Scanner {
 }
 
 /// The header of a bulk string or an array with a length below 1,000, as nearly all are: its kind, the length, and
-/// where the next line begins. Matching it whole is several times faster than searching for its end.
+/// where the next line begins. Matching it whole saves the search for its end.
 #[inline]
 fn short_header(buffer: &[u8], at: usize) -> Option<(u8, usize, usize)> {
     let digit = |byte: u8| byte.is_ascii_digit().then(|| usize::from(byte - b'0'));
