@@ -42,6 +42,9 @@ macro_rules! configurations {
 
             /// Adds the credentials to a backend's JSON settings.
             pub fn admit(backend: &str, settings: &mut Value, credentials: &Credentials) {
+                if backend == <Memory<Message> as Client>::NAME {
+                    Memory::<Message>::admit(settings, credentials);
+                }
                 $($(#[cfg($gate)])? if backend == <$client as Client>::NAME {
                     <$client>::admit(settings, credentials);
                 })+
