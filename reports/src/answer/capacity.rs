@@ -27,13 +27,12 @@ pub(super) fn answer(run: &Run, search: &CapacitySearch) -> Answer {
     if !clauses.is_empty() {
         sentences.push(format!("With {slo}, {}.", and(&clauses)));
     }
+    let it = if clauses.is_empty() { slo.as_str() } else { "it" };
     if !none.is_empty() {
         let verb = if none.len() == 1 { "holds" } else { "hold" };
-        let it = if clauses.is_empty() { slo.as_str() } else { "it" };
         sentences.push(format!("{} {verb} {it} at no rate that was tried.", and(&none)));
     }
     for capacity in unsteady {
-        let it = if clauses.is_empty() { slo.as_str() } else { "it" };
         sentences.push(format!(
             "{} held {it} at up to {} messages/s in single trials, but at no rate in repeated ones.",
             capacity.subject,
