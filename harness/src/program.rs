@@ -53,7 +53,8 @@ pub fn prepare_process() {
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
     // A trial's log ends up in the record, so it has no colours. A user's program may have its own subscriber.
     let _ = if std::io::stderr().is_terminal() { log } else { log.with_ansi(false) }.try_init();
-    // Hundreds of consumers, or a thousand clients of a store, need more than the usual 1,024 open files.
+    // Hundreds of consumers, or a thousand clients of a store, need more than the usual 1,024 open files. The servers
+    // have `open_files::raise_limit`, but its crate would add their telemetry to the first build.
     let maximum = getrlimit(Resource::Nofile).maximum;
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
         tracing::warn!(%error, "limit on open files cannot be raised");

@@ -225,3 +225,13 @@ fn processor_env(
 fn authority(url: &str) -> String {
     url.trim_start_matches("http://").trim_end_matches('/').to_owned()
 }
+
+#[cfg(test)]
+mod tests {
+    use queuebench_system::pipeline::config::ProcessorConfig;
+
+    #[test]
+    fn the_least_number_of_partitions_is_the_default_of_the_processor() {
+        assert_eq!(super::KAFKA_PARTITIONS_MIN, ProcessorConfig::default().kafka_partitions);
+    }
+}
