@@ -1,8 +1,8 @@
 //! Readiness probes, in each server's own protocol and with a client like those of the benchmark.
 //!
 //! An open port proves little (a container engine's proxy accepts before the server does), and log lines change between
-//! versions. The probe also detects a different server on the same port: it compares the name (NATS) or cluster id
-//! (Kafka) that the server reports with the configured one.
+//! versions. The probe also detects a different server on the same port: it compares the name or cluster id that the
+//! server reports with the configured one.
 
 use std::time::Duration;
 
@@ -46,6 +46,14 @@ pub(crate) struct Target<'a> {
 }
 
 impl Target<'_> {
+    /// Fails if the server that reports `name` is not the one that we started.
+    pub(crate) fn check_identity(&self, name: &str) -> Result<(), NotReady> {
+        match self.identity {
+            Some(identity) if identity != name => Err(format!("another server answers, `{name}`").into()),
+            _ => Ok(()),
+        }
+    }
+
     /// The settings with which a queue's own client reaches the server.
     pub(crate) fn settings<C: Client>(&self) -> Result<C::Config, NotReady> {
         let never = |error: serde_json::Error| NotReady::Never(error.to_string());

@@ -1,8 +1,8 @@
 //! Decides when a test or a run may skip a server that cannot be started here.
 //!
-//! `QUEUEBENCH_REQUIRE` is a comma-separated list of backends (`nats`, `kafka`) and provisioners (`docker`, `native`);
-//! `all` means every one. Skipping a listed one is a failure. Others may be skipped; each skip is counted and its
-//! reason printed.
+//! `QUEUEBENCH_REQUIRE` is a comma-separated list of [servers](crate::Server::name) and provisioners (`docker`,
+//! `native`); `all` means every one. Skipping a listed one is a failure. Others may be skipped; each skip is counted
+//! and its reason printed.
 
 use std::io::Write as _;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -6,7 +6,7 @@
 //! through [`ServerInfo`](crate::ServerInfo).
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -18,6 +18,7 @@ use serde::{Serialize, Serializer};
 
 use crate::error::StartError;
 use crate::external::External;
+use crate::native::build::Installer;
 use crate::native::{Invocation, Program};
 use crate::options::StartOptions;
 use crate::probe::{NotReady, Ready, Target};
@@ -164,6 +165,12 @@ impl<'de> Deserialize<'de> for Server {
     }
 }
 
+/// The result of probing a server until it is ready.
+type Readiness<'a> = LocalBoxFuture<'a, Result<Ready, NotReady>>;
+
+/// The result of searching this machine for a server's program.
+type Lookup<'a> = LocalBoxFuture<'a, Result<Option<Program>, StartError>>;
+
 /// How to obtain, configure, start and probe one kind of server.
 pub(crate) trait Recipe: Sync {
     /// The environment variable with an external server's address; `None` if every trial needs fresh servers.
@@ -203,9 +210,6 @@ pub(crate) trait Recipe: Sync {
         false
     }
 
-    /// The version that is fetched or built if none is installed.
-    fn version(&self) -> &'static str;
-
     /// Its configuration files with their text.
     fn configuration(&self, layout: &Layout) -> Vec<(&'static str, String)>;
 
@@ -215,11 +219,7 @@ pub(crate) trait Recipe: Sync {
     }
 
     /// Probes until the server is ready, fails permanently, or `limit` expires.
-    fn until_ready<'a>(
-        &'a self,
-        target: &'a Target<'a>,
-        limit: Duration,
-    ) -> LocalBoxFuture<'a, Result<Ready, NotReady>>;
+    fn until_ready<'a>(&self, target: &'a Target<'a>, limit: Duration) -> Readiness<'a>;
 
     /// The version in the server's log, for protocols that do not report it.
     fn version_in_log(&self, _log: &str) -> Option<String> {
@@ -237,16 +237,10 @@ pub(crate) trait Recipe: Sync {
     }
 
     /// Finds the program on this machine.
-    fn find<'a>(
-        &'a self,
-        options: &'a StartOptions,
-    ) -> LocalBoxFuture<'a, Result<Option<Program>, StartError>>;
+    fn find<'a>(&self, options: &'a StartOptions) -> Lookup<'a>;
 
-    /// The tool that would build or fetch the program.
-    fn tool(&self, options: &StartOptions) -> Result<PathBuf, StartError>;
-
-    /// Builds or fetches the program into the cache.
-    fn build<'a>(&'a self, options: &'a StartOptions) -> LocalBoxFuture<'a, Result<Program, StartError>>;
+    /// Fetches or builds the program if this machine has none.
+    fn installer(&self) -> &dyn Installer;
 
     /// The program's version, if it can be read without starting the server.
     fn version_of<'a>(&'a self, program: &'a Program) -> LocalBoxFuture<'a, Option<String>> {

@@ -7,7 +7,6 @@ use futures_util::future::LocalBoxFuture;
 use serde::Serialize;
 
 use crate::docker::{Choice, Engine, choose};
-use crate::external::External;
 use crate::native::Program;
 use crate::options::StartOptions;
 use crate::provisioner::Provisioner;
@@ -75,13 +74,13 @@ pub fn survey(server: Server, options: &StartOptions) -> LocalBoxFuture<'_, [Pro
 
 async fn external(server: Server, options: &StartOptions) -> Availability {
     let Some(external) = options.external.clone() else {
-        let Some(variable) = server.recipe().address_variable() else {
+        let Some(variable) = server.address_variable() else {
             return Availability::Closed { reason: "its nodes are fresh for every trial".to_owned() };
         };
         return Availability::Closed { reason: format!("no address was given ({variable} is not set)") };
     };
     let what = external.shown();
-    match connect(server, External::clone(&external), EXTERNAL_LIMIT.min(options.time_limit)).await {
+    match connect(server, external, EXTERNAL_LIMIT.min(options.time_limit)).await {
         Ok(running) => Availability::Available { version: stated(running.version()), what },
         Err(error) => Availability::Closed { reason: error.to_string() },
     }
@@ -114,9 +113,9 @@ async fn native(server: Server, options: &StartOptions) -> Availability {
             version: server.recipe().version_of(&program).await,
             what: program.location().display().to_string(),
         },
-        Ok(None) => match server.recipe().tool(options) {
+        Ok(None) => match server.recipe().installer().tool(options) {
             Ok(tool) => Availability::Obtainable {
-                version: Some(server.recipe().version().to_owned()),
+                version: Some(server.recipe().installer().version().to_owned()),
                 how: format!("installs it with {} into {}", tool.display(), options.cache_dir.display()),
             },
             Err(error) => Availability::Closed { reason: error.to_string() },

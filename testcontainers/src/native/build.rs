@@ -8,112 +8,39 @@ use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use tempfile::TempDir;
 
 use super::process::Process;
-use super::program::{Invocation, on_path};
+use super::program::{Invocation, Program, on_path};
 use crate::error::StartError;
 use crate::log;
 use crate::options::StartOptions;
+
+mod conda;
+mod go;
+
+pub(crate) use conda::CondaPackage;
+pub(crate) use go::GoPackage;
 
 /// Prefix of a build's temporary directory.
 const UNFINISHED: &str = ".build-";
 /// Every build under way holds a shared lock on this file.
 const ALL_BUILDS: &str = "build.lock";
-/// Marker file, written last, that shows a package is completely installed.
-const COMPLETE_MARKER: &str = ".whole";
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
 /// Pause between attempts to take the lock.
 const LOCK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Finds the Go toolchain.
-pub(crate) fn go(program: &'static str, options: &StartOptions) -> Result<PathBuf, StartError> {
-    tool(program, "go", options, "install Go 1.25 or newer, or the server itself, or use docker")
-}
+/// How a server's program gets into the cache.
+pub(crate) trait Installer {
+    /// The version that it fetches or builds.
+    fn version(&self) -> &'static str;
 
-/// Environment for a Go build: no cgo, and no cross-compilation, whose result could not run here.
-pub(crate) fn for_this_machine() -> [(String, String); 3] {
-    [("CGO_ENABLED", "0"), ("GOOS", ""), ("GOARCH", "")]
-        .map(|(name, value)| (name.to_owned(), value.to_owned()))
-}
+    /// The tool that would fetch or build the program.
+    fn tool(&self, options: &StartOptions) -> Result<PathBuf, StartError>;
 
-/// Finds an installer for conda-forge packages.
-pub(crate) fn conda(program: &'static str, options: &StartOptions) -> Result<PathBuf, StartError> {
-    let installers = ["micromamba", "mamba", "conda"];
-    let found = installers.into_iter().find_map(on_path);
-    found.ok_or_else(|| StartError::MissingToolchain {
-        program,
-        tool: "micromamba or conda",
-        cache: options.cache_dir.clone(),
-        hint: "install one of them, or the server itself, or use docker",
-    })
-}
-
-/// Installs a conda-forge package into the cache, once. It is installed in place, because its files contain their
-/// absolute paths.
-pub(crate) async fn package(
-    options: &StartOptions,
-    name: &'static str,
-    version: &str,
-    program: &str,
-) -> Result<PathBuf, StartError> {
-    let installer = conda(name, options)?;
-    let home = package_home(options, name, version);
-    let (program, marker) = (home.join("bin").join(program), home.join(COMPLETE_MARKER));
-    let tool = installer.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let step = format!("installing {name} {version} with {tool}, once");
-    let waited = options.prepare_limit;
-    let install = async {
-        let cache = &options.cache_dir;
-        fs::create_dir_all(cache).map_err(StartError::io(format!("create {}", cache.display())))?;
-        // One lock for all packages, which share the installer's own cache.
-        let _turn = lock(&cache.join("conda.lock"), File::try_lock, options).await?;
-        if marker.exists() {
-            return Ok(program);
-        }
-        options.progress.say(&step);
-        // Remove the remains of a killed installation.
-        let _ = fs::remove_dir_all(&home);
-        let output = cache.join(format!("{name}.log"));
-        let _ = fs::remove_file(&output);
-        let invocation = Invocation {
-            program: installer,
-            args: [
-                ["create", "--yes", "--quiet", "--prefix"].map(str::to_owned).to_vec(),
-                vec![home.display().to_string()],
-                ["--channel", "conda-forge", "--override-channels"].map(str::to_owned).to_vec(),
-                vec![format!("{name}={version}")],
-            ]
-            .concat(),
-            ..Invocation::default()
-        };
-        let process = Process::spawn(&invocation, &output)
-            .await
-            .map_err(StartError::io(format!("run {}", invocation.program.display())))?;
-        let status = watch(&process, &step, options).await;
-        if !status.success() || !program.exists() {
-            return Err(StartError::Build {
-                command: invocation.command_line().join(" "),
-                status: status.to_string(),
-                tail: log::tail(&output, true),
-            });
-        }
-        fs::write(&marker, "").map_err(StartError::io(format!("write {}", marker.display())))?;
-        Ok(program)
-    };
-    tokio::time::timeout(waited, install)
-        .await
-        .unwrap_or_else(|_| Err(StartError::PrepareLimit { what: step.clone(), waited }))
-}
-
-/// The program of a completely installed package.
-pub(crate) fn installed(options: &StartOptions, name: &str, version: &str, program: &str) -> Option<PathBuf> {
-    let home = package_home(options, name, version);
-    home.join(COMPLETE_MARKER).exists().then(|| home.join("bin").join(program))
-}
-
-fn package_home(options: &StartOptions, name: &str, version: &str) -> PathBuf {
-    options.cache_dir.join(format!("{name}-{version}"))
+    /// Fetches or builds the program, unless the cache has it.
+    fn install<'a>(&'a self, options: &'a StartOptions) -> LocalBoxFuture<'a, Result<Program, StartError>>;
 }
 
 /// Finds `tool`, which is needed to build or fetch `program`.

@@ -63,7 +63,7 @@ impl Program {
     pub(crate) async fn obtain(server: Server, options: &StartOptions) -> Result<Self, StartError> {
         match Self::find(server, options).await? {
             Some(found) => Ok(found),
-            None => server.recipe().build(options).await,
+            None => server.recipe().installer().install(options).await,
         }
     }
 

@@ -1,21 +1,25 @@
 //! etcd: one member of a cluster that is started as a whole.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, LocalBoxFuture};
+use futures_util::future::BoxFuture;
 use serde_json::{Value, json};
 
-use super::{ContainerSpec, Entry, Layout, Members, Membership, Peer, Recipe, STORE_QUOTA_BYTES};
+use super::{
+    ContainerSpec, Entry, Layout, Lookup, Members, Membership, Peer, Readiness, Recipe, STORE_QUOTA_BYTES,
+};
 use crate::docker::CONFIG_DIR;
 use crate::error::StartError;
 use crate::http::ask;
-use crate::native::{Invocation, Program, build};
+use crate::native::build::{GoPackage, Installer};
+use crate::native::{Invocation, Program};
 use crate::options::StartOptions;
 use crate::probe::{NotReady, Ready, Target, host, repeat};
 
-/// The version that is built where none is installed.
+/// What is built where no server is installed.
+const PACKAGE: GoPackage = GoPackage { program: "etcd", version: VERSION, arguments: go_arguments };
 const VERSION: &str = "3.6.6";
 /// The Go package of that version. Its module has `replace` directives, which `go install` rejects, so a wrapper module
 /// requires it.
@@ -45,53 +49,22 @@ impl Recipe for Etcd {
         Some(self)
     }
 
-    fn version(&self) -> &'static str {
-        VERSION
-    }
-
     fn configuration(&self, layout: &Layout) -> Vec<(&'static str, String)> {
         vec![(CONFIG_FILE, config(layout))]
     }
 
-    fn until_ready<'a>(
-        &'a self,
-        target: &'a Target<'a>,
-        limit: Duration,
-    ) -> LocalBoxFuture<'a, Result<Ready, NotReady>> {
+    fn until_ready<'a>(&self, target: &'a Target<'a>, limit: Duration) -> Readiness<'a> {
         Box::pin(repeat(limit, async move || attempt(target).await))
     }
 
-    fn find<'a>(
-        &'a self,
-        options: &'a StartOptions,
-    ) -> LocalBoxFuture<'a, Result<Option<Program>, StartError>> {
-        Box::pin(async move { Ok(Program::installed("etcd", OLDEST, &cached(options)).await) })
-    }
-
-    fn tool(&self, options: &StartOptions) -> Result<PathBuf, StartError> {
-        build::go("etcd", options)
-    }
-
-    /// Runs `go build` in a wrapper module.
-    fn build<'a>(&'a self, options: &'a StartOptions) -> LocalBoxFuture<'a, Result<Program, StartError>> {
+    fn find<'a>(&self, options: &'a StartOptions) -> Lookup<'a> {
         Box::pin(async move {
-            let go = self.tool(options)?;
-            let step = format!("building etcd {VERSION} with go, once");
-            let target = cached(options);
-            let built = build::once(options, &step, &target, "etcd", |directory| {
-                let module = directory.join("go.mod");
-                let text = format!("module queuebench/etcd\n\nrequire {GO_PACKAGE} v{VERSION}\n");
-                fs::write(&module, text).map_err(StartError::io(format!("write {}", module.display())))?;
-                let args = ["build", "-mod=mod", "-trimpath", "-o", "etcd", GO_PACKAGE];
-                Ok(Invocation {
-                    program: go,
-                    args: args.map(str::to_owned).to_vec(),
-                    env: build::for_this_machine().to_vec(),
-                    directory: Some(directory.to_owned()),
-                })
-            });
-            built.await.map(Program::at)
+            Ok(Program::installed(PACKAGE.program, OLDEST, &PACKAGE.cache_path(options)).await)
         })
+    }
+
+    fn installer(&self) -> &dyn Installer {
+        &PACKAGE
     }
 
     fn serve(&self, program: &Program, config_dir: &Path) -> Invocation {
@@ -137,8 +110,12 @@ impl Members for Etcd {
     }
 }
 
-fn cached(options: &StartOptions) -> PathBuf {
-    options.cache_dir.join(format!("etcd-{VERSION}"))
+/// Writes the wrapper module that `go build` runs in.
+fn go_arguments(directory: &Path) -> Result<Vec<String>, StartError> {
+    let module = directory.join("go.mod");
+    let text = format!("module queuebench/etcd\n\nrequire {GO_PACKAGE} v{VERSION}\n");
+    fs::write(&module, text).map_err(StartError::io(format!("write {}", module.display())))?;
+    Ok(["build", "-mod=mod", "-trimpath", "-o", "etcd", GO_PACKAGE].map(str::to_owned).to_vec())
 }
 
 /// The first listed member that matches the predicate.

@@ -9,13 +9,14 @@ use std::time::Duration;
 use futures_util::future::LocalBoxFuture;
 use queuebench_queue::Durability;
 
-use super::{ContainerSpec, Layout, MAX_MESSAGE_BYTES, Recipe, Replicas};
+use super::{ContainerSpec, Layout, Lookup, MAX_MESSAGE_BYTES, Readiness, Recipe, Replicas};
 use crate::docker::{CONFIG_DIR, DATA_DIR};
 use crate::error::StartError;
 use crate::external::{Credentials, External};
-use crate::native::{Invocation, Program, build, is_executable, on_path};
+use crate::native::build::{self, Installer};
+use crate::native::{Invocation, Program, is_executable, on_path};
 use crate::options::StartOptions;
-use crate::probe::{NotReady, Ready, Target};
+use crate::probe::Target;
 use crate::running::Running;
 
 mod heap;
@@ -97,10 +98,6 @@ impl Recipe for Kafka {
         Some(self)
     }
 
-    fn version(&self) -> &'static str {
-        VERSION
-    }
-
     fn configuration(&self, layout: &Layout) -> Vec<(&'static str, String)> {
         vec![(CONFIG_FILE, config(layout)), (LOG_CONFIG_FILE, LOG_CONFIG.to_owned())]
     }
@@ -110,11 +107,7 @@ impl Recipe for Kafka {
         formatted_as(data_dir).unwrap_or_else(|| cluster_id(unique))
     }
 
-    fn until_ready<'a>(
-        &'a self,
-        target: &'a Target<'a>,
-        limit: Duration,
-    ) -> LocalBoxFuture<'a, Result<Ready, NotReady>> {
+    fn until_ready<'a>(&self, target: &'a Target<'a>, limit: Duration) -> Readiness<'a> {
         Box::pin(ready::until_ready(target, limit))
     }
 
@@ -130,41 +123,14 @@ impl Recipe for Kafka {
         Ok(Program::with_files(java(options)?, program.to_owned()))
     }
 
-    fn find<'a>(
-        &'a self,
-        options: &'a StartOptions,
-    ) -> LocalBoxFuture<'a, Result<Option<Program>, StartError>> {
+    fn find<'a>(&self, options: &'a StartOptions) -> Lookup<'a> {
         let there = Some(cached(options)).filter(|jars| jars.is_dir());
         let jars = distribution_on_path().or(there);
         Box::pin(async move { jars.map(|jars| Ok(Program::with_files(java(options)?, jars))).transpose() })
     }
 
-    fn tool(&self, options: &StartOptions) -> Result<PathBuf, StartError> {
-        java(options)?;
-        let hint = "install Maven, or put a Kafka distribution's bin on PATH, or use docker";
-        build::tool("kafka", "mvn", options, hint)
-    }
-
-    fn build<'a>(&'a self, options: &'a StartOptions) -> LocalBoxFuture<'a, Result<Program, StartError>> {
-        Box::pin(async move {
-            let mvn = self.tool(options)?;
-            let step = format!("fetching kafka {VERSION} with maven, once");
-            let target = cached(options);
-            let jars = build::once(options, &step, &target, "jars", |directory| {
-                let pom = directory.join("pom.xml");
-                fs::write(&pom, project()).map_err(StartError::io(format!("write {}", pom.display())))?;
-                let output = format!("-DoutputDirectory={}", directory.join("jars").display());
-                let goal =
-                    ["--batch-mode", "--quiet", "dependency:copy-dependencies", "-DincludeScope=runtime"];
-                Ok(Invocation {
-                    program: mvn,
-                    args: goal.map(str::to_owned).into_iter().chain([output]).collect(),
-                    env: Vec::new(),
-                    directory: Some(directory.to_owned()),
-                })
-            });
-            Ok(Program::with_files(java(options)?, jars.await?))
-        })
+    fn installer(&self) -> &dyn Installer {
+        self
     }
 
     fn version_of<'a>(&'a self, program: &'a Program) -> LocalBoxFuture<'a, Option<String>> {
@@ -220,6 +186,40 @@ impl Recipe for Kafka {
                 ("LOG_DIR", "/tmp/kafka-logs".to_owned()),
             ],
         }
+    }
+}
+
+impl Installer for Kafka {
+    fn version(&self) -> &'static str {
+        VERSION
+    }
+
+    fn tool(&self, options: &StartOptions) -> Result<PathBuf, StartError> {
+        java(options)?;
+        let hint = "install Maven, or put a Kafka distribution's bin on PATH, or use docker";
+        build::tool("kafka", "mvn", options, hint)
+    }
+
+    fn install<'a>(&'a self, options: &'a StartOptions) -> LocalBoxFuture<'a, Result<Program, StartError>> {
+        Box::pin(async move {
+            let mvn = self.tool(options)?;
+            let step = format!("fetching kafka {VERSION} with maven, once");
+            let target = cached(options);
+            let jars = build::once(options, &step, &target, "jars", |directory| {
+                let pom = directory.join("pom.xml");
+                fs::write(&pom, project()).map_err(StartError::io(format!("write {}", pom.display())))?;
+                let output = format!("-DoutputDirectory={}", directory.join("jars").display());
+                let goal =
+                    ["--batch-mode", "--quiet", "dependency:copy-dependencies", "-DincludeScope=runtime"];
+                Ok(Invocation {
+                    program: mvn,
+                    args: goal.map(str::to_owned).into_iter().chain([output]).collect(),
+                    env: Vec::new(),
+                    directory: Some(directory.to_owned()),
+                })
+            });
+            Ok(Program::with_files(java(options)?, jars.await?))
+        })
     }
 }
 

@@ -10,16 +10,18 @@ use futures_util::future::LocalBoxFuture;
 use queuebench_queue::Durability;
 use queuebench_queue::nats::take_login;
 
-use super::{ContainerSpec, Layout, MAX_MESSAGE_BYTES, Recipe, Replicas};
+use super::{ContainerSpec, Layout, Lookup, MAX_MESSAGE_BYTES, Readiness, Recipe, Replicas};
 use crate::docker::CONFIG_DIR;
 use crate::error::StartError;
 use crate::external::{Credentials, External};
-use crate::native::{Invocation, Program, build};
+use crate::native::build::{GoPackage, Installer};
+use crate::native::{Invocation, Program};
 use crate::options::StartOptions;
 use crate::probe::{ATTEMPT, LOGIN_REFUSED, NotReady, Ready, Target, repeat};
 use crate::running::Running;
 
-/// The version that is built where none is installed.
+/// What is built where no server is installed.
+const PACKAGE: GoPackage = GoPackage { program: "nats-server", version: VERSION, arguments: go_arguments };
 const VERSION: &str = "2.15.2";
 /// The oldest release line that is used from `PATH`.
 const OLDEST: (u32, u32) = (2, 12);
@@ -111,19 +113,11 @@ impl Recipe for Nats {
         Some(self)
     }
 
-    fn version(&self) -> &'static str {
-        VERSION
-    }
-
     fn configuration(&self, layout: &Layout) -> Vec<(&'static str, String)> {
         vec![(CONFIG_FILE, config(layout))]
     }
 
-    fn until_ready<'a>(
-        &'a self,
-        target: &'a Target<'a>,
-        limit: Duration,
-    ) -> LocalBoxFuture<'a, Result<Ready, NotReady>> {
+    fn until_ready<'a>(&self, target: &'a Target<'a>, limit: Duration) -> Readiness<'a> {
         Box::pin(repeat(limit, async move || attempt(target).await))
     }
 
@@ -131,35 +125,14 @@ impl Recipe for Nats {
         true
     }
 
-    fn find<'a>(
-        &'a self,
-        options: &'a StartOptions,
-    ) -> LocalBoxFuture<'a, Result<Option<Program>, StartError>> {
-        Box::pin(async move { Ok(Program::installed("nats-server", OLDEST, &cached(options)).await) })
-    }
-
-    fn tool(&self, options: &StartOptions) -> Result<PathBuf, StartError> {
-        build::go("nats-server", options)
-    }
-
-    fn build<'a>(&'a self, options: &'a StartOptions) -> LocalBoxFuture<'a, Result<Program, StartError>> {
+    fn find<'a>(&self, options: &'a StartOptions) -> Lookup<'a> {
         Box::pin(async move {
-            let go = self.tool(options)?;
-            let step = format!("building nats-server {VERSION} with go, once");
-            let target = cached(options);
-            let built = build::once(options, &step, &target, "nats-server", |directory| {
-                Ok(Invocation {
-                    program: go,
-                    args: vec!["install".into(), "-trimpath".into(), format!("{GO_PACKAGE}@v{VERSION}")],
-                    env: [("GOBIN".to_owned(), directory.display().to_string())]
-                        .into_iter()
-                        .chain(build::for_this_machine())
-                        .collect(),
-                    directory: Some(directory.to_owned()),
-                })
-            });
-            built.await.map(Program::at)
+            Ok(Program::installed(PACKAGE.program, OLDEST, &PACKAGE.cache_path(options)).await)
         })
+    }
+
+    fn installer(&self) -> &dyn Installer {
+        &PACKAGE
     }
 
     fn serve(&self, program: &Program, config_dir: &Path) -> Invocation {
@@ -186,8 +159,8 @@ async fn monitor(server: &Running, path: &str) -> Result<serde_json::Value, Stri
     crate::http::ask(crate::probe::host(&url), "GET", path, &serde_json::Value::Null).await
 }
 
-fn cached(options: &StartOptions) -> PathBuf {
-    options.cache_dir.join(format!("nats-server-{VERSION}"))
+fn go_arguments(_: &Path) -> Result<Vec<String>, StartError> {
+    Ok(vec!["install".into(), "-trimpath".into(), format!("{GO_PACKAGE}@v{VERSION}")])
 }
 
 /// The configuration file. Strings are quoted, so a path with spaces stays one word.
@@ -235,9 +208,7 @@ async fn attempt(target: &Target<'_>) -> Result<Ready, NotReady> {
             _ => NotReady::Yet(error.to_string()),
         })?;
     let info = client.server_info();
-    if target.identity.is_some_and(|identity| identity != info.server_name) {
-        return Err(NotReady::Yet(format!("another server answers, `{}`", info.server_name)));
-    }
+    target.check_identity(&info.server_name)?;
     let mut jetstream = async_nats::jetstream::new(client.clone());
     jetstream.set_timeout(ATTEMPT);
     let account = jetstream.query_account().await.map_err(|error| error.to_string());

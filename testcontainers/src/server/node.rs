@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 
-use super::{ContainerSpec, Layout, Members, Recipe};
+use super::{ContainerSpec, Layout, Lookup, Members, Readiness, Recipe};
 use crate::docker::MOUNTED_PROGRAM;
 use crate::error::StartError;
+use crate::native::build::Installer;
 use crate::native::{Invocation, Program, is_executable, on_path};
 use crate::options::StartOptions;
 use crate::probe::{NotReady, Ready, Target, repeat};
@@ -38,19 +39,11 @@ impl<N: OwnNode> Recipe for N {
         Some(self)
     }
 
-    fn version(&self) -> &'static str {
-        VERSION
-    }
-
     fn configuration(&self, layout: &Layout) -> Vec<(&'static str, String)> {
         vec![(ARGUMENTS, N::arguments(layout))]
     }
 
-    fn until_ready<'a>(
-        &'a self,
-        target: &'a Target<'a>,
-        limit: Duration,
-    ) -> LocalBoxFuture<'a, Result<Ready, NotReady>> {
+    fn until_ready<'a>(&self, target: &'a Target<'a>, limit: Duration) -> Readiness<'a> {
         Box::pin(repeat(limit, async move || {
             N::check_ready(target).await.map(|()| Ready { version: Some(VERSION.to_owned()) })
         }))
@@ -62,16 +55,12 @@ impl<N: OwnNode> Recipe for N {
         Ok(node)
     }
 
-    fn find<'a>(&'a self, _: &'a StartOptions) -> LocalBoxFuture<'a, Result<Option<Program>, StartError>> {
+    fn find<'a>(&self, _: &'a StartOptions) -> Lookup<'a> {
         Box::pin(std::future::ready(Ok(find(N::PROGRAM))))
     }
 
-    fn tool(&self, options: &StartOptions) -> Result<PathBuf, StartError> {
-        Err(absent(N::PROGRAM, options))
-    }
-
-    fn build<'a>(&'a self, options: &'a StartOptions) -> LocalBoxFuture<'a, Result<Program, StartError>> {
-        Box::pin(std::future::ready(Err(absent(N::PROGRAM, options))))
+    fn installer(&self) -> &dyn Installer {
+        self
     }
 
     fn version_of<'a>(&'a self, _: &'a Program) -> LocalBoxFuture<'a, Option<String>> {
@@ -96,6 +85,20 @@ impl<N: OwnNode> Recipe for N {
             arguments: before.into_iter().chain(N::arguments(layout).lines().map(str::to_owned)).collect(),
             ..ContainerSpec::default()
         }
+    }
+}
+
+impl<N: OwnNode> Installer for N {
+    fn version(&self) -> &'static str {
+        VERSION
+    }
+
+    fn tool(&self, options: &StartOptions) -> Result<PathBuf, StartError> {
+        Err(absent(N::PROGRAM, options))
+    }
+
+    fn install<'a>(&'a self, options: &'a StartOptions) -> LocalBoxFuture<'a, Result<Program, StartError>> {
+        Box::pin(std::future::ready(Err(absent(N::PROGRAM, options))))
     }
 }
 

@@ -10,18 +10,17 @@ use queuebench_queue::client::{Client as _, QueueSpec};
 use queuebench_queue::postgres::{Postgres as Queue, PostgresConfig, inspect};
 use rustix::process::Signal;
 
-use super::{ContainerSpec, Layout, Recipe, Replicas};
+use super::{ContainerSpec, Layout, Lookup, Readiness, Recipe, Replicas};
 use crate::docker::{CONFIG_DIR, DATA_DIR};
-use crate::error::StartError;
 use crate::external::{External, url_credentials, with_default_port};
-use crate::native::{Invocation, Program, build};
+use crate::native::build::{CondaPackage, Installer};
+use crate::native::{Invocation, Program};
 use crate::options::StartOptions;
 use crate::probe::{NotReady, Ready, Target, repeat};
 use crate::running::Running;
 
-/// The conda-forge package, and the version that is installed if no server is found.
-const PACKAGE: &str = "postgresql";
-const VERSION: &str = "18";
+/// What is installed if no server is found.
+const PACKAGE: CondaPackage = CondaPackage { name: "postgresql", version: "18", program: PROGRAM };
 /// The oldest release line that is used from `PATH`.
 const OLDEST: (u32, u32) = (14, 0);
 const PROGRAM: &str = "postgres";
@@ -72,38 +71,23 @@ impl Recipe for Postgres {
         Some(self)
     }
 
-    fn version(&self) -> &'static str {
-        VERSION
-    }
-
     fn configuration(&self, layout: &Layout) -> Vec<(&'static str, String)> {
         vec![(CONFIG_FILE, config(layout))]
     }
 
-    fn until_ready<'a>(
-        &'a self,
-        target: &'a Target<'a>,
-        limit: Duration,
-    ) -> LocalBoxFuture<'a, Result<Ready, NotReady>> {
+    fn until_ready<'a>(&self, target: &'a Target<'a>, limit: Duration) -> Readiness<'a> {
         Box::pin(repeat(limit, async move || attempt(target).await))
     }
 
-    fn find<'a>(
-        &'a self,
-        options: &'a StartOptions,
-    ) -> LocalBoxFuture<'a, Result<Option<Program>, StartError>> {
+    fn find<'a>(&self, options: &'a StartOptions) -> Lookup<'a> {
         Box::pin(async move {
-            let cached = build::installed(options, PACKAGE, VERSION, PROGRAM).unwrap_or_default();
+            let cached = PACKAGE.cached(options).unwrap_or_default();
             Ok(Program::installed(PROGRAM, OLDEST, &cached).await)
         })
     }
 
-    fn tool(&self, options: &StartOptions) -> Result<PathBuf, StartError> {
-        build::conda(PACKAGE, options)
-    }
-
-    fn build<'a>(&'a self, options: &'a StartOptions) -> LocalBoxFuture<'a, Result<Program, StartError>> {
-        Box::pin(async move { build::package(options, PACKAGE, VERSION, PROGRAM).await.map(Program::at) })
+    fn installer(&self) -> &dyn Installer {
+        &PACKAGE
     }
 
     fn prepare(&self, program: &Program, _: &Path, layout: &Layout) -> Option<Invocation> {
@@ -210,10 +194,7 @@ fn config(layout: &Layout) -> String {
 async fn attempt(target: &Target<'_>) -> Result<Ready, NotReady> {
     let config = PostgresConfig { connect_timeout_ms: 1_500, ..target.settings::<Queue>()? };
     let said = inspect(&config).await?;
-    let name = said.get("cluster_name").map_or("", String::as_str);
-    if target.identity.is_some_and(|identity| identity != name) {
-        return Err(format!("another server answers, `{name}`").into());
-    }
+    target.check_identity(said.get("cluster_name").map_or("", String::as_str))?;
     Ok(Ready {
         version: said.get("server_version").and_then(|version| version.split(' ').next()).map(str::to_owned),
     })

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::io::{self, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::LazyLock;
 use std::time::Duration;
 use std::{env, fs, thread};
@@ -15,16 +15,17 @@ use queuebench_queue::message::Message;
 use queuebench_queue::rabbitmq::{Rabbitmq as Queue, RabbitmqConfig, inspect};
 use queuebench_queue::{Outcome, Producer, Queue as _};
 
-use super::{ContainerSpec, Layout, Peer, Recipe, Replicas};
+use super::{ContainerSpec, Layout, Lookup, Peer, Readiness, Recipe, Replicas};
 use crate::error::StartError;
 use crate::external::{External, url_credentials, with_default_port};
-use crate::native::{Invocation, Program, build, is_executable, on_path};
+use crate::native::build::{CondaPackage, Installer};
+use crate::native::{Invocation, Program, is_executable, on_path};
 use crate::options::StartOptions;
-use crate::probe::{NotReady, Ready, Target, repeat};
+use crate::probe::{Ready, Target, repeat};
 use crate::running::Running;
 
-/// The version that is installed if no server is found.
-const VERSION: &str = "4.2";
+/// What is installed if no server is found.
+const PACKAGE: CondaPackage = CondaPackage { name: PROGRAM, version: "4.2", program: PROGRAM };
 /// The package of conda-forge, and the program in it.
 const PROGRAM: &str = "rabbitmq-server";
 /// The actual server in a Linux distribution's package. The wrapper on `PATH` starts only the system's own node.
@@ -55,10 +56,6 @@ impl Recipe for Rabbitmq {
 
     fn replicas(&self) -> Option<&dyn Replicas> {
         Some(self)
-    }
-
-    fn version(&self) -> &'static str {
-        VERSION
     }
 
     fn configuration(&self, layout: &Layout) -> Vec<(&'static str, String)> {
@@ -120,40 +117,26 @@ impl Recipe for Rabbitmq {
         Ok(variables)
     }
 
-    fn until_ready<'a>(
-        &'a self,
-        target: &'a Target<'a>,
-        limit: Duration,
-    ) -> LocalBoxFuture<'a, Result<Ready, NotReady>> {
+    fn until_ready<'a>(&self, target: &'a Target<'a>, limit: Duration) -> Readiness<'a> {
         Box::pin(repeat(limit, async move || {
             let mut said =
                 inspect(&RabbitmqConfig { connect_timeout_ms: 1_500, ..target.settings::<Queue>()? }).await?;
-            let name = said.remove("cluster_name").unwrap_or_default();
-            if target.identity.is_some_and(|identity| identity != name) {
-                return Err(format!("another server answers, `{name}`").into());
-            }
+            target.check_identity(&said.remove("cluster_name").unwrap_or_default())?;
             Ok(Ready { version: said.remove("version") })
         }))
     }
 
-    fn find<'a>(
-        &'a self,
-        options: &'a StartOptions,
-    ) -> LocalBoxFuture<'a, Result<Option<Program>, StartError>> {
+    fn find<'a>(&self, options: &'a StartOptions) -> Lookup<'a> {
         let own = on_path(PROGRAM)
             .filter(|path| !["/usr/sbin", "/usr/bin", "/sbin"].iter().any(|system| path.starts_with(system)));
         let found = own
-            .or_else(|| build::installed(options, PROGRAM, VERSION, PROGRAM))
+            .or_else(|| PACKAGE.cached(options))
             .or_else(|| is_executable(PACKAGED.as_ref()).then(|| PACKAGED.into()));
         Box::pin(std::future::ready(Ok(found.map(Program::at))))
     }
 
-    fn tool(&self, options: &StartOptions) -> Result<PathBuf, StartError> {
-        build::conda(PROGRAM, options)
-    }
-
-    fn build<'a>(&'a self, options: &'a StartOptions) -> LocalBoxFuture<'a, Result<Program, StartError>> {
-        Box::pin(async move { build::package(options, PROGRAM, VERSION, PROGRAM).await.map(Program::at) })
+    fn installer(&self) -> &dyn Installer {
+        &PACKAGE
     }
 
     /// The program has no `--version`; it would start the server.

@@ -1,23 +1,22 @@
 //! Redis, one server; Valkey serves as well.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
-use futures_util::future::LocalBoxFuture;
 use queuebench_queue::Durability;
 use queuebench_queue::address::Url;
 use queuebench_queue::redis::{Redis as Queue, RedisConfig, inspect};
 
-use super::{ContainerSpec, Layout, Recipe};
+use super::{ContainerSpec, Layout, Lookup, Readiness, Recipe};
 use crate::docker::CONFIG_DIR;
-use crate::error::StartError;
 use crate::external::{External, url_credentials, with_default_port};
-use crate::native::{Invocation, Program, build};
+use crate::native::build::{CondaPackage, Installer};
+use crate::native::{Invocation, Program};
 use crate::options::StartOptions;
 use crate::probe::{NotReady, Ready, Target, repeat};
 
-/// The version that is installed if no server is found.
-const VERSION: &str = "8.8";
+/// What is installed if no server is found.
+const PACKAGE: CondaPackage = CondaPackage { name: PROGRAM, version: "8.8", program: PROGRAM };
 /// The oldest release line that is used from `PATH`.
 const OLDEST: (u32, u32) = (7, 0);
 /// The package of conda-forge, and the program in it.
@@ -44,28 +43,17 @@ impl Recipe for Redis {
         External { address: with_default_port(&url.place, PORT), credentials }
     }
 
-    fn version(&self) -> &'static str {
-        VERSION
-    }
-
     fn configuration(&self, layout: &Layout) -> Vec<(&'static str, String)> {
         vec![(CONFIG_FILE, config(layout))]
     }
 
-    fn until_ready<'a>(
-        &'a self,
-        target: &'a Target<'a>,
-        limit: Duration,
-    ) -> LocalBoxFuture<'a, Result<Ready, NotReady>> {
+    fn until_ready<'a>(&self, target: &'a Target<'a>, limit: Duration) -> Readiness<'a> {
         Box::pin(repeat(limit, async move || attempt(target).await))
     }
 
-    fn find<'a>(
-        &'a self,
-        options: &'a StartOptions,
-    ) -> LocalBoxFuture<'a, Result<Option<Program>, StartError>> {
+    fn find<'a>(&self, options: &'a StartOptions) -> Lookup<'a> {
         Box::pin(async move {
-            let cached = build::installed(options, PROGRAM, VERSION, PROGRAM).unwrap_or_default();
+            let cached = PACKAGE.cached(options).unwrap_or_default();
             Ok(match Program::installed(PROGRAM, OLDEST, &cached).await {
                 Some(redis) => Some(redis),
                 None => Program::installed("valkey-server", OLDEST, Path::new("")).await,
@@ -73,12 +61,8 @@ impl Recipe for Redis {
         })
     }
 
-    fn tool(&self, options: &StartOptions) -> Result<PathBuf, StartError> {
-        build::conda(PROGRAM, options)
-    }
-
-    fn build<'a>(&'a self, options: &'a StartOptions) -> LocalBoxFuture<'a, Result<Program, StartError>> {
-        Box::pin(async move { build::package(options, PROGRAM, VERSION, PROGRAM).await.map(Program::at) })
+    fn installer(&self) -> &dyn Installer {
+        &PACKAGE
     }
 
     fn serve(&self, program: &Program, config_dir: &Path) -> Invocation {

@@ -1,0 +1,107 @@
+//! Installs a server from conda-forge.
+
+use std::fs::{self, File};
+use std::path::PathBuf;
+
+use futures_util::future::LocalBoxFuture;
+
+use super::{Installer, lock, watch};
+use crate::error::StartError;
+use crate::log;
+use crate::native::{Invocation, Process, Program, on_path};
+use crate::options::StartOptions;
+
+/// Marker file, written last, that shows a package is completely installed.
+const COMPLETE_MARKER: &str = ".whole";
+
+/// A package of conda-forge.
+pub(crate) struct CondaPackage {
+    pub(crate) name: &'static str,
+    pub(crate) version: &'static str,
+    /// The server's executable in the package's `bin`.
+    pub(crate) program: &'static str,
+}
+
+impl Installer for CondaPackage {
+    fn version(&self) -> &'static str {
+        self.version
+    }
+
+    fn tool(&self, options: &StartOptions) -> Result<PathBuf, StartError> {
+        let found = ["micromamba", "mamba", "conda"].into_iter().find_map(on_path);
+        found.ok_or_else(|| StartError::MissingToolchain {
+            program: self.name,
+            tool: "micromamba or conda",
+            cache: options.cache_dir.clone(),
+            hint: "install one of them, or the server itself, or use docker",
+        })
+    }
+
+    fn install<'a>(&'a self, options: &'a StartOptions) -> LocalBoxFuture<'a, Result<Program, StartError>> {
+        Box::pin(async move { self.create(options).await.map(Program::at) })
+    }
+}
+
+impl CondaPackage {
+    /// The program's path, if the package is completely installed.
+    pub(crate) fn cached(&self, options: &StartOptions) -> Option<PathBuf> {
+        let home = self.home(options);
+        home.join(COMPLETE_MARKER).exists().then(|| home.join("bin").join(self.program))
+    }
+
+    fn home(&self, options: &StartOptions) -> PathBuf {
+        options.cache_dir.join(format!("{}-{}", self.name, self.version))
+    }
+
+    /// Creates the package's environment, once. It is created in place, because its files contain their absolute paths.
+    async fn create(&self, options: &StartOptions) -> Result<PathBuf, StartError> {
+        let Self { name, version, program } = self;
+        let installer = self.tool(options)?;
+        let home = self.home(options);
+        let (program, marker) = (home.join("bin").join(program), home.join(COMPLETE_MARKER));
+        let tool = installer.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let step = format!("installing {name} {version} with {tool}, once");
+        let waited = options.prepare_limit;
+        let install = async {
+            let cache = &options.cache_dir;
+            fs::create_dir_all(cache).map_err(StartError::io(format!("create {}", cache.display())))?;
+            // One lock for all packages, which share the installer's own cache.
+            let _turn = lock(&cache.join("conda.lock"), File::try_lock, options).await?;
+            if marker.exists() {
+                return Ok(program);
+            }
+            options.progress.say(&step);
+            // Remove the remains of a killed installation.
+            let _ = fs::remove_dir_all(&home);
+            let output = cache.join(format!("{name}.log"));
+            let _ = fs::remove_file(&output);
+            let invocation = Invocation {
+                program: installer,
+                args: [
+                    ["create", "--yes", "--quiet", "--prefix"].map(str::to_owned).to_vec(),
+                    vec![home.display().to_string()],
+                    ["--channel", "conda-forge", "--override-channels"].map(str::to_owned).to_vec(),
+                    vec![format!("{name}={version}")],
+                ]
+                .concat(),
+                ..Invocation::default()
+            };
+            let process = Process::spawn(&invocation, &output)
+                .await
+                .map_err(StartError::io(format!("run {}", invocation.program.display())))?;
+            let status = watch(&process, &step, options).await;
+            if !status.success() || !program.exists() {
+                return Err(StartError::Build {
+                    command: invocation.command_line().join(" "),
+                    status: status.to_string(),
+                    tail: log::tail(&output, true),
+                });
+            }
+            fs::write(&marker, "").map_err(StartError::io(format!("write {}", marker.display())))?;
+            Ok(program)
+        };
+        tokio::time::timeout(waited, install)
+            .await
+            .unwrap_or_else(|_| Err(StartError::PrepareLimit { what: step.clone(), waited }))
+    }
+}

@@ -1,0 +1,56 @@
+//! Builds a server with the Go toolchain.
+
+use std::path::{Path, PathBuf};
+
+use futures_util::future::LocalBoxFuture;
+
+use super::{Installer, once, tool};
+use crate::error::StartError;
+use crate::native::{Invocation, Program};
+use crate::options::StartOptions;
+
+/// A server that is built from its Go sources.
+pub(crate) struct GoPackage {
+    /// The executable's name.
+    pub(crate) program: &'static str,
+    pub(crate) version: &'static str,
+    /// Prepares the build's directory and returns the arguments with which `go` leaves the executable there.
+    pub(crate) arguments: fn(&Path) -> Result<Vec<String>, StartError>,
+}
+
+impl GoPackage {
+    /// Where the executable is once it has been built.
+    pub(crate) fn cache_path(&self, options: &StartOptions) -> PathBuf {
+        options.cache_dir.join(format!("{}-{}", self.program, self.version))
+    }
+}
+
+impl Installer for GoPackage {
+    fn version(&self) -> &'static str {
+        self.version
+    }
+
+    fn tool(&self, options: &StartOptions) -> Result<PathBuf, StartError> {
+        tool(self.program, "go", options, "install Go 1.25 or newer, or the server itself, or use docker")
+    }
+
+    fn install<'a>(&'a self, options: &'a StartOptions) -> LocalBoxFuture<'a, Result<Program, StartError>> {
+        Box::pin(async move {
+            let go = self.tool(options)?;
+            let step = format!("building {} {} with go, once", self.program, self.version);
+            let target = self.cache_path(options);
+            let built = once(options, &step, &target, self.program, |directory| {
+                let output = directory.display().to_string();
+                // No cgo, and no cross-compilation, whose result could not run here.
+                let env = [("GOBIN", output.as_str()), ("CGO_ENABLED", "0"), ("GOOS", ""), ("GOARCH", "")];
+                Ok(Invocation {
+                    program: go,
+                    args: (self.arguments)(directory)?,
+                    env: env.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec(),
+                    directory: Some(directory.to_owned()),
+                })
+            });
+            built.await.map(Program::at)
+        })
+    }
+}
