@@ -1,10 +1,10 @@
-//! Opens the configured queue, with the names and limits that existing deployments use, and a dead-letter queue of the
-//! same kind.
+//! Opens the configured queue and a dead-letter queue of the same kind. Each kind has a file with the names and limits
+//! that existing deployments use, and an entry in [`KINDS`].
 //!
 //! All names are checked before connecting. A composite of one provider is that provider. Only the durable providers of
 //! a composite store dead letters; a memory queue does not.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -12,16 +12,32 @@ use futures_util::future::BoxFuture;
 use super::dead_letters::DeadLetterQueue;
 use super::partials::Reporter;
 use super::{Parts, Prefix, StartError};
-#[cfg(feature = "kafka")]
-use crate::config::KafkaAccess;
 use crate::config::{ConfigError, ProcessorConfig};
 use queuebench_queue::composite::Strategy;
-#[cfg(feature = "kafka")]
-use queuebench_queue::kafka::{Compression, KafkaConfig, Sasl, SaslMechanism, Secret, Tls};
 use queuebench_queue::message::Message;
+use queuebench_queue::{AnyQueue, CompositeConfig, Producer, Queue, QueueConfig};
+
+#[cfg(feature = "kafka")]
+mod kafka;
+mod memory;
 #[cfg(feature = "nats")]
-use queuebench_queue::nats::{NatsConfig, NatsRetention, take_login};
-use queuebench_queue::{AnyQueue, CompositeConfig, MemoryConfig, Producer, Queue, QueueConfig};
+mod nats;
+
+/// Derives the settings of one kind of queue without connecting.
+type Configure = fn(&ProcessorConfig) -> Result<Queues, ConfigError>;
+
+/// Every kind of queue that a processor runs over; `None` where this build lacks its client.
+const KINDS: &[(&str, Option<Configure>)] = &[
+    ("memory", Some(memory::queues)),
+    #[cfg(feature = "nats")]
+    ("nats", Some(nats::queues)),
+    #[cfg(not(feature = "nats"))]
+    ("nats", None),
+    #[cfg(feature = "kafka")]
+    ("kafka", Some(kafka::queues)),
+    #[cfg(not(feature = "kafka"))]
+    ("kafka", None),
+];
 
 /// Most dead letters in flight to their queue.
 const DEAD_IN_FLIGHT: usize = 256;
@@ -32,20 +48,9 @@ const CLOSE: Duration = Duration::from_secs(5);
 const DEFAULT_STREAM: &str = "DIPLOM_STREAM";
 
 /// What this build can open.
-const QUEUE_TYPES: &str = match (cfg!(feature = "nats"), cfg!(feature = "kafka")) {
-    (true, true) => "memory, nats, kafka or composite",
-    (true, false) => "memory, nats or composite (this program was built without kafka)",
-    (false, true) => "memory, kafka or composite (this program was built without nats)",
-    (false, false) => "memory or composite (this program was built without nats and kafka)",
-};
-
+static QUEUE_TYPES: LazyLock<String> = LazyLock::new(|| with_kinds(" or composite"));
 /// What a composite of this build can be made of.
-const PROVIDERS: &str = match (cfg!(feature = "nats"), cfg!(feature = "kafka")) {
-    (true, true) => "memory, nats and kafka can be listed, separated by commas",
-    (true, false) => "memory and nats can be listed (this program was built without kafka)",
-    (false, true) => "memory and kafka can be listed (this program was built without nats)",
-    (false, false) => "memory can be listed (this program was built without nats and kafka)",
-};
+static PROVIDERS: LazyLock<String> = LazyLock::new(|| with_kinds(" can be listed, separated by commas"));
 
 /// Settings of the message queue and of the dead-letter queue.
 #[derive(Debug)]
@@ -100,28 +105,28 @@ impl DeadLetterQueue for DeadLetterProducer {
 fn queues(config: &ProcessorConfig) -> Result<Queues, ConfigError> {
     let wrong = |name, value: &str, wanted| Err(ConfigError::Value { name, value: value.to_owned(), wanted });
     if config.queue_type != "composite" {
-        let Some(messages) = single(config, &config.queue_type)? else {
-            return wrong("QUEUE_TYPE", &config.queue_type, QUEUE_TYPES);
+        return match kind(&config.queue_type) {
+            Some(configure) => configure(config),
+            None => wrong("QUEUE_TYPE", &config.queue_type, QUEUE_TYPES.as_str()),
         };
-        return Ok(Queues { dead_letters: dead(&messages), messages });
     }
     let strategy = match config.composite_strategy.trim() {
         "fail-fast" => Strategy::FailFast,
         "best-effort" => Strategy::BestEffort,
         other => return wrong("COMPOSITE_STRATEGY", other, "fail-fast or best-effort"),
     };
-    let mut children = Vec::new();
+    let (mut children, mut dead_letters) = (Vec::new(), Vec::new());
     for provider in config.composite_providers.split(',').map(str::trim) {
-        match single(config, provider)? {
-            Some(child) => children.push(child),
-            None => return wrong("COMPOSITE_PROVIDERS", &config.composite_providers, PROVIDERS),
-        }
-    }
-    let mut dead_letters: Vec<QueueConfig> = Vec::new();
-    for child in children.iter().filter_map(dead) {
+        let Some(configure) = kind(provider) else {
+            return wrong("COMPOSITE_PROVIDERS", &config.composite_providers, PROVIDERS.as_str());
+        };
+        let child = configure(config)?;
+        children.push(child.messages);
         // A provider that is listed twice gets one dead-letter queue.
-        if !dead_letters.contains(&child) {
-            dead_letters.push(child);
+        if let Some(dead) = child.dead_letters
+            && !dead_letters.contains(&dead)
+        {
+            dead_letters.push(dead);
         }
     }
     let together = |mut children: Vec<QueueConfig>| match children.len() {
@@ -129,7 +134,7 @@ fn queues(config: &ProcessorConfig) -> Result<Queues, ConfigError> {
         _ => Some(QueueConfig::Composite(CompositeConfig { strategy, ..CompositeConfig::new(children) })),
     };
     let Some(messages) = together(children) else {
-        return wrong("COMPOSITE_PROVIDERS", &config.composite_providers, PROVIDERS);
+        return wrong("COMPOSITE_PROVIDERS", &config.composite_providers, PROVIDERS.as_str());
     };
     Ok(Queues { messages, dead_letters: together(dead_letters) })
 }
@@ -139,105 +144,20 @@ pub(super) fn subject(stream: &str) -> String {
     if stream == DEFAULT_STREAM { "diplom.messages".to_owned() } else { format!("{stream}.messages") }
 }
 
-/// The settings of one kind of queue.
-fn single(config: &ProcessorConfig, kind: &str) -> Result<Option<QueueConfig>, ConfigError> {
-    Ok(match kind {
-        "memory" => {
-            let capacity = usize::try_from(config.queue_size).unwrap_or(usize::MAX);
-            Some(QueueConfig::Memory(MemoryConfig { capacity, ..MemoryConfig::default() }))
-        }
-        #[cfg(feature = "nats")]
-        "nats" => {
-            let (servers, auth) = take_login(&config.nats_url);
-            Some(QueueConfig::Nats(Box::new(NatsConfig {
-                servers,
-                auth,
-                stream: config.nats_stream.clone(),
-                replicas: config.nats_replicas as usize,
-                subject: subject(&config.nats_stream),
-                // In existing deployments the stream covers `diplom.*`.
-                stream_takes: (config.nats_stream == DEFAULT_STREAM).then(|| "diplom.*".to_owned()),
-                // Their streams also drop unread messages and give up after three deliveries, so amend them.
-                amend: true,
-                consumer: Some("messages-consumer".to_owned()),
-                retention: NatsRetention::WorkQueue,
-                max_messages: Some(1_000_000),
-                max_age_ms: Some(24 * 60 * 60 * 1_000),
-                // A message that was reported as not enqueued must not reach the queue later.
-                retry_for_ms: config.publish_timeout_ms,
-                ..NatsConfig::default()
-            })))
-        }
-        #[cfg(feature = "kafka")]
-        "kafka" => {
-            let (login, encryption) = config.kafka_access.wanted()?;
-            Some(QueueConfig::Kafka(Box::new(KafkaConfig {
-                partitions: config.kafka_partitions,
-                any_partitions: true,
-                // Use the cluster's default replication factor.
-                replication: 0,
-                compression: Compression::Snappy,
-                // Stop retrying at the publish timeout, as with NATS.
-                delivery_timeout_ms: u32::try_from(config.publish_timeout_ms).unwrap_or(u32::MAX),
-                sasl: if login { Some(sasl(&config.kafka_access)?) } else { None },
-                tls: encryption.then(|| tls(&config.kafka_access)),
-                ..KafkaConfig::new(config.kafka_brokers.clone(), config.kafka_topic.clone())
-            })))
-        }
-        _ => None,
-    })
+/// The kind of this name, if this build has it.
+fn kind(name: &str) -> Option<Configure> {
+    KINDS.iter().find(|(known, _)| *known == name)?.1
 }
 
-#[cfg(feature = "kafka")]
-fn sasl(access: &KafkaAccess) -> Result<Sasl, ConfigError> {
-    let mechanism = match access.sasl_mechanism.as_deref() {
-        None | Some("PLAIN") => SaslMechanism::Plain,
-        Some("SCRAM-SHA-256") => SaslMechanism::ScramSha256,
-        Some("SCRAM-SHA-512") => SaslMechanism::ScramSha512,
-        Some(other) => {
-            let wanted = "PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512";
-            return Err(ConfigError::Value { name: "KAFKA_SASL_MECHANISM", value: other.to_owned(), wanted });
-        }
-    };
-    let username = access.username.clone().unwrap_or_default();
-    Ok(Sasl { mechanism, username, password: Secret::new(access.password.clone().unwrap_or_default()) })
-}
-
-#[cfg(feature = "kafka")]
-fn tls(access: &KafkaAccess) -> Tls {
-    let KafkaAccess { authority, certificate, key, .. } = access.clone();
-    Tls { ca: authority, certificate, key, ..Tls::default() }
-}
-
-/// The settings of the dead-letter queue for `messages`.
-fn dead(messages: &QueueConfig) -> Option<QueueConfig> {
-    match messages {
-        #[cfg(feature = "nats")]
-        QueueConfig::Nats(messages) => Some(QueueConfig::Nats(Box::new(NatsConfig {
-            stream: if messages.stream == DEFAULT_STREAM {
-                "DIPLOM_DEAD".to_owned()
-            } else {
-                format!("{}-dead", messages.stream)
-            },
-            subject: if messages.stream == DEFAULT_STREAM {
-                "diplom-dead.messages".to_owned()
-            } else {
-                format!("{}-dead.messages", messages.stream)
-            },
-            stream_takes: None,
-            consumer: None,
-            retention: NatsRetention::Limits,
-            max_age_ms: None,
-            ..(**messages).clone()
-        }))),
-        #[cfg(feature = "kafka")]
-        QueueConfig::Kafka(messages) => Some(QueueConfig::Kafka(Box::new(KafkaConfig {
-            topic: format!("{}-dead-letters", messages.topic),
-            partitions: 1,
-            ..(**messages).clone()
-        }))),
-        // A memory queue stores no dead letters, and `single` returns no other kind.
-        _ => None,
+/// The kinds that this build has, then `suffix`, then the kinds that it lacks.
+fn with_kinds(suffix: &str) -> String {
+    let (built, missing): (Vec<&str>, Vec<&str>) =
+        KINDS.iter().map(|(name, _)| *name).partition(|name| kind(name).is_some());
+    let text = built.join(", ") + suffix;
+    if missing.is_empty() {
+        text
+    } else {
+        format!("{text} (this program was built without {})", missing.join(" and "))
     }
 }
 
@@ -306,6 +226,7 @@ mod tests {
         dead.validate().unwrap();
         let kinds: Vec<_> = dead.children.iter().map(QueueConfig::backend).collect();
         assert_eq!(kinds, ["nats", "kafka"]);
+        assert_eq!(*QUEUE_TYPES, "memory, nats, kafka or composite");
         let repeated = named("composite", "nats,nats", "fail-fast").unwrap();
         assert_eq!(repeated.dead_letters.unwrap().backend(), "nats");
     }
@@ -329,15 +250,15 @@ mod tests {
     #[cfg(all(feature = "nats", feature = "kafka"))]
     fn no_client_retries_after_the_caller_got_a_failure() {
         let config = ProcessorConfig::default();
-        for kind in ["nats", "kafka"] {
-            let queue = single(&config, kind).unwrap().unwrap();
+        for name in ["nats", "kafka"] {
+            let queue = kind(name).unwrap()(&config).unwrap().messages;
             queue.validate().unwrap();
             let sends_for = match &queue {
                 QueueConfig::Nats(nats) => nats.retry_for_ms,
                 QueueConfig::Kafka(kafka) => kafka.delivery_timeout_ms.into(),
                 other => panic!("{other:?}"),
             };
-            assert_eq!(sends_for, config.publish_timeout_ms, "{kind}");
+            assert_eq!(sends_for, config.publish_timeout_ms, "{name}");
         }
     }
 }

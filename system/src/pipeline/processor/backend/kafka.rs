@@ -1,0 +1,48 @@
+//! The processor's topics on Kafka.
+
+use queuebench_queue::QueueConfig;
+use queuebench_queue::kafka::{Compression, KafkaConfig, Sasl, SaslMechanism, Secret, Tls};
+
+use super::Queues;
+use crate::config::{ConfigError, KafkaAccess, ProcessorConfig};
+
+pub(super) fn queues(config: &ProcessorConfig) -> Result<Queues, ConfigError> {
+    let (login, encryption) = config.kafka_access.wanted()?;
+    let messages = KafkaConfig {
+        partitions: config.kafka_partitions,
+        any_partitions: true,
+        // Use the cluster's default replication factor.
+        replication: 0,
+        compression: Compression::Snappy,
+        // A message that was reported as not enqueued must not reach the queue later.
+        delivery_timeout_ms: u32::try_from(config.publish_timeout_ms).unwrap_or(u32::MAX),
+        sasl: if login { Some(sasl(&config.kafka_access)?) } else { None },
+        tls: encryption.then(|| tls(&config.kafka_access)),
+        ..KafkaConfig::new(config.kafka_brokers.clone(), config.kafka_topic.clone())
+    };
+    let dead_letters =
+        KafkaConfig { topic: format!("{}-dead-letters", messages.topic), partitions: 1, ..messages.clone() };
+    Ok(Queues {
+        messages: QueueConfig::Kafka(Box::new(messages)),
+        dead_letters: Some(QueueConfig::Kafka(Box::new(dead_letters))),
+    })
+}
+
+fn sasl(access: &KafkaAccess) -> Result<Sasl, ConfigError> {
+    let mechanism = match access.sasl_mechanism.as_deref() {
+        None | Some("PLAIN") => SaslMechanism::Plain,
+        Some("SCRAM-SHA-256") => SaslMechanism::ScramSha256,
+        Some("SCRAM-SHA-512") => SaslMechanism::ScramSha512,
+        Some(other) => {
+            let wanted = "PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512";
+            return Err(ConfigError::Value { name: "KAFKA_SASL_MECHANISM", value: other.to_owned(), wanted });
+        }
+    };
+    let username = access.username.clone().unwrap_or_default();
+    Ok(Sasl { mechanism, username, password: Secret::new(access.password.clone().unwrap_or_default()) })
+}
+
+fn tls(access: &KafkaAccess) -> Tls {
+    let KafkaAccess { authority, certificate, key, .. } = access.clone();
+    Tls { ca: authority, certificate, key, ..Tls::default() }
+}

@@ -1,0 +1,46 @@
+//! The processor's streams on NATS.
+
+use queuebench_queue::QueueConfig;
+use queuebench_queue::nats::{NatsConfig, NatsRetention, take_login};
+
+use super::{DEFAULT_STREAM, Queues, subject};
+use crate::config::{ConfigError, ProcessorConfig};
+
+pub(super) fn queues(config: &ProcessorConfig) -> Result<Queues, ConfigError> {
+    let (servers, auth) = take_login(&config.nats_url);
+    let messages = NatsConfig {
+        servers,
+        auth,
+        stream: config.nats_stream.clone(),
+        replicas: config.nats_replicas as usize,
+        subject: subject(&config.nats_stream),
+        // In existing deployments the stream covers `diplom.*`.
+        stream_takes: (config.nats_stream == DEFAULT_STREAM).then(|| "diplom.*".to_owned()),
+        // Their streams also drop unread messages and give up after three deliveries, so amend them.
+        amend: true,
+        consumer: Some("messages-consumer".to_owned()),
+        retention: NatsRetention::WorkQueue,
+        max_messages: Some(1_000_000),
+        max_age_ms: Some(24 * 60 * 60 * 1_000),
+        // A message that was reported as not enqueued must not reach the queue later.
+        retry_for_ms: config.publish_timeout_ms,
+        ..NatsConfig::default()
+    };
+    let (stream, subject) = match messages.stream.as_str() {
+        DEFAULT_STREAM => ("DIPLOM_DEAD".to_owned(), "diplom-dead.messages".to_owned()),
+        other => (format!("{other}-dead"), format!("{other}-dead.messages")),
+    };
+    let dead_letters = NatsConfig {
+        stream,
+        subject,
+        stream_takes: None,
+        consumer: None,
+        retention: NatsRetention::Limits,
+        max_age_ms: None,
+        ..messages.clone()
+    };
+    Ok(Queues {
+        messages: QueueConfig::Nats(Box::new(messages)),
+        dead_letters: Some(QueueConfig::Nats(Box::new(dead_letters))),
+    })
+}
