@@ -117,6 +117,24 @@ impl Server {
         self.recipe().shrunk()
     }
 
+    /// The environment variables that make `processors` of the pipeline's processors share a queue called `name` on
+    /// `replicas`, which are servers of this kind. `None` if the pipeline does not run over this server, or if
+    /// `replicas` is empty.
+    pub fn processor_environment(
+        self,
+        replicas: &[&Running],
+        name: &str,
+        processors: u16,
+    ) -> Option<Vec<(&'static str, String)>> {
+        self.recipe().processor_environment(&ProcessorQueue {
+            name,
+            addresses: replicas.iter().map(|replica| replica.address()).collect::<Vec<_>>().join(","),
+            replicas: replicas.len(),
+            external: replicas.first()?.external_access(),
+            processors,
+        })
+    }
+
     pub(crate) fn recipe(self) -> &'static dyn Recipe {
         RECIPES[usize::from(self.place)].1
     }
@@ -179,6 +197,11 @@ pub(crate) trait Recipe: Sync {
     /// Describes an external server; `lookup` reads environment variables, which may hold credentials.
     fn external(&self, address: String, _lookup: &dyn Fn(&str) -> Option<String>) -> External {
         External::at(address)
+    }
+
+    /// See [`Server::processor_environment`].
+    fn processor_environment(&self, _queue: &ProcessorQueue<'_>) -> Option<Vec<(&'static str, String)>> {
+        None
     }
 
     /// The membership API; `None` for a server that has none.
@@ -308,6 +331,18 @@ pub(crate) trait Replicas: Sync {
 
     /// The index of the replica that leads the named queue, or its first partition.
     fn leader<'a>(&'a self, replicas: &'a [Running], queue: &'a str) -> LocalBoxFuture<'a, Option<usize>>;
+}
+
+/// The queue that the pipeline's processors share. Not `Debug`, because an external address may carry a password.
+pub(crate) struct ProcessorQueue<'a> {
+    /// Everything that the processors create on the server is named after it.
+    pub(crate) name: &'a str,
+    /// The replicas' addresses, separated by commas.
+    pub(crate) addresses: String,
+    pub(crate) replicas: usize,
+    /// `None` for a server that this process started.
+    pub(crate) external: Option<&'a External>,
+    pub(crate) processors: u16,
 }
 
 /// How a container runs a server.

@@ -11,12 +11,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use queuebench_queue::nats::with_login;
-use queuebench_testcontainers::{Server, Service, ServiceSpec};
+use queuebench_testcontainers::{Service, ServiceSpec};
 use tokio::task::JoinHandle;
 
+use crate::subject::Endpoints;
 use crate::subject::pipeline::{PipelineConfig, get};
-use crate::subject::{Backend, Endpoints};
 
 /// How long a service may take to listen; a processor waits for its broker meanwhile.
 const START_LIMIT: Duration = Duration::from_secs(60);
@@ -26,8 +25,6 @@ const TASKS_INTERVAL: Duration = Duration::from_secs(1);
 const TASKS_LIMIT: Duration = Duration::from_secs(2);
 /// How long a service may take to drain.
 const STOP_LIMIT: Duration = Duration::from_secs(40);
-/// The processor's own default.
-const KAFKA_PARTITIONS_MIN: u32 = 4;
 
 /// Environment variables that configure a deployment and its clients, and must not leak into a trial. An empty variable
 /// counts as unset.
@@ -44,17 +41,6 @@ const DEPLOYMENT_VARS: [&str; 12] = [
     "METRICS_PORT",
     "RATE_LIMIT_CLIENT_PER_S",
     "RATE_LIMIT_PER_S",
-];
-
-/// The variables with which processors authenticate to an external Kafka.
-const KAFKA_LOGIN: [&str; 7] = [
-    "KAFKA_SASL_MECHANISM",
-    "KAFKA_SASL_PASSWORD",
-    "KAFKA_SASL_USERNAME",
-    "KAFKA_SECURITY_PROTOCOL",
-    "KAFKA_SSL_CA",
-    "KAFKA_SSL_CERT",
-    "KAFKA_SSL_KEY",
 ];
 
 /// The services of one trial.
@@ -196,27 +182,11 @@ fn processor_env(
         ("QUEUE_SIZE", config.queue_size.to_string()),
         ("SHUTDOWN_DEADLINE_S", "30".to_owned()),
     ]);
-    if matches!(config.queue, Backend::Nats | Backend::Composite) {
-        let server = endpoints.of(Server::Nats).next().context("no NATS server was started")?;
-        // The processor reads credentials only from the URL.
-        let auth = server.external_access().and_then(|external| external.credentials.nats_auth());
-        let address = &endpoints.addresses(Server::Nats);
-        env.insert("NATS_URL", auth.map_or_else(|| address.to_owned(), |auth| with_login(address, &auth)));
-        env.insert("NATS_REPLICAS", endpoints.of(Server::Nats).count().to_string());
-        env.insert("NATS_STREAM", name.to_owned());
-    }
-    if matches!(config.queue, Backend::Kafka | Backend::Composite) {
-        let server = endpoints.of(Server::Kafka).next().context("no Kafka broker was started")?;
-        env.insert("KAFKA_BROKERS", endpoints.addresses(Server::Kafka));
-        if server.external_access().is_none() {
-            // Credentials in the environment are meant for another broker, not for the one we started.
-            env.extend(KAFKA_LOGIN.map(|name| (name, String::new())));
-        }
-        env.insert("KAFKA_TOPIC", name.to_owned());
-        // A processor without a partition would have no work.
-        let partitions = KAFKA_PARTITIONS_MIN.max(config.processors.into());
-        env.insert("KAFKA_PARTITIONS", partitions.to_string());
-        env.insert("KAFKA_CONSUMER_GROUP", format!("{name}-group"));
+    for &server in config.queue.servers() {
+        let replicas: Vec<_> = endpoints.of(server).collect();
+        anyhow::ensure!(!replicas.is_empty(), "no {server} server was started");
+        let variables = server.processor_environment(&replicas, name, config.processors);
+        env.extend(variables.with_context(|| format!("the pipeline does not run over {server}"))?);
     }
     Ok(env.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
 }
@@ -224,14 +194,4 @@ fn processor_env(
 /// A URL without its scheme.
 fn authority(url: &str) -> String {
     url.trim_start_matches("http://").trim_end_matches('/').to_owned()
-}
-
-#[cfg(test)]
-mod tests {
-    use queuebench_system::pipeline::config::ProcessorConfig;
-
-    #[test]
-    fn the_least_number_of_partitions_is_the_default_of_the_processor() {
-        assert_eq!(super::KAFKA_PARTITIONS_MIN, ProcessorConfig::default().kafka_partitions);
-    }
 }

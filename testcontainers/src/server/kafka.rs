@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::LocalBoxFuture;
 use queuebench_queue::Durability;
 
-use super::{ContainerSpec, Layout, Lookup, MAX_MESSAGE_BYTES, Readiness, Recipe, Replicas};
+use super::{ContainerSpec, Layout, Lookup, MAX_MESSAGE_BYTES, ProcessorQueue, Readiness, Recipe, Replicas};
 use crate::docker::{CONFIG_DIR, DATA_DIR};
 use crate::error::StartError;
 use crate::external::{Credentials, External};
@@ -38,6 +38,18 @@ const LOG_CONFIG_FILE: &str = "log4j2.properties";
 /// Garbage collector settings, as in the distribution's start script.
 const JVM: &str = "-server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 \
     -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent -Djava.awt.headless=true";
+/// The variables with the credentials for an external broker. The pipeline's processor reads the same ones.
+const LOGIN_VARIABLES: [&str; 7] = [
+    "KAFKA_SASL_USERNAME",
+    "KAFKA_SASL_PASSWORD",
+    "KAFKA_SECURITY_PROTOCOL",
+    "KAFKA_SASL_MECHANISM",
+    "KAFKA_SSL_CA",
+    "KAFKA_SSL_CERT",
+    "KAFKA_SSL_KEY",
+];
+/// The default number of partitions of the pipeline's processor.
+const PROCESSOR_PARTITIONS_MIN: u32 = 4;
 
 /// The server. Its program is `java`, with a directory of jars.
 #[derive(Debug)]
@@ -76,18 +88,35 @@ impl Recipe for Kafka {
     }
 
     fn external(&self, address: String, lookup: &dyn Fn(&str) -> Option<String>) -> External {
-        let path = |name| lookup(name).map(PathBuf::from);
+        let [user, password, security_protocol, sasl_mechanism, ca, certificate, key] =
+            LOGIN_VARIABLES.map(lookup);
         let credentials = Credentials {
-            user: lookup("KAFKA_SASL_USERNAME"),
-            password: lookup("KAFKA_SASL_PASSWORD"),
-            security_protocol: lookup("KAFKA_SECURITY_PROTOCOL"),
-            sasl_mechanism: lookup("KAFKA_SASL_MECHANISM"),
-            tls_ca: path("KAFKA_SSL_CA"),
-            tls_certificate: path("KAFKA_SSL_CERT"),
-            tls_key: path("KAFKA_SSL_KEY"),
+            user,
+            password,
+            security_protocol,
+            sasl_mechanism,
+            tls_ca: ca.map(PathBuf::from),
+            tls_certificate: certificate.map(PathBuf::from),
+            tls_key: key.map(PathBuf::from),
             ..Credentials::default()
         };
         External { address, credentials }
+    }
+
+    fn processor_environment(&self, queue: &ProcessorQueue<'_>) -> Option<Vec<(&'static str, String)>> {
+        // A processor without a partition would have no work.
+        let partitions = PROCESSOR_PARTITIONS_MIN.max(queue.processors.into());
+        let mut variables = vec![
+            ("KAFKA_BROKERS", queue.addresses.clone()),
+            ("KAFKA_TOPIC", queue.name.to_owned()),
+            ("KAFKA_PARTITIONS", partitions.to_string()),
+            ("KAFKA_CONSUMER_GROUP", format!("{}-group", queue.name)),
+        ];
+        if queue.external.is_none() {
+            // Credentials in the environment are meant for another broker. An empty variable counts as unset.
+            variables.extend(LOGIN_VARIABLES.map(|name| (name, String::new())));
+        }
+        Some(variables)
     }
 
     fn shrunk(&self) -> Option<String> {
@@ -353,6 +382,8 @@ fn escape(path: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use queuebench_system::pipeline::config::ProcessorConfig;
+
     use super::*;
     use crate::server::sample;
 
@@ -374,6 +405,11 @@ mod tests {
         assert!(text.contains("advertised.listeners=PLAINTEXT://127.0.0.1:9092\n"));
         assert!(!text.contains("flush.interval"));
         assert!(config(&layout(Durability::PowerLoss)).contains("log.flush.interval.messages=1\n"));
+    }
+
+    #[test]
+    fn the_least_number_of_partitions_is_the_default_of_the_processor() {
+        assert_eq!(PROCESSOR_PARTITIONS_MIN, ProcessorConfig::default().kafka_partitions);
     }
 
     #[test]

@@ -8,9 +8,9 @@ use async_nats::rustls::crypto::ring;
 use async_nats::{ConnectErrorKind, ConnectOptions};
 use futures_util::future::LocalBoxFuture;
 use queuebench_queue::Durability;
-use queuebench_queue::nats::take_login;
+use queuebench_queue::nats::{take_login, with_login};
 
-use super::{ContainerSpec, Layout, Lookup, MAX_MESSAGE_BYTES, Readiness, Recipe, Replicas};
+use super::{ContainerSpec, Layout, Lookup, MAX_MESSAGE_BYTES, ProcessorQueue, Readiness, Recipe, Replicas};
 use crate::docker::CONFIG_DIR;
 use crate::error::StartError;
 use crate::external::{Credentials, External};
@@ -107,6 +107,17 @@ impl Recipe for Nats {
             },
         };
         External { address: servers.join(","), credentials }
+    }
+
+    fn processor_environment(&self, queue: &ProcessorQueue<'_>) -> Option<Vec<(&'static str, String)>> {
+        // The processor reads credentials only from the URL.
+        let auth = queue.external.and_then(|external| external.credentials.nats_auth());
+        let url = auth.map_or_else(|| queue.addresses.clone(), |auth| with_login(&queue.addresses, &auth));
+        Some(vec![
+            ("NATS_URL", url),
+            ("NATS_REPLICAS", queue.replicas.to_string()),
+            ("NATS_STREAM", queue.name.to_owned()),
+        ])
     }
 
     fn replicas(&self) -> Option<&dyn Replicas> {
