@@ -20,7 +20,7 @@ use queuebench_queue::{
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
-use super::Backend;
+use super::{Backend, UNDER_PIPELINE};
 
 mod client;
 mod feed;
@@ -90,7 +90,8 @@ impl PipelineConfig {
         within("connections", self.connections.into(), 4_096)?;
         within("timeout_ms", self.timeout_ms, 600_000)?;
         if self.queue.under_pipeline().is_none() {
-            return Err(format!("`queue` is {}: memory, nats, kafka or composite", self.queue));
+            let [others @ .., last] = UNDER_PIPELINE.map(|(queue, _)| queue.name());
+            return Err(format!("`queue` is {}: {} or {last}", self.queue, others.join(", ")));
         }
         Ok(())
     }
@@ -177,9 +178,10 @@ impl Queue for Pipeline {
             delivery: DeliveryPromise::AtLeastOnce,
             ordered_per_key: false,
             ordered_among_consumers: false,
-            durability: match self.config.queue {
-                Backend::Memory => Durability::Volatile,
-                _ => Durability::ProcessCrash,
+            durability: if self.config.queue.is_embedded() {
+                Durability::Volatile
+            } else {
+                Durability::ProcessCrash
             },
         }
     }
@@ -212,10 +214,10 @@ impl Queue for Pipeline {
             let stats: serde_json::Value = serde_json::from_slice(&stats)
                 .map_err(|error| self.failed(format!("/stats of the processor at {address}: {error}")))?;
             let size = stats["queue"]["CurrentSize"].as_u64();
-            total = match (self.config.queue, total, size) {
+            total = match (total, size) {
                 // In-memory queues are per processor, so sum them. A broker's queue is shared.
-                (Backend::Memory, Some(before), Some(size)) => Some(before + size),
-                (_, before, size) => before.max(size),
+                (Some(before), Some(size)) if self.config.queue.is_embedded() => Some(before + size),
+                (before, size) => before.max(size),
             };
         }
         Ok(Depth { ready: total, unacknowledged: total.map(|_| 0) })

@@ -107,10 +107,13 @@ pub(crate) fn configure_at(
     let one = |backend: Backend| queue(backend, endpoints, spec);
     let base = match request.backend {
         Backend::Null => SubjectConfig::Null,
-        Backend::Composite => SubjectConfig::Composite(CompositeConfig {
-            max_in_flight: profile.max_in_flight(),
-            ..CompositeConfig::new([Backend::Nats, Backend::Kafka].into_iter().filter_map(one).collect())
-        }),
+        Backend::Composite => {
+            let children = request.backend.servers().iter().filter_map(|server| one(Backend(server.name())));
+            SubjectConfig::Composite(CompositeConfig {
+                max_in_flight: profile.max_in_flight(),
+                ..CompositeConfig::new(children.collect())
+            })
+        }
         single => one(single)
             .ok_or_else(|| source.refuse(format!("this program was built without {single}")))?
             .into(),
@@ -149,11 +152,8 @@ fn queue(backend: Backend, endpoints: &Endpoints<'_>, spec: QueueSpec<'_>) -> Op
 fn pipeline(request: &SubjectRequest, profile: &Profile, queue: Backend) -> Result<Value, SettingsError> {
     let source = Source { request, profile };
     let refuse = |reason: String| source.refuse(reason);
-    let promised = if queue == Backend::Memory {
-        Durability::Volatile
-    } else {
-        Deployment::of(request).usual_durability()
-    };
+    let promised =
+        if queue.is_embedded() { Durability::Volatile } else { Deployment::of(request).usual_durability() };
     if request.durability.is_some_and(|wanted| wanted != promised) {
         return Err(refuse(format!("what {} acknowledges survives {promised:?}", request.backend)));
     }
