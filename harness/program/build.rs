@@ -1,8 +1,12 @@
-//! Notes which commit the program was built from, for the record of every run.
+//! Notes which compiler and commit the program was built from, for the record of every run.
 
 use std::process::Command;
 
 fn main() {
+    let rustc = std::env::var("RUSTC").unwrap_or_else(|_| "rustc".to_owned());
+    let version = output_of(&rustc, &["--version"]).unwrap_or_else(|| "unknown".to_owned());
+    println!("cargo::rustc-env=QUEUEBENCH_RUSTC={version}");
+    let git = |arguments| output_of("git", arguments);
     if let Some(commit) = git(&["rev-parse", "--short=12", "HEAD"]) {
         let changed = git(&["status", "--porcelain"]).is_some_and(|s| !s.is_empty());
         println!("cargo::rustc-env=QUEUEBENCH_COMMIT={commit}{}", if changed { "-dirty" } else { "" });
@@ -16,7 +20,7 @@ fn main() {
     }
 }
 
-fn git(arguments: &[&str]) -> Option<String> {
-    let output = Command::new("git").args(arguments).output().ok()?;
+fn output_of(program: &str, arguments: &[&str]) -> Option<String> {
+    let output = Command::new(program).args(arguments).output().ok()?;
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

@@ -3,10 +3,12 @@
 use std::process::ExitCode;
 
 use clap::Parser as _;
-use queuebench_harness::program::{Custom, prepare_process};
 
 use crate::cli::Cli;
+use crate::exit::Exit;
+use crate::program::prepare_process;
 use crate::queue::Client;
+use crate::subject::custom::Custom;
 
 /// The command line of `queuebench`, with backends of your own beside the built-in ones.
 ///
@@ -38,8 +40,9 @@ impl Harness {
 
     /// Reads the process's arguments and does what they say.
     pub fn main(self) -> ExitCode {
-        if let Err(exit) = self.backends.into_iter().try_for_each(Custom::register) {
-            return exit.into();
+        if let Err(error) = self.backends.into_iter().try_for_each(Custom::register) {
+            crate::ui::plain(&format!("error: {error}"));
+            return Exit::Usage.into();
         }
         // `cargo bench` adds this flag. Clap prints usage errors itself and ends with 2.
         let cli = match Cli::parse_from(std::env::args_os().filter(|word| word != "--bench")).node() {

@@ -19,22 +19,30 @@
 //!
 //! Nothing here averages percentiles, and no wall clock enters a result.
 
+pub mod capacity;
 #[cfg(any(test, not(feature = "servers")))]
 mod cargo;
 pub mod cli;
+pub mod exit;
 mod harness;
+pub mod merge;
 #[cfg(feature = "servers")]
-#[path = "servers/built_in.rs"]
-mod servers;
+#[path = "own_servers/built_in.rs"]
+mod own_servers;
 #[cfg(not(feature = "servers"))]
-#[path = "servers/on_demand.rs"]
-mod servers;
+#[path = "own_servers/on_demand.rs"]
+mod own_servers;
+mod program;
+pub mod run;
+pub mod shard;
+pub mod ui;
+mod victim;
 
 pub use harness::Harness;
 #[doc(inline)]
 pub use queuebench_harness::{
-    capacity, clock, cluster, consistency, envelope, event, exit, ledger, merge, operation, plan, profile,
-    recorder, run, shard, store, subject, trial, ui, units,
+    clock, cluster, consistency, envelope, event, ledger, operation, plan, profile, recorder, store, subject,
+    trial, units,
 };
 #[doc(no_inline)]
 pub use queuebench_queue as queue;

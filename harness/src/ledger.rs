@@ -157,7 +157,8 @@ const DIVERGED: &str = "positions of the log held different messages for differe
 
 /// Drops the violations about loss, for a fault beyond the subject's durability class. The lost messages stay counted.
 /// Divergence is allowed too: a log that lost its tail gives those positions to new messages.
-pub(crate) fn allow_loss(delivery: &mut Delivery) {
+#[doc(hidden)]
+pub fn allow_loss(delivery: &mut Delivery) {
     delivery
         .violations
         .retain(|violation| ![LOST, SKIPPED, DIVERGED].iter().any(|kind| violation.ends_with(kind)));

@@ -1,33 +1,24 @@
-//! Loads, trials and runs of queuebench. Use the crate `queuebench`, which exports these modules and adds the program.
+//! Loads and trials of queuebench. Use the crate `queuebench`, which exports these modules and adds runs and the
+//! command line.
 //!
-//! This crate does not depend on the key-value store, the cluster library or the pipeline. It starts them as
-//! processes, so a comparison of queues does not have to compile them.
+//! This crate holds the measured path and is optimised; `queuebench` is not, which halves the time to build both.
+//! Items marked `#[doc(hidden)]` are public only for that crate, and may change.
 
-pub mod capacity;
-#[doc(hidden)]
-pub mod cli;
 pub mod clock;
 pub mod cluster;
 pub mod consistency;
 pub mod envelope;
 pub mod event;
-pub mod exit;
 pub mod ledger;
 mod line;
-pub mod merge;
 pub mod operation;
 pub mod plan;
 pub mod profile;
-#[doc(hidden)]
-pub mod program;
 pub mod recorder;
-pub mod run;
 mod runtime;
-pub mod shard;
 pub mod store;
 pub mod subject;
-mod traffic;
+#[doc(hidden)]
+pub mod traffic;
 pub mod trial;
-pub mod ui;
 pub mod units;
-mod victim;

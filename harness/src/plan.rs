@@ -133,7 +133,8 @@ fn share(total: u32, shard: Shard) -> u32 {
 }
 
 /// Hashes two numbers into one (the finalizer of SplitMix64; Steele, Lea, Flood 2014).
-pub(crate) fn mix(seed: u64, n: u64) -> u64 {
+#[doc(hidden)]
+pub fn mix(seed: u64, n: u64) -> u64 {
     let mut z = seed.wrapping_add(n.wrapping_mul(0x9e37_79b9_7f4a_7c15)).wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -33,7 +33,6 @@ mod workload;
 
 pub use error::ProfileError;
 pub(crate) use error::{did_you_mean, with_suggestion};
-pub(crate) use fault::Scenario;
 pub use fault::{Fault, FaultKind, FaultTarget};
 pub use keys::Keys;
 pub use message_ids::MessageIds;
@@ -231,7 +230,8 @@ impl Profile {
     ///
     /// # Errors
     /// When the trace cannot be read or the copy cannot be written.
-    pub(crate) fn share_trace(&mut self, folder: &std::path::Path) -> Result<(), ProfileError> {
+    #[doc(hidden)]
+    pub fn share_trace(&mut self, folder: &std::path::Path) -> Result<(), ProfileError> {
         let Some(trace) = self.read_trace(&mut |_| ())? else { return Ok(()) };
         let path = folder.join("trace.recording");
         std::fs::create_dir_all(folder).and_then(|()| trace.write(&path)).map_err(|e| {
@@ -319,7 +319,8 @@ impl Profile {
 
     /// Whether any fault needs proxies between members. Disconnecting a container from its network can only isolate
     /// that one member.
-    pub(crate) fn degrades_links(&self) -> bool {
+    #[doc(hidden)]
+    pub fn degrades_links(&self) -> bool {
         self.faults.iter().any(|fault| match fault.kind {
             FaultKind::Cut => matches!(fault.target, Some(FaultTarget::Minority | FaultTarget::Majority)),
             other => other.of_links().is_some(),

@@ -11,22 +11,27 @@ use serde::{Deserialize, Serialize, Serializer};
 use crate::profile::did_you_mean;
 
 mod config;
-pub(crate) mod custom;
+#[doc(hidden)]
+pub mod custom;
 mod deployment;
 mod limits;
 pub mod null;
 mod open;
 mod overrides;
 pub mod pipeline;
+mod queue_trial;
 mod settings;
 
 pub use config::SubjectConfig;
-pub(crate) use deployment::Deployment;
+#[doc(hidden)]
+pub use deployment::Deployment;
 pub use limits::longest_message;
 pub(crate) use open::Opening;
 pub use open::{Task, with_queues};
+pub use queue_trial::QueueTrial;
 pub use settings::{Addresses, configure};
-pub(crate) use settings::{Endpoints, configure_at};
+#[doc(hidden)]
+pub use settings::{Endpoints, configure_at};
 
 /// How many single-backend queues come first in every list. They and their composite are compared by default.
 const LEADING_QUEUES: usize = 3;
@@ -128,7 +133,8 @@ impl Backend {
     }
 
     /// Whether a user's program added it.
-    pub(crate) fn is_custom(self) -> bool {
+    #[doc(hidden)]
+    pub fn is_custom(self) -> bool {
         !Self::ALL.contains(&self)
     }
 
@@ -262,7 +268,8 @@ impl SubjectRequest {
     }
 
     /// Its name reduced to letters, digits and dashes, safe in file, stream and topic names.
-    pub(crate) fn plain_name(&self) -> String {
+    #[doc(hidden)]
+    pub fn plain_name(&self) -> String {
         self.name.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '-' }).collect()
     }
 }

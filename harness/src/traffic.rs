@@ -19,7 +19,8 @@ use rustix::net::{
 
 /// Accumulates the bytes on the connections of some processes over repeated samples.
 #[derive(Debug, Default)]
-pub(crate) struct Traffic {
+#[doc(hidden)]
+pub struct Traffic {
     /// The last byte count of each socket, by inode.
     carried: HashMap<u64, u64>,
 }
@@ -27,7 +28,8 @@ pub(crate) struct Traffic {
 impl Traffic {
     /// Takes a sample. Returns the bytes sent and received so far on every connection seen for `pids`; `None` if they
     /// cannot be read.
-    pub(crate) fn sample(&mut self, pids: &[i32]) -> Option<u64> {
+    #[doc(hidden)]
+    pub fn sample(&mut self, pids: &[i32]) -> Option<u64> {
         let sockets = sockets_of(pids)?;
         if !sockets.is_empty() {
             let connections = connections().ok()?;

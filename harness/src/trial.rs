@@ -34,8 +34,10 @@ mod usage;
 mod users;
 mod workers;
 
-pub(crate) use arrival::Arrival;
-pub(crate) use consumer::subscription;
+#[doc(hidden)]
+pub use arrival::Arrival;
+#[doc(hidden)]
+pub use consumer::subscription;
 pub use outcome::{ShardRecord, TrialOutcome};
 pub(crate) use topic::{Topic, erase};
 

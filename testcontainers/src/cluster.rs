@@ -10,11 +10,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, LocalBoxFuture, join_all};
+use queuebench_faults::{Links, MemberLinks};
 
 use crate::docker::{ClientNetwork, DockerServer, Engine, NetworkEndpoint, PeerNetwork};
 use crate::error::{FaultError, StartError};
 use crate::external::External;
-use crate::native::{Links, MemberLinks, NativeServer, Program};
+use crate::native::{NativeServer, Program};
 use crate::options::StartOptions;
 use crate::ports::{Port, Ports};
 use crate::running::Running;

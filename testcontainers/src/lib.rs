@@ -33,7 +33,6 @@
 //! recipe of each server, then `native.rs`, `docker.rs` and `external.rs` for the three provisioners.
 
 mod cluster;
-mod disk;
 mod docker;
 mod error;
 mod external;
@@ -54,13 +53,13 @@ mod survey;
 mod workspace;
 
 pub use cluster::{Cluster, start_cluster};
-pub use disk::{Disk, DiskFault};
 pub use error::{FaultError, LogTail, StartError};
 pub use external::{Credentials, External};
-pub use native::{Degradation, LinkFault};
 pub use options::{ContainerNetwork, Progress, StartOptions};
 pub use ports::Port;
 pub use provisioner::{Provisioner, UnknownWord, Via};
+#[doc(inline)]
+pub use queuebench_faults::{Degradation, Disk, DiskFault, LinkFault};
 pub use running::{Running, ServerInfo};
 pub use server::{MAX_PAYLOAD_BYTES, Server};
 pub use service::{Service, ServiceError, ServiceSpec};

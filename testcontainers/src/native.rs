@@ -5,14 +5,10 @@
 //! reason. A record on disk lets the next start clean up the rest.
 
 pub(crate) mod build;
-mod link_fault;
-mod links;
 mod process;
 mod program;
 mod server;
 
-pub use link_fault::{Degradation, LinkFault};
-pub(crate) use links::{Links, MemberLinks};
 pub(crate) use process::Process;
 pub(crate) use program::{Invocation, Program, is_executable, on_path};
 pub(crate) use server::NativeServer;

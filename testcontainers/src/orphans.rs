@@ -43,23 +43,6 @@ pub(crate) fn host() -> String {
     format!("{} {}", boot.trim(), namespace.display())
 }
 
-/// `root` and all its descendants, as `/proc` shows them now.
-pub(crate) fn descendants(root: i32) -> Vec<i32> {
-    let parents: Vec<(i32, i32)> = procfs::process::all_processes()
-        .into_iter()
-        .flatten()
-        .filter_map(|process| process.ok()?.stat().ok())
-        .map(|stat| (stat.pid, stat.ppid))
-        .collect();
-    let mut found = vec![root];
-    let mut next = 0;
-    while let Some(&parent) = found.get(next) {
-        found.extend(parents.iter().filter(|(pid, of)| *of == parent && *pid != parent).map(|(pid, _)| *pid));
-        next += 1;
-    }
-    found
-}
-
 /// Whether every thread of this process is stopped, or it is gone.
 pub(crate) fn is_stopped(pid: i32) -> bool {
     let Ok(tasks) = Process::new(pid).and_then(|process| process.tasks()) else { return true };
@@ -142,7 +125,7 @@ pub(crate) fn sweep(cache: &Path) -> Vec<String> {
             swept.push(format!("killed server {} of run {}", server.pid, entry.run));
         }
         if let Some(directory) = entry.temporary.filter(|directory| directory.is_dir()) {
-            crate::disk::unmount_stale(&directory.join("data"));
+            queuebench_faults::unmount_stale(&directory.join("data"));
             if fs::remove_dir_all(&directory).is_err() {
                 // Something still writes there; the record stays for the next sweep.
                 continue;

@@ -5,10 +5,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use queuebench_faults::Mount;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
-use crate::disk::Mount;
 use crate::error::{LogTail, StartError};
 use crate::external::Credentials;
 use crate::log;

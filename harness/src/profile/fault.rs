@@ -8,10 +8,7 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use crate::units::Span;
 
-mod scenario;
 mod table;
-
-pub(crate) use scenario::Scenario;
 
 /// A fault on the timeline of every trial whose subject has such a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,7 +83,8 @@ impl FaultKind {
         }
     }
 
-    pub(crate) fn of_links(self) -> Option<LinkFault> {
+    #[doc(hidden)]
+    pub fn of_links(self) -> Option<LinkFault> {
         match self {
             Self::Cut => Some(LinkFault::Cut),
             Self::CutOneWay => Some(LinkFault::CutOneWay),
@@ -95,7 +93,8 @@ impl FaultKind {
         }
     }
 
-    pub(crate) fn of_disk(self) -> Option<DiskFault> {
+    #[doc(hidden)]
+    pub fn of_disk(self) -> Option<DiskFault> {
         match self {
             Self::SlowDisk(delay) => Some(DiskFault::Slow(delay)),
             Self::StalledDisk => Some(DiskFault::Stalled),
@@ -105,17 +104,20 @@ impl FaultKind {
         }
     }
 
-    pub(crate) fn cuts_power(self) -> bool {
+    #[doc(hidden)]
+    pub fn cuts_power(self) -> bool {
         matches!(self, Self::PowerCut | Self::TornPowerCut)
     }
 
-    pub(crate) fn hits_client(self) -> bool {
+    #[doc(hidden)]
+    pub fn hits_client(self) -> bool {
         matches!(self, Self::KillConsumer | Self::KillProducer)
     }
 
     /// A restart takes as long as the server does, and a killed client stays dead. Other faults last as long as the
     /// profile says.
-    pub(crate) fn has_duration(self) -> bool {
+    #[doc(hidden)]
+    pub fn has_duration(self) -> bool {
         !matches!(self, Self::Restart | Self::RollingRestart) && !self.hits_client()
     }
 }
@@ -206,7 +208,8 @@ impl Fault {
     }
 
     /// How many of `count` such servers it hits. A single server counts as the leader and has no links.
-    pub(crate) fn victims(&self, server: Server, count: usize) -> usize {
+    #[doc(hidden)]
+    pub fn victims(&self, server: Server, count: usize) -> usize {
         match self.target.unwrap_or(FaultTarget::All) {
             _ if self.kind.hits_client() || count == 1 && self.kind.of_links().is_some() => 0,
             FaultTarget::Server(named) if named != server => 0,

@@ -9,19 +9,18 @@ use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::overrides::Source;
+use super::queue_trial::{PassResult, QueueTrial};
 use super::{Backend, Opening, SettingsError};
-use crate::exit::Exit;
-use crate::shard::{PassResult, QueueTrial};
 
 static ADDED: Mutex<Vec<Custom>> = Mutex::new(Vec::new());
 
 /// A custom backend's entry points, monomorphized for its types.
 #[derive(Clone, Copy, Debug)]
 pub struct Custom {
-    pub(crate) name: &'static str,
-    pub(crate) knows_ids: bool,
+    pub name: &'static str,
+    pub knows_ids: bool,
     pub(super) configure: fn(Source<'_>, &QueueSpec<'_>) -> Result<Value, SettingsError>,
-    pub(crate) run: fn(&Value, Opening<'_, QueueTrial<'_>>) -> anyhow::Result<PassResult>,
+    pub(super) run: fn(&Value, Opening<'_, QueueTrial<'_>>) -> anyhow::Result<PassResult>,
 }
 
 impl Custom {
@@ -39,18 +38,18 @@ impl Custom {
         }
     }
 
-    /// Adds the backend to the list. If its name is taken, prints the error and returns the exit code.
-    pub fn register(self) -> Result<(), Exit> {
+    /// Adds the backend to the list. Fails if its name is taken.
+    pub fn register(self) -> Result<(), String> {
         if self.name.parse::<Backend>().is_ok() || ["store", "pipeline"].contains(&self.name) {
-            crate::ui::plain(&format!("error: the name `{}` is taken: give the backend another", self.name));
-            return Err(Exit::Usage);
+            return Err(format!("the name `{}` is taken: give the backend another", self.name));
         }
         ADDED.lock().push(self);
         Ok(())
     }
 }
 
-pub(crate) fn all() -> Vec<Custom> {
+#[doc(hidden)]
+pub fn all() -> Vec<Custom> {
     ADDED.lock().clone()
 }
 
@@ -59,6 +58,6 @@ pub(crate) fn find(name: &str) -> Option<Custom> {
 }
 
 /// The custom backend whose settings `config` holds.
-pub(crate) fn of_config(config: &Value) -> Option<Custom> {
+pub fn of_config(config: &Value) -> Option<Custom> {
     find(config.as_object()?.keys().next()?)
 }

@@ -14,21 +14,23 @@ const REPLICAS_MAX: i64 = 5;
 
 /// Subjects with equal deployments share their servers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Deployment {
+#[doc(hidden)]
+pub struct Deployment {
     /// The address of a running server.
-    pub(crate) at: Option<String>,
-    pub(crate) image: Option<String>,
-    pub(crate) program: Option<PathBuf>,
-    pub(crate) replicas: u8,
+    pub at: Option<String>,
+    pub image: Option<String>,
+    pub program: Option<PathBuf>,
+    pub replicas: u8,
     /// The class that the server is configured for.
-    pub(crate) durability: Durability,
+    pub durability: Durability,
 }
 
 impl Deployment {
     pub(super) const KEYS: [&str; 4] = ["at", "image", "program", "replicas"];
 
     /// Reads the deployment keys, ignoring values that [`check`](Self::check) rejects.
-    pub(crate) fn of(request: &SubjectRequest) -> Self {
+    #[doc(hidden)]
+    pub fn of(request: &SubjectRequest) -> Self {
         let table = &request.overrides;
         let text = |key| table.get(key)?.as_str().map(str::to_owned);
         let class = |table: &toml::Table| table.get("durability")?.clone().try_into::<Durability>().ok();
@@ -51,7 +53,8 @@ impl Deployment {
     }
 
     /// The default durability class for this number of replicas.
-    pub(crate) fn usual_durability(&self) -> Durability {
+    #[doc(hidden)]
+    pub fn usual_durability(&self) -> Durability {
         if self.replicas >= REPLICAS_FOR_NODE_LOSS { Durability::NodeLoss } else { Durability::ProcessCrash }
     }
 

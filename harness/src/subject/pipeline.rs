@@ -29,7 +29,8 @@ mod ids;
 mod response;
 
 pub use client::PipelinePublisher;
-pub(crate) use client::get;
+#[doc(hidden)]
+pub use client::get;
 pub use feed::{PipelineDelivery, PipelineSubscriber};
 #[cfg(feature = "journeys")]
 pub(crate) use gateway_api::{GatewayAccess, GatewayResponse, PATH};

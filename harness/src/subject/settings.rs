@@ -28,15 +28,17 @@ pub struct Addresses<'a> {
 
 /// [`Addresses`] for any kinds and numbers of servers.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Endpoints<'a> {
-    pub(crate) running: Vec<&'a Running>,
+#[doc(hidden)]
+pub struct Endpoints<'a> {
+    pub running: Vec<&'a Running>,
     /// External servers that are not connected yet. They have no monitoring port for us.
-    pub(crate) external: Vec<Server>,
+    pub external: Vec<Server>,
 }
 
 impl<'a> Endpoints<'a> {
     /// The server of this kind, or its replicas.
-    pub(crate) fn of(&self, server: Server) -> impl Iterator<Item = &'a Running> {
+    #[doc(hidden)]
+    pub fn of(&self, server: Server) -> impl Iterator<Item = &'a Running> {
         self.running.iter().copied().filter(move |running| running.backend() == server)
     }
 
@@ -69,7 +71,8 @@ pub fn configure(
 }
 
 /// [`configure`] for any servers.
-pub(crate) fn configure_at(
+#[doc(hidden)]
+pub fn configure_at(
     request: &SubjectRequest,
     profile: &Profile,
     endpoints: &Endpoints<'_>,

@@ -14,25 +14,28 @@ const RECOVERY: Duration = Duration::from_secs(10);
 
 /// The state of delivery after the load.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Arrival {
+#[doc(hidden)]
+pub struct Arrival {
     /// Acknowledged and not yet received.
-    pub(crate) outstanding: u64,
+    pub outstanding: u64,
     /// Whether messages may have arrived twice or without an acknowledgement. Such receipts can hide missing messages
     /// in the count, so only a quiet period shows that delivery is over.
-    pub(crate) counts_uncertain: bool,
+    pub counts_uncertain: bool,
     /// Time since the last receipt.
-    pub(crate) quiet: Duration,
+    pub quiet: Duration,
 }
 
 impl Arrival {
     /// Whether every message has certainly arrived, and no more duplicates are expected.
-    pub(crate) fn is_complete(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_complete(&self) -> bool {
         self.outstanding == 0 && !self.counts_uncertain && self.quiet >= QUIET_COMPLETE
     }
 
     /// Whether consumers have been idle long enough to stop, provided that the queue also reports itself empty.
     /// Idleness alone proves nothing: a killed server may redeliver only after half a minute.
-    pub(crate) fn is_silent(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_silent(&self) -> bool {
         self.quiet >= if self.outstanding == 0 { QUIET_UNCERTAIN } else { QUIET_MISSING }
     }
 

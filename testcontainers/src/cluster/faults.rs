@@ -7,8 +7,8 @@ use futures_util::future::LocalBoxFuture;
 use tokio::time::{sleep, timeout};
 
 use super::{Cluster, Provisioning};
+use crate::LinkFault;
 use crate::error::{FaultError, StartError};
-use crate::native::LinkFault;
 
 /// Pause between two checks whether the replicas are in sync.
 const INTERVAL: Duration = Duration::from_millis(100);

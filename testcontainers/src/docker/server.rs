@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bollard::query_parameters::{KillContainerOptions, WaitContainerOptions};
 use futures_util::StreamExt;
+use queuebench_faults::{MemberLinks, descendants};
 use testcontainers::core::error::WaitContainerError;
 use testcontainers::runners::AsyncRunner;
 use testcontainers::{ContainerAsync, GenericImage, TestcontainersError};
@@ -18,9 +19,7 @@ use super::logs::LogCopy;
 use super::peers::NetworkEndpoint;
 use super::{container, image, sweep};
 use crate::error::{FaultError, StartError};
-use crate::native::MemberLinks;
 use crate::options::StartOptions;
-use crate::orphans::descendants;
 use crate::ports::Ports;
 use crate::provisioner::Provisioner;
 use crate::running::ServerInfo;

@@ -13,11 +13,11 @@ use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError};
 use std::thread;
 use std::time::Duration;
 
+use queuebench_faults::descendants;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, kill_process_group, waitid};
 use tokio::sync::{oneshot, watch};
 
 use super::program::Invocation;
-use crate::orphans::descendants;
 
 /// How long a drop waits for a killed child to be gone, so that its files can be removed after it.
 const DROP_LIMIT: Duration = Duration::from_secs(5);

@@ -4,17 +4,17 @@ use std::path::Path;
 use std::process::ExitStatus;
 use std::time::Duration;
 
+use queuebench_faults::{MemberLinks, descendants};
 use rustix::process::Signal;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::links::MemberLinks;
 use super::process::Process;
 use super::program::{Invocation, Program};
 
 use crate::error::{FaultError, StartError};
 use crate::options::StartOptions;
-use crate::orphans::{ProcessId, descendants, is_stopped};
+use crate::orphans::{ProcessId, is_stopped};
 use crate::ports::Ports;
 use crate::provisioner::Provisioner;
 use crate::running::ServerInfo;

@@ -364,7 +364,7 @@ async fn open(address: &str) -> io::Result<TcpStream> {
 }
 
 /// Sends one `GET` and returns the response body.
-pub(crate) async fn get(address: &str, path: &str, limit: Duration) -> io::Result<Vec<u8>> {
+pub async fn get(address: &str, path: &str, limit: Duration) -> io::Result<Vec<u8>> {
     let asking = async {
         let mut stream = open(address).await?;
         let request = format!("GET {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use queuebench_testcontainers::Degradation;
 
-use super::{Fault, FaultKind, FaultTarget};
-use crate::profile::{Model, Profile};
+use crate::profile::{Fault, FaultKind, FaultTarget, Model, Profile};
 use crate::units::Span;
 
 /// What a slow link adds to each packet, and a slow disk to each flush.

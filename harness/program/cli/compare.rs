@@ -216,7 +216,7 @@ pub(super) fn run_task(
         command,
     };
     let ui = Ui::detect();
-    let report = crate::runtime::block_on(&runtime()?, async {
+    let report = runtime()?.block_on(async {
         let stop = stop_on_signal();
         if !remote_servers::announce(&of_environment, &spec.profile, &stop).await {
             return Ok(None);

@@ -18,8 +18,8 @@ struct Fixture {
 
 fn fixture() -> Option<Fixture> {
     let (backing, at) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let mount =
-        Mount::new(backing.path(), at.path()).inspect_err(|error| crate::require::skip(&["fuse"], error));
+    let mount = Mount::new(backing.path(), at.path())
+        .inspect_err(|error| queuebench_testcontainers::require::skip(&["fuse"], error));
     Some(Fixture { mount: mount.ok()?, at, _backing: backing })
 }
 

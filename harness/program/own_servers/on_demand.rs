@@ -6,12 +6,9 @@ use std::process::{Command, ExitCode};
 
 use anyhow::{Context as _, bail};
 use clap::Args;
-use queuebench_harness::program::BuildServers;
 
 use crate::cargo;
 use crate::exit::Exit;
-
-pub(crate) const BUILD: Option<BuildServers> = Some(build);
 
 /// The arguments of a server, passed on unread.
 #[derive(Debug, Args)]
@@ -56,7 +53,7 @@ fn exec(name: &str, arguments: Vec<OsString>) -> ExitCode {
 
 /// Cargo shows its own progress, and returns at once if nothing has changed.
 #[expect(clippy::print_stderr, reason = "introduces cargo's output")]
-fn build(names: &[&str]) -> anyhow::Result<()> {
+pub(crate) fn build(names: &[&str]) -> anyhow::Result<()> {
     let list = names.join(", ");
     let own = std::env::current_exe().context("cannot find the current executable")?;
     let mut cargo = cargo::build_beside(&own, names)?;

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use procfs::CurrentSI as _;
 use procfs::process::{Process, Stat};
+use queuebench_harness::traffic::Traffic;
 use queuebench_reports::record::{Trial, Usage};
 
 use crate::clock::{self, Nanos};
-use crate::traffic::Traffic;
 
 /// Watches the processes of a trial.
 pub(super) struct Sampler {

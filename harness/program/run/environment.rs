@@ -23,7 +23,7 @@ pub async fn gather(out: &Path) -> Environment {
         os: os_release(),
         kernel: fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default().trim().to_owned(),
         rustc: env!("QUEUEBENCH_RUSTC").to_owned(),
-        git_commit: crate::program::Build::current().commit.map(str::to_owned),
+        git_commit: option_env!("QUEUEBENCH_COMMIT").map(str::to_owned),
         container_engine: container_engine().await,
         virtualization: virtualization(cpu.as_ref()),
         data_filesystem: filesystem(out),

@@ -140,7 +140,11 @@ fn warm_up_profile(base: &Profile) -> Option<Profile> {
     };
     let phases: Vec<Phase> = base.phases.iter().filter(|phase| phase.measured).filter_map(steady).collect();
     let is_usable = !phases.is_empty() && base.users.is_empty();
-    is_usable.then(|| Profile { phases, faults: Vec::new(), judge_growth: false, ..base.clone() })
+    is_usable.then(|| {
+        let mut profile = base.clone();
+        (profile.phases, profile.faults, profile.judge_growth) = (phases, Vec::new(), false);
+        profile
+    })
 }
 
 #[cfg(test)]

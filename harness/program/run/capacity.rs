@@ -191,14 +191,13 @@ fn probe_profile(base: &Profile, rate: f64, step: Duration) -> Profile {
         keys: None,
     };
     let warmup = (step / 4).clamp(Duration::from_millis(200), Duration::from_secs(2));
-    Profile {
-        trials: 1,
-        // Faults and users are part of a timeline, and a search has none.
-        faults: Vec::new(),
-        users: Vec::new(),
-        phases: vec![phase("warmup", warmup, false), phase(PHASE, step, true)],
-        ..base.clone()
-    }
+    let mut profile = base.clone();
+    profile.trials = 1;
+    // Faults and users are part of a timeline, and a search has none.
+    profile.faults.clear();
+    profile.users.clear();
+    profile.phases = vec![phase("warmup", warmup, false), phase(PHASE, step, true)];
+    profile
 }
 
 /// Checks a trial against the objective: every condition, the delivery of every message, and the achieved rate.

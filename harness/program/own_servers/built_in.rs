@@ -4,12 +4,14 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
-use queuebench_harness::program::BuildServers;
 pub(crate) use queuebench_system::cluster::program::{Args as ClusterArgs, run as clusternode};
 pub(crate) use queuebench_system::kv::program::{Args as KvArgs, run as kvnode};
 use queuebench_system::pipeline::program::{self, Program};
 
-pub(crate) const BUILD: Option<BuildServers> = None;
+/// Does nothing: this program contains all servers.
+pub(crate) fn build(_names: &[&str]) -> anyhow::Result<()> {
+    Ok(())
+}
 
 #[derive(Debug, Args)]
 pub(crate) struct Serve {

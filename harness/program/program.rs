@@ -1,11 +1,10 @@
-//! The running program: how it was built, and how it starts itself and our own servers.
+//! The running program: how it starts itself and our own servers.
 //!
 //! Our servers are subcommands of the program, or programs that cargo builds beside it. Either way a run measures the
 //! code that is checked out.
 
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
-use std::sync::OnceLock;
 
 use anyhow::Context as _;
 use queuebench_testcontainers::{Server, StartOptions};
@@ -13,38 +12,12 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing_subscriber::EnvFilter;
 
 use crate::subject::Backend;
-pub use crate::subject::custom::Custom;
 
 /// The programs of a pipeline subject.
 const PIPELINE_SERVICES: [&str; 3] = ["api-gateway", "ingest", "processor"];
 
-static BUILD: OnceLock<Build> = OnceLock::new();
-
-/// Builds the named programs into the directory of the running one.
-pub type BuildServers = fn(&[&str]) -> anyhow::Result<()>;
-
-/// What only the package of the program knows.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Build {
-    /// The commit that it was built from.
-    pub commit: Option<&'static str>,
-    /// `None` if our servers are subcommands of the program.
-    pub build_servers: Option<BuildServers>,
-}
-
-impl Build {
-    /// Makes this the description of the running program. Only the first call counts.
-    pub fn install(self) {
-        let _ = BUILD.set(self);
-    }
-
-    pub(crate) fn current() -> Self {
-        BUILD.get().copied().unwrap_or_default()
-    }
-}
-
 /// Sets up logging and the limit on open files, for every command that is not a server.
-pub fn prepare_process() {
+pub(crate) fn prepare_process() {
     // Silence noisy dependencies: client libraries log an error for every unreachable server, and FUSE logs one for
     // every reply to a killed server. Our own errors report what matters.
     let filter = EnvFilter::try_from_env("QUEUEBENCH_LOG").unwrap_or_else(|_| {
@@ -78,7 +51,6 @@ pub(crate) fn node_name(server: Server) -> Option<&'static str> {
 
 /// Builds those of our servers that `backends` need, unless the program contains them.
 pub(crate) fn build_servers_for(backends: impl Iterator<Item = Backend>) -> anyhow::Result<()> {
-    let Some(build) = Build::current().build_servers else { return Ok(()) };
     let mut names = Vec::new();
     for backend in backends {
         match backend {
@@ -90,13 +62,13 @@ pub(crate) fn build_servers_for(backends: impl Iterator<Item = Backend>) -> anyh
     }
     names.sort_unstable();
     names.dedup();
-    if names.is_empty() { Ok(()) } else { build(&names) }
+    if names.is_empty() { Ok(()) } else { crate::own_servers::build(&names) }
 }
 
 /// The program and the first arguments that start our server `name`.
 pub(crate) fn server_command(name: &str) -> anyhow::Result<(PathBuf, Vec<String>)> {
     const NOT_FOUND: &str = "cannot find the current executable";
-    if Build::current().build_servers.is_some() {
+    if !cfg!(feature = "servers") {
         return Ok((std::env::current_exe().context(NOT_FOUND)?.with_file_name(name), Vec::new()));
     }
     let serve = PIPELINE_SERVICES.contains(&name).then_some("serve");

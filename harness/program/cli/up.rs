@@ -73,13 +73,13 @@ impl Up {
             }
             Some(backend) => {
                 crate::program::build_servers_for([self.subject].into_iter())?;
-                crate::runtime::block_on(&runtime()?, self.run_members(backend))
+                runtime()?.block_on(self.run_members(backend))
             }
             None if servers.is_empty() => {
                 print(&format!("{} needs no server", self.subject));
                 Ok(Exit::Done)
             }
-            None => crate::runtime::block_on(&runtime()?, self.run_servers()),
+            None => runtime()?.block_on(self.run_servers()),
         }
     }
 

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::{fs, io};
 
-use futures_util::future::OptionFuture;
+use futures_util::future::{BoxFuture, OptionFuture};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -24,8 +24,8 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::link_fault::{LinkFault, Wire};
-use crate::orphans::descendants;
+use crate::descendants;
+use crate::link_fault::{LinkFault, Wire};
 
 /// Maximum concurrent connections per proxy.
 const CONNECTIONS_MAX: usize = 1024;
@@ -36,7 +36,7 @@ const BUFFER_BYTES: usize = 64 * 1024;
 
 /// The links of one cluster. Members are numbered by the caller.
 #[derive(Debug, Default)]
-pub(crate) struct Links {
+pub struct Links {
     state: Arc<State>,
     proxies: Mutex<Vec<AbortOnDropHandle<()>>>,
 }
@@ -79,7 +79,8 @@ enum Dialer {
 }
 
 impl Links {
-    pub(crate) async fn inject(&self, side: BTreeSet<usize>, fault: LinkFault) {
+    /// Applies `fault` to the links between the members in `side` and the rest.
+    pub async fn inject(&self, side: BTreeSet<usize>, fault: LinkFault) {
         // Identify all connections in one scan before the fault; during it, healthy links would have to wait for scans.
         self.state.identify().await;
         self.state
@@ -88,7 +89,7 @@ impl Links {
     }
 
     /// Ends the fault on `side`; returns whether it affected any traffic.
-    pub(crate) fn heal(&self, side: &BTreeSet<usize>) -> bool {
+    pub fn heal(&self, side: &BTreeSet<usize>) -> bool {
         let mut was_hit = false;
         self.state.faults.send_modify(|faults| {
             for broken in faults.extract_if(.., |broken| broken.side == *side) {
@@ -99,7 +100,17 @@ impl Links {
     }
 
     /// Opens a proxy to `member`'s `port`, dedicated to member `from` if given; returns the proxy's address.
-    pub(crate) async fn open(&self, from: Option<usize>, member: usize, port: u16) -> io::Result<SocketAddr> {
+    pub fn open(
+        &self,
+        from: Option<usize>,
+        member: usize,
+        port: u16,
+    ) -> BoxFuture<'_, io::Result<SocketAddr>> {
+        // An `async fn` would be compiled with its caller, and the proxy would lose this crate's optimisation.
+        Box::pin(self.start_proxy(from, member, port))
+    }
+
+    async fn start_proxy(&self, from: Option<usize>, member: usize, port: u16) -> io::Result<SocketAddr> {
         let dialer = from.map_or_else(OnceLock::new, |from| OnceLock::from(Dialer::Member(from)));
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?;
@@ -203,23 +214,26 @@ impl Connection {
 
 /// One member's side of the links.
 #[derive(Clone, Debug)]
-pub(crate) struct MemberLinks {
-    pub(crate) links: Arc<Links>,
-    pub(crate) member: usize,
+pub struct MemberLinks {
+    /// The links of its cluster.
+    pub links: Arc<Links>,
+    /// Its number.
+    pub member: usize,
 }
 
 impl MemberLinks {
     /// Records the member's current pid.
-    pub(crate) fn runs_as(&self, pid: i32) {
+    pub fn runs_as(&self, pid: i32) {
         lock(&self.links.state.processes).insert(self.member, pid);
     }
 
     /// Cuts the member off from all others.
-    pub(crate) async fn cut(&self) {
+    pub async fn cut(&self) {
         self.links.inject([self.member].into(), LinkFault::Cut).await;
     }
 
-    pub(crate) fn heal(&self) {
+    /// Ends the cut.
+    pub fn heal(&self) {
         self.links.heal(&[self.member].into());
     }
 }

@@ -64,7 +64,7 @@ impl Shard {
 
 /// Runs the client process that a fault kills.
 pub(super) fn victim() -> anyhow::Result<Exit> {
-    crate::runtime::block_on(&runtime()?, crate::victim::Victim::serve()).map(|()| Exit::Done)
+    runtime()?.block_on(crate::victim::Victim::serve()).map(|()| Exit::Done)
 }
 
 /// Reads orders from standard input on a thread. The channel closes and the thread ends at end of input; otherwise the

@@ -65,7 +65,7 @@ impl Plan {
                 time_limit: RESPONSE_TIMEOUT,
                 ..StartOptions::from_env(server)
             };
-            match crate::runtime::block_on(&runtime()?, start(server, options)) {
+            match runtime()?.block_on(start(server, options)) {
                 Ok(running) => servers.push(running),
                 Err(error) => {
                     say(&format!("error: {error}"));

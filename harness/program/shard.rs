@@ -5,14 +5,14 @@
 //! an existing scheduler can start many, and [`merge`](crate::merge) joins their results. `queuebench plan` prints the
 //! specification for them.
 
+use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use futures_util::future::join_all;
-use queuebench_queue::{self as queue, Queue};
+use queuebench_queue as queue;
 use queuebench_reports::histograms::Histograms;
 use queuebench_reports::record::Durability;
 use serde::{Deserialize, Serialize};
@@ -25,8 +25,8 @@ use crate::ledger::Ledger;
 use crate::plan::{Plan, Shard};
 use crate::profile::{MessageIds, Profile};
 use crate::store::{self, StoreConfig, StoreResult};
-use crate::subject::{self, SubjectConfig, SubjectRequest, Task};
-use crate::trial::{self, ShardRecord, Topic, TrialError, TrialOutcome, TrialSpec};
+use crate::subject::{QueueTrial, SubjectConfig, SubjectRequest, custom};
+use crate::trial::{ShardRecord, TrialOutcome, TrialSpec};
 
 /// All that a shard needs to know.
 #[derive(Debug, Serialize, Deserialize)]
@@ -53,7 +53,7 @@ pub struct ShardSpec {
 }
 
 impl ShardSpec {
-    /// The first trial of a subject whose settings [`configure`](subject::configure) made.
+    /// The first trial of a subject whose settings [`configure`](crate::subject::configure) made.
     pub fn new(
         request: &SubjectRequest,
         config: serde_json::Value,
@@ -65,7 +65,7 @@ impl ShardSpec {
         profile.subjects.clear();
         let message_ids = profile.workload.message_ids.unwrap_or_else(|| {
             // The pipeline assigns its own message ids.
-            let of_custom = subject::custom::of_config(&config).is_some_and(|custom| custom.knows_ids);
+            let of_custom = custom::of_config(&config).is_some_and(|custom| custom.knows_ids);
             match of_custom || SubjectConfig::deserialize(&config).is_ok_and(|config| config.knows_ids()) {
                 true => MessageIds::Unique,
                 false => MessageIds::None,
@@ -107,16 +107,13 @@ pub struct ShardResult {
     /// What the queue says its acknowledgements survive.
     pub durability: Durability,
     /// Settings quoted from the server.
-    pub server_settings: std::collections::BTreeMap<String, String>,
+    pub server_settings: BTreeMap<String, String>,
 }
 
 /// The file name of a shard's record and ledger.
 pub const RECORD_FILE: &str = "trial.json";
 /// The file name of a shard's histograms.
 pub const HISTOGRAMS_FILE: &str = "histograms.hlog";
-
-/// How long connecting, closing and removing may take each.
-const CLOSE_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Runs a shard in this process: events go to standard output, results to `out`. With `orders`, a shard coordinator
 /// decides when phases begin and when the trial ends. Without, the shard decides by its own counts.
@@ -157,25 +154,17 @@ pub fn run(
             serde_json::from_value(config.clone()).context("`config` does not describe a cluster")?;
         return over_cluster(&config, &plan, &trial, out, stop);
     }
-    // Connections that belong to the queue rather than to a producer or consumer live here.
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(1)
-        .thread_name("queue")
-        .enable_all()
-        .build()?;
-    let task = QueueTrial { plan, runtime: &runtime, orders, stop, spec: trial };
-    let workload = &task.spec.profile.workload;
+    let runtime = QueueTrial::runtime()?;
+    let workload = &trial.profile.workload;
     let (trial_id, groups) = (spec.trial_id, workload.groups);
     let has_keys = workload.has_keys();
-    let topics = first_topic..first_topic.saturating_add(topics);
-    let (outcome, promise, server_settings) = match subject::custom::of_config(&spec.config) {
-        Some(custom) => {
-            (custom.run)(&spec.config[custom.name], subject::Opening { topics, runtime: &runtime, task })??
-        }
+    let task = QueueTrial { plan, runtime: &runtime, orders, stop, spec: trial, emit };
+    let (outcome, promise, server_settings) = match custom::of_config(&spec.config) {
+        Some(custom) => task.over_custom(custom, &spec.config[custom.name])??,
         None => {
             let config =
                 serde_json::from_value(spec.config).context("`config` does not describe a subject")?;
-            subject::with_queues(&spec.subject, &config, topics, &runtime, task)??
+            task.over_built_in(&config)??
         }
     };
     let promise = Ledger::promise_to(has_keys, promise);
@@ -248,69 +237,9 @@ fn write_operated(
         groups: 0,
         record,
         durability: Durability::PowerLoss,
-        server_settings: Settings::new(),
+        server_settings: BTreeMap::new(),
     };
     write(out, &result, &histograms)
-}
-
-/// A trial over whichever queue was opened.
-pub(crate) struct QueueTrial<'a> {
-    plan: Arc<Plan>,
-    runtime: &'a tokio::runtime::Runtime,
-    orders: Option<mpsc::Receiver<Order>>,
-    stop: &'a CancellationToken,
-    spec: TrialSpec,
-}
-
-type Settings = std::collections::BTreeMap<String, String>;
-
-pub(crate) type PassResult = Result<(TrialOutcome, queue::Promise, Settings), TrialError>;
-
-impl Task for QueueTrial<'_> {
-    type Output = PassResult;
-
-    fn run<Q: Queue>(self, topics: Vec<Arc<Q>>) -> Self::Output {
-        self.over(&trial::erase(&topics))
-    }
-}
-
-impl QueueTrial<'_> {
-    fn over(self, topics: &[Arc<dyn Topic>]) -> PassResult {
-        let mut tell = |event: Event| emit(&event);
-        let outcome = trial::run_erased(topics, &self.plan, &self.spec, self.stop, self.orders, &mut tell);
-        let settings = crate::runtime::block_on(self.runtime, async {
-            // The settings of all topics are the same but for their names.
-            let settings = tokio::time::timeout(CLOSE_DEADLINE, topics[0].effective_settings()).await;
-            for warning in join_all(topics.iter().map(end)).await.into_iter().flatten() {
-                emit(&Event::Warning { text: warning });
-            }
-            settings
-        });
-        let settings = match settings {
-            Ok(Ok(settings)) => settings,
-            Ok(Err(error)) => {
-                emit(&Event::Warning { text: format!("cannot read the server's settings: {error}") });
-                Settings::new()
-            }
-            Err(_) => Settings::new(),
-        };
-        Ok((outcome?, topics[0].promise(), settings))
-    }
-}
-
-/// Closes a queue and removes what the trial created. The results are complete by now, so failures here are only
-/// returned as warnings.
-async fn end(queue: &Arc<dyn Topic>) -> Vec<String> {
-    let mut failed = Vec::new();
-    if let Err(error) = queue.close(CLOSE_DEADLINE).await {
-        failed.push(format!("closing: {error}"));
-    }
-    match tokio::time::timeout(CLOSE_DEADLINE, queue.remove()).await {
-        Ok(Ok(())) => {}
-        Ok(Err(error)) => failed.push(format!("removing what the trial created: {error}")),
-        Err(_) => failed.push("removing what the trial created took too long".to_owned()),
-    }
-    failed
 }
 
 /// Sends one event to the runner. Write errors are ignored: the parent-death signal reports a dead runner.

@@ -35,7 +35,7 @@ pub enum DiskFault {
     Failing,
 }
 
-/// The disk of a server that was started with [`breakable_disk`](crate::StartOptions::breakable_disk).
+/// The disk of a server that was started with `StartOptions::breakable_disk`.
 #[derive(Debug)]
 pub struct Disk {
     volume: Mutex<Volume>,
@@ -94,14 +94,15 @@ impl Disk {
 
 /// A mounted disk; dropping it unmounts.
 #[derive(Debug)]
-pub(crate) struct Mount {
-    pub(crate) disk: Arc<Disk>,
+pub struct Mount {
+    /// The disk under the mount point.
+    pub disk: Arc<Disk>,
     _session: fuser::BackgroundSession,
 }
 
 impl Mount {
     /// Mounts an empty disk on `at`, with its content in `backing`.
-    pub(crate) fn new(backing: &Path, at: &Path) -> io::Result<Self> {
+    pub fn new(backing: &Path, at: &Path) -> io::Result<Self> {
         fs::create_dir_all(backing)?;
         let volume = Mutex::new(Volume::new(backing.to_owned()));
         let disk = Arc::new(Disk { volume, fault: Mutex::default(), healed: Condvar::new() });
@@ -123,7 +124,7 @@ impl Drop for Mount {
 }
 
 /// Removes the mount that a killed run left on `at`, if there is one.
-pub(crate) fn unmount_stale(at: &Path) {
+pub fn unmount_stale(at: &Path) {
     let is_stale = fs::read_dir(at).is_err_and(|error| error.kind() == io::ErrorKind::NotConnected);
     if is_stale && unmount(at, UnmountFlags::DETACH).is_err() {
         let _ = Command::new("fusermount3").arg("-uz").arg(at).output();

@@ -1,0 +1,109 @@
+//! A trial from the opening of its queues to their removal.
+//!
+//! The entry points are not generic, so the loops of every built-in backend are compiled with this crate's optimisation
+//! and not with the caller's.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use queuebench_queue::{self as queue, Queue};
+use serde_json::Value;
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
+
+use super::custom::Custom;
+use super::{Opening, SettingsError, SubjectConfig, Task, with_queues};
+use crate::event::{Event, Order};
+use crate::plan::Plan;
+use crate::trial::{self, Topic, TrialError, TrialOutcome, TrialSpec};
+
+/// How long reading the settings, closing and removing may take each.
+const CLOSE_DEADLINE: Duration = Duration::from_secs(10);
+
+/// A trial over whichever queue is opened for it.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct QueueTrial<'a> {
+    pub plan: Arc<Plan>,
+    /// Runs the connections that belong to the queue rather than to a producer or consumer.
+    pub runtime: &'a Runtime,
+    pub orders: Option<mpsc::Receiver<Order>>,
+    pub stop: &'a CancellationToken,
+    pub spec: TrialSpec,
+    pub emit: fn(&Event),
+}
+
+type Settings = std::collections::BTreeMap<String, String>;
+
+/// The outcome, what the queue promised, and the settings quoted from its server.
+pub(super) type PassResult = Result<(TrialOutcome, queue::Promise, Settings), TrialError>;
+
+impl Task for QueueTrial<'_> {
+    type Output = PassResult;
+
+    fn run<Q: Queue>(self, topics: Vec<Arc<Q>>) -> Self::Output {
+        self.over(&trial::erase(&topics))
+    }
+}
+
+impl QueueTrial<'_> {
+    /// Starts a runtime for the field `runtime`.
+    pub fn runtime() -> std::io::Result<Runtime> {
+        Builder::new_multi_thread().worker_threads(1).thread_name("queue").enable_all().build()
+    }
+
+    /// Opens the queues of a built-in backend and runs the trial.
+    pub fn over_built_in(self, config: &SubjectConfig) -> Result<PassResult, SettingsError> {
+        with_queues(&self.spec.subject.clone(), config, self.topics(), self.runtime, self)
+    }
+
+    /// Opens the queues of a user's backend and runs the trial.
+    pub fn over_custom(self, custom: Custom, settings: &Value) -> anyhow::Result<PassResult> {
+        (custom.run)(settings, Opening { topics: self.topics(), runtime: self.runtime, task: self })
+    }
+
+    fn topics(&self) -> Range<u16> {
+        self.spec.first_topic..self.spec.first_topic.saturating_add(self.spec.profile.workload.topics)
+    }
+
+    fn over(self, topics: &[Arc<dyn Topic>]) -> PassResult {
+        let emit = self.emit;
+        let mut tell = |event: Event| emit(&event);
+        let outcome = trial::run_erased(topics, &self.plan, &self.spec, self.stop, self.orders, &mut tell);
+        let settings = crate::runtime::block_on(self.runtime, async {
+            // The settings of all topics are the same but for their names.
+            let settings = tokio::time::timeout(CLOSE_DEADLINE, topics[0].effective_settings()).await;
+            for warning in join_all(topics.iter().map(end)).await.into_iter().flatten() {
+                emit(&Event::Warning { text: warning });
+            }
+            settings
+        });
+        let settings = match settings {
+            Ok(Ok(settings)) => settings,
+            Ok(Err(error)) => {
+                emit(&Event::Warning { text: format!("cannot read the server's settings: {error}") });
+                Settings::new()
+            }
+            Err(_) => Settings::new(),
+        };
+        Ok((outcome?, topics[0].promise(), settings))
+    }
+}
+
+/// Closes a queue and removes what the trial created. The results are complete by now, so failures here are only
+/// returned as warnings.
+async fn end(queue: &Arc<dyn Topic>) -> Vec<String> {
+    let mut failed = Vec::new();
+    if let Err(error) = queue.close(CLOSE_DEADLINE).await {
+        failed.push(format!("closing: {error}"));
+    }
+    match tokio::time::timeout(CLOSE_DEADLINE, queue.remove()).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => failed.push(format!("removing what the trial created: {error}")),
+        Err(_) => failed.push("removing what the trial created took too long".to_owned()),
+    }
+    failed
+}
