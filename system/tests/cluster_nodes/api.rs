@@ -1,9 +1,9 @@
 //! The HTTP API as existing clients use it.
 
-use queuebench_system::cluster::{ClusterKit, Options, State};
+use queuebench_system::cluster::{ClusterKit, Options};
 use serde_json::{Value, json};
 
-use crate::support::{PATIENCE, ask, eventually, get, options, start, three, until};
+use crate::support::{PATIENCE, ask, eventually, get, options, start, status_of, stop_all, three, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nodes_show_the_same_cluster() {
@@ -56,7 +56,7 @@ async fn wrong_requests_are_answered_as_documented() {
     let directory = tempfile::tempdir().unwrap();
     let nodes = three(directory.path()).await;
     let status = async |method: &str, path: &str, body: &str| {
-        ask(&nodes[0], method, path, "", body).await.0.split(' ').nth(1).unwrap().to_owned()
+        status_of(&ask(&nodes[0], method, path, "", body).await.0)
     };
     assert_eq!(status("GET", "/join", "").await, "405");
     assert_eq!(status("POST", "/cluster", "").await, "405");
@@ -69,9 +69,7 @@ async fn wrong_requests_are_answered_as_documented() {
     assert_eq!(status("GET", "/custom-data/none", "").await, "404");
     assert_eq!(status("PUT", "/custom-data/big", &"x".repeat((1 << 20) + 1)).await, "413");
     assert_eq!(status("POST", "/join", &"x".repeat((2 << 20) + 1)).await, "413");
-    for node in nodes {
-        node.stop().await;
-    }
+    stop_all(&nodes).await;
 }
 
 /// The requests go to a follower, which forwards changes to the leader.
@@ -82,8 +80,7 @@ async fn data_and_partitions_are_changed_over_http() {
     let kit = nodes.iter().find(|kit| !kit.is_leader()).unwrap();
     let change = async |method: &str, path: &str, body: &str| {
         let (head, body) = ask(kit, method, path, "", body).await;
-        let status = head.split(' ').nth(1).unwrap().to_owned();
-        (status, serde_json::from_str(&body).unwrap_or(Value::Null))
+        (status_of(&head), serde_json::from_str(&body).unwrap_or(Value::Null))
     };
     let done = |message: &str| ("200".to_owned(), json!({ "success": true, "message": message }));
 
@@ -129,9 +126,7 @@ async fn data_and_partitions_are_changed_over_http() {
         seen.len() == 2 && seen.iter().all(|node| node["healthy"] == true && node["node_id"].is_string())
     })
     .await;
-    for node in &nodes {
-        node.stop().await;
-    }
+    stop_all(&nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -149,22 +144,10 @@ async fn an_etag_changes_with_the_assignment_and_with_nothing_else() {
     let victim = nodes.iter().find(|kit| !kit.is_leader()).unwrap();
     leader.remove_node(victim.node_id()).await.unwrap();
     let version = nodes[0].topology().version();
-    until("the new assignment", || nodes[0].read(State::rebalance_due_is_none)).await;
+    until("the new assignment", || nodes[0].read(|state| state.rebalance_due().is_none())).await;
     assert!(nodes[0].topology().version() >= version);
     assert!(unchanged().await.contains(" 200 "));
-    for node in nodes {
-        node.stop().await;
-    }
-}
-
-trait Due {
-    fn rebalance_due_is_none(&self) -> bool;
-}
-
-impl Due for State {
-    fn rebalance_due_is_none(&self) -> bool {
-        self.rebalance_due().is_none()
-    }
+    stop_all(&nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -183,9 +166,7 @@ async fn followers_send_joins_and_removals_to_the_leader() {
     );
     let (head, _) = ask(leader, "POST", "/remove-node", "", r#"{"node_id":"node-9"}"#).await;
     assert!(head.contains(" 404 "), "{head}");
-    for node in nodes {
-        node.stop().await;
-    }
+    stop_all(&nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,9 +5,9 @@ use std::{fs::File, os::unix::fs::FileExt, time::Duration};
 use queuebench_system::cluster::{ChangeError, ClusterKit, Options, Refusal};
 
 use crate::{
+    common::wall_clock::compile,
     processes::Process,
     support::{PATIENCE, eventually, options, until},
-    wall_clock::compile,
 };
 
 #[cfg(target_os = "linux")]

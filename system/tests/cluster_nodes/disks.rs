@@ -1,17 +1,8 @@
 //! Members that start from an older copy, a surviving disk or a backup.
 
-use std::{path::Path, process::Command};
+use std::process::Command;
 
-use crate::{
-    processes::Process,
-    storm::form,
-    support::{ask_at, eventually},
-};
-
-fn copy(from: &Path, to: &Path) {
-    let _ = std::fs::remove_dir_all(to);
-    assert!(Command::new("cp").arg("-r").args([from, to]).status().unwrap().success());
-}
+use crate::{common::copy_dir, processes::Process, storm::form, support::eventually};
 
 /// The node has lost acknowledged writes, so it must serve no stale values and must report why.
 #[tokio::test(flavor = "multi_thread")]
@@ -23,7 +14,7 @@ async fn a_node_on_an_older_copy_of_its_disk_serves_no_old_values() {
     eventually("the value there", async || back.get("/custom-data/key").await.is_some()).await;
     back.end().await;
     let (disk, older) = (directory.path().join(back.id()), directory.path().join("older"));
-    copy(&disk, &older);
+    copy_dir(&disk, &older);
     let known = [nodes[0].http.clone(), nodes[1].http.clone()];
     back.start(directory.path(), &known);
     eventually("the new value there", async || {
@@ -32,18 +23,17 @@ async fn a_node_on_an_older_copy_of_its_disk_serves_no_old_values() {
     })
     .await;
     back.end().await;
-    copy(&older, &disk);
+    copy_dir(&older, &disk);
     back.start(directory.path(), &known);
     eventually("it says why it is not ready", async || {
         assert_ne!(back.get("/custom-data/key").await.as_deref(), Some("old"));
-        let ready = ask_at(&back.http, "GET", "/ready", "", "").await;
-        matches!(ready, Ok((head, body)) if head.contains(" 503 ") && body.contains("older copy of its data directory"))
+        back.not_ready().await.is_some_and(|why| why.contains("older copy of its data directory"))
     })
     .await;
     assert_eq!(nodes[1].get("/custom-data/key").await.as_deref(), Some("new"));
 }
 
-/// The others are lost for good: one disk is enough to go on from, and new machines take over their parts.
+/// The other members are permanently lost. One disk is enough to continue, and new machines replace them.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_of_one_is_made_from_a_disk_that_is_left() {
     let directory = tempfile::tempdir().unwrap();
@@ -54,11 +44,7 @@ async fn a_cluster_of_one_is_made_from_a_disk_that_is_left() {
     nodes.clear();
     left.kill();
     left.start_with(directory.path(), &[], &[("FORCE_NEW_CLUSTER", "true")]);
-    eventually("it goes on alone", async || {
-        left.get("/ready").await.is_some()
-            && left.json("/nodes").await.is_some_and(|nodes| nodes["total"] == 1)
-    })
-    .await;
+    left.until_ready_alone().await;
     assert_eq!(left.get("/custom-data/key").await.as_deref(), Some("value"));
     let (mut new, elsewhere) = (Process::new(1), tempfile::tempdir().unwrap());
     new.start(elsewhere.path(), &[left.http.clone()]);
@@ -86,13 +72,9 @@ async fn a_backup_of_a_serving_node_begins_another_cluster() {
     drop(nodes);
     let (mut new, elsewhere) = (Process::new(1), tempfile::tempdir().unwrap());
     for value in ["value", "later"] {
-        // The second time it has data already, with which it goes on.
+        // The second start finds data and keeps it.
         new.start_with(elsewhere.path(), &[], &[("RESTORE", backup.to_str().unwrap())]);
-        eventually("it goes on alone", async || {
-            new.get("/ready").await.is_some()
-                && new.json("/nodes").await.is_some_and(|nodes| nodes["total"] == 1)
-        })
-        .await;
+        new.until_ready_alone().await;
         assert_eq!(new.get("/custom-data/key").await.as_deref(), Some(value));
         assert!(new.put("key", "later").await);
         new.kill();

@@ -1,4 +1,4 @@
-//! Hooks and callbacks of a running node, the exported file, and what the API answers off the leader.
+//! Hooks and callbacks of a running node, the exported file, and the API's behaviour on followers.
 
 use std::{
     collections::BTreeSet,
@@ -13,10 +13,10 @@ use queuebench_system::cluster::{
 };
 use serde_json::Value;
 
-use crate::support::{PATIENCE, agreed, options, start, start_again, three, until};
+use crate::support::{PATIENCE, agreed, options, start, start_again, stop_all, three, until};
 
 /// Notes the kind of every event.
-struct Kinds(Mutex<mpsc::Sender<&'static str>>);
+struct Kinds(mpsc::Sender<&'static str>);
 
 impl Hooks for Kinds {
     fn event(&self, event: &Event) {
@@ -31,7 +31,7 @@ impl Hooks for Kinds {
             Event::HealthChange(_) => "health",
             Event::StateReplaced(_) => return,
         };
-        let _ = self.0.lock().send(kind);
+        let _ = self.0.send(kind);
     }
 }
 
@@ -40,18 +40,18 @@ async fn every_hook_is_called_on_every_node() {
     let directory = tempfile::tempdir().unwrap();
     let nodes = three(directory.path()).await;
     let listen = || {
-        let (told, heard) = mpsc::channel();
-        (Arc::new(Kinds(Mutex::new(told))), heard)
+        let (sender, events) = mpsc::channel();
+        (Arc::new(Kinds(sender)), events)
     };
-    let heard = nodes.iter().map(|kit| {
-        let (hooks, heard) = listen();
+    let events = nodes.iter().map(|kit| {
+        let (hooks, events) = listen();
         kit.add_hooks(hooks);
-        (heard, BTreeSet::new())
+        (events, BTreeSet::new())
     });
-    let mut heard: Vec<_> = heard.collect();
+    let mut events: Vec<_> = events.collect();
     let fourth = start(4, directory.path(), &[&nodes[1]]).await;
     until("four members", || nodes.iter().all(|kit| agreed(kit, 4))).await;
-    // It dies, is missed, and comes back.
+    // It stops, is removed, and rejoins.
     fourth.stop().await;
     drop(fourth);
     until("three members", || nodes.iter().all(|kit| agreed(kit, 3))).await;
@@ -60,17 +60,15 @@ async fn every_hook_is_called_on_every_node() {
     until("four members again", || nodes.iter().all(|kit| agreed(kit, 4))).await;
     let kinds = ["change", "complete", "health", "join", "leave", "rejoin", "start"];
     until("each kind on each node", || {
-        heard.iter_mut().all(|(heard, seen)| {
-            seen.extend(heard.try_iter());
+        events.iter_mut().all(|(events, seen)| {
+            seen.extend(events.try_iter());
             seen.iter().eq(&kinds)
         })
     })
     .await;
     until("its return on itself", || own.try_iter().any(|kind| kind == "rejoin")).await;
     fourth.stop().await;
-    for kit in nodes {
-        kit.stop().await;
-    }
+    stop_all(&nodes).await;
 }
 
 fn alone(directory: &std::path::Path) -> Options {
@@ -80,13 +78,13 @@ fn alone(directory: &std::path::Path) -> Options {
 #[tokio::test(flavor = "multi_thread")]
 async fn hooks_given_to_the_builder_miss_nothing_and_callbacks_hear_their_kind() {
     let directory = tempfile::tempdir().unwrap();
-    let (told, heard) = mpsc::channel();
+    let (sender, events) = mpsc::channel();
     let (joined, joins) = mpsc::channel();
-    let joined = Mutex::new(joined);
+
     let kit = Builder::from(alone(directory.path()))
-        .hooks(Arc::new(Kinds(Mutex::new(told))))
+        .hooks(Arc::new(Kinds(sender)))
         .on_node_join(move |join| {
-            let _ = joined.lock().send((join.node.id.to_string(), join.is_bootstrap, join.cluster_size));
+            let _ = joined.send((join.node.id.to_string(), join.is_bootstrap, join.cluster_size));
         })
         .start()
         .await
@@ -103,8 +101,8 @@ async fn hooks_given_to_the_builder_miss_nothing_and_callbacks_hear_their_kind()
         }
     }
     let mut kinds = Vec::new();
-    until("the lease's end told", || {
-        kinds.extend(heard.try_iter());
+    until("the lease's end delivered", || {
+        kinds.extend(events.try_iter());
         kinds.contains(&"lease")
     })
     .await;
@@ -119,25 +117,25 @@ async fn hooks_given_to_the_builder_miss_nothing_and_callbacks_hear_their_kind()
 
 /// Reports each ended lease, then blocks until the sender of `held` is dropped.
 struct Ends {
-    told: Mutex<mpsc::Sender<String>>,
+    sender: mpsc::Sender<String>,
     held: Mutex<mpsc::Receiver<()>>,
 }
 
 impl Hooks for Ends {
     fn lease_end(&self, end: &LeaseEnd) {
-        self.told.lock().send(end.lease.clone()).unwrap();
+        self.sender.send(end.lease.clone()).unwrap();
         let _ = self.held.lock().recv();
     }
 }
 
-type Heard = (ClusterKit, mpsc::Receiver<String>, mpsc::Sender<()>);
+type LeaseHook = (ClusterKit, mpsc::Receiver<String>, mpsc::Sender<()>);
 
-async fn start_with_lease_hook(directory: &std::path::Path) -> Heard {
-    let ((told, heard), (hold, held)) = (mpsc::channel(), mpsc::channel());
-    let hooks = Arc::new(Ends { told: Mutex::new(told), held: Mutex::new(held) });
+async fn start_with_lease_hook(directory: &std::path::Path) -> LeaseHook {
+    let ((sender, events), (hold, held)) = (mpsc::channel(), mpsc::channel());
+    let hooks = Arc::new(Ends { sender, held: Mutex::new(held) });
     let kit = Builder::from(alone(directory)).hooks(hooks).start().await.unwrap();
     kit.wait_for_partitions(PATIENCE).await.unwrap();
-    (kit, heard, hold)
+    (kit, events, hold)
 }
 
 async fn end_leases(kit: &ClusterKit, leases: &[&str]) {
@@ -150,17 +148,17 @@ async fn end_leases(kit: &ClusterKit, leases: &[&str]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stop_loses_no_event() {
     let directory = tempfile::tempdir().unwrap();
-    let (kit, heard, hold) = start_with_lease_hook(directory.path()).await;
+    let (kit, events, hold) = start_with_lease_hook(directory.path()).await;
     end_leases(&kit, &["a", "b", "c"]).await;
-    assert_eq!(heard.recv_timeout(PATIENCE).unwrap(), "a");
+    assert_eq!(events.recv_timeout(PATIENCE).unwrap(), "a");
     // The hook returns while the node stops.
     tokio::join!(kit.stop(), async { drop(hold) });
-    assert_eq!(heard.try_iter().collect::<Vec<_>>(), ["b", "c"]);
+    assert_eq!(events.try_iter().collect::<Vec<_>>(), ["b", "c"]);
     drop(kit);
 
-    let (kit, heard, hold) = start_with_lease_hook(directory.path()).await;
+    let (kit, events, hold) = start_with_lease_hook(directory.path()).await;
     end_leases(&kit, &["d", "e", "f"]).await;
-    assert_eq!(heard.recv_timeout(PATIENCE).unwrap(), "d", "and nothing of what was told before");
+    assert_eq!(events.recv_timeout(PATIENCE).unwrap(), "d", "delivered events are not repeated");
     let began = Instant::now();
     kit.stop().await;
     assert!(began.elapsed() < Duration::from_secs(10), "a hook that hangs is not waited for");
@@ -171,14 +169,14 @@ async fn a_stop_loses_no_event() {
     foreign.node_id = "another-node".to_owned();
     assert!(Builder::from(foreign).start().await.is_err());
 
-    let (kit, heard, hold) = start_with_lease_hook(directory.path()).await;
+    let (kit, events, hold) = start_with_lease_hook(directory.path()).await;
     drop(hold);
     end_leases(&kit, &["g"]).await;
     kit.stop().await;
     assert_eq!(
-        heard.try_iter().collect::<Vec<_>>(),
+        events.try_iter().collect::<Vec<_>>(),
         ["d", "e", "f", "g"],
-        "beginning with the one it was at work on"
+        "starting with the event that was being delivered"
     );
 }
 
@@ -232,9 +230,7 @@ async fn every_query_answers_alike_on_every_node() {
         assert_eq!(kit.custom_data_keys(), ["a"]);
         assert_eq!(kit.custom_data("b"), Err(QueryError::UnknownKey("b".to_owned())));
     }
-    for kit in nodes {
-        kit.stop().await;
-    }
+    stop_all(&nodes).await;
 }
 
 fn exported(kit: &ClusterKit, directory: &std::path::Path) -> Option<Value> {
@@ -264,9 +260,7 @@ async fn the_exported_file_follows_members_partitions_and_custom_data_on_every_n
     nodes[0].delete_custom_data("counter").await.unwrap();
     nodes[0].stop().await;
     let last = exported(&nodes[0], directory.path()).unwrap();
-    let told = nodes[0].read(|state| state.custom_data().get("counter").is_none());
-    assert_eq!(last["custom_data"].is_null(), told, "stopping writes what was applied last");
-    for kit in &nodes[1..] {
-        kit.stop().await;
-    }
+    let deleted = nodes[0].read(|state| state.custom_data().get("counter").is_none());
+    assert_eq!(last["custom_data"].is_null(), deleted, "stopping writes what was applied last");
+    stop_all(&nodes[1..]).await;
 }

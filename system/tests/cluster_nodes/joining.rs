@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::processes::free_address;
-use crate::support::{agreed, ask, ask_at, eventually, get, options, start, three, until};
+use crate::support::{agreed, ask, ask_at, eventually, get, options, start, stop_all, three, until};
 
 async fn join(kit: &ClusterKit, node: &Value, raft_addr: &str) -> (String, String) {
     let body = json!({ "node": node, "raft_addr": raft_addr }).to_string();
@@ -16,7 +16,7 @@ fn raft_addr(kit: &ClusterKit, of: &ClusterKit) -> String {
     kit.read(|state| state.members()[of.node_id()].member.raft_addr.clone())
 }
 
-/// A node that is to begin a cluster unless there is one, while the member it knows does not answer yet.
+/// A node may bootstrap a cluster if none exists, but its seed does not answer yet.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_known_member_that_is_late_is_waited_for() {
     let directory = tempfile::tempdir().unwrap();
@@ -117,7 +117,5 @@ async fn the_leader_accepts_a_join_request_without_extension_fields() {
     until("four members", || agreed(&lonely, 4) && nodes.iter().all(|kit| agreed(kit, 4))).await;
     assert_eq!(leader.topology().node(lonely.node_id()).unwrap().name, "Server-4");
     lonely.stop().await;
-    for kit in nodes {
-        kit.stop().await;
-    }
+    stop_all(&nodes).await;
 }

@@ -3,22 +3,18 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod api;
-#[path = "../support/certificates.rs"]
-mod certificates;
 mod clocks;
+#[path = "../common/mod.rs"]
+mod common;
 mod disks;
 mod hooks;
 mod joining;
 mod membership;
 mod moves;
 mod order;
-#[path = "../support/ports.rs"]
-mod ports;
 mod processes;
 mod program;
 mod released;
 mod security;
 mod storm;
 mod support;
-#[path = "../support/wall_clock.rs"]
-mod wall_clock;

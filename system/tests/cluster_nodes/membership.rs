@@ -5,7 +5,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use parking_lot::Mutex;
 use queuebench_system::cluster::{
     ChangeError, ClusterKit, Hooks, Refusal,
     event::{
@@ -13,45 +12,52 @@ use queuebench_system::cluster::{
     },
 };
 
-use crate::support::{HEALTH, agreed, eventually, get, start, start_again, three, until};
+use crate::support::{HEALTH, agreed, eventually, get, start, start_again, stop_all, three, until};
 
 /// The events that a node's hooks received, in order.
-struct Recorder(Mutex<mpsc::Sender<String>>);
+struct Recorder(mpsc::Sender<String>);
 
 impl Recorder {
     fn new() -> (Arc<Self>, mpsc::Receiver<String>) {
-        let (told, heard) = mpsc::channel();
-        (Arc::new(Self(Mutex::new(told))), heard)
+        let (sender, events) = mpsc::channel();
+        (Arc::new(Self(sender)), events)
     }
 
-    fn tell(&self, what: String) {
-        let _ = self.0.lock().send(what);
+    /// Records a running node's events from now on.
+    fn attach(kit: &ClusterKit) -> mpsc::Receiver<String> {
+        let (recorder, events) = Self::new();
+        kit.add_hooks(recorder);
+        events
+    }
+
+    fn record(&self, what: String) {
+        let _ = self.0.send(what);
     }
 }
 
 impl Hooks for Recorder {
     fn node_rejoin(&self, rejoin: &NodeRejoin) {
-        self.tell(format!("rejoin {} {:?}", rejoin.node.id, rejoin.kind));
+        self.record(format!("rejoin {} {:?}", rejoin.node.id, rejoin.kind));
     }
     fn node_leave(&self, leave: &NodeLeave) {
-        self.tell(format!("leave {} {:?}", leave.node.id, leave.reason));
+        self.record(format!("leave {} {:?}", leave.node.id, leave.reason));
     }
     fn rebalance_start(&self, _: &Rebalance) {
-        self.tell("start".to_owned());
+        self.record("start".to_owned());
     }
     fn partition_change(&self, _: &PartitionChange) {
-        self.tell("change".to_owned());
+        self.record("change".to_owned());
     }
     fn rebalance_complete(&self, _: &RebalanceComplete) {
-        self.tell("complete".to_owned());
+        self.record("complete".to_owned());
     }
 }
 
 /// Drains the events received so far, without repeated lines.
-fn told(heard: &mpsc::Receiver<String>) -> Vec<String> {
-    let mut told: Vec<_> = heard.try_iter().collect();
-    told.dedup();
-    told
+fn drain(events: &mpsc::Receiver<String>) -> Vec<String> {
+    let mut lines: Vec<_> = events.try_iter().collect();
+    lines.dedup();
+    lines
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -65,14 +71,7 @@ async fn a_dead_member_is_removed_and_returns_with_its_old_directory() {
     let number = u32::try_from(dead).unwrap() + 1;
     let gone = nodes.remove(dead);
     let living: Vec<_> = nodes.iter().collect();
-    let recorders: Vec<_> = living
-        .iter()
-        .map(|kit| {
-            let (recorder, heard) = Recorder::new();
-            kit.add_hooks(recorder);
-            heard
-        })
-        .collect();
+    let recorders: Vec<_> = nodes.iter().map(Recorder::attach).collect();
     let died = Instant::now();
     gone.stop().await;
     drop(gone);
@@ -81,7 +80,7 @@ async fn a_dead_member_is_removed_and_returns_with_its_old_directory() {
     let allowed = HEALTH.detection() + HEALTH.interval * 2 + Duration::from_secs(1);
     assert!(took < allowed, "agreement took {took:?}, allowed are {allowed:?}");
     living[0].set_custom_data("while-away", "x").await.unwrap();
-    let (own, own_heard) = Recorder::new();
+    let (own, own_events) = Recorder::new();
     let back = start_again(number, directory.path(), living[0], own).await;
     let rejoined = format!("rejoin node-{number} {:?}", RejoinKind::Returned);
     until("the dead one back", || agreed(&back, 3) && living.iter().all(|kit| agreed(kit, 3))).await;
@@ -89,10 +88,10 @@ async fn a_dead_member_is_removed_and_returns_with_its_old_directory() {
         assert_eq!(back.custom_data(&format!("key-{number}")).unwrap(), format!("{number}"));
     }
     assert_eq!(back.custom_data("while-away").unwrap(), "x");
-    for heard in &recorders {
+    for events in &recorders {
         let mut all = Vec::new();
-        until("hooks told", || {
-            all.extend(told(heard));
+        until("hooks delivered", || {
+            all.extend(drain(events));
             all.dedup();
             all.iter().filter(|line| *line == "complete").count() == 2
         })
@@ -102,16 +101,14 @@ async fn a_dead_member_is_removed_and_returns_with_its_old_directory() {
     }
     // The returning node gets its own rejoin event too, before its partition changes.
     let mut own = Vec::new();
-    until("its own hooks told", || {
-        own.extend(told(&own_heard));
+    until("its own hooks delivered", || {
+        own.extend(drain(&own_events));
         own.dedup();
         own.ends_with(&[rejoined.as_str(), "start", "change", "complete"].map(str::to_owned))
     })
     .await;
     back.stop().await;
-    for kit in living {
-        kit.stop().await;
-    }
+    stop_all(living).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -138,9 +135,7 @@ async fn a_new_machine_takes_over_an_old_name() {
     }
     new.set_custom_data("after", "y").await.unwrap();
     new.stop().await;
-    for kit in living {
-        kit.stop().await;
-    }
+    stop_all(living).await;
 }
 
 /// Two machines under one name, both alive: the one started later keeps it.
@@ -151,8 +146,7 @@ async fn take_over(of_leader: bool) {
     let number = u32::try_from(at).unwrap() + 1;
     let mut living = Vec::from(nodes);
     let old = living.remove(at);
-    let (recorder, heard) = Recorder::new();
-    living[0].add_hooks(recorder);
+    let events = Recorder::attach(&living[0]);
     let elsewhere = tempfile::tempdir().unwrap();
     let new = start(number, elsewhere.path(), &[&living[1]]).await;
     let is_out = |kit: &ClusterKit| !kit.readiness().ready && !kit.health_check().healthy;
@@ -160,7 +154,7 @@ async fn take_over(of_leader: bool) {
     until("the new one in", || agreed(&new, 3) && living.iter().all(|kit| agreed(kit, 3))).await;
     eventually("the old vote gone", async || get(&living[0], "/consensus/stats").await["num_peers"] == 2)
         .await;
-    let rejoins = heard.try_iter().filter(|line| line.starts_with("rejoin")).count();
+    let rejoins = events.try_iter().filter(|line| line.starts_with("rejoin")).count();
     assert_eq!(rejoins, 1, "they do not take the name from one another");
     until("the new one is ready, with another leader", || is_out(&old) && new.readiness().ready).await;
     // Started again, the old one is the later start.
@@ -169,9 +163,7 @@ async fn take_over(of_leader: bool) {
     let old = start_again(number, directory.path(), &living[0], Recorder::new().0).await;
     until("the new one out", || is_out(&new)).await;
     until("the old one in", || agreed(&old, 3) && old.readiness().ready).await;
-    for kit in living.iter().chain([&old, &new]) {
-        kit.stop().await;
-    }
+    stop_all(living.iter().chain([&old, &new])).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -188,50 +180,44 @@ async fn a_leader_whose_name_was_taken_stays_out() {
 async fn a_member_that_leaves_is_not_missed() {
     let directory = tempfile::tempdir().unwrap();
     let nodes = three(directory.path()).await;
-    let hear = |kit: &ClusterKit| {
-        let (recorder, heard) = Recorder::new();
-        kit.add_hooks(recorder);
-        heard
-    };
-    let heard = [hear(&nodes[0]), hear(&nodes[1])];
+    let events = [&nodes[0], &nodes[1]].map(Recorder::attach);
     nodes[2].leave().await.unwrap();
     until("two members", || nodes[..2].iter().all(|kit| agreed(kit, 2))).await;
-    for heard in &heard {
-        until("its reason told", || heard.try_iter().any(|told| told == "leave node-3 GracefulShutdown"))
-            .await;
+    for events in &events {
+        until("its reason delivered", || {
+            events.try_iter().any(|line| line == "leave node-3 GracefulShutdown")
+        })
+        .await;
     }
     let refused = nodes[0].remove_node(&"node-9".parse().unwrap()).await;
     assert_eq!(refused, Err(ChangeError::Refused(Refusal::UnknownNode("node-9".parse().unwrap()))));
     nodes[1].set_custom_data("k", "v").await.unwrap();
     let removed = usize::from(nodes[0].is_leader());
-    let (removed, stays, heard) = (&nodes[removed], &nodes[1 - removed], &heard[1 - removed]);
+    let (removed, stays, events) = (&nodes[removed], &nodes[1 - removed], &events[1 - removed]);
     // Refused as long as the vote of the one that left counts.
     eventually("it is removed", async || stays.remove_node(removed.node_id()).await.is_ok()).await;
-    let told = format!("leave {} RemovedByAdmin", removed.node_id());
-    until("its reason told", || heard.try_iter().any(|line| line == told)).await;
-    for kit in &nodes[..2] {
-        kit.stop().await;
-    }
+    let expected = format!("leave {} RemovedByAdmin", removed.node_id());
+    until("its reason delivered", || events.try_iter().any(|line| line == expected)).await;
+    stop_all(&nodes[..2]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_is_left_alone_tells_its_hooks_that_it_is_critical() {
     let directory = tempfile::tempdir().unwrap();
     let [witness, second, third] = three(directory.path()).await;
-    let (told, heard) = mpsc::channel();
-    let told = Mutex::new(told);
+    let (sender, events) = mpsc::channel();
+
     witness.on_cluster_health_change(move |change| {
-        let _ = told.lock().send(change.status);
+        let _ = sender.send(change.status);
     });
-    // At once: the first of them would otherwise be removed while the second still has a vote to do it with.
+    // Stop both at once, or the remaining two would remove the first.
     tokio::join!(second.stop(), third.stop());
     drop((second, third));
-    until("the others are missed", || heard.try_iter().any(|status| status == ClusterStatus::Critical)).await;
+    until("the others are missed", || events.try_iter().any(|status| status == ClusterStatus::Critical))
+        .await;
     let back = start_again(2, directory.path(), &witness, Recorder::new().0).await;
-    until("a majority is back", || heard.try_iter().any(|status| status != ClusterStatus::Critical)).await;
-    for kit in [back, witness] {
-        kit.stop().await;
-    }
+    until("a majority is back", || events.try_iter().any(|status| status != ClusterStatus::Critical)).await;
+    stop_all(&[back, witness]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -252,7 +238,5 @@ async fn locks_are_fenced_across_nodes() {
         nodes.iter().all(|kit| kit.read(|state| state.leases().lease("short").is_none()))
     })
     .await;
-    for kit in nodes {
-        kit.stop().await;
-    }
+    stop_all(&nodes).await;
 }

@@ -3,7 +3,7 @@
 use crate::{
     processes::{Process, agree},
     storm::form,
-    support::{ask_at, eventually},
+    support::eventually,
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -18,7 +18,7 @@ async fn members_that_have_all_moved_find_each_other() {
     let known = [moved[0].http.clone()];
     moved[1].start(directory.path(), &known);
     eventually("it answers, and is not ready without a leader", async || {
-        matches!(ask_at(&moved[1].http, "GET", "/ready", "", "").await, Ok((head, body)) if head.contains(" 503 ") && body.contains("nodes"))
+        moved[1].not_ready().await.is_some_and(|why| why.contains("nodes"))
     })
     .await;
     moved[2].start(directory.path(), &known);

@@ -10,15 +10,14 @@ struct EventLog {
     events: Vec<String>,
 }
 
-/// What `clusternode` writes of an event that came out of the log: the same line on every node.
+/// The line that `clusternode` logs for a replicated event. It is the same on every node.
 fn event(line: &str) -> Option<&str> {
-    let (_, told) = line.split_once("cluster::program: ")?;
-    told.contains(" at=").then_some(told)
+    let (_, event) = line.split_once("cluster::program: ")?;
+    event.contains(" at=").then_some(event)
 }
 
-/// Checks that no start of any node was told an event twice, and no two starts of any were told events in
-/// different order. (One that was killed may be told its last moments again when it is started: that is another
-/// start.) Returns how many events were compared with another node's.
+/// Checks that no process received an event twice, and that all received events in the same order. Each start of a
+/// node counts separately, because a killed node may get its last events again. Returns how many were compared.
 pub(crate) fn check(nodes: &[Process], directory: &Path) -> usize {
     let mut starts = Vec::new();
     for node in nodes {
@@ -29,22 +28,22 @@ pub(crate) fn check(nodes: &[Process], directory: &Path) -> usize {
         }
     }
     let mut compared = 0;
-    for told in &starts {
-        let places: HashMap<_, _> = told.events.iter().zip(0..).collect();
-        assert_eq!(places.len(), told.events.len(), "{} was told something twice", told.by);
-        for other in starts.iter().filter(|other| other.by != told.by) {
+    for start in &starts {
+        let places: HashMap<_, _> = start.events.iter().zip(0..).collect();
+        assert_eq!(places.len(), start.events.len(), "{} received an event twice", start.by);
+        for other in starts.iter().filter(|other| other.by != start.by) {
             let common: Vec<(usize, &String)> =
                 other.events.iter().filter_map(|event| Some((*places.get(event)?, event))).collect();
             let swapped = common.windows(2).find(|pair| pair[0].0 > pair[1].0);
             assert!(
                 swapped.is_none(),
-                "{} and {} were told in different order: {swapped:?}",
-                told.by,
+                "{} and {} received events in different orders: {swapped:?}",
+                start.by,
                 other.by
             );
             compared += common.len();
         }
     }
-    assert!(compared > 0, "no two nodes were told of the same event");
+    assert!(compared > 0, "no two nodes received the same event");
     compared
 }

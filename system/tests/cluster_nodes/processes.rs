@@ -5,13 +5,13 @@ use std::{
     fs::File,
     io::Write as _,
     path::Path,
-    process::{Child, Command, ExitStatus, Stdio},
+    process::{Command, ExitStatus, Stdio},
     time::{Duration, Instant},
 };
 
 use serde_json::Value;
 
-use crate::ports::free_port;
+use crate::common::{ChildProcess, free_port};
 use crate::support::{HEALTH, PATIENCE, ask_at, eventually};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -23,7 +23,7 @@ pub(crate) struct Process {
     pub(crate) number: usize,
     pub(crate) http: String,
     pub(crate) raft: String,
-    child: Option<Child>,
+    child: Option<ChildProcess>,
 }
 
 pub(crate) fn free_address() -> String {
@@ -32,11 +32,7 @@ pub(crate) fn free_address() -> String {
 
 impl Process {
     pub(crate) fn new(number: usize) -> Self {
-        Self::at(number, free_address(), free_address())
-    }
-
-    pub(crate) fn at(number: usize, http: String, raft: String) -> Self {
-        Self { number, http, raft, child: None }
+        Self { number, http: free_address(), raft: free_address(), child: None }
     }
 
     pub(crate) fn id(&self) -> String {
@@ -50,11 +46,11 @@ impl Process {
     /// The same with further variables.
     pub(crate) fn start_with(&mut self, directory: &Path, known: &[String], more: &[(&str, &str)]) {
         let millis = |time: Duration| time.as_millis().to_string();
-        let (http, raft) = (self.http.clone(), self.raft.clone());
+
         let variables = [
             ("NODE_ID", self.id()),
-            ("HTTP_ADDR", http),
-            ("RAFT_ADDR", raft),
+            ("HTTP_ADDR", self.http.clone()),
+            ("RAFT_ADDR", self.raft.clone()),
             ("DATA_DIR", directory.join(self.id()).display().to_string()),
             ("JOIN_ADDR", known.join(",")),
             ("CLUSTER_NAME", "storm".to_owned()),
@@ -74,45 +70,27 @@ impl Process {
         let log = directory.join(format!("{}.log", self.id()));
         let mut log = File::options().create(true).append(true).open(log).unwrap();
         writeln!(log, "{STARTED}").unwrap();
-        let child = Command::new(env!("CARGO_BIN_EXE_clusternode"))
-            .env_clear()
-            .envs(variables.iter().copied())
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log)
-            .spawn()
-            .unwrap();
-        self.child = Some(child);
+        let mut command = Command::new(env!("CARGO_BIN_EXE_clusternode"));
+        command.env_clear().envs(variables.iter().copied()).stdin(Stdio::null()).stdout(Stdio::null());
+        self.child = Some(ChildProcess::spawn(command.stderr(log)));
     }
 
     pub(crate) fn runs(&self) -> bool {
         self.child.is_some()
     }
 
-    /// Kills the process.
     pub(crate) fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            child.kill().unwrap();
-            child.wait().unwrap();
-        }
+        self.child = None;
     }
 
-    /// Asks it to end, and waits until it has.
+    /// Sends SIGTERM and waits for the exit.
     pub(crate) async fn end(&mut self) -> ExitStatus {
         self.signal("-TERM");
-        let mut ended = None;
-        eventually("it has ended", async || {
-            ended = self.child.as_mut().expect("a running process").try_wait().unwrap();
-            ended.is_some()
-        })
-        .await;
-        self.child = None;
-        ended.expect("it has ended")
+        self.child.take().unwrap().ended(PATIENCE).await
     }
 
     fn signal(&self, name: &str) {
-        let pid = self.child.as_ref().expect("a running process").id().to_string();
-        assert!(Command::new("kill").args([name, &pid]).status().unwrap().success());
+        self.child.as_ref().expect("a running process").signal(name);
     }
 
     pub(crate) fn pause(&self) {
@@ -134,6 +112,18 @@ impl Process {
         serde_json::from_str(&self.get(path).await?).ok()
     }
 
+    /// The body of `/ready`, if it answers 503.
+    pub(crate) async fn not_ready(&self) -> Option<String> {
+        let (head, body) = ask_at(&self.http, "GET", "/ready", "", "").await.ok()?;
+        head.contains(" 503 ").then_some(body)
+    }
+
+    pub(crate) async fn until_ready_alone(&self) {
+        let alone = async || self.json("/nodes").await.is_some_and(|nodes| nodes["total"] == 1);
+        eventually("a ready cluster of one", async || self.get("/ready").await.is_some() && alone().await)
+            .await;
+    }
+
     /// Whether a value was acknowledged.
     pub(crate) async fn put(&self, key: &str, value: &str) -> bool {
         let path = format!("/custom-data/{key}");
@@ -141,7 +131,7 @@ impl Process {
         matches!(put.await, Ok(Ok((head, _))) if head.contains(" 200 "))
     }
 
-    /// The ids it lists, and its whole assignment, once every node of that is listed.
+    /// The node's view of the cluster: member ids and partition assignment.
     pub(crate) async fn view(&self) -> Option<(BTreeSet<String>, Value)> {
         let shown = self.json("/cluster").await?;
         let nodes = shown["cluster"]["nodes"].as_array()?;
@@ -150,13 +140,7 @@ impl Process {
     }
 }
 
-impl Drop for Process {
-    fn drop(&mut self) {
-        self.kill();
-    }
-}
-
-/// Each partition with min(3, members) distinct members in charge.
+/// Whether each partition has min(3, members) distinct members.
 fn whole(ids: &BTreeSet<String>, partitions: &Value) -> bool {
     let Some(partitions) = partitions.as_object().filter(|partitions| partitions.len() == 64) else {
         return false;

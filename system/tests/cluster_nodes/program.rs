@@ -6,14 +6,14 @@ use queuebench_system::cluster::placement::partition_of;
 use serde_json::{Value, json};
 
 use crate::{
-    certificates::certificates,
-    processes::{Process, free_address},
+    common::{certificates::certificates, wait_for},
+    processes::Process,
     security::{ask_secured, connector},
     storm::form,
-    support::{ask_at, eventually, until},
+    support::{PATIENCE, ask_at, eventually, until},
 };
 
-fn said(variables: &[(&str, &str)]) -> (Option<i32>, String) {
+fn run(variables: &[(&str, &str)]) -> (Option<i32>, String) {
     let directory = tempfile::tempdir().unwrap();
     let program = Command::new(env!("CARGO_BIN_EXE_clusternode"))
         .env_clear()
@@ -41,7 +41,7 @@ fn missing_settings_are_reported_with_the_documented_messages() {
             "invalid service address format for 'kv': 9080 (expected format: ':port' or 'host:port')",
         ),
     ] {
-        let (code, text) = said(variables);
+        let (code, text) = run(variables);
         assert!(code == Some(1) && text.contains(words), "{code:?} {text}");
     }
 }
@@ -54,7 +54,7 @@ fn the_state_of_an_older_node_is_not_overwritten() {
     std::fs::write(&state, "{}").unwrap();
     std::fs::create_dir(directory.path().join("raft")).unwrap();
     std::fs::write(directory.path().join("raft/raft.db"), "").unwrap();
-    let (code, text) = said(&[("NODE_ID", "n"), ("DATA_DIR", directory.path().to_str().unwrap())]);
+    let (code, text) = run(&[("NODE_ID", "n"), ("DATA_DIR", directory.path().to_str().unwrap())]);
     assert!(code == Some(1) && text.contains("an older node keeps its state there"), "{code:?} {text}");
     assert_eq!(std::fs::read_to_string(&state).unwrap(), "{}");
 }
@@ -62,7 +62,7 @@ fn the_state_of_an_older_node_is_not_overwritten() {
 /// Beside a Service called `kv`, Kubernetes sets KV_PORT to a URL, unless the pod disables service links.
 #[test]
 fn pods_disable_service_links_that_would_set_node_variables() {
-    let (code, text) = said(&[("NODE_ID", "n"), ("KV_PORT", "tcp://10.0.0.1:80")]);
+    let (code, text) = run(&[("NODE_ID", "n"), ("KV_PORT", "tcp://10.0.0.1:80")]);
     assert!(code == Some(2) && text.contains("--kv-port"), "{code:?} {text}");
     let pods = include_str!("../../deploy/cluster/statefulset.yaml");
     assert!(pods.contains("enableServiceLinks: false"), "nodes would not start beside such a Service");
@@ -71,9 +71,9 @@ fn pods_disable_service_links_that_would_set_node_variables() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_is_made_by_the_documented_variables() {
     let directory = tempfile::tempdir().unwrap();
-    let (address, raft) = (free_address(), free_address());
+    let mut node = Process::new(7);
+    let (address, raft) = (node.http.clone(), node.raft.clone());
     let port = address.rsplit_once(':').unwrap().1;
-    let mut node = Process::at(7, address.clone(), raft.clone());
     node.spawn(
         directory.path(),
         &[
@@ -128,15 +128,14 @@ async fn a_node_is_made_by_the_documented_variables() {
 async fn variables_enable_authentication_and_leave_on_stop() {
     let directory = tempfile::tempdir().unwrap();
     let tls = certificates(directory.path());
-    let (first, second) = (free_address(), free_address());
-    let start = |number: usize, address: &str, known: &str| {
-        let raft = free_address();
-        let mut node = Process::at(number, address.to_owned(), raft.clone());
+    let start = |number: usize, known: &str| {
+        let mut node = Process::new(number);
+        let (address, raft) = (node.http.clone(), node.raft.clone());
         let (id, data) = (node.id(), directory.path().join(node.id()));
         let variables = [
             ("NODE_ID", id.as_str()),
             ("NODE_NAME", "Alpha"),
-            ("HTTP_ADDR", address),
+            ("HTTP_ADDR", &address),
             ("RAFT_ADDR", &raft),
             ("JOIN_ADDR", known),
             ("DATA_DIR", data.to_str().unwrap()),
@@ -155,10 +154,11 @@ async fn variables_enable_authentication_and_leave_on_stop() {
         node.spawn(directory.path(), &variables);
         node
     };
-    let (_first, mut leaving) = (start(1, &first, ""), start(2, &second, &first));
+    let first = start(1, "");
+    let mut leaving = start(2, &first.http);
     let (member, stranger) = (connector(&tls, true), connector(&tls, false));
     let nodes = async || -> Option<Value> {
-        let (_, body) = ask_secured(&member, &first, "GET", "/cluster", "").await.ok()?;
+        let (_, body) = ask_secured(&member, &first.http, "GET", "/cluster", "").await.ok()?;
         Some(serde_json::from_str::<Value>(&body).ok()?["cluster"]["nodes"].clone())
     };
     let count = async || nodes().await.and_then(|nodes| Some(nodes.as_array()?.len()));
@@ -167,7 +167,7 @@ async fn variables_enable_authentication_and_leave_on_stop() {
     assert_eq!((&second_shown["id"], &second_shown["name"]), (&json!("node-2"), &json!("Alpha")));
     assert_eq!(second_shown["services"], json!({ "admin": "localhost:9081", "kv": ":9080" }));
     for (headers, status) in [("", " 401 "), ("authorization: Bearer s3cret\r\n", " 200 ")] {
-        let (head, _) = ask_secured(&stranger, &first, "GET", "/cluster", headers).await.unwrap();
+        let (head, _) = ask_secured(&stranger, &first.http, "GET", "/cluster", headers).await.unwrap();
         assert!(head.contains(status), "{headers:?}: {head}");
     }
     assert!(leaving.end().await.success());
@@ -187,10 +187,8 @@ async fn a_node_that_was_removed_while_it_was_paused_is_not_ready() {
     let (head, answer) = ask_at(&leads.http, "POST", "/remove-node", "", &body).await.unwrap();
     assert!(head.contains(" 200 "), "{head}{answer}");
     victim.resume();
-    eventually("the removed node says that it is not ready", async || {
-        matches!(ask_at(&victim.http, "GET", "/ready", "", "").await, Ok((head, _)) if head.contains(" 503 "))
-    })
-    .await;
+    eventually("the removed node says that it is not ready", async || victim.not_ready().await.is_some())
+        .await;
     eventually("the others are two and ready", async || {
         leads.json("/ready").await.is_some_and(|ready| ready["nodes"] == 2)
     })
@@ -201,13 +199,8 @@ async fn a_node_that_was_removed_while_it_was_paused_is_not_ready() {
 async fn a_leader_without_a_quorum_reports_no_leader() {
     let directory = tempfile::tempdir().unwrap();
     let nodes = form(directory.path(), 3).await;
-    let mut name = Value::Null;
-    eventually("all know the leader", async || {
-        let told = nodes[0].json("/consensus/leader").await;
-        name = told.map_or(Value::Null, |told| told["leader_id"].clone());
-        !name.is_null()
-    })
-    .await;
+    let leader = async || nodes[0].json("/consensus/leader").await?["leader_id"].as_str().map(str::to_owned);
+    let name = wait_for("a leader", PATIENCE, leader).await;
     let (leads, followers): (Vec<_>, Vec<_>) = nodes.iter().partition(|node| name == node.id());
     let healthy = async || leads[0].json("/health/detailed").await.unwrap()["healthy"].clone();
     assert_eq!(healthy().await, true);

@@ -1,16 +1,11 @@
 //! Data that released versions stored opens without loss. See `system/tests/data`.
 
-use std::{path::Path, process::Command};
-
-use crate::{processes::Process, support::eventually};
+use crate::{common::released_data, processes::Process, support::eventually};
 
 /// The nodes also start at other addresses than the stored ones.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_of_8dd12f3_goes_on() {
-    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/8dd12f3.tar.xz");
-    let directory = tempfile::tempdir().unwrap();
-    let unpack = Command::new("tar").arg("-xJf").arg(&released).arg("-C").arg(directory.path()).status();
-    assert!(unpack.unwrap().success(), "tar and xz are needed");
+    let directory = released_data();
     let mut nodes: Vec<_> = (1..=3).map(Process::new).collect();
     let known: Vec<_> = nodes.iter().map(|node| node.http.clone()).collect();
     nodes.iter_mut().for_each(|node| node.start(directory.path(), &known));

@@ -1,31 +1,19 @@
 //! TLS on both ports, members' certificates, and what stays closed without them.
 
-use std::{fs::Permissions, os::unix::fs::PermissionsExt, path::Path, sync::Arc};
+use std::{fs::Permissions, os::unix::fs::PermissionsExt, path::Path};
 
 use queuebench_system::cluster::{ClusterKit, Options, tls::TlsOptions};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject};
+use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::certificates::certificates;
-use crate::support::{ask_at, ask_on, options, until};
+use crate::common::certificates::certificates;
+use crate::support::{ask_at, ask_on, options, status_of, stop_all, until};
 
 /// A client that trusts the authority, with a member's certificate or without.
 pub(crate) fn connector(tls: &TlsOptions, certified: bool) -> TlsConnector {
-    let mut roots = rustls::RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_file(&tls.authority).unwrap()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = rustls::ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_root_certificates(roots);
-    let config = if certified {
-        let chain = vec![CertificateDer::from_pem_file(&tls.certificates).unwrap()];
-        builder.with_client_auth_cert(chain, PrivateKeyDer::from_pem_file(&tls.key).unwrap()).unwrap()
-    } else {
-        builder.with_no_client_auth()
-    };
-    TlsConnector::from(Arc::new(config))
+    let identity = certified.then_some((&*tls.certificates, &*tls.key));
+    TlsConnector::from(queuebench_system::raft::tls::client(&tls.authority, identity).unwrap())
 }
 
 /// Status line with headers, and body.
@@ -42,25 +30,28 @@ pub(crate) async fn ask_secured(
 }
 
 async fn status(tls: &TlsConnector, address: &str, method: &str, path: &str, headers: &str) -> String {
-    let (head, _) = ask_secured(tls, address, method, path, headers).await.unwrap();
-    head.split(' ').nth(1).unwrap().to_owned()
+    status_of(&ask_secured(tls, address, method, path, headers).await.unwrap().0)
+}
+
+async fn two_members(tls: &TlsOptions, directory: &Path) -> (ClusterKit, ClusterKit) {
+    let with = |number: u32, known: &[&ClusterKit]| Options {
+        tls: Some(tls.clone()),
+        replication_factor: 2,
+        ..options(number, directory, known)
+    };
+    let first = ClusterKit::start(with(1, &[])).await.unwrap();
+    let second = ClusterKit::start(with(2, &[&first])).await.unwrap();
+    let assigned = || [&first, &second].iter().all(|kit| kit.topology().partition_count() > 0);
+    until("two members with partitions", assigned).await;
+    (first, second)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_with_certificates_form_a_cluster_and_others_stay_out() {
     let directory = tempfile::tempdir().unwrap();
     let tls = certificates(directory.path());
-    let with = |number: u32, known: &[&ClusterKit]| Options {
-        tls: Some(tls.clone()),
-        replication_factor: 2,
-        ..options(number, directory.path(), known)
-    };
-    let first = ClusterKit::start(with(1, &[])).await.unwrap();
-    let second = ClusterKit::start(with(2, &[&first])).await.unwrap();
-    until("two members with partitions", || {
-        [&first, &second].iter().all(|kit| kit.topology().partition_count() > 0)
-    })
-    .await;
+    let (first, second) = two_members(&tls, directory.path()).await;
+
     second.set_custom_data("k", "v").await.unwrap();
     until("the value on both", || first.custom_data("k").is_ok()).await;
     let address = first.node().http_addr();
@@ -92,14 +83,8 @@ async fn members_with_certificates_form_a_cluster_and_others_stay_out() {
 async fn with_tls_alone_only_members_join_and_replicate() {
     let directory = tempfile::tempdir().unwrap();
     let tls = TlsOptions { require_client_certificates: false, ..certificates(directory.path()) };
-    let with = |number: u32, known: &[&ClusterKit]| Options {
-        tls: Some(tls.clone()),
-        replication_factor: 2,
-        ..options(number, directory.path(), known)
-    };
-    let first = ClusterKit::start(with(1, &[])).await.unwrap();
-    let second = ClusterKit::start(with(2, &[&first])).await.unwrap();
-    until("two members with partitions", || second.topology().partition_count() > 0).await;
+    let (first, second) = two_members(&tls, directory.path()).await;
+
     let (address, stranger) = (first.node().http_addr(), connector(&tls, false));
     for (method, path) in [("POST", "/join"), ("GET", "/internal/listed?id=x")] {
         assert_eq!(status(&stranger, &address, method, path, "").await, "401", "{method} {path}");
@@ -154,8 +139,7 @@ async fn nobody_replicates_without_the_secret_and_reads_can_be_closed_too() {
     until("a cluster of one", || first.topology().partition_count() > 0).await;
     let address = first.node().http_addr();
     let status = async |address: &str, method: &str, path: &str, headers: &str| {
-        let (head, _) = ask_at(address, method, path, headers, "").await.unwrap();
-        head.split(' ').nth(1).unwrap().to_owned()
+        status_of(&ask_at(address, method, path, headers, "").await.unwrap().0)
     };
     let right = "authorization: Bearer s3cret\r\n";
     for path in ["/cluster", "/nodes", "/partitions", "/metrics", "/consensus/stats", "/partitions/key?key=a"]
@@ -173,9 +157,7 @@ async fn nobody_replicates_without_the_secret_and_reads_can_be_closed_too() {
     let member = ClusterKit::start(with(3, "s3cret", &[&first])).await.unwrap();
     until("the one with the secret is in", || first.read(|state| state.members().len()) == 2).await;
     assert!(first.read(|state| !state.members().contains_key(stranger.node_id())));
-    for kit in [stranger, member, first] {
-        kit.stop().await;
-    }
+    stop_all(&[stranger, member, first]).await;
 }
 
 #[tokio::test]
@@ -191,7 +173,7 @@ async fn a_certificate_that_cannot_be_read_is_named() {
 async fn with_an_admin_token_a_certificate_administers_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let tls = certificates(directory.path());
-    let address = format!("127.0.0.1:{}", crate::ports::free_port());
+    let address = format!("127.0.0.1:{}", crate::common::free_port());
     let kit = ClusterKit::builder("node-1", &address).raft_addr("127.0.0.1:0").replication_factor(1);
     let kit = kit
         .data_dir(directory.path().join("data"))

@@ -16,9 +16,10 @@ use rand::{Rng, RngExt as _, SeedableRng, seq::IndexedRandom};
 use serde_json::Value;
 
 use crate::{
+    common::wait_for,
     order,
     processes::{Process, agree},
-    support::{HEALTH, eventually},
+    support::{HEALTH, PATIENCE, eventually},
 };
 
 const NODES: usize = 5;
@@ -44,6 +45,7 @@ fn others(nodes: &[Process], number: usize) -> Vec<String> {
     nodes.iter().filter(|node| node.number != number).map(|node| node.http.clone()).collect()
 }
 
+#[derive(Default)]
 struct Writer {
     acknowledged: BTreeMap<String, String>,
     next: u64,
@@ -56,7 +58,7 @@ impl Writer {
         while Instant::now() < deadline {
             let running: Vec<_> = nodes.iter().filter(|node| node.runs()).collect();
             let node = running[usize::try_from(self.next).unwrap() % running.len()];
-            // No key twice: a write without an answer may still be made later, over what followed it.
+            // Each key is written once: an unanswered write could be applied late and overwrite a newer one.
             let (key, value) = (format!("key-{}", self.next), self.next.to_string());
             self.next += 1;
             if node.put(&key, &value).await {
@@ -98,7 +100,7 @@ async fn fault(
     writer: &mut Writer,
 ) -> String {
     let numbers: Vec<_> = (0..nodes.len()).collect();
-    // Two of five at most: the others can go on deciding.
+    // At most two of five, so that a majority remains.
     let count = random.random_range(1..=2);
     let victims: Vec<_> = numbers.sample(random, count).copied().collect();
     let paused = random.random_bool(0.4);
@@ -131,7 +133,7 @@ async fn processes_that_are_killed_and_paused_agree_again_and_lose_nothing() {
     println!("again with QUEUEBENCH_STORM_SEED={seed}");
     let mut random = rand_pcg::Pcg64Mcg::seed_from_u64(seed);
     let mut nodes = form(directory.path(), NODES).await;
-    let mut writer = Writer { acknowledged: BTreeMap::new(), next: 0, refused: 0 };
+    let mut writer = Writer::default();
     let ends = Instant::now() + Duration::from_secs(seconds);
     let mut faults = 0;
     while Instant::now() < ends {
@@ -169,14 +171,11 @@ async fn delivered(node: &Process) -> u64 {
 /// Kills a follower or, every other time, the leader, and waits until the others have taken over what it had.
 async fn death(nodes: &mut [Process], directory: &Path, round: usize) -> Failover {
     let count = nodes.len();
-    let mut leader = None;
-    eventually("somebody leads", async || {
-        let told = nodes[0].json("/consensus/leader").await;
-        leader = told.and_then(|told| nodes.iter().position(|node| told["leader_id"] == node.id()));
-        leader.is_some()
-    })
-    .await;
-    let leader = leader.expect("somebody leads");
+    let leader = async || {
+        let leader = nodes[0].json("/consensus/leader").await?;
+        nodes.iter().position(|node| leader["leader_id"] == node.id())
+    };
+    let leader = wait_for("a leader", PATIENCE, leader).await;
     let followers: Vec<_> = (0..count).filter(|at| *at != leader).collect();
     let of_leader = round % 2 == 1;
     let victim = if of_leader { leader } else { followers[round / 2 % followers.len()] };
@@ -206,16 +205,12 @@ async fn death(nodes: &mut [Process], directory: &Path, round: usize) -> Failove
     let (before, after) = (before.as_object().unwrap(), after.as_object().unwrap());
     let moved = before.iter().filter(|(id, partition)| after[*id] != **partition).count();
     // Hooks run after the change becomes visible.
-    let mut told = 0;
-    eventually("a hook is told of the death", async || {
-        told = delivered(&nodes[witness]).await - hooks;
-        told > 0
-    })
-    .await;
+    let new_hooks = async || Some(delivered(&nodes[witness]).await - hooks).filter(|count| *count > 0);
+    let hooks = wait_for("a hook reports the failure", PATIENCE, new_hooks).await;
     let known = others(nodes, nodes[victim].number);
     nodes[victim].start(directory, &known);
     agree(nodes, directory).await;
-    Failover { of_leader, detected, agreed, moved, hooks: told }
+    Failover { of_leader, detected, agreed, moved, hooks }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -12,6 +12,8 @@ use tokio::{
     net::TcpStream,
 };
 
+use crate::common::wait_for;
+
 pub(crate) const PATIENCE: Duration = Duration::from_secs(40);
 
 pub(crate) const HEALTH: HealthSettings = HealthSettings {
@@ -67,7 +69,13 @@ pub(crate) async fn three(directory: &Path) -> [ClusterKit; 3] {
     nodes
 }
 
-/// So many members, and a full assignment to them.
+pub(crate) async fn stop_all(nodes: impl IntoIterator<Item = &ClusterKit>) {
+    for node in nodes {
+        node.stop().await;
+    }
+}
+
+/// Whether the node sees this many members, and a complete assignment to them.
 pub(crate) fn agreed(kit: &ClusterKit, members: usize) -> bool {
     kit.read(|state| {
         let placed = |node| state.members().contains_key(node);
@@ -87,11 +95,7 @@ pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
 
 /// The same for an asynchronous condition.
 pub(crate) async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds().await {
-        assert!(Instant::now() < deadline, "not within {PATIENCE:?}: {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    wait_for(what, PATIENCE, async || holds().await.then_some(())).await;
 }
 
 /// Status line with headers, and body.
@@ -105,7 +109,7 @@ pub(crate) async fn ask(
     ask_at(&kit.node().http_addr(), method, path, headers, body).await.unwrap()
 }
 
-/// The same of a process, which may not answer.
+/// The same at an address, which may not answer.
 pub(crate) async fn ask_at(
     address: &str,
     method: &str,
@@ -135,6 +139,11 @@ pub(crate) async fn ask_on(
     stream.read_to_string(&mut answer).await?;
     let (head, body) = answer.split_once("\r\n\r\n").ok_or(std::io::ErrorKind::UnexpectedEof)?;
     Ok((head.to_lowercase(), body.to_owned()))
+}
+
+/// The status code in the head of a response.
+pub(crate) fn status_of(head: &str) -> String {
+    head.split(' ').nth(1).unwrap().to_owned()
 }
 
 pub(crate) async fn get(kit: &ClusterKit, path: &str) -> serde_json::Value {

@@ -1,5 +1,5 @@
-//! The agreed log, as Raft promises it: a leader needs a majority of the votes, commits in order, and when
-//! it dies its unfinished entries are there or not.
+//! A model of Raft's guarantees: a leader needs a majority and commits in order. When it fails, each of its
+//! uncommitted entries may survive or be lost.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -151,7 +151,7 @@ impl World {
         });
     }
 
-    /// The leader is gone. What it had proposed reached a majority, or did not; nobody was told.
+    /// The leader has failed. Its pending proposals may have reached a majority, and their clients get no answer.
     fn depose(&mut self) {
         let Some(leader) = self.leader.take() else { return };
         self.election_at = self.now + self.rng.random_range(500..1_500);
@@ -339,7 +339,7 @@ impl World {
             term: leader.term,
             state,
             voters: &self.voters,
-            // Here a node is a voter or nothing.
+            // The model has no learners.
             learners: &BTreeSet::new(),
             answering: &answering,
             joining: &joining,
@@ -393,7 +393,7 @@ impl World {
         (0..self.nodes.len()).filter(answers).map(|node| self.nodes[node].raft_id).collect()
     }
 
-    /// A learner gets everything before it gets a vote; false if the leader does not reach it.
+    /// Sends a learner the whole log before it becomes a voter. Returns false if the leader cannot reach it.
     fn caught_up(&mut self, raft_id: u64) -> bool {
         let Some(leader) = self.leader.as_ref().map(|leader| leader.node) else { return false };
         let node = self.nodes.iter().position(|node| node.raft_id == raft_id && node.intent != Intent::Out);

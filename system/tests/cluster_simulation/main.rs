@@ -1,9 +1,8 @@
 //! Membership storms, simulated: the same decisions as in production (state machine, health judge, leader's
 //! reconciliation) on simulated nodes, links, disks and time, replayable by seed.
 //!
-//! The agreed log is modelled as what Raft promises (a committed entry stays, a leader needs a majority, an
-//! entry whose leader died is there or not) and not proved again here. `QUEUEBENCH_SIM_SEEDS=10000` runs
-//! the long form, `QUEUEBENCH_SIM_SEED=n` one storm again.
+//! Raft is modelled by its guarantees and not tested here (`consensus.rs`). `QUEUEBENCH_SIM_SEEDS=10000` runs the long
+//! form, and `QUEUEBENCH_SIM_SEED=n` replays one storm.
 
 #![expect(clippy::unwrap_used, reason = "a simulation that cannot go on has failed")]
 

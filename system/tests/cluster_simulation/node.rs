@@ -14,14 +14,14 @@ use queuebench_system::cluster::{
     health::{FailureDetector, Observations},
 };
 
-/// What a node is meant to be.
+/// A node's desired state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Intent {
     /// A member, whatever happens.
     Member,
     /// Leaving: it goes down once its vote is gone.
     Leaving,
-    /// Removed by somebody, or gone for good.
+    /// Removed on request, or permanently lost.
     Out,
 }
 
@@ -89,7 +89,7 @@ impl SimNode {
         self.paused_until = 0;
     }
 
-    /// Since when each member's present start is known.
+    /// When this node learned of each member's current incarnation.
     pub(crate) fn members_known(
         &mut self,
         now: Duration,

@@ -1,5 +1,5 @@
 //! One storm: nodes join, leave, die, come back, are replaced, paused and cut off in random order while a
-//! client writes; then everything is mended, and the invariants must hold.
+//! client writes; then all faults are healed, and the invariants must hold.
 
 use std::{
     collections::BTreeSet,
@@ -239,10 +239,10 @@ fn restart(world: &mut World, node: usize) {
     }
 }
 
-/// A new machine under an old name: only while a majority of the votes keeps everything without it, as an
-/// operator must see to as well.
+/// Replaces a machine under its old name, but only while a majority of voters has the whole log without it. An
+/// operator must ensure the same.
 fn replace(world: &mut World, node: usize) {
-    // Nothing may be under way: the members have the votes, and no vote's disk is gone already.
+    // No change may be in progress: the members are the voters, and no voter has lost its disk.
     let members = world.oracle.members().values().map(|known| known.member.raft_id);
     let quiet = world.leader.as_ref().is_some_and(super::consensus::Leadership::idle)
         && members.collect::<BTreeSet<_>>() == world.voters
@@ -289,7 +289,7 @@ fn remove(world: &mut World, node: usize, reason: LeaveReason) {
     }
 }
 
-/// Mends every link and starts every node that is meant to run. A node whose leave was lost stays.
+/// Heals every link and starts every node that is meant to run. A node whose leave was lost stays.
 fn mend(world: &mut World) {
     world.broken.clear();
     for node in 0..world.nodes.len() {

@@ -255,7 +255,7 @@ impl World {
         let answers: Vec<_> = asked
             .iter()
             .map(|id| {
-                // A node that plays a member's part on another disk is not the member.
+                // A node with a member's name but another disk is not that member.
                 let listed = node.state.members().get(id).map(|known| known.member.raft_id);
                 let same = |other: usize| listed == Some(self.nodes[other].raft_id);
                 let other = self.index_of(id).filter(|other| same(*other));
@@ -334,8 +334,7 @@ impl World {
         }
     }
 
-    /// Whether everybody who is meant to be is a member with a vote, has applied everything, and nothing is
-    /// left to do.
+    /// Whether every intended member is a voter and has applied the whole log, and the leader has no action left.
     pub(crate) fn settled(&self) -> bool {
         let Some(leader) = &self.leader else { return false };
         let listed = self.oracle.members();

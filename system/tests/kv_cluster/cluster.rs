@@ -1,8 +1,8 @@
-//! Starts, kills, pauses and asks a cluster of node processes.
+//! Starts, kills, pauses and queries a cluster of node processes.
 
 use std::{
-    process::{Child, Command, Stdio},
-    time::{Duration, Instant},
+    process::{Command, Stdio},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -14,11 +14,11 @@ use queuebench_system::{
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::common::{ChildProcess, free_port, metric, wait_for, wall_clock};
 use crate::link::Link;
-use crate::ports::free_port;
 
-/// Longest wait for a cluster to become whole again. Far above what it takes on an idle machine: a test must
-/// tell a cluster that does not heal from one that gets no processor.
+/// Longest wait for a cluster to recover. Far above what an idle machine needs, so that a cluster that is short of
+/// CPU time does not fail a test.
 pub(crate) const HEAL: Duration = Duration::from_secs(60);
 
 pub(crate) struct Member {
@@ -30,7 +30,7 @@ pub(crate) struct Member {
     pub(crate) grpc_port: u16,
     port: u16,
     founders: Option<Vec<String>>,
-    process: Option<Child>,
+    process: Option<ChildProcess>,
 }
 
 /// Clusters run one after the other: several at once would only measure how busy the machine is.
@@ -38,7 +38,7 @@ pub(crate) static ONE: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(()
 
 /// How members and clients reach members.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Ways {
+enum Routing {
     Direct,
     /// Members reach one another through proxies that can be cut.
     Links,
@@ -62,26 +62,26 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// `size` founders with a leader.
     pub(crate) async fn start(size: usize, flags: &[&str]) -> Self {
-        Self::start_as(size, flags, Ways::Direct, None).await
+        Self::start_as(size, flags, Routing::Direct, None).await
     }
 
     /// The same with TLS on all connections.
     pub(crate) async fn start_secure(size: usize, flags: &[&str], tls: &TlsOptions) -> Self {
-        Self::start_as(size, flags, Ways::Direct, Some(tls)).await
+        Self::start_as(size, flags, Routing::Direct, Some(tls)).await
     }
 
     /// The same with every link between two nodes through a proxy that can cut it.
     pub(crate) async fn start_with_links(size: usize, flags: &[&str]) -> Self {
-        Self::start_as(size, flags, Ways::Links, None).await
+        Self::start_as(size, flags, Routing::Links, None).await
     }
 
     /// The same, but only members can reach the advertised addresses, as with
     /// containers seen from outside.
     pub(crate) async fn start_hidden(size: usize, flags: &[&str]) -> Self {
-        Self::start_as(size, flags, Ways::Hidden, None).await
+        Self::start_as(size, flags, Routing::Hidden, None).await
     }
 
-    async fn start_as(size: usize, flags: &[&str], ways: Ways, tls: Option<&TlsOptions>) -> Self {
+    async fn start_as(size: usize, flags: &[&str], routing: Routing, tls: Option<&TlsOptions>) -> Self {
         let own = tls.map(|tls| client(&tls.authority, Some((&tls.certificates, &tls.key))).unwrap());
         let scheme = if tls.is_some() { "https" } else { "http" };
         let files = tls
@@ -101,14 +101,14 @@ impl Cluster {
         let ports: Vec<u16> = (0..size).map(|_| free_port()).collect();
         let urls: Vec<String> = ports.iter().map(|port| format!("{scheme}://127.0.0.1:{port}")).collect();
         cluster.urls.clone_from(&urls);
-        if ways == Ways::Hidden {
+        if routing == Routing::Hidden {
             cluster.urls = urls.iter().map(|_| format!("{scheme}://127.0.0.1:{}", free_port())).collect();
             let detours =
                 cluster.urls.iter().zip(&urls).map(|(public, url)| format!("--detour={public}={url}"));
             cluster.flags.extend(detours);
         }
-        if ways == Ways::Links {
-            cluster.clock = Some(crate::wall_clock::compile(cluster.dir.path()));
+        if routing == Routing::Links {
+            cluster.clock = Some(wall_clock::compile(cluster.dir.path()));
             (0..size).for_each(|index| cluster.set_clock(index, 0));
             for _ in 0..size {
                 let to = ports.iter().map(|port| Link::open(*port));
@@ -145,10 +145,7 @@ impl Cluster {
         self.members.push(Member { name, url, public, grpc_port, port, founders, process });
         let index = self.members.len() - 1;
         self.spawn(index);
-        self.until("the joiner serves", async |cluster| {
-            cluster.get(index, "/healthz").await.is_ok().then_some(())
-        })
-        .await;
+        self.until_status(index, "/healthz", StatusCode::OK).await;
         index
     }
 
@@ -166,7 +163,11 @@ impl Cluster {
         self.spawn_with(index, &[]);
     }
 
-    /// The same with flags for this start alone.
+    pub(crate) fn spawn_all(&mut self) {
+        (0..self.members.len()).for_each(|index| self.spawn(index));
+    }
+
+    /// Starts a member with extra flags, for this start only.
     pub(crate) fn spawn_with(&mut self, index: usize, flags: &[&str]) {
         let (data, log) = (self.data_dir(index), self.log_path(index));
         let member = &mut self.members[index];
@@ -205,7 +206,7 @@ impl Cluster {
             }
         }
         let log = std::fs::OpenOptions::new().create(true).append(true).open(log).unwrap();
-        member.process = Some(command.stdout(Stdio::null()).stderr(log).spawn().unwrap());
+        member.process = Some(ChildProcess::spawn(command.stdout(Stdio::null()).stderr(log)));
     }
 
     /// Cuts or heals every link between `apart` and the others, in both directions.
@@ -236,44 +237,37 @@ impl Cluster {
     }
 
     pub(crate) fn pid(&self, index: usize) -> u32 {
-        self.members[index].process.as_ref().unwrap().id()
+        self.members[index].process.as_ref().unwrap().0.id()
     }
 
     pub(crate) fn signal(&self, index: usize, signal: &str) {
-        let pid = self.pid(index).to_string();
-        assert!(Command::new("kill").arg(format!("-{signal}")).arg(pid).status().unwrap().success());
+        self.members[index].process.as_ref().unwrap().signal(&format!("-{signal}"));
     }
 
-    /// SIGKILL, and the process is gone on return.
+    /// Sends SIGKILL and reaps the process.
     pub(crate) fn kill(&mut self, index: usize) {
-        let mut process = self.members[index].process.take().unwrap();
-        process.kill().unwrap();
-        process.wait().unwrap();
+        drop(self.members[index].process.take().unwrap());
     }
 
     /// Stops a member as an operator does.
     pub(crate) async fn stop(&mut self, index: usize) {
         self.signal(index, "TERM");
-        self.until_gone(index).await;
-    }
-
-    /// Waits for a process that ends by itself, and stops counting it as running.
-    pub(crate) async fn until_gone(&mut self, index: usize) {
         self.until_ended(index).await;
-        self.members[index].process = None;
     }
 
-    /// Waits for a process that ends by itself.
-    pub(crate) fn ended(&mut self, index: usize) -> Option<std::process::ExitStatus> {
-        self.members[index].process.as_mut().unwrap().try_wait().unwrap()
-    }
-
-    pub(crate) async fn until_ended(&mut self, index: usize) {
-        let began = Instant::now();
-        while self.ended(index).is_none() {
-            assert!(began.elapsed() < HEAL, "{} does not end", self.members[index].name);
-            tokio::time::sleep(Duration::from_millis(20)).await;
+    pub(crate) async fn stop_all(&mut self) {
+        for index in self.running() {
+            self.stop(index).await;
         }
+    }
+
+    pub(crate) fn has_ended(&mut self, index: usize) -> bool {
+        self.members[index].process.as_mut().unwrap().0.try_wait().unwrap().is_some()
+    }
+
+    /// Waits for a process to exit, and stops counting it as running.
+    pub(crate) async fn until_ended(&mut self, index: usize) {
+        self.members[index].process.take().unwrap().ended(HEAL).await;
     }
 
     pub(crate) fn data_dir(&self, index: usize) -> std::path::PathBuf {
@@ -288,6 +282,10 @@ impl Cluster {
         std::fs::read_to_string(self.log_path(index)).unwrap()
     }
 
+    pub(crate) fn url(&self, index: usize, path: &str) -> String {
+        format!("{}{path}", self.members[index].url)
+    }
+
     pub(crate) async fn ask(
         &self,
         index: usize,
@@ -296,12 +294,16 @@ impl Cluster {
         headers: &[(&str, &str)],
         body: impl Into<Bytes>,
     ) -> Result<HttpAnswer, HttpError> {
-        let url = format!("{}{path}", self.members[index].url);
-        self.client.send(method, &url, headers, body.into(), Duration::from_secs(2)).await
+        self.client.send(method, &self.url(index, path), headers, body.into(), Duration::from_secs(2)).await
     }
 
     pub(crate) async fn get(&self, index: usize, path: &str) -> Result<HttpAnswer, HttpError> {
         self.ask(index, Method::GET, path, &[], Bytes::new()).await
+    }
+
+    /// Writes a key at one member, without retries.
+    pub(crate) async fn put(&self, index: usize, path: &str, value: impl Into<Bytes>) -> HttpAnswer {
+        self.ask(index, Method::PUT, path, &[], value).await.unwrap()
     }
 
     pub(crate) async fn json(&self, index: usize, path: &str) -> Option<Value> {
@@ -309,12 +311,9 @@ impl Cluster {
         serde_json::from_slice(&answer.body).ok()
     }
 
-    /// The value of one of a member's metrics.
-    pub(crate) async fn metric(&self, index: usize, name: &str) -> f64 {
-        let metrics = self.get(index, "/metrics").await.unwrap().body;
-        let metrics = std::str::from_utf8(&metrics).unwrap();
-        let line = metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-        line.unwrap().parse().unwrap()
+    /// The value of one of a member's metrics, if the member answers and exposes it.
+    pub(crate) async fn metric(&self, index: usize, name: &str) -> Option<f64> {
+        metric(std::str::from_utf8(&self.get(index, "/metrics").await.ok()?.body).unwrap(), name)
     }
 
     /// Sends a write to the leader among `members`, and retries while there is none.
@@ -326,9 +325,8 @@ impl Cluster {
         body: impl Into<Bytes>,
     ) -> HttpAnswer {
         let body = body.into();
-        self.until("a write is done", async |cluster| {
-            let leader = cluster.wait_for_leader(members).await;
-            let url = format!("{}{path}", cluster.members[leader].url);
+        self.until("a write is answered", async |cluster| {
+            let url = cluster.url(cluster.wait_for_leader(members).await, path);
             let patience = Duration::from_secs(10);
             let answer = cluster.client.send(method.clone(), &url, &[], body.clone(), patience).await.ok()?;
             let again = [
@@ -352,19 +350,13 @@ impl Cluster {
 
     /// Polls until there is a result; fails after [`HEAL`].
     pub(crate) async fn until<T>(&self, what: &str, ask: impl AsyncFn(&Self) -> Option<T>) -> T {
-        let began = Instant::now();
-        loop {
-            if let Some(found) = ask(self).await {
-                return found;
-            }
-            if began.elapsed() > HEAL {
-                for index in 0..self.members.len() {
-                    eprintln!("--- {} ---\n{}", self.members[index].name, self.log_of(index));
-                }
-                panic!("not within {HEAL:?}: {what}");
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        wait_for(what, HEAL, async || ask(self).await).await
+    }
+
+    /// Polls a route until it answers with `status`, and returns that response.
+    pub(crate) async fn until_status(&self, index: usize, path: &str, status: StatusCode) -> HttpAnswer {
+        let poll = async || self.get(index, path).await.ok().filter(|answer| answer.status == status);
+        wait_for(&format!("{path} of member {index} answers {status}"), HEAL, poll).await
     }
 
     /// Waits until all of `members` name the same leader, and returns it.
@@ -394,7 +386,7 @@ impl Cluster {
     pub(crate) async fn wait_until_whole(&self, back: usize) {
         let leader = self.leader().await;
         let committed = self
-            .until("the leader tells what is committed", async |cluster| {
+            .until("the leader reports its commit index", async |cluster| {
                 cluster.json(leader, "/raft/state").await?["commit_index"].as_u64()
             })
             .await;
@@ -409,10 +401,7 @@ impl Cluster {
     pub(crate) async fn wait_for_equal_state(&self) -> (i64, u64) {
         self.until("all members have the same state", async |cluster| {
             let mut known = None;
-            for (index, member) in cluster.members.iter().enumerate() {
-                if member.process.is_none() {
-                    continue;
-                }
+            for index in cluster.running() {
                 let answer = cluster.json(index, "/raft/hash").await?;
                 let state = (answer["revision"].as_i64()?, answer["hash"].as_u64()?);
                 if *known.get_or_insert(state) != state {
@@ -427,11 +416,28 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        for member in &mut self.members {
-            if let Some(mut process) = member.process.take() {
-                let _ = process.kill();
-                let _ = process.wait();
+        // Kill the members before the next test gets its turn.
+        self.members.iter_mut().for_each(|member| member.process = None);
+        if std::thread::panicking() {
+            for (index, member) in self.members.iter().enumerate() {
+                let log = std::fs::read_to_string(self.log_path(index)).unwrap_or_default();
+                eprintln!("--- {} ---\n{log}", member.name);
             }
         }
     }
+}
+
+/// The two other members of a cluster of three.
+pub(crate) fn others(of: usize) -> Vec<usize> {
+    (0..3).filter(|index| *index != of).collect()
+}
+
+pub(crate) fn body(answer: &HttpAnswer) -> Value {
+    serde_json::from_slice(&answer.body).unwrap()
+}
+
+/// Asserts the status and error code of a response.
+#[track_caller]
+pub(crate) fn assert_error(answer: &HttpAnswer, status: StatusCode, code: &str) {
+    assert_eq!((answer.status, body(answer)["error"].as_str()), (status, Some(code)), "{answer:?}");
 }

@@ -1,9 +1,6 @@
 //! History stays within its limit, however many clients write at once.
 
-use std::{
-    path::Path,
-    time::{Duration, Instant},
-};
+use std::{path::Path, time::Duration};
 
 use queuebench_system::{
     kv::{
@@ -14,9 +11,12 @@ use queuebench_system::{
     },
     raft::{identity::Membership, node::NodeConfig},
 };
-use tokio::{net::TcpListener, task::JoinSet};
+use tokio::task::JoinSet;
 
-use crate::cluster::ONE;
+use crate::{
+    cluster::ONE,
+    common::{listen, wait_for},
+};
 
 const KEPT: u64 = 1000;
 const QUOTA: u64 = 1 << 20;
@@ -25,8 +25,7 @@ const WRITES: i64 = 20;
 
 /// A store of one member that takes writes.
 async fn start(dir: &Path, limits: Limits) -> KvServer {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
+    let (listener, url) = listen().await;
     let node = NodeConfig::new("kv1", &url, Membership::Founder(vec![url.clone()]), dir);
     let server = KvServer::start(listener.into(), KvConfig { limits, ..KvConfig::from(node) }).await.unwrap();
     while server.kv().write(&Command::put("k", "v"), None).await.is_err() {
@@ -76,11 +75,8 @@ async fn deletes_make_room_once_the_quota_is_used_up() {
     for number in 0..written {
         kv.write(&Command::delete(format!("k{number}")), None).await.unwrap();
     }
-    let began = Instant::now();
-    while kv.node().machine().read(Store::bytes) > QUOTA / 2 {
-        assert!(began.elapsed() < Duration::from_secs(10), "what was deleted takes its space for ever");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let freed = async || (kv.node().machine().read(Store::bytes) <= QUOTA / 2).then_some(());
+    wait_for("deleted keys free their space", Duration::from_secs(10), freed).await;
     kv.set_alarm(false).await.unwrap();
     kv.write(&put(0), None).await.unwrap();
     server.shutdown().await;

@@ -9,7 +9,6 @@ use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_state_that_differs_stops_reads_and_writes_until_it_is_cleared() {
-    let _turn = ONE.lock().await;
     let cluster = Disks::start().await;
     let client = cluster.client();
     client.put(b"a", Bytes::from_static(b"1")).await.unwrap();

@@ -32,40 +32,39 @@ use tokio::{net::TcpListener, task::JoinSet};
 
 use crate::{
     cluster::{HEAL, ONE},
+    common::{listen, wait_for},
     faults::WHOLE,
 };
 
 struct Disks {
-    dir: TempDir,
+    servers: [Option<KvServer>; 3],
+    disks: [MemoryDisk; 3],
     urls: Vec<String>,
-    addresses: Vec<std::net::SocketAddr>,
-    disks: Vec<MemoryDisk>,
-    servers: Vec<Option<KvServer>>,
+    dir: TempDir,
+    /// Adjusts each member's settings.
+    tune: fn(&mut NodeConfig),
+    _turn: tokio::sync::MutexGuard<'static, ()>,
 }
 
 impl Disks {
     async fn start() -> Self {
-        let mut listeners = Vec::new();
-        for _ in 0..3 {
-            listeners.push(TcpListener::bind("127.0.0.1:0").await.unwrap());
-        }
-        let addresses: Vec<_> = listeners.iter().map(|listener| listener.local_addr().unwrap()).collect();
-        let urls = addresses.iter().map(|address| format!("http://{address}")).collect();
-        let mut cluster = Self {
-            dir: TempDir::new().unwrap(),
-            urls,
-            addresses,
-            disks: vec![MemoryDisk::new(), MemoryDisk::new(), MemoryDisk::new()],
-            servers: vec![None, None, None],
-        };
-        for (index, listener) in listeners.into_iter().enumerate() {
+        Self::start_with(|_| {}).await
+    }
+
+    async fn start_with(tune: fn(&mut NodeConfig)) -> Self {
+        let _turn = ONE.lock().await;
+        let listeners = [listen().await, listen().await, listen().await];
+        let urls = listeners.iter().map(|(_, url)| url.clone()).collect();
+        let (disks, dir) = (std::array::from_fn(|_| MemoryDisk::new()), TempDir::new().unwrap());
+        let mut cluster = Self { servers: Default::default(), disks, urls, dir, tune, _turn };
+        for (index, (listener, _)) in listeners.into_iter().enumerate() {
             cluster.serve(index, listener).await;
         }
         cluster
     }
 
     async fn serve(&mut self, index: usize, listener: TcpListener) {
-        let config = NodeConfig {
+        let mut config = NodeConfig {
             segment_bytes: 1 << 16,
             snapshot_entries: 100,
             ..NodeConfig::new(
@@ -75,20 +74,16 @@ impl Disks {
                 self.dir.path().join(index.to_string()),
             )
         };
+        (self.tune)(&mut config);
         let disk = Arc::new(self.disks[index].clone());
         let server = KvServer::start_on(listener.into(), config.into(), disk).await.unwrap();
         self.servers[index] = Some(server);
     }
 
     async fn restart(&mut self, index: usize) {
-        let began = Instant::now();
-        let listener = loop {
-            match TcpListener::bind(self.addresses[index]).await {
-                Ok(listener) => break listener,
-                Err(error) => assert!(began.elapsed() < HEAL, "{error}"),
-            }
-            tokio::task::yield_now().await;
-        };
+        let address = self.urls[index].trim_start_matches("http://");
+        let listener =
+            wait_for("the port is free", HEAL, async || TcpListener::bind(address).await.ok()).await;
         self.serve(index, listener).await;
     }
 
@@ -110,14 +105,7 @@ impl Disks {
     }
 
     async fn until<T>(&self, what: &str, ask: impl Fn(&Self) -> Option<T>) -> T {
-        let began = Instant::now();
-        loop {
-            if let Some(found) = ask(self) {
-                return found;
-            }
-            assert!(began.elapsed() < HEAL, "not within {HEAL:?}: {what}");
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        wait_for(what, HEAL, async || ask(self)).await
     }
 
     /// Waits until a member has applied some more writes.
@@ -130,6 +118,12 @@ impl Disks {
     async fn stop(&mut self, index: usize) {
         if let Some(server) = self.servers[index].take() {
             server.shutdown().await;
+        }
+    }
+
+    async fn stop_all(&mut self) {
+        for index in 0..3 {
+            self.stop(index).await;
         }
     }
 }
@@ -190,7 +184,7 @@ impl Writers {
 
 impl Ledger {
     /// Reads all keys; what was acknowledged is there, or something later.
-    async fn judge(&self, client: &KvClient) {
+    async fn verify(&self, client: &KvClient) {
         for (key, (number, unknown)) in &self.0 {
             let found = client.get(key.as_bytes(), false).await.unwrap().expect("an acknowledged key");
             let found: u64 = std::str::from_utf8(&found.body).unwrap().parse().unwrap();
@@ -204,7 +198,6 @@ impl Ledger {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn power_loss_of_the_whole_cluster_loses_nothing_acknowledged() {
-    let _turn = ONE.lock().await;
     let mut cluster = Disks::start().await;
     let mut ledger = Ledger::default();
     let mut random = 7u64;
@@ -233,17 +226,14 @@ async fn power_loss_of_the_whole_cluster_loses_nothing_acknowledged() {
         for index in 0..3 {
             cluster.restart(index).await;
         }
-        ledger.judge(&cluster.client()).await;
+        ledger.verify(&cluster.client()).await;
         assert!(began.elapsed() < WHOLE, "whole again after {:?} only", began.elapsed());
     }
-    for index in 0..3 {
-        cluster.stop(index).await;
-    }
+    cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lease_read_that_a_new_leader_overtakes_is_repeated() {
-    let _turn = ONE.lock().await;
     let mut cluster = Disks::start().await;
     let client = cluster.client();
     client.put(b"k", "old".into()).await.unwrap();
@@ -269,14 +259,11 @@ async fn a_lease_read_that_a_new_leader_overtakes_is_repeated() {
         read.await
     });
     assert_eq!(read.await.unwrap().unwrap().unwrap().value, "new");
-    for index in 0..3 {
-        cluster.stop(index).await;
-    }
+    cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_membership_change_completes_after_its_client_disconnects() {
-    let _turn = ONE.lock().await;
     let mut cluster = Disks::start().await;
     cluster.client().put(b"k", "v".into()).await.unwrap();
     let leader = cluster.leader().await;
@@ -285,15 +272,17 @@ async fn a_membership_change_completes_after_its_client_disconnects() {
     // The client hangs up as soon as its request is taken.
     assert!(node.remove_member(gone).now_or_never().is_none());
     cluster.until("the member is out", |_| (node.status().members.len() == 2).then_some(())).await;
-    for index in 0..3 {
-        cluster.stop(index).await;
-    }
+    cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_whose_disk_hangs_hands_over_and_then_fails() {
-    let _turn = ONE.lock().await;
-    let mut cluster = Disks::start().await;
+    // The node fails after twenty election timeouts, so use those of `faults::FAST`.
+    let mut cluster = Disks::start_with(|config| {
+        config.election_timeout = Duration::from_millis(400);
+        config.heartbeat = Duration::from_millis(50);
+    })
+    .await;
     let client = cluster.client();
     client.put(b"k", "before".into()).await.unwrap();
     let hung = cluster.leader().await;
@@ -318,16 +307,13 @@ async fn a_leader_whose_disk_hangs_hands_over_and_then_fails() {
     let failed = tokio::time::timeout(HEAL * 2, fatal.wait_for(Option::is_some)).await;
     assert!(failed.unwrap().unwrap().as_ref().unwrap().contains("hangs"));
     writers.stop(&mut ledger).await;
-    ledger.judge(&client).await;
+    ledger.verify(&client).await;
     cluster.disks[hung].resume();
-    for index in 0..3 {
-        cluster.stop(index).await;
-    }
+    cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_disk_is_full_fails_and_recovers_with_space() {
-    let _turn = ONE.lock().await;
     let mut cluster = Disks::start().await;
     let client = cluster.client();
     client.put(b"k", "1".into()).await.unwrap();
@@ -351,8 +337,6 @@ async fn a_node_whose_disk_is_full_fails_and_recovers_with_space() {
         .await;
     assert!(began.elapsed() < WHOLE, "whole again after {:?} only", began.elapsed());
     writers.stop(&mut ledger).await;
-    ledger.judge(&client).await;
-    for index in 0..3 {
-        cluster.stop(index).await;
-    }
+    ledger.verify(&client).await;
+    cluster.stop_all().await;
 }

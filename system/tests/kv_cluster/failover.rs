@@ -9,7 +9,7 @@ use bytes::Bytes;
 use http::{Method, StatusCode};
 use tokio::task::JoinSet;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, others};
 
 const ELECTION: Duration = Duration::from_millis(500);
 /// Interval between scheduled writes.
@@ -29,7 +29,7 @@ async fn first_write(cluster: &Cluster, members: &[usize], since: Instant) -> Du
         let due = since + EVERY * number;
         tokio::time::sleep_until(due.into()).await;
         for &member in members {
-            let (client, url) = (cluster.client.clone(), format!("{}/kv/due", cluster.members[member].url));
+            let (client, url) = (cluster.client.clone(), cluster.url(member, "/kv/due"));
             sent.spawn(async move {
                 let answer = client.send(Method::PUT, &url, &[], Bytes::from_static(b"x"), PATIENCE).await;
                 answer.is_ok_and(|answer| answer.status == StatusCode::OK)
@@ -52,10 +52,10 @@ async fn a_dead_leader_is_replaced_within_a_few_election_timeouts() {
     let mut gaps = Vec::new();
     for _ in 0..long_form().unwrap_or(3) {
         let leader = cluster.leader().await;
-        let others: Vec<usize> = (0..3).filter(|index| *index != leader).collect();
+
         let began = Instant::now();
         cluster.kill(leader);
-        gaps.push(first_write(&cluster, &others, began).await);
+        gaps.push(first_write(&cluster, &others(leader), began).await);
         cluster.spawn(leader);
         cluster.wait_until_whole(leader).await;
     }
@@ -70,8 +70,8 @@ async fn a_dead_leader_is_replaced_within_a_few_election_timeouts() {
 
 /// Mean time to write and flush the log, as one member measured it.
 async fn flush_time(cluster: &Cluster, member: usize) -> Duration {
-    let sum = cluster.metric(member, "raft_log_flush_seconds_sum").await;
-    Duration::from_secs_f64(sum / cluster.metric(member, "raft_log_flush_seconds_count").await)
+    let sum = cluster.metric(member, "raft_log_flush_seconds_sum").await.unwrap();
+    Duration::from_secs_f64(sum / cluster.metric(member, "raft_log_flush_seconds_count").await.unwrap())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -84,8 +84,7 @@ async fn a_leader_hands_over_without_an_election_timeout() {
         let next = (leader + 1) % 3;
         let body = format!(r#"{{"to":"{}"}}"#, cluster.members[next].name);
         let began = Instant::now();
-        let (client, url) =
-            (cluster.client.clone(), format!("{}/raft/transfer", cluster.members[leader].url));
+        let (client, url) = (cluster.client.clone(), cluster.url(leader, "/raft/transfer"));
         let transfer = tokio::spawn(async move {
             let answer = client.send(Method::POST, &url, &[], Bytes::from(body), PATIENCE).await;
             (answer, began.elapsed())

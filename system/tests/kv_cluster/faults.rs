@@ -14,7 +14,7 @@ use http::{Method, StatusCode};
 use queuebench_system::kv::client::HttpClient;
 use tokio::task::JoinSet;
 
-use crate::cluster::{Cluster, HEAL};
+use crate::cluster::{Cluster, HEAL, body, others};
 
 /// What one writer knows: the value it last had acknowledged under each of its keys, and later ones whose
 /// outcome is unknown.
@@ -39,7 +39,7 @@ const KEYS: u64 = 20;
 /// How long a cluster may take, from a fault on, until all its members are back and have the same log.
 pub(crate) const WHOLE: Duration = Duration::from_secs(10);
 
-/// Elections soon after a loss, so that many losses fit into a test, and still late enough for a busy machine.
+/// Timeouts short enough to fit many faults into a test, and long enough for a busy machine.
 pub(crate) const FAST: [&str; 2] = ["--election-ms=400", "--heartbeat-ms=50"];
 
 /// Kills under load; `QUEUEBENCH_KV_KILLS` chooses another number, 200 for instance.
@@ -118,8 +118,7 @@ async fn write(
             .await;
         match sent {
             Ok(answer) if answer.status == StatusCode::OK => {
-                let body: serde_json::Value = serde_json::from_slice(&answer.body).unwrap();
-                ledger.revisions.push(body["revision"].as_i64().unwrap());
+                ledger.revisions.push(body(&answer)["revision"].as_i64().unwrap());
                 ledger.acknowledged.insert(key.clone(), number);
                 let floor = &floors[writer][usize::try_from(number % KEYS).unwrap()];
                 floor.store(number, Ordering::Release);
@@ -166,7 +165,7 @@ impl Load {
     }
 
     /// Stops the load and checks its writes against the cluster's current state.
-    pub(crate) async fn judge(mut self, cluster: &Cluster) -> u64 {
+    pub(crate) async fn verify(mut self, cluster: &Cluster) -> u64 {
         let proofs = || self.proofs.load(Ordering::Relaxed);
         let proven = async |_: &Cluster| (proofs() > 20).then_some(());
         cluster.until("enough reads could have shown a stale value", proven).await;
@@ -202,7 +201,7 @@ async fn depose_with_late_answers(cluster: &Cluster, round: usize) {
     cluster.links_of(old).for_each(|[out, _]| out.hold_answers.send_modify(|held| *held = true));
     tokio::time::sleep(ON_THE_WAY).await;
     cluster.links_of(old).flatten().for_each(|link| link.hold_requests.send_modify(|held| *held = true));
-    let others = [(old + 1) % 3, (old + 2) % 3];
+    let others = others(old);
     cluster.wait_for_leader(&others).await;
     assert_eq!(
         cluster.write_at(&others, Method::PUT, "/kv/late", round.to_string()).await.status,
@@ -247,7 +246,7 @@ async fn no_acknowledged_write_is_lost_when_nodes_are_killed_under_load() {
         assert!(began.elapsed() < WHOLE, "kill {round} was healed after {:?} only", began.elapsed());
     }
     assert!(killed_leaders >= kills / 2, "{killed_leaders} of {kills} kills hit the leader");
-    let acknowledged = load.judge(&cluster).await;
+    let acknowledged = load.verify(&cluster).await;
     assert!(acknowledged >= 50 * kills as u64, "only {acknowledged} writes were acknowledged");
     eprintln!("{kills} kills, {killed_leaders} of leaders, {acknowledged} writes, healed within {slowest:?}");
 }
@@ -262,13 +261,11 @@ async fn no_acknowledged_write_is_lost_when_all_nodes_are_killed_at_once() {
             cluster.kill(index);
         }
         let began = Instant::now();
-        for index in 0..3 {
-            cluster.spawn(index);
-        }
+        cluster.spawn_all();
         cluster.wait_until_whole(0).await;
         assert!(began.elapsed() < WHOLE, "whole again after {:?} only", began.elapsed());
     }
-    load.judge(&cluster).await;
+    load.verify(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -284,11 +281,11 @@ async fn a_paused_leader_answers_no_stale_read() {
         // Reads that wait inside the stopped process when the others go on.
         let mut reads = JoinSet::new();
         for _ in 0..20 {
-            let (client, url) = (cluster.client.clone(), format!("{}/kv/k", cluster.members[old].url));
-            let patience = HEAL;
-            reads.spawn(async move { client.send(Method::GET, &url, &[], Bytes::new(), patience).await });
+            let (client, url) = (cluster.client.clone(), cluster.url(old, "/kv/k"));
+
+            reads.spawn(async move { client.send(Method::GET, &url, &[], Bytes::new(), HEAL).await });
         }
-        let others: Vec<usize> = (0..3).filter(|index| *index != old).collect();
+        let others = others(old);
         let new = cluster.wait_for_leader(&others).await;
         paused += usize::from(new != old);
         let answer = cluster.write_at(&others, Method::PUT, "/kv/k", value("after")).await;
@@ -296,7 +293,7 @@ async fn a_paused_leader_answers_no_stale_read() {
         let began = Instant::now();
         cluster.signal(old, "CONT");
         // From here on nothing but the new value may be read anywhere.
-        let url = format!("{}/kv/k", cluster.members[old].url);
+        let url = cluster.url(old, "/kv/k");
         for _ in 0..50 {
             let read = cluster.client.send(Method::GET, &url, &[], Bytes::new(), HEAL).await.unwrap();
             if read.status == StatusCode::OK {
@@ -315,14 +312,14 @@ async fn a_paused_leader_answers_no_stale_read() {
         assert!(began.elapsed() < WHOLE, "whole again after {:?} only", began.elapsed());
     }
     assert_eq!(paused, 5, "a pause that moved no leader proves nothing");
-    load.judge(&cluster).await;
+    load.verify(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_far_behind_catches_up_by_snapshot_under_load() {
     let mut cluster = Cluster::start(3, &["--snapshot-entries=50", FAST[0], FAST[1]]).await;
     let leader = cluster.leader().await;
-    let behind = (0..3).find(|index| *index != leader).unwrap();
+    let behind = others(leader)[0];
     let load = start_load(&cluster, 4);
     load.wait_for_progress(&cluster, 20).await;
     cluster.kill(behind);
@@ -336,18 +333,14 @@ async fn a_follower_far_behind_catches_up_by_snapshot_under_load() {
         .await;
     let began = Instant::now();
     cluster.spawn(behind);
-    cluster
-        .until("a snapshot is received", async |cluster| {
-            let metrics = cluster.get(behind, "/metrics").await.ok()?;
-            let text = String::from_utf8(metrics.body.to_vec()).ok()?;
-            let line = text.lines().find(|line| line.starts_with("raft_snapshots_received_total"))?;
-            (line.rsplit(' ').next()? != "0").then_some(())
-        })
-        .await;
+    let received = async |cluster: &Cluster| {
+        cluster.metric(behind, "raft_snapshots_received_total").await.filter(|n| *n > 0.0)
+    };
+    cluster.until("a snapshot is received", received).await;
     cluster.wait_until_whole(behind).await;
     assert!(began.elapsed() < WHOLE, "whole again after {:?} only", began.elapsed());
     load.wait_for_progress(&cluster, 100).await;
-    load.judge(&cluster).await;
+    load.verify(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -356,8 +349,8 @@ async fn members_join_leave_and_hand_over_under_load() {
     let load = start_load(&cluster, 4);
     load.wait_for_progress(&cluster, 100).await;
     let joiner = cluster.start_joiner("kv4").await;
-    let body = format!(r#"{{"id":"kv4","url":"{}"}}"#, cluster.members[joiner].url);
-    let added = cluster.write_at(&[0, 1, 2], Method::POST, "/raft/members", body).await;
+    let member = format!(r#"{{"id":"kv4","url":"{}"}}"#, cluster.members[joiner].url);
+    let added = cluster.write_at(&[0, 1, 2], Method::POST, "/raft/members", member).await;
     assert_eq!(added.status, StatusCode::OK, "{:?}", added.body);
 
     let began = Instant::now();
@@ -370,21 +363,19 @@ async fn members_join_leave_and_hand_over_under_load() {
     let path = format!("/raft/members/{}", cluster.members[gone].name);
     let removed = cluster.write(Method::DELETE, &path, Bytes::new()).await;
     assert_eq!(removed.status, StatusCode::OK, "{:?}", removed.body);
-    let members: serde_json::Value = serde_json::from_slice(&removed.body).unwrap();
-    assert_eq!(members["members"].as_array().unwrap().len(), 3);
+    assert_eq!(body(&removed)["members"].as_array().unwrap().len(), 3);
     cluster.kill(gone);
     load.wait_until_healed(&cluster, began).await;
 
     let (leader, began) = (cluster.leader().await, Instant::now());
-    let path = format!("/raft/members/{}", cluster.members[leader].name);
-    let url = format!("{}{path}", cluster.members[leader].url);
+    let url = cluster.url(leader, &format!("/raft/members/{}", cluster.members[leader].name));
     let removed = cluster.client.send(Method::DELETE, &url, &[], Bytes::new(), WHOLE).await.unwrap();
     assert_eq!(removed.status, StatusCode::OK, "a leader removes itself: {:?}", removed.body);
     let left: Vec<_> = (1..4).filter(|index| *index != leader).collect();
     cluster.wait_for_leader(&left).await;
     cluster.kill(leader);
     load.wait_until_healed(&cluster, began).await;
-    load.judge(&cluster).await;
+    load.verify(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -393,7 +384,7 @@ async fn a_wiped_member_is_refused() {
     let leader = cluster.leader().await;
     cluster.write(Method::PUT, "/kv/k", "v").await;
     cluster.wait_for_equal_state().await;
-    let wiped = (0..3).find(|index| *index != leader).unwrap();
+    let wiped = others(leader)[0];
     cluster.kill(wiped);
     std::fs::remove_dir_all(cluster.data_dir(wiped)).unwrap();
     cluster.spawn(wiped);
@@ -405,5 +396,5 @@ async fn a_wiped_member_is_refused() {
     // It took no part: the term and the leader are as before.
     let state = cluster.json(leader, "/raft/state").await.unwrap();
     assert_eq!(state["role"], "leader");
-    assert!(cluster.ended(leader).is_none());
+    assert!(!cluster.has_ended(leader));
 }

@@ -3,16 +3,10 @@
 use std::time::{Duration, Instant};
 
 use http::{Method, StatusCode};
-use queuebench_system::kv::grpc::proto::{
-    CompareAndSetRequest, DeleteRequest, PutRequest, key_value_client::KeyValueClient,
-};
-use tonic::{Code, transport::Channel};
+use queuebench_system::kv::grpc::proto::{CompareAndSetRequest, DeleteRequest, PutRequest};
+use tonic::Code;
 
-use crate::{cluster::Cluster, grpc::connect};
-
-async fn keys(cluster: &Cluster, member: usize) -> KeyValueClient<Channel> {
-    KeyValueClient::new(connect(cluster, member).await)
-}
+use crate::{cluster::Cluster, grpc::keys};
 
 fn put(key: impl Into<String>, value: Vec<u8>, id: &'static str) -> PutRequest {
     PutRequest { key: key.into().into(), value: value.into(), request_id: id.into() }
@@ -62,9 +56,9 @@ async fn reported_write_outcomes_are_true_while_leaders_change() {
         let leader = cluster.leader().await;
         let (next, asked) = ((leader + 1) % 3, (leader + 2) % 3);
         let writers = (0..8).map(|writer| {
-            let channel = connect(&cluster, asked);
+            let client = keys(&cluster, asked);
             async move {
-                let mut keys = KeyValueClient::new(channel.await);
+                let mut keys = client.await;
                 let mut outcomes = Vec::new();
                 let until = Instant::now() + Duration::from_secs(1);
                 while Instant::now() < until {

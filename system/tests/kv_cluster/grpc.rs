@@ -16,7 +16,7 @@ use tower::ServiceExt as _;
 
 use crate::{
     cluster::{Cluster, HEAL},
-    interface::fill_room,
+    interface::fill_budget,
 };
 
 pub(crate) async fn connect(cluster: &Cluster, index: usize) -> Channel {
@@ -24,12 +24,16 @@ pub(crate) async fn connect(cluster: &Cluster, index: usize) -> Channel {
     Channel::from_shared(url).unwrap().connect().await.unwrap()
 }
 
+pub(crate) async fn keys(cluster: &Cluster, index: usize) -> KeyValueClient<Channel> {
+    KeyValueClient::new(connect(cluster, index).await)
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn both_apis_serve_the_same_store() {
     let cluster = Cluster::start(3, &[]).await;
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;
-    let mut keys = KeyValueClient::new(connect(&cluster, leader).await);
+    let mut keys = keys(&cluster, leader).await;
     let put = |key: &'static str, value: &'static str| PutRequest {
         key: key.into(),
         value: value.into(),
@@ -51,7 +55,7 @@ async fn both_apis_serve_the_same_store() {
     assert!(keys.compare_and_set(change).await.unwrap().into_inner().succeeded);
 
     // A follower serves reads itself.
-    let mut there = KeyValueClient::new(connect(&cluster, follower).await);
+    let mut there = self::keys(&cluster, follower).await;
     let get = |consistency: Consistency| GetRequest { key: "a".into(), consistency: consistency.into() };
     let found = there.get(get(Consistency::Linearizable)).await.unwrap().into_inner();
     let pair = found.pair.unwrap();
@@ -77,7 +81,7 @@ async fn both_apis_serve_the_same_store() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_page_of_large_values_is_no_larger_than_clients_take() {
     let cluster = Cluster::start(1, &[]).await;
-    let mut keys = KeyValueClient::new(connect(&cluster, 0).await);
+    let mut keys = keys(&cluster, 0).await;
     let put = |key: &'static str, bytes| PutRequest {
         key: key.into(),
         value: vec![0u8; bytes].into(),
@@ -102,9 +106,9 @@ fn unfinished() -> http::Request<tonic::body::Body> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unfinished_calls_stay_within_the_byte_budget() {
     let cluster = Cluster::start(1, &[]).await;
-    let mut keys = KeyValueClient::new(connect(&cluster, 0).await);
+    let mut keys = keys(&cluster, 0).await;
     let put = |bytes| PutRequest { key: "k".into(), value: vec![0u8; bytes].into(), ..PutRequest::default() };
-    let _slow = fill_room(&cluster).await;
+    let _slow = fill_budget(&cluster).await;
     let channel = connect(&cluster, 0).await;
     let mut calls = JoinSet::new();
     for _ in 0..40 {

@@ -4,18 +4,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use queuebench_system::kv::client::{HttpAnswer, HttpClient};
+use queuebench_system::kv::client::HttpClient;
 use serde_json::Value;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
 };
 
-use crate::cluster::{Cluster, HEAL};
-
-fn body(answer: &HttpAnswer) -> Value {
-    serde_json::from_slice(&answer.body).unwrap()
-}
+use crate::{
+    cluster::{Cluster, HEAL, assert_error, body, others},
+    common::free_port,
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keys_have_revisions_tags_and_conditions() {
@@ -52,10 +51,7 @@ async fn keys_have_revisions_tags_and_conditions() {
     let head = cluster.ask(0, Method::HEAD, "/kv/a/b%20c", &[], "").await.unwrap();
     assert_eq!((head.status, head.headers["content-length"].to_str().unwrap()), (StatusCode::OK, "3"));
     let missing = cluster.get(0, "/kv/none").await.unwrap();
-    assert_eq!(
-        (missing.status, body(&missing)["error"].as_str().unwrap()),
-        (StatusCode::NOT_FOUND, "key_not_found")
-    );
+    assert_error(&missing, StatusCode::NOT_FOUND, "key_not_found");
 
     let deleted = cluster.ask(0, Method::DELETE, "/kv/new", &[], "").await.unwrap();
     assert_eq!(body(&deleted), serde_json::json!({"deleted": 1, "revision": 5}));
@@ -68,16 +64,13 @@ async fn a_repeated_write_with_the_same_id_applies_once() {
     let cluster = Cluster::start(1, &[]).await;
     let id = [("idempotency-key", "only-once")];
     let first = cluster.ask(0, Method::PUT, "/kv/k", &id, "1").await.unwrap();
-    cluster.ask(0, Method::PUT, "/kv/k", &[], "2").await.unwrap();
+    cluster.put(0, "/kv/k", "2").await;
     let again = cluster.ask(0, Method::PUT, "/kv/k", &id, "1").await.unwrap();
     assert_eq!(first.body, again.body);
     assert_eq!(cluster.get(0, "/kv/k").await.unwrap().body, "2");
     // A different write with that id is refused.
     let other = cluster.ask(0, Method::PUT, "/kv/other", &id, "1").await.unwrap();
-    assert_eq!(
-        (other.status, body(&other)["error"].as_str()),
-        (StatusCode::UNPROCESSABLE_ENTITY, Some("idempotency_key_reused"))
-    );
+    assert_error(&other, StatusCode::UNPROCESSABLE_ENTITY, "idempotency_key_reused");
     assert_eq!(cluster.get(0, "/kv/other").await.unwrap().status, StatusCode::NOT_FOUND);
 }
 
@@ -85,7 +78,7 @@ async fn a_repeated_write_with_the_same_id_applies_once() {
 async fn lists_resume_after_the_last_key() {
     let cluster = Cluster::start(1, &[]).await;
     for key in ["p/1", "p/2", "p/3", "q"] {
-        cluster.ask(0, Method::PUT, &format!("/kv/{key}"), &[], "v").await.unwrap();
+        cluster.put(0, &format!("/kv/{key}"), "v").await;
     }
     let keys = |list: &Value| -> Vec<String> {
         list["kvs"].as_array().unwrap().iter().map(|kv| kv["key"].as_str().unwrap().to_owned()).collect()
@@ -105,13 +98,13 @@ async fn lists_resume_after_the_last_key() {
 async fn limits_are_kept_and_the_alarm_is_cleared_by_hand() {
     let cluster = Cluster::start(1, &["--quota-bytes=4000"]).await;
     let big = Bytes::from(vec![0; 1_600_000]);
-    let answer = cluster.ask(0, Method::PUT, "/kv/big", &[], big).await.unwrap();
+    let answer = cluster.put(0, "/kv/big", big).await;
     assert_eq!(answer.status, StatusCode::PAYLOAD_TOO_LARGE);
     let id = [("idempotency-key", "early")];
     let early = cluster.ask(0, Method::PUT, "/kv/early", &id, "v").await.unwrap();
     let mut refused = None;
     for number in 0..20 {
-        let answer = cluster.ask(0, Method::PUT, &format!("/kv/{number}"), &[], vec![0; 200]).await.unwrap();
+        let answer = cluster.put(0, &format!("/kv/{number}"), vec![0; 200]).await;
         if answer.status == StatusCode::INSUFFICIENT_STORAGE {
             refused = Some(number);
             break;
@@ -119,10 +112,7 @@ async fn limits_are_kept_and_the_alarm_is_cleared_by_hand() {
     }
     assert!(refused.is_some_and(|number| number > 3), "{refused:?}");
     assert_eq!(cluster.json(0, "/alarms").await.unwrap()["alarms"][0], "no_space");
-    assert_eq!(
-        cluster.ask(0, Method::PUT, "/kv/s", &[], "").await.unwrap().status,
-        StatusCode::INSUFFICIENT_STORAGE
-    );
+    assert_eq!(cluster.put(0, "/kv/s", "").await.status, StatusCode::INSUFFICIENT_STORAGE);
     // A retry of an applied write does not count as a new write.
     let again = cluster.ask(0, Method::PUT, "/kv/early", &id, "v").await.unwrap();
     assert_eq!((again.status, again.body), (StatusCode::OK, early.body));
@@ -136,8 +126,8 @@ async fn limits_are_kept_and_the_alarm_is_cleared_by_hand() {
 async fn followers_redirect_writes_and_serve_linearizable_reads() {
     let cluster = Cluster::start(3, &[]).await;
     let leader = cluster.leader().await;
-    let follower = (0..3).find(|index| *index != leader).unwrap();
-    let answer = cluster.ask(follower, Method::PUT, "/kv/k?x=1", &[], "v").await.unwrap();
+    let follower = others(leader)[0];
+    let answer = cluster.put(follower, "/kv/k?x=1", "v").await;
     assert_eq!(answer.status, StatusCode::TEMPORARY_REDIRECT);
     assert_eq!(answer.headers["location"], format!("{}/kv/k?x=1", cluster.members[leader].url));
     assert_eq!(answer.headers["x-raft-leader"], cluster.members[leader].name);
@@ -151,7 +141,7 @@ async fn followers_redirect_writes_and_serve_linearizable_reads() {
         (Some("follower"), Some(&*cluster.members[leader].name))
     );
     cluster
-        .until("every member tells the names of all", async |cluster| {
+        .until("every member lists all names", async |cluster| {
             for member in 0..3 {
                 let state = cluster.json(member, "/raft/state").await?;
                 let mut names: Vec<_> =
@@ -173,22 +163,15 @@ async fn without_a_majority_only_serializable_reads_are_answered() {
     cluster.write(Method::PUT, "/kv/k", "v").await;
     cluster.wait_for_equal_state().await;
     let leader = cluster.leader().await;
-    for index in (0..3).filter(|index| *index != leader) {
+    for index in others(leader) {
         cluster.kill(index);
     }
     let local = cluster.get(leader, "/kv/k?consistency=serializable").await.unwrap();
     assert_eq!((local.status, &local.body[..]), (StatusCode::OK, &b"v"[..]));
     let read = cluster.get(leader, "/kv/k").await.unwrap();
-    assert_eq!(
-        (read.status, read.headers["retry-after"].to_str().unwrap()),
-        (StatusCode::SERVICE_UNAVAILABLE, "1")
-    );
-    cluster
-        .until("a leader without a majority says that there is none", async |cluster| {
-            let leader = cluster.get(leader, "/raft/leader").await.ok()?.status;
-            (leader == StatusCode::SERVICE_UNAVAILABLE).then_some(())
-        })
-        .await;
+    assert_eq!(read.status, StatusCode::SERVICE_UNAVAILABLE);
+    assert_eq!(read.headers["retry-after"], "1");
+    cluster.until_status(leader, "/raft/leader", StatusCode::SERVICE_UNAVAILABLE).await;
     assert_eq!(cluster.get(leader, "/readyz").await.unwrap().status, StatusCode::SERVICE_UNAVAILABLE);
     assert!(cluster.json(leader, "/raft/state").await.unwrap()["leader"].is_null());
 }
@@ -200,18 +183,11 @@ async fn the_last_member_names_no_leader_that_is_gone() {
     let last = (leader + 1) % 3;
     cluster.kill((leader + 2) % 3);
     cluster.kill(leader);
-    cluster
-        .until("the last member says that nobody leads", async |cluster| {
-            let leader = cluster.get(last, "/raft/leader").await.ok()?.status;
-            (leader == StatusCode::SERVICE_UNAVAILABLE).then_some(())
-        })
-        .await;
+    cluster.until_status(last, "/raft/leader", StatusCode::SERVICE_UNAVAILABLE).await;
     assert_eq!(cluster.get(last, "/readyz").await.unwrap().status, StatusCode::SERVICE_UNAVAILABLE);
-    let write = cluster.ask(last, Method::PUT, "/kv/k", &[], "v").await.unwrap();
-    assert_eq!(
-        (write.status, write.headers["retry-after"].to_str().unwrap()),
-        (StatusCode::SERVICE_UNAVAILABLE, "1")
-    );
+    let write = cluster.put(last, "/kv/k", "v").await;
+    assert_eq!(write.status, StatusCode::SERVICE_UNAVAILABLE);
+    assert_eq!(write.headers["retry-after"], "1");
     assert!(cluster.json(last, "/raft/state").await.unwrap()["leader"].is_null());
 }
 
@@ -221,8 +197,7 @@ async fn the_largest_value_is_taken_by_every_member_and_no_larger_one() {
     let cluster = Cluster::start(3, &[]).await;
     let path = format!("/kv/{}", "k".repeat(65_000));
     let ask = async |member: usize, method: Method, headers: &[(&str, &str)], value: Vec<u8>| {
-        let url = format!("{}{path}", cluster.members[member].url);
-        cluster.client.send(method, &url, headers, value.into(), HEAL).await.unwrap()
+        cluster.client.send(method, &cluster.url(member, &path), headers, value.into(), HEAL).await.unwrap()
     };
     for (member, condition) in ["if-none-match", "if-match", "if-match"].into_iter().enumerate() {
         let headers = [("x-kv-forward", "1"), (condition, "*")];
@@ -242,7 +217,7 @@ async fn a_port_without_a_host_is_open_on_ipv6_too() {
         println!("there is no IPv6 here");
         return;
     }
-    let port = crate::ports::free_port();
+    let port = free_port();
     let _cluster = Cluster::start(1, &[&format!("--raft-addr=:{port}")]).await;
     for host in ["127.0.0.1", "::1"] {
         TcpStream::connect((host, port)).await.unwrap();
@@ -250,7 +225,7 @@ async fn a_port_without_a_host_is_open_on_ipv6_too() {
 }
 
 /// Announces values and does not send them: for 30 s, one megabyte of the in-flight budget is left.
-pub(crate) async fn fill_room(cluster: &Cluster) -> Vec<TcpStream> {
+pub(crate) async fn fill_budget(cluster: &Cluster) -> Vec<TcpStream> {
     let address = cluster.members[0].url.strip_prefix("http://").unwrap();
     let mut slow = Vec::new();
     for _ in 0..170 {
@@ -262,9 +237,9 @@ pub(crate) async fn fill_room(cluster: &Cluster) -> Vec<TcpStream> {
             .await
             .unwrap();
         // After `100 Continue` the request holds its budget, so a later one cannot overtake it.
-        let mut leave = [0; 12];
-        stream.read_exact(&mut leave).await.unwrap();
-        assert_eq!(&leave, b"HTTP/1.1 100");
+        let mut interim = [0; 12];
+        stream.read_exact(&mut interim).await.unwrap();
+        assert_eq!(&interim, b"HTTP/1.1 100");
         slow.push(stream);
     }
     slow
@@ -273,11 +248,11 @@ pub(crate) async fn fill_room(cluster: &Cluster) -> Vec<TcpStream> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn values_under_way_are_bounded_by_their_bytes() {
     let cluster = Cluster::start(1, &[]).await;
-    let slow = fill_room(&cluster).await;
+    let slow = fill_budget(&cluster).await;
     let large = Bytes::from(vec![0; 1_500_000]);
     let put = async |status: StatusCode| {
         cluster
-            .until("the values that are announced fill the room, and leave it", async |cluster| {
+            .until("a large write reflects the free budget", async |cluster| {
                 let answer = cluster.ask(0, Method::PUT, "/kv/large", &[], large.clone()).await.ok()?;
                 (answer.status == status).then_some(())
             })
@@ -286,7 +261,7 @@ async fn values_under_way_are_bounded_by_their_bytes() {
     put(StatusCode::TOO_MANY_REQUESTS).await;
     let other = cluster.ask(0, Method::POST, "/raft/members", &[], large.clone()).await.unwrap();
     assert_eq!(other.status, StatusCode::TOO_MANY_REQUESTS);
-    assert_eq!(cluster.ask(0, Method::PUT, "/kv/small", &[], "v").await.unwrap().status, StatusCode::OK);
+    assert_eq!(cluster.put(0, "/kv/small", "v").await.status, StatusCode::OK);
     drop(slow);
     put(StatusCode::OK).await;
 }
@@ -322,16 +297,14 @@ async fn clients_beyond_the_bound_are_refused_and_keep_nobody_else_out() {
     }
     let url = &cluster.members[0].url;
     let refused = HttpClient::new().get(&format!("{url}/kv/none")).await.unwrap();
-    assert_eq!(
-        (refused.status, body(&refused)["error"].as_str(), refused.headers["retry-after"].to_str().unwrap()),
-        (StatusCode::SERVICE_UNAVAILABLE, Some("too_many_connections"), "1")
-    );
+    assert_error(&refused, StatusCode::SERVICE_UNAVAILABLE, "too_many_connections");
+    assert_eq!(refused.headers["retry-after"], "1");
     // Probes, peers and clients that connected earlier are still served.
     assert_eq!(HttpClient::new().get(&format!("{url}/healthz")).await.unwrap().status, StatusCode::OK);
     let (stream, patience) = (format!("{url}/raft/stream"), Duration::from_secs(5));
     let peer = HttpClient::new().send(Method::POST, &stream, &[], Bytes::new(), patience).await.unwrap();
     assert_eq!(peer.status, StatusCode::BAD_REQUEST);
-    assert_eq!(cluster.ask(0, Method::PUT, "/kv/k", &[], "v").await.unwrap().status, StatusCode::OK);
+    assert_eq!(cluster.put(0, "/kv/k", "v").await.status, StatusCode::OK);
     drop(open);
     cluster
         .until("there is room again", async |_| {
@@ -343,7 +316,7 @@ async fn clients_beyond_the_bound_are_refused_and_keep_nobody_else_out() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn refusals_are_json_and_metrics_are_histograms() {
-    let port = crate::ports::free_port();
+    let port = free_port();
     let cluster = Cluster::start(1, &[&format!("--raft-addr=127.0.0.1:{port}")]).await;
     for (method, path, status, code) in [
         (Method::POST, "/kv/k", StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed"),
@@ -358,11 +331,8 @@ async fn refusals_are_json_and_metrics_are_histograms() {
         assert_eq!(answer.headers["content-type"], "application/json");
     }
     let long = cluster.ask(0, Method::POST, "/raft/members", &[], vec![b' '; (2 << 20) + 1]).await.unwrap();
-    assert_eq!(
-        (long.status, body(&long)["error"].as_str()),
-        (StatusCode::PAYLOAD_TOO_LARGE, Some("too_large"))
-    );
-    cluster.ask(0, Method::PUT, "/kv/k", &[], "v").await.unwrap();
+    assert_error(&long, StatusCode::PAYLOAD_TOO_LARGE, "too_large");
+    cluster.put(0, "/kv/k", "v").await;
     let text = String::from_utf8(cluster.get(0, "/metrics").await.unwrap().body.to_vec()).unwrap();
     for line in [
         "raft_role{role=\"leader\"} 1",

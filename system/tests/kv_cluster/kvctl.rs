@@ -5,10 +5,10 @@ use std::{
     process::{Command, Output, Stdio},
 };
 
-use http::{Method, StatusCode};
+use http::StatusCode;
 use serde_json::{Value, json};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, others};
 
 fn kvctl(seeds: &str, args: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_kvctl")).args(["--seeds", seeds]).args(args).output().unwrap()
@@ -18,8 +18,7 @@ fn kvctl(seeds: &str, args: &[&str]) -> Output {
 async fn kvctl_prints_and_exits_as_documented() {
     let mut cluster = Cluster::start(3, &[]).await;
     let leader = cluster.leader().await;
-    let dead = (0..3).find(|index| *index != leader).unwrap();
-    let alive = (0..3).find(|index| *index != leader && *index != dead).unwrap();
+    let (dead, alive) = (others(leader)[0], others(leader)[1]);
     cluster.kill(dead);
     let seeds = format!("{},{}", cluster.members[dead].url, cluster.members[alive].url);
     let run = |args: &[&str]| {
@@ -77,7 +76,7 @@ async fn one_reachable_node_is_enough_for_kvctl() {
         assert_eq!(String::from_utf8(output.stdout).unwrap(), printed, "{:?}", output.stderr);
     }
     // A client that does not ask for forwarding is redirected to the leader.
-    let sent = cluster.ask((leader + 1) % 3, Method::PUT, "/kv/k", &[], "v").await.unwrap();
+    let sent = cluster.put((leader + 1) % 3, "/kv/k", "v").await;
     assert_eq!(sent.status, StatusCode::TEMPORARY_REDIRECT);
 }
 
@@ -86,7 +85,7 @@ async fn kvctl_says_when_a_write_may_have_been_done() {
     // The leader stays leader long after it last heard from the others.
     let cluster = Cluster::start(3, &["--election-ms=10000"]).await;
     let leader = cluster.leader().await;
-    for other in (0..3).filter(|index| *index != leader) {
+    for other in others(leader) {
         cluster.signal(other, "STOP");
     }
     let output = kvctl(&cluster.members[leader].url, &["--timeout", "1", "put", "k", "v"]);

@@ -1,52 +1,31 @@
-//! Disks that come back older or empty, and what an administrator does then, as `docs/kv.md` says it.
+//! Disks that come back older or empty, and the recovery procedures of `docs/kv.md`.
 
 use std::{
     fs,
     os::unix::fs::PermissionsExt as _,
-    path::Path,
     process::{Command, Output},
 };
 
 use http::{Method, StatusCode};
 
-use crate::cluster::Cluster;
+use crate::{cluster::Cluster, common::copy_dir};
 
-fn copy(from: &Path, to: &Path) {
-    let _ = fs::remove_dir_all(to);
-    fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(from).unwrap() {
-        let entry = entry.unwrap();
-        let to = to.join(entry.file_name());
-        if entry.file_type().unwrap().is_dir() {
-            copy(&entry.path(), &to);
-        } else {
-            fs::copy(entry.path(), to).unwrap();
-        }
-    }
-}
-
-/// A cluster of three where `behind` are back on copies from before the last write; all are stopped.
-async fn set_back(behind: &[usize]) -> Cluster {
+/// A stopped cluster of three, in which the members `behind` are restored to before the last write.
+async fn roll_back(behind: &[usize]) -> Cluster {
     let mut cluster = Cluster::start(3, &[]).await;
     cluster.write(Method::PUT, "/kv/k", "old").await;
     cluster.wait_for_equal_state().await;
     let copies = tempfile::tempdir().unwrap();
-    for index in 0..3 {
-        cluster.stop(index).await;
-    }
+    cluster.stop_all().await;
     for index in behind {
-        copy(&cluster.data_dir(*index), &copies.path().join(index.to_string()));
+        copy_dir(&cluster.data_dir(*index), &copies.path().join(index.to_string()));
     }
-    for index in 0..3 {
-        cluster.spawn(index);
-    }
+    cluster.spawn_all();
     cluster.write(Method::PUT, "/kv/k", "new").await;
     cluster.wait_for_equal_state().await;
-    for index in 0..3 {
-        cluster.stop(index).await;
-    }
+    cluster.stop_all().await;
     for index in behind {
-        copy(&copies.path().join(index.to_string()), &cluster.data_dir(*index));
+        copy_dir(&copies.path().join(index.to_string()), &cluster.data_dir(*index));
     }
     cluster
 }
@@ -87,10 +66,8 @@ async fn join(cluster: &mut Cluster, leader: usize, name: &str) -> usize {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rolled_back_member_is_excluded_until_it_is_added_again() {
-    let mut cluster = set_back(&[0]).await;
-    for index in 0..3 {
-        cluster.spawn(index);
-    }
+    let mut cluster = roll_back(&[0]).await;
+    cluster.spawn_all();
     assert_excluded(&mut cluster, 0, "came back with an older copy").await;
     let leader = cluster.wait_for_leader(&[1, 2]).await;
     assert_eq!(cluster.get(leader, "/kv/k").await.unwrap().body, "new");
@@ -108,20 +85,20 @@ async fn a_leader_detects_a_member_restored_from_a_live_copy() {
     cluster.wait_for_equal_state().await;
     let member = (cluster.leader().await + 1) % 3;
     let saved = tempfile::tempdir().unwrap();
-    copy(&cluster.data_dir(member), saved.path());
+    copy_dir(&cluster.data_dir(member), saved.path());
     cluster.write(Method::PUT, "/kv/k", "new").await;
     cluster.wait_for_equal_state().await;
     cluster.stop(member).await;
-    copy(saved.path(), &cluster.data_dir(member));
+    copy_dir(saved.path(), &cluster.data_dir(member));
     cluster.spawn(member);
     assert_excluded(&mut cluster, member, "came back with an older copy").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rolled_back_majority_elects_no_leader_while_the_intact_member_runs() {
-    let mut cluster = set_back(&[0, 1]).await;
+    let mut cluster = roll_back(&[0, 1]).await;
     cluster.spawn(2);
-    cluster.until("the last one serves", async |c| c.get(2, "/healthz").await.is_ok().then_some(())).await;
+    cluster.until_status(2, "/healthz", StatusCode::OK).await;
     for index in [0, 1] {
         cluster.spawn(index);
     }
@@ -130,9 +107,7 @@ async fn a_rolled_back_majority_elects_no_leader_while_the_intact_member_runs() 
     }
     assert_eq!(cluster.get(2, "/readyz").await.unwrap().status, StatusCode::SERVICE_UNAVAILABLE);
     // The administrator declares this member's state authoritative.
-    for index in 0..3 {
-        cluster.stop(index).await;
-    }
+    cluster.stop_all().await;
     cluster.spawn_with(2, &["--force-new-cluster"]);
     cluster.wait_for_leader(&[2]).await;
     join(&mut cluster, 2, "kv1").await;
@@ -147,7 +122,7 @@ async fn a_rolled_back_majority_elects_no_leader_while_the_intact_member_runs() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_intact_member_that_returns_to_a_rolled_back_majority_is_excluded() {
-    let mut cluster = set_back(&[0, 1]).await;
+    let mut cluster = roll_back(&[0, 1]).await;
     for index in [0, 1] {
         cluster.spawn(index);
     }
@@ -166,9 +141,7 @@ async fn empty_disks_do_not_bootstrap_while_a_founder_is_down_or_has_data() {
     let mut cluster = Cluster::start(3, &[]).await;
     cluster.write(Method::PUT, "/kv/k", "v").await;
     cluster.wait_for_equal_state().await;
-    for index in 0..3 {
-        cluster.stop(index).await;
-    }
+    cluster.stop_all().await;
     for index in [0, 1] {
         fs::remove_dir_all(cluster.data_dir(index)).unwrap();
         cluster.spawn(index);

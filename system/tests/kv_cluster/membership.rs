@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use crate::{cluster::Cluster, ports::free_port};
+use crate::{
+    cluster::{Cluster, assert_error, body},
+    common::free_port,
+};
 
 async fn add(cluster: &Cluster, leader: usize, new: usize) -> (StatusCode, Value) {
     add_as(cluster, leader, new, false).await
@@ -14,14 +16,11 @@ async fn add(cluster: &Cluster, leader: usize, new: usize) -> (StatusCode, Value
 
 async fn add_as(cluster: &Cluster, leader: usize, new: usize, learner: bool) -> (StatusCode, Value) {
     let new = &cluster.members[new];
-    let body = json!({ "id": new.name, "url": new.url, "learner": learner }).to_string();
-    let url = format!("{}/raft/members", cluster.members[leader].url);
-    let answer = cluster
-        .client
-        .send(Method::POST, &url, &[], Bytes::from(body), Duration::from_secs(90))
-        .await
-        .unwrap();
-    (answer.status, serde_json::from_slice(&answer.body).unwrap())
+    let member = json!({ "id": new.name, "url": new.url, "learner": learner }).to_string();
+    let url = cluster.url(leader, "/raft/members");
+    let answer =
+        cluster.client.send(Method::POST, &url, &[], member.into(), Duration::from_secs(90)).await.unwrap();
+    (answer.status, body(&answer))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -33,7 +32,7 @@ async fn a_node_that_raft_cannot_reach_gets_no_vote() {
     let (status, refused) = add(&cluster, 0, joiner).await;
     assert_eq!((status, refused["error"].as_str()), (StatusCode::CONFLICT, Some("member_unreachable")));
     // With its vote nothing could be committed any more.
-    let written = cluster.ask(0, Method::PUT, "/kv/k", &[], "v").await.unwrap();
+    let written = cluster.put(0, "/kv/k", "v").await;
     assert_eq!(written.status, StatusCode::OK);
     let members = cluster.json(0, "/raft/members").await.unwrap();
     assert_eq!(members["members"].as_array().unwrap().len(), 1);
@@ -49,11 +48,7 @@ async fn a_member_that_moved_is_added_where_it_is() {
         cluster.kill(moved);
         cluster.move_to(moved, free_port());
         cluster.spawn(moved);
-        cluster
-            .until("the member serves at its new address", async |cluster| {
-                cluster.get(moved, "/healthz").await.is_ok().then_some(())
-            })
-            .await;
+        cluster.until_status(moved, "/healthz", StatusCode::OK).await;
         let (status, members) = add(&cluster, leader, moved).await;
         assert_eq!(status, StatusCode::OK, "{members}");
         cluster.write(Method::PUT, "/kv/k", "after").await;
@@ -91,12 +86,11 @@ async fn a_learner_follows_until_it_gets_its_vote() {
     assert_eq!(cluster.json(learner, "/raft/state").await.unwrap()["role"], "learner");
     assert_eq!(cluster.get(learner, "/kv/k").await.unwrap().body, "v");
     let refused = cluster.ask(0, Method::POST, "/raft/transfer", &[], r#"{"to":"kv2"}"#).await.unwrap();
-    let error: Value = serde_json::from_slice(&refused.body).unwrap();
-    assert_eq!((refused.status, &error["error"]), (StatusCode::CONFLICT, &json!("invalid_change")));
-    assert!(error["message"].as_str().unwrap().contains("'kv2' is a learner"), "{error}");
+    assert_error(&refused, StatusCode::CONFLICT, "invalid_change");
+    assert!(body(&refused)["message"].as_str().unwrap().contains("'kv2' is a learner"), "{refused:?}");
     // Writes do not wait for the learner.
     cluster.signal(learner, "STOP");
-    assert_eq!(cluster.ask(0, Method::PUT, "/kv/k", &[], "w").await.unwrap().status, StatusCode::OK);
+    assert_eq!(cluster.put(0, "/kv/k", "w").await.status, StatusCode::OK);
     cluster.signal(learner, "CONT");
 
     let (status, members) = add(&cluster, 0, learner).await;
@@ -119,9 +113,8 @@ async fn leadership_is_not_handed_to_a_member_that_is_gone() {
     let before = cluster.json(leader, "/raft/state").await.unwrap()["term"].clone();
     let to = json!({ "to": cluster.members[gone].name }).to_string();
     let refused = cluster.ask(leader, Method::POST, "/raft/transfer", &[], to).await.unwrap();
-    let error: Value = serde_json::from_slice(&refused.body).unwrap();
-    assert_eq!((refused.status, &error["error"]), (StatusCode::CONFLICT, &json!("member_unreachable")));
-    let written = cluster.ask(leader, Method::PUT, "/kv/k", &[], "v").await.unwrap();
+    assert_error(&refused, StatusCode::CONFLICT, "member_unreachable");
+    let written = cluster.put(leader, "/kv/k", "v").await;
     assert_eq!(written.status, StatusCode::OK, "the leader gave up its place");
     assert_eq!(cluster.json(leader, "/raft/state").await.unwrap()["term"], before);
 }
@@ -134,9 +127,7 @@ async fn members_that_all_moved_find_each_other_when_one_is_told() {
         cluster.stop(index).await;
         cluster.move_to(index, free_port());
     }
-    for index in 0..3 {
-        cluster.spawn(index);
-    }
+    cluster.spawn_all();
     cluster
         .until("the first says what is missing", async |cluster| {
             let ready = cluster.get(0, "/readyz").await.ok()?;

@@ -7,21 +7,9 @@ use bytes::Bytes;
 use http::{Method, StatusCode};
 
 use crate::{
-    cluster::Cluster,
+    cluster::{Cluster, others},
     faults::{FAST, WHOLE, start_load},
 };
-
-fn others(of: usize) -> Vec<usize> {
-    (0..3).filter(|index| *index != of).collect()
-}
-
-/// A member that is back serves linearizable reads, and the first one it answers is right.
-async fn read_again(cluster: &Cluster, member: usize, expected: &Bytes) {
-    let read = cluster.until("a member that is back reads", async |cluster| {
-        cluster.get(member, "/kv/k").await.ok().filter(|read| read.status == StatusCode::OK)
-    });
-    assert_eq!(read.await.body, *expected);
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_in_the_minority_confirms_nothing_and_reads_nothing_stale() {
@@ -55,9 +43,10 @@ async fn a_leader_in_the_minority_confirms_nothing_and_reads_nothing_stale() {
         cluster.part(old, false);
         cluster.wait_until_whole(old).await;
         assert!(began.elapsed() < WHOLE, "whole again after {:?} only", began.elapsed());
-        read_again(&cluster, old, &value("after")).await;
+        // The first read that it answers must be current.
+        assert_eq!(cluster.until_status(old, "/kv/k", StatusCode::OK).await.body, value("after"));
     }
-    load.judge(&cluster).await;
+    load.verify(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -81,7 +70,7 @@ async fn a_follower_in_the_minority_neither_disturbs_the_majority_nor_answers_fo
     cluster.part(apart, false);
     cluster.wait_for_equal_state().await;
     assert!(began.elapsed() < WHOLE, "whole again after {:?} only", began.elapsed());
-    read_again(&cluster, apart, &Bytes::from_static(b"49")).await;
+    assert_eq!(cluster.until_status(apart, "/kv/k", StatusCode::OK).await.body, "49");
     // Thanks to pre-vote, its return did not depose the leader.
     assert_eq!(term(cluster.json(leader, "/raft/state").await.unwrap()), before, "pre-vote is off");
 }

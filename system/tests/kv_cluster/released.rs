@@ -1,36 +1,28 @@
 //! Data directories that earlier releases wrote.
 
-use std::{
-    collections::BTreeMap,
-    process::Command,
-    time::{Duration, Instant},
-};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use queuebench_system::{
     kv::{client::KvClient, server::KvServer, service::Consistency, store::Store},
     raft::{identity::Membership, node::NodeConfig},
 };
-use tokio::net::TcpListener;
 
-use crate::cluster::{HEAL, ONE};
+use crate::{
+    cluster::{HEAL, ONE},
+    common::{listen, released_data, wait_for},
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn data_of_the_first_release_opens_whole() {
     let _turn = ONE.lock().await;
-    let dir = tempfile::tempdir().unwrap();
-    let data = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/8dd12f3.tar.xz");
-    assert!(Command::new("tar").args(["-xJf", data, "-C"]).arg(dir.path()).status().unwrap().success());
+    let dir = released_data();
     let known: Vec<_> = (19311..=19313).map(|port| format!("http://127.0.0.1:{port}")).collect();
-    let (mut listeners, mut urls) = (Vec::new(), Vec::new());
-    for _ in &known {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        urls.push(format!("http://{}", listener.local_addr().unwrap()));
-        listeners.push(listener);
-    }
+    let listeners = [listen().await, listen().await, listen().await];
+    let urls: Vec<_> = listeners.iter().map(|(_, url)| url.clone()).collect();
     let detours: BTreeMap<_, _> = known.iter().cloned().zip(urls.iter().cloned()).collect();
     let mut servers = Vec::new();
-    for (index, listener) in listeners.into_iter().enumerate() {
+    for (index, (listener, _)) in listeners.into_iter().enumerate() {
         let name = format!("kv{}", index + 1);
         let founders = Membership::Founder(known.clone());
         let config = NodeConfig {
@@ -47,15 +39,9 @@ async fn data_of_the_first_release_opens_whole() {
             let keys: Vec<_> = (1..=400).map(|number| value(format!("key/{number}"))).collect();
             (value("ready".into()), value("new".into()), keys)
         };
-        let began = Instant::now();
-        let (ready, new, keys) = loop {
-            match server.kv().read(Consistency::Linearizable, read).await {
-                Ok(found) => break found,
-                // It may not know the leader yet.
-                Err(error) => assert!(began.elapsed() < HEAL, "{error}"),
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        };
+        // It may not know the leader yet.
+        let read = async || server.kv().read(Consistency::Linearizable, read).await.ok();
+        let (ready, new, keys) = wait_for("a linearizable read", HEAL, read).await;
         assert_eq!((ready, new), (Some("yes".into()), Some("v".into())));
         for (number, value) in (1..).zip(keys) {
             let written = (number % 10 != 1).then(|| Bytes::from(format!("value é {number}")));

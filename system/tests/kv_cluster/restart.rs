@@ -108,14 +108,11 @@ async fn members_serve_all_keys_again_after_a_stop_and_a_kill() {
             }
             let path = format!("/kv/{}", key(count - 1));
             for &index in &gone {
-                let read = cluster.until("a linearizable read", async |cluster| {
-                    cluster.get(index, &path).await.ok().filter(|answer| answer.status == StatusCode::OK)
-                });
-                assert_eq!(read.await.body.len(), VALUE_BYTES);
+                assert_eq!(cluster.until_status(index, &path, StatusCode::OK).await.body.len(), VALUE_BYTES);
                 let took = began.elapsed();
                 eprintln!("{signal} of {}: member {index} served after {took:?}", gone.len());
                 assert!(long_form().is_none() || took < RESTART_MAX, "member {index} served after {took:?}");
-                let held = cluster.metric(index, "kv_keys").await;
+                let held = cluster.metric(index, "kv_keys").await.unwrap();
                 assert!(held >= f64::from(count), "member {index} has {held} keys");
             }
         }

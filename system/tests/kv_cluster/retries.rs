@@ -17,15 +17,13 @@ use queuebench_system::{
     },
     telemetry::metrics::Registry,
 };
-use tokio::net::TcpListener;
 
-use crate::cluster::HEAL;
+use crate::{cluster::HEAL, common::listen};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_retry_over_quota_gets_the_result_of_the_first_try() {
     let (dir, disk) = (tempfile::tempdir().unwrap(), MemoryDisk::new());
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
+    let (listener, url) = listen().await;
     let founders = Membership::Founder(vec![url.clone()]);
     let config = NodeConfig { segment_bytes: 1 << 16, ..NodeConfig::new("kv1", &url, founders, dir.path()) };
     let server = KvServer::start_on(listener.into(), config.into(), Arc::new(disk.clone())).await.unwrap();

@@ -8,8 +8,8 @@ use queuebench_system::{
 };
 
 use crate::{
-    certificates::certificates,
     cluster::{Cluster, HEAL},
+    common::certificates::certificates,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -42,7 +42,7 @@ async fn administration_and_replication_each_have_their_own_secret() {
     assert_eq!(cluster.write(Method::PUT, "/kv/k", "v").await.status, StatusCode::OK);
     let leader = cluster.leader().await;
     let ask = async |method, path: &str, token: &str| {
-        let url = format!("{}{path}", cluster.members[leader].url);
+        let url = cluster.url(leader, path);
         let headers = [("authorization", &*format!("Bearer {token}"))];
         cluster.client.send(method, &url, &headers, Bytes::new(), HEAL).await.unwrap().status
     };
@@ -93,10 +93,8 @@ async fn certificates_are_renewed_in_place_and_a_foreign_one_is_explained_once_o
     let mut cluster = Cluster::start_secure(3, &[], &tls).await;
     std::fs::copy(folder.path().join("renewed.pem"), &tls.certificates).unwrap();
     let renewed = async |cluster: &Cluster| {
-        let metrics = cluster.get(0, "/metrics").await.ok()?.body;
-        String::from_utf8_lossy(&metrics)
-            .contains("tls_certificate_expires_timestamp_seconds 4102444800")
-            .then_some(())
+        let expires = cluster.metric(0, "tls_certificate_expires_timestamp_seconds").await;
+        (expires == Some(4_102_444_800.0)).then_some(())
     };
     cluster.until("the new certificate is in use", renewed).await;
 

@@ -4,18 +4,17 @@ use std::collections::BTreeMap;
 
 use http::{Method, StatusCode};
 
-use crate::{cluster::Cluster, collector::receiver};
+use crate::{cluster::Cluster, common::collector::receiver};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_write_is_a_span_of_its_clients_trace_with_a_child_for_each_stage() {
     let (collector, mut spans) = receiver().await;
-    let mut cluster = Cluster::start(1, &[&format!("--otlp-endpoint=http://{collector}")]).await;
+    let mut cluster = Cluster::start(1, &[&format!("--otlp-endpoint={collector}")]).await;
     let trace = "0af7651916cd43dd8448eb211c80319c";
     let parent = format!("00-{trace}-b7ad6b7169203331-01");
     let put = cluster.ask(0, Method::PUT, "/kv/k", &[("traceparent", &parent)], "v").await.unwrap();
     assert_eq!(put.status, StatusCode::OK);
-    cluster.signal(0, "TERM");
-    cluster.until_ended(0).await;
+    cluster.stop(0).await;
     let mut found = BTreeMap::new();
     while let Ok((service, span)) = spans.try_recv() {
         assert!(service.contains("kvnode"), "{service}");

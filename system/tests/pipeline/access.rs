@@ -7,7 +7,7 @@ use queuebench_system::pipeline::config::{GatewayConfig, ServerConfig, TlsConfig
 use queuebench_system::pipeline::gateway;
 use rcgen::{CertificateParams, KeyPair};
 
-use crate::client::{Http, eventually, free_port};
+use crate::client::{Http, eventually, nowhere};
 use crate::programs::{Running, command};
 use crate::tls::Identity;
 
@@ -59,12 +59,12 @@ async fn unauthenticated_access_is_logged_unless_a_token_is_set() {
     let folder = tempfile::tempdir().unwrap();
     let (log, token) = (folder.path().join("log"), folder.path().join("token"));
     std::fs::write(&token, "secret\n").unwrap();
-    let nowhere = format!("http://{}", free_port().await);
+    let nowhere = nowhere().await;
     let start = |environment: &[(&str, &str)]| {
         let mut command = command("api-gateway");
         command.env("API_PORT", "0").env("INGEST_URL", &nowhere).envs(environment.iter().copied());
         command.stderr(std::fs::File::create(&log).unwrap());
-        let gateway = tokio::task::block_in_place(|| Running::start(command));
+        let gateway = Running::start(&mut command);
         (gateway, std::fs::read_to_string(&log).unwrap())
     };
     let (open, said) = start(&[("RUST_LOG", "inof"), ("RATE_LIMIT_PERS", "5")]);

@@ -169,20 +169,10 @@ async fn a_healthy_client_is_served_as_before_and_memory_stays_flat_under_every_
         identity.server.certificates, identity.server.key
     );
     std::fs::write(&config, settings).unwrap();
-    let start = |name: &str, environment: &[(&str, &str)]| {
-        let mut command = command(name);
-        command.envs(environment.iter().copied());
-        if name == "api-gateway" {
-            command.arg("--config").arg(&config);
-        }
-        tokio::task::block_in_place(|| Running::start(command))
-    };
-    let processor = start("processor", &[("PROCESSOR_PORT", "0")]);
-    let ingest = start("ingest", &[("INGEST_PORT", "0"), ("PROCESSOR_URL", &processor.url())]);
-    let gateway = start(
-        "api-gateway",
-        &[("API_PORT", "0"), ("INGEST_URL", &ingest.url()), ("PROCESSOR_URL", &processor.url())],
-    );
+    let processor = Running::program("processor", &[("PROCESSOR_PORT", "0")]);
+    let ingest = Running::program("ingest", &[("INGEST_PORT", "0"), ("PROCESSOR_URL", &processor.url())]);
+    let environment = [("API_PORT", "0"), ("INGEST_URL", &ingest.url()), ("PROCESSOR_URL", &processor.url())];
+    let gateway = Running::start(command("api-gateway").envs(environment).arg("--config").arg(&config));
     let to = gateway.address();
     let edge = Arc::new(Edge { plain: to, tls: gateway.tls_address().unwrap(), identity });
     let resident =

@@ -10,7 +10,7 @@ use hyper_util::client::legacy::Client as Pool;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use queuebench_system::pipeline::config::{
-    IngestConfig, ProcessorConfig, ServerConfig, Settings, UpstreamConfig,
+    GatewayConfig, IngestConfig, ProcessorConfig, ServerConfig, Settings, UpstreamConfig,
 };
 use queuebench_system::pipeline::embedded::{self, Embedded};
 use queuebench_system::pipeline::processor::{Parts, Processing, ProcessingError};
@@ -18,6 +18,8 @@ use queuebench_system::pipeline::wire::DataMessage;
 use queuebench_system::queue::{Memory, MemoryConfig};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
+
+use crate::common::{listen, metric};
 
 /// Makes a dead letter of every message, which shows what was in the queue.
 pub(crate) struct Refuse;
@@ -70,32 +72,27 @@ impl Http {
         Self(Pool::builder(TokioExecutor::new()).build_http())
     }
 
-    /// `None` if there is no response.
-    pub(crate) async fn try_post(
+    /// Fails if there is no complete response.
+    pub(crate) async fn try_send(
         &self,
-        to: SocketAddr,
-        path: &str,
-        body: &'static str,
-    ) -> Option<TestResponse> {
-        let request = Request::post(format!("http://{to}{path}")).body(Full::new(body.into())).unwrap();
-        let (head, body) = self.0.request(request).await.ok()?.into_parts();
-        let body = body.collect().await.ok()?.to_bytes();
-        Some(TestResponse {
-            status: head.status,
-            headers: head.headers,
-            body: String::from_utf8(body.into()).unwrap(),
-        })
+        request: Request<Full<Bytes>>,
+    ) -> Result<TestResponse, tower::BoxError> {
+        let (head, body) = self.0.request(request).await?.into_parts();
+        let body = String::from_utf8(body.collect().await?.to_bytes().into()).expect("UTF-8");
+        Ok(TestResponse { status: head.status, headers: head.headers, body })
     }
 
     pub(crate) async fn send(&self, request: Request<Full<Bytes>>) -> TestResponse {
-        let answer = self.0.request(request).await.expect("an answer");
-        let (head, body) = answer.into_parts();
-        let body = body.collect().await.expect("a whole body").to_bytes();
-        TestResponse {
-            status: head.status,
-            headers: head.headers,
-            body: String::from_utf8(body.into()).expect("UTF-8"),
+        self.try_send(request).await.expect("a response")
+    }
+
+    /// Posts to `/ingest` with extra headers.
+    pub(crate) async fn ingest(&self, to: SocketAddr, headers: &[(&str, &str)], body: &str) -> TestResponse {
+        let mut request = Request::post(format!("http://{to}/ingest"));
+        for (name, value) in headers {
+            request = request.header(*name, *value);
         }
+        self.send(request.body(body.to_owned().into()).unwrap()).await
     }
 
     pub(crate) async fn request(
@@ -126,10 +123,13 @@ impl Http {
 
     /// One series of `/metrics`, if it is exposed.
     pub(crate) async fn metric(&self, of: SocketAddr, series: &str) -> Option<f64> {
-        let text = self.get(of, "/metrics").await.body;
-        let line =
-            text.lines().find(|line| line.strip_prefix(series).is_some_and(|rest| rest.starts_with(' ')))?;
-        line.rsplit(' ').next()?.parse().ok()
+        metric(&self.get(of, "/metrics").await.body, series)
+    }
+
+    /// Waits until a processor has processed exactly `count` messages.
+    pub(crate) async fn until_processed(&self, processor: SocketAddr, count: u64) {
+        let stats = || self.json(processor, "/stats");
+        eventually("processing", stats, |stats| stats["pool"]["ProcessedCount"] == count).await;
     }
 }
 
@@ -148,7 +148,7 @@ where
         if check(&seen) {
             return seen;
         }
-        assert!(Instant::now() < until, "{what} did not come about: {seen:?}");
+        assert!(Instant::now() < until, "timed out waiting for {what}: {seen:?}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -180,10 +180,18 @@ pub(crate) fn ingest_config(processor: &str) -> IngestConfig {
     }
 }
 
-/// A port on which nothing listens.
-pub(crate) async fn free_port() -> SocketAddr {
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    listener.local_addr().unwrap()
+pub(crate) fn gateway_config(ingest: &str, processor: &str) -> GatewayConfig {
+    GatewayConfig {
+        server: ServerConfig::loopback(),
+        ingest: UpstreamConfig::to(ingest),
+        processor: UpstreamConfig::to(processor),
+        ..GatewayConfig::default()
+    }
+}
+
+/// A loopback URL at which nothing listens.
+pub(crate) async fn nowhere() -> String {
+    listen().await.1
 }
 
 /// Sends bytes as they are and reads until the server ends the connection or `limit` has passed.

@@ -16,8 +16,8 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use crate::client::{Http, eventually};
+use crate::common::free_port;
 use crate::nats_server::Server;
-use crate::ports::free_port;
 use crate::programs::{Running, command};
 
 /// Requests per second in the full drill and in the short part, which shares the machine with other tests.
@@ -77,7 +77,7 @@ impl Services {
     fn run(&mut self, name: &'static str) {
         let mut command = command(name);
         command.envs(self.environment[name].iter().map(|(name, value)| (name, value)));
-        self.running.insert(name, tokio::task::block_in_place(|| Running::start(command)));
+        self.running.insert(name, Running::start(&mut command));
     }
 
     fn gateway(&self) -> SocketAddr {
@@ -131,11 +131,12 @@ async fn load(to: SocketAddr, rate: u32, seen: &Shared, enough: impl Future<Outp
         let (http, seen) = (http.clone(), Arc::clone(seen));
         clients.spawn(async move {
             let begun = Instant::now();
-            let asking = http.try_post(to, "/ingest", r#"{"source":"drill"}"#);
-            let answer = tokio::time::timeout(PATIENCE, asking).await;
+            let request =
+                http::Request::post(format!("http://{to}/ingest")).body(r#"{"source":"drill"}"#.into());
+            let answer = tokio::time::timeout(PATIENCE, http.try_send(request.unwrap())).await;
             let mut seen = seen.lock();
             seen.streak += 1;
-            let Ok(Some(answer)) = answer else {
+            let Ok(Ok(answer)) = answer else {
                 (seen.unanswered, seen.streak) = (seen.unanswered + 1, 0);
                 return;
             };

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use queuebench_system::pipeline::config::{GatewayConfig, ProcessorConfig, ServerConfig, UpstreamConfig};
+use queuebench_system::pipeline::config::{ProcessorConfig, ServerConfig};
 use queuebench_system::pipeline::processor::{Parts, ProcessingResult};
 use queuebench_system::pipeline::{gateway, ingest, processor};
 use queuebench_system::queue::{Memory, MemoryConfig};
 
-use crate::client::{Http, eventually, ingest_config, pipeline, processor_config};
+use crate::client::{Http, eventually, gateway_config, ingest_config, nowhere, pipeline, processor_config};
 
 #[tokio::test]
 async fn a_processor_that_restarts_is_found_again() {
@@ -17,12 +17,7 @@ async fn a_processor_that_restarts_is_found_again() {
     let address = first.address();
     let ingest = ingest::start(ingest_config(&format!("http://{address}"))).await.unwrap();
     let url = format!("http://{}", ingest.address());
-    let gateway = GatewayConfig {
-        server: ServerConfig::loopback(),
-        ingest: UpstreamConfig::to(&url),
-        ..GatewayConfig::default()
-    };
-    let gateway = gateway::start(gateway).await.unwrap();
+    let gateway = gateway::start(gateway_config(&url, &nowhere().await)).await.unwrap();
     let post = || http.post(gateway.address(), "/ingest", "{}");
     assert_eq!(post().await.status, 200);
     first.shutdown(Duration::from_secs(5)).await.unwrap();
@@ -47,12 +42,7 @@ async fn load_is_balanced_and_a_stopped_processor_is_skipped() {
         let stats = http.json(processor.address(), "/stats").await;
         assert!(stats["queue"]["TotalEnqueued"].as_u64().unwrap() >= 10, "{stats}");
     }
-    let config = GatewayConfig {
-        server: ServerConfig::loopback(),
-        ingest: UpstreamConfig::to(&format!("http://{}", ingest.address())),
-        processor: UpstreamConfig::to(&urls),
-        ..GatewayConfig::default()
-    };
+    let config = gateway_config(&format!("http://{}", ingest.address()), &urls);
     let gateway = gateway::start(config).await.unwrap();
     let status = http.json(gateway.address(), "/status").await;
     assert_eq!(status["processor"]["stats"]["queue"]["TotalEnqueued"], 40, "{status}");
@@ -76,15 +66,11 @@ async fn load_is_balanced_across_processors_without_stream_support() {
     let mut config = ingest_config(&format!("http://{},http://{}", one.address(), two.address()));
     config.processor.plain = true;
     let ingest = ingest::start(config).await.unwrap();
-    let config = GatewayConfig {
-        server: ServerConfig::loopback(),
-        ingest: UpstreamConfig::to(&format!("http://{}", ingest.address())),
-        ..GatewayConfig::default()
-    };
+    let config = gateway_config(&format!("http://{}", ingest.address()), &nowhere().await);
     let gateway = gateway::start(config).await.unwrap();
-    for door in [ingest.address(), gateway.address()] {
+    for entry in [ingest.address(), gateway.address()] {
         for _ in 0..10 {
-            assert_eq!(http.post(door, "/ingest", "{}").await.status, 200);
+            assert_eq!(http.post(entry, "/ingest", "{}").await.status, 200);
         }
     }
     for processor in [&one, &two] {
@@ -111,8 +97,7 @@ async fn nothing_acknowledged_is_lost_when_everything_stops_under_load() {
     for _ in 0..16 {
         let started = Arc::clone(&started);
         clients.spawn(async move {
-            let (http, mut accepted) = (crate::client::Client::connect(to).await, Vec::new());
-            let mut http = http;
+            let (mut http, mut accepted) = (crate::client::Client::connect(to).await, Vec::new());
             let mut waited = false;
             // Ends when the gateway no longer answers.
             while let Some((status, body)) = http.post("/ingest", r#"{"source":"s","data":"d"}"#).await {

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use queuebench_system::pipeline::config::{GrpcConfig, ServerConfig, UpstreamConfig};
 use queuebench_system::pipeline::grpc;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -63,17 +62,12 @@ async fn streams_that_are_opened_and_reset_without_pause_end_the_connection_and_
     let folder = tempfile::tempdir().unwrap();
     let edge = TlsEdge::start(folder.path()).await;
     let taken = flood(edge.connect(b"h2").await).await;
-    assert!(taken < RESETS - 1, "{taken} resets were borne");
+    assert!(taken < RESETS - 1, "{taken} resets were accepted");
 
-    let config = GrpcConfig {
-        address: "127.0.0.1:0".parse().unwrap(),
-        http: ServerConfig::loopback(),
-        processor: UpstreamConfig::to(&format!("http://{}", edge.pipeline.processor.address())),
-        ..GrpcConfig::default()
-    };
+    let config = crate::grpc::config(&format!("http://{}", edge.pipeline.processor.address()));
     let server = grpc::start(config).await.unwrap();
     let taken = flood(TcpStream::connect(server.address()).await.unwrap()).await;
-    assert!(taken < RESETS - 1, "{taken} resets were borne");
+    assert!(taken < RESETS - 1, "{taken} resets were accepted");
 
     let http = Http::new();
     assert_eq!(http.post(edge.pipeline.address(), "/ingest", "{}").await.status, 200);

@@ -1,4 +1,4 @@
-//! The gateway, section 2.1 of the interface, and the defects of section 10 that concern it.
+//! The gateway: routes, proxying, rate limits, tokens and TLS.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -6,29 +6,21 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use http::{Method, Request};
 use http_body_util::Full;
-use queuebench_system::pipeline::config::{GatewayConfig, ServerConfig, UpstreamConfig};
+use queuebench_system::pipeline::config::GatewayConfig;
 use queuebench_system::pipeline::gateway;
 use queuebench_system::pipeline::wire::DataMessage;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::client::{Http, eventually, free_port, pipeline, refusing_pipeline};
+use crate::client::{Http, eventually, gateway_config as config, nowhere, pipeline, refusing_pipeline};
+use crate::common::listen;
 use crate::tls::TlsEdge;
 
+const TRACE: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 const BODY: &str = r#"{"source":"meter-7","data":"kwh=12.4","metadata":{"vu":1,"spike":true}}"#;
-
-fn config(ingest: &str, processor: &str) -> GatewayConfig {
-    GatewayConfig {
-        server: ServerConfig::loopback(),
-        ingest: UpstreamConfig::to(ingest),
-        processor: UpstreamConfig::to(processor),
-        ..GatewayConfig::default()
-    }
-}
 
 /// A third-party upstream: answers every request on a connection with `answer` and records the requests.
 async fn third_party_upstream(answer: &'static str) -> (String, Arc<parking_lot::Mutex<Vec<String>>>) {
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
+    let (listener, url) = listen().await;
     let seen = Arc::new(parking_lot::Mutex::new(Vec::new()));
     let log = Arc::clone(&seen);
     tokio::spawn(async move {
@@ -77,12 +69,7 @@ async fn all_three_ingest_routes_are_one_handler() {
     }
     assert_eq!(http.post(to, "/enqueue", r#"{"id":"a1"}"#).await.status, 202);
     http.post(to, "/enqueue", "[]").await.assert_plain(400, "Invalid request body");
-    eventually(
-        "processing",
-        || http.json(pipeline.processor.address(), "/stats"),
-        |stats| stats["pool"]["ProcessedCount"] == 4,
-    )
-    .await;
+    http.until_processed(pipeline.processor.address(), 4).await;
 }
 
 #[tokio::test]
@@ -119,7 +106,7 @@ async fn status_asks_both_backends_and_names_them() {
         assert_eq!(status["processor"]["healthy"], true);
         assert_eq!(status["processor"]["stats"]["pool"]["workers"], 4);
     }
-    let nowhere = format!("http://{}", free_port().await);
+    let nowhere = nowhere().await;
     let alone = gateway::start(config(&nowhere, &nowhere)).await.unwrap();
     let status = http.json(alone.address(), "/status").await;
     for backend in ["ingest", "processor"] {
@@ -135,7 +122,7 @@ async fn status_asks_both_backends_and_names_them() {
 #[tokio::test]
 async fn upstream_failures_are_what_the_error_table_says() {
     let http = Http::new();
-    let nowhere = format!("http://{}", free_port().await);
+    let nowhere = nowhere().await;
     let down = gateway::start(config(&nowhere, &nowhere)).await.unwrap();
     for _ in 0..10 {
         let answer = http.post(down.address(), "/ingest", BODY).await;
@@ -232,8 +219,7 @@ async fn an_upstream_5xx_is_passed_on_and_counted_as_an_error() {
 
 #[tokio::test]
 async fn a_silent_upstream_costs_three_seconds_at_most() {
-    let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", silent.local_addr().unwrap());
+    let (_silent, url) = listen().await;
     let (gateway, http) = (gateway::start(config(&url, &url)).await.unwrap(), Http::new());
     let begun = Instant::now();
     http.post(gateway.address(), "/ingest", BODY).await.assert_plain(503, "Service unavailable");
@@ -244,36 +230,30 @@ async fn a_silent_upstream_costs_three_seconds_at_most() {
 #[tokio::test]
 async fn request_ids_and_traces_go_through_and_ids_come_back() {
     let (pipeline, http) = (pipeline().await, Http::new());
-    let request = |id: &'static str| {
-        Request::post(format!("http://{}/ingest", pipeline.address()))
-            .header("x-request-id", id)
-            .header("traceparent", "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01")
-            .body(Full::new(Bytes::from_static(BODY.as_bytes())))
-            .unwrap()
+    let send = async |id| {
+        http.ingest(pipeline.address(), &[("x-request-id", id), ("traceparent", TRACE)], BODY).await
     };
-    assert_eq!(http.send(request("abc-1")).await.header("x-request-id"), "abc-1");
-    assert_eq!(http.send(request("two words")).await.header("x-request-id").len(), 32);
+    assert_eq!(send("abc-1").await.header("x-request-id"), "abc-1");
+    assert_eq!(send("two words").await.header("x-request-id").len(), 32);
 }
 
 #[tokio::test]
 async fn traces_reach_the_queue() {
     let pipeline = refusing_pipeline().await;
     let http = Http::new();
-    let trace = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
-    let request = Request::post(format!("http://{}/ingest", pipeline.address()))
-        .header("x-request-id", "abc-1")
-        .header("traceparent", trace)
-        .header("tracestate", "congo=t61rcWkgMzE,rojo=00f067aa0ba902b7")
-        .body(Full::new(Bytes::from_static(BODY.as_bytes())))
-        .unwrap();
-    let id = http.send(request).await.json()["messageId"].as_str().unwrap().to_owned();
+    let state = "congo=t61rcWkgMzE,rojo=00f067aa0ba902b7";
+    let headers = [("x-request-id", "abc-1"), ("traceparent", TRACE), ("tracestate", state)];
+    let id = http.ingest(pipeline.address(), &headers, BODY).await.json()["messageId"]
+        .as_str()
+        .unwrap()
+        .to_owned();
     let letters =
         eventually("a dead letter", async || pipeline.processor.dead_letters(), |l| !l.is_empty()).await;
     let message = &letters[0].message;
     assert_eq!(message.id.as_str(), id);
     let header = |name: &str| message.headers.iter().find(|(n, _)| n == name).map(|(_, value)| value.clone());
-    assert_eq!(header("traceparent").unwrap(), trace);
-    assert_eq!(header("tracestate").unwrap(), "congo=t61rcWkgMzE,rojo=00f067aa0ba902b7");
+    assert_eq!(header("traceparent").unwrap(), TRACE);
+    assert_eq!(header("tracestate").unwrap(), state);
     assert_eq!(header("x-request-id").unwrap(), "abc-1");
     assert_eq!(header("source").unwrap(), "meter-7");
     let wire = DataMessage::parse(&message.payload).unwrap();
@@ -325,12 +305,9 @@ async fn a_client_behind_a_trusted_proxy_has_a_rate_of_its_own() {
         for (client, passed) in ["10.0.0.1", "10.0.0.2"].into_iter().zip(passed) {
             let mut answers = Vec::new();
             for attempt in 0..4 {
-                let request = Request::post(format!("http://{}/ingest", gateway.address()))
-                    // Addresses forged by the client are ignored.
-                    .header("x-forwarded-for", format!("1.1.1.{attempt}, {client}"))
-                    .body(Full::new(Bytes::from_static(BODY.as_bytes())))
-                    .unwrap();
-                answers.push(http.send(request).await.status.as_u16());
+                // Addresses forged by the client are ignored.
+                let forwarded = [("x-forwarded-for", &*format!("1.1.1.{attempt}, {client}"))];
+                answers.push(http.ingest(gateway.address(), &forwarded, BODY).await.status.as_u16());
             }
             let expected: Vec<_> = (0..4).map(|n| if n < passed { 200 } else { 429 }).collect();
             assert_eq!(answers, expected, "{client}");
@@ -340,7 +317,7 @@ async fn a_client_behind_a_trusted_proxy_has_a_rate_of_its_own() {
 
 #[tokio::test]
 async fn metrics_can_be_read_on_a_port_of_their_own_without_the_token() {
-    let (nowhere, http) = (format!("http://{}", free_port().await), Http::new());
+    let (nowhere, http) = (nowhere().await, Http::new());
     let guarded = GatewayConfig {
         bearer_token: Some("secret".into()),
         metrics_port: Some(0),
@@ -371,11 +348,8 @@ async fn a_bearer_token_is_asked_for_everywhere_but_at_probes() {
     for (token, status) in
         [("Bearer secret", 200), ("bearer secret", 200), ("Bearer wrong", 401), ("secret", 401)]
     {
-        let request = Request::post(format!("http://{}/ingest", guarded.address()))
-            .header("authorization", token)
-            .body(Full::new(Bytes::from_static(BODY.as_bytes())))
-            .unwrap();
-        assert_eq!(http.send(request).await.status, status, "{token}");
+        let answer = http.ingest(guarded.address(), &[("authorization", token)], BODY).await;
+        assert_eq!(answer.status, status, "{token}");
     }
 }
 
@@ -389,27 +363,17 @@ async fn batched_responses_match_their_requests() {
         let http = http.clone();
         tasks.spawn(async move {
             let id = format!("r-{index}");
-            let body = if index % 3 == 0 { "[broken".to_owned() } else { BODY.to_owned() };
-            let request = Request::post(format!("http://{to}/ingest"))
-                .header("x-request-id", &id)
-                .body(Full::new(Bytes::from(body)))
-                .unwrap();
-            let answer = http.send(request).await;
+            let body = if index % 3 == 0 { "[broken" } else { BODY };
+            let answer = http.ingest(to, &[("x-request-id", &id)], body).await;
             assert_eq!(answer.header("x-request-id"), id);
             assert_eq!(answer.status.as_u16(), if index % 3 == 0 { 400 } else { 200 }, "{index}");
-            answer.json_id()
+            (answer.status == 200).then(|| answer.json()["messageId"].as_str().unwrap().to_owned())
         });
     }
     let ids: Vec<_> = tasks.join_all().await.into_iter().flatten().collect();
     let distinct: std::collections::BTreeSet<_> = ids.iter().collect();
     assert_eq!((ids.len(), distinct.len()), (266, 266));
     pipeline.shutdown(Duration::from_secs(5)).await.unwrap();
-}
-
-impl crate::client::TestResponse {
-    fn json_id(&self) -> Option<String> {
-        (self.status == 200).then(|| self.json()["messageId"].as_str().unwrap().to_owned())
-    }
 }
 
 #[tokio::test]

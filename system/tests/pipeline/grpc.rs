@@ -1,4 +1,4 @@
-//! The gRPC server, section 3 of the interface.
+//! The gRPC server: calls, limits, errors, health and TLS.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -13,9 +13,7 @@ use tokio::net::TcpStream;
 use tonic::transport::Channel;
 use tonic::{Code, Request};
 
-use crate::client::{
-    Http, eventually, free_port, pipeline, processor_config, read_to_end, refusing_pipeline,
-};
+use crate::client::{Http, eventually, nowhere, pipeline, processor_config, read_to_end, refusing_pipeline};
 
 pub(crate) fn config(processor: &str) -> GrpcConfig {
     GrpcConfig {
@@ -54,12 +52,7 @@ async fn unary_and_streaming_calls_reach_the_processor() {
     assert_eq!(none.message_id, "batch-0");
 
     let http = Http::new();
-    eventually(
-        "processing",
-        || http.json(processor.address(), "/stats"),
-        |stats| stats["pool"]["ProcessedCount"] == 26,
-    )
-    .await;
+    http.until_processed(processor.address(), 26).await;
     let calls = r#"grpc_requests_total{method="Ingest",code="Ok"}"#;
     assert_eq!(http.metric(server.http_address(), calls).await, Some(1.0));
     assert_eq!(http.get(server.http_address(), "/ready").await.status, 200);
@@ -69,7 +62,8 @@ async fn unary_and_streaming_calls_reach_the_processor() {
 #[tokio::test]
 async fn a_client_may_send_many_small_messages_without_a_pause() {
     const MESSAGES: usize = 5_000;
-    let processor = processor::start(processor_config_for(MESSAGES)).await.unwrap();
+    let queue_size = MESSAGES.try_into().unwrap();
+    let processor = processor::start(ProcessorConfig { queue_size, ..processor_config() }).await.unwrap();
     let server = grpc::start(config(&format!("http://{}", processor.address()))).await.unwrap();
     let message = request(b"30 bytes").encode_to_vec();
     let head = [&[0][..], &u32::try_from(message.len()).unwrap().to_be_bytes()].concat();
@@ -89,14 +83,10 @@ async fn a_client_may_send_many_small_messages_without_a_pause() {
     assert_eq!(answer.message_id, format!("batch-{MESSAGES}"));
 }
 
-fn processor_config_for(messages: usize) -> ProcessorConfig {
-    ProcessorConfig { queue_size: i64::try_from(messages).unwrap(), ..processor_config() }
-}
-
 #[tokio::test]
 async fn connections_are_bounded_and_silent_ones_cut_off() {
     let limit = Duration::from_secs(8);
-    let mut config = config(&format!("http://{}", free_port().await));
+    let mut config = config(&nowhere().await);
     config.http.header_timeout_ms = 600;
     config.http.max_connections = 1;
     let server = grpc::start(config).await.unwrap();
@@ -104,7 +94,7 @@ async fn connections_are_bounded_and_silent_ones_cut_off() {
     let connections = || async { Http::new().metric(server.http_address(), "grpc_connections").await };
     // The server sends its SETTINGS frame first.
     assert!(read_to_end(&mut silent, limit).await.1, "a client that says nothing");
-    eventually("its place to come back", connections, |open| *open == Some(0.0)).await;
+    eventually("its slot to be freed", connections, |open| *open == Some(0.0)).await;
     let _there = channel(&server).await;
     eventually("a client to be there", connections, |open| *open == Some(1.0)).await;
     let mut refused = TcpStream::connect(server.address()).await.unwrap();
@@ -115,7 +105,7 @@ async fn connections_are_bounded_and_silent_ones_cut_off() {
 
 #[tokio::test]
 async fn calls_over_the_in_flight_limit_are_refused() {
-    let mut config = config(&format!("http://{}", free_port().await));
+    let mut config = config(&nowhere().await);
     config.http.max_in_flight_bytes = 100;
     let server = grpc::start(config).await.unwrap();
     let mut client = IngestServiceClient::new(channel(&server).await);
@@ -129,7 +119,7 @@ async fn calls_over_the_in_flight_limit_are_refused() {
 
 #[tokio::test]
 async fn failures_are_internal_and_name_the_index() {
-    let server = grpc::start(config(&format!("http://{}", free_port().await))).await.unwrap();
+    let server = grpc::start(config(&nowhere().await)).await.unwrap();
     let mut client = IngestServiceClient::new(channel(&server).await);
     let status = client.ingest(request(b"x")).await.unwrap_err();
     assert_eq!(status.code(), Code::Internal);
@@ -197,7 +187,7 @@ async fn health_and_reflection_answer() {
     use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
     use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 
-    let server = grpc::start(config(&format!("http://{}", free_port().await))).await.unwrap();
+    let server = grpc::start(config(&nowhere().await)).await.unwrap();
     let channel = channel(&server).await;
     let check = HealthCheckRequest { service: "diplom.v1.IngestService".into() };
     let health = HealthClient::new(channel.clone()).check(check).await.unwrap().into_inner();

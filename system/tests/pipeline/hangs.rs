@@ -7,16 +7,10 @@ use queuebench_system::pipeline::config::{GatewayConfig, ServerConfig, UpstreamC
 use queuebench_system::pipeline::gateway::{self, Gateway};
 use queuebench_system::pipeline::{grpc, ingest};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 
-use crate::client::{Http, eventually, free_port, ingest_config};
-
-/// Simulates a frozen process: the kernel accepts connections, but nothing reads them.
-async fn frozen() -> (TcpListener, String) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    (listener, url)
-}
+use crate::client::{Http, eventually, ingest_config, nowhere};
+use crate::common::listen;
 
 async fn gateway_to(ingest: UpstreamConfig, server: ServerConfig) -> Gateway {
     gateway::start(GatewayConfig { server, ingest, ..GatewayConfig::default() }).await.unwrap()
@@ -24,7 +18,7 @@ async fn gateway_to(ingest: UpstreamConfig, server: ServerConfig) -> Gateway {
 
 #[tokio::test]
 async fn a_breaker_stays_open_until_a_probe_was_answered() {
-    let (_frozen, url) = frozen().await;
+    let (_frozen, url) = listen().await;
     let ingest = UpstreamConfig { timeout_ms: 100, ..UpstreamConfig::to(&url) };
     let gateway = gateway_to(ingest, ServerConfig::loopback()).await;
     let http = Http::new();
@@ -43,8 +37,8 @@ async fn a_breaker_stays_open_until_a_probe_was_answered() {
     }
 }
 
-/// Sends the bytes and disconnects.
-async fn leave(to: SocketAddr, body: &str) -> TcpStream {
+/// Sends a request without reading the response. Dropping the stream abandons it.
+async fn post_raw(to: SocketAddr, body: &str) -> TcpStream {
     let mut stream = TcpStream::connect(to).await.unwrap();
     let head = format!("POST /ingest HTTP/1.1\r\nhost: x\r\ncontent-length: {}\r\n\r\n", body.len());
     stream.write_all(format!("{head}{body}").as_bytes()).await.unwrap();
@@ -53,7 +47,7 @@ async fn leave(to: SocketAddr, body: &str) -> TcpStream {
 
 #[tokio::test]
 async fn clients_who_give_up_are_counted() {
-    let (_frozen, url) = frozen().await;
+    let (_frozen, url) = listen().await;
     let http = Http::new();
     let ingest = ingest::start(ingest_config(&url)).await.unwrap();
     let gateway = gateway_to(UpstreamConfig::to(&url), ServerConfig::loopback()).await;
@@ -64,20 +58,19 @@ async fn clients_who_give_up_are_counted() {
         (ingest.address(), r#"ingest_requests_total{status="client_gone"}"#),
     ] {
         let before = http.metric(service, series).await.unwrap_or(0.0);
-        let client = leave(service, "{}").await;
+        let client = post_raw(service, "{}").await;
         let waiting = || http.metric(service, "requests_in_flight_bytes");
         eventually("its request to wait", waiting, |bytes| *bytes == Some(2.0)).await;
         drop(client);
         eventually(series, || http.metric(service, series), |count| *count > Some(before)).await;
     }
     let stats = http.json(ingest.address(), "/stats").await;
-    assert_eq!(stats["TotalReceived"], stats["TotalFailed"], "each that was received has a fate");
+    assert_eq!(stats["TotalReceived"], stats["TotalFailed"], "every received message is counted as failed");
 }
 
 /// Accepts a stream and never reads from it.
 async fn never_reads() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
+    let (listener, url) = listen().await;
     tokio::spawn(async move {
         let mut open = Vec::new();
         while let Ok((mut stream, _)) = listener.accept().await {
@@ -100,7 +93,7 @@ async fn queued_requests_stay_in_flight_after_their_client_disconnects() {
     let (http, body) = (Http::new(), "x".repeat(40_000));
     let gone = r#"http_requests_total{method="POST",endpoint="/ingest",status="499"}"#;
     for count in [1.0, 2.0] {
-        let client = leave(gateway.address(), &body).await;
+        let client = post_raw(gateway.address(), &body).await;
         let in_work = || http.metric(gateway.address(), "requests_in_flight_bytes");
         eventually("the body to wait", in_work, |bytes| *bytes == Some(40_000.0 * count)).await;
         drop(client);
@@ -115,21 +108,25 @@ async fn queued_requests_stay_in_flight_after_their_client_disconnects() {
 #[tokio::test]
 async fn entry_points_stay_ready_during_a_queue_outage() {
     let http = Http::new();
-    let nowhere = format!("http://{}", free_port().await);
+    let nowhere = nowhere().await;
     let ingest = ingest::start(ingest_config(&nowhere)).await.unwrap();
     assert_eq!(http.get(ingest.address(), "/ready").await.status, 503);
     let url = format!("http://{}", ingest.address());
     let gateway = gateway_to(UpstreamConfig::to(&url), ServerConfig::loopback()).await;
     // Any service that responds will do as the gRPC server's upstream.
     let grpc = grpc::start(crate::grpc::config(&url)).await.unwrap();
-    for door in [gateway.address(), grpc.http_address()] {
-        assert_eq!(http.get(door, "/ready").await.status, 200);
+    for entry in [gateway.address(), grpc.http_address()] {
+        assert_eq!(http.get(entry, "/ready").await.status, 200);
     }
     let answer = http.post(gateway.address(), "/ingest", "{}").await;
     answer.assert_plain(503, "Failed to process message");
     assert_eq!(answer.header("retry-after"), "1");
     ingest.shutdown(Duration::from_secs(5)).await;
-    for door in [gateway.address(), grpc.http_address()] {
-        assert_eq!(http.get(door, "/ready").await.status, 200, "clients are to hear it from the front door");
+    for entry in [gateway.address(), grpc.http_address()] {
+        assert_eq!(
+            http.get(entry, "/ready").await.status,
+            200,
+            "entry points stay ready to report the outage"
+        );
     }
 }

@@ -1,8 +1,8 @@
-//! The ingest service, section 2.2 of the interface.
+//! The ingest service: accepted and refused bodies, counters and probes.
 
 use http::Method;
 
-use crate::client::{Http, free_port, ingest_config, pipeline};
+use crate::client::{Http, ingest_config, nowhere, pipeline};
 use queuebench_system::pipeline::ingest;
 
 #[tokio::test]
@@ -67,7 +67,7 @@ async fn health_and_metrics_answer_any_method_and_readiness_follows_the_processo
         assert_eq!(http.request(method, to, "/metrics", "").await.status, 200);
     }
     assert_eq!(http.get(to, "/ready").await.status, 200);
-    let alone = ingest::start(ingest_config(&format!("http://{}", free_port().await))).await.unwrap();
+    let alone = ingest::start(ingest_config(&nowhere().await)).await.unwrap();
     assert_eq!(http.get(alone.address(), "/ready").await.status, 503);
     assert_eq!(http.get(alone.address(), "/health").await.status, 200);
 }
@@ -75,7 +75,7 @@ async fn health_and_metrics_answer_any_method_and_readiness_follows_the_processo
 #[tokio::test]
 async fn without_a_processor_messages_fail_and_are_counted() {
     let http = Http::new();
-    let ingest = ingest::start(ingest_config(&format!("http://{}", free_port().await))).await.unwrap();
+    let ingest = ingest::start(ingest_config(&nowhere().await)).await.unwrap();
     for _ in 0..3 {
         let answer = http.post(ingest.address(), "/ingest", "{}").await;
         answer.assert_plain(503, "Failed to process message");

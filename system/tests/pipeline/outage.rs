@@ -13,9 +13,9 @@ async fn without_its_queue_a_processor_fails_fast_logs_once_and_exits_promptly()
     let path = folder.path().join("log");
     let mut command = command("processor");
     command.env("PROCESSOR_PORT", "0").env("QUEUE_TYPE", "nats");
-    command.env("NATS_URL", format!("nats://127.0.0.1:{}", nats.port));
+    command.env("NATS_URL", nats.url());
     command.stderr(std::fs::File::create(&path).unwrap());
-    let mut processor = tokio::task::block_in_place(|| Running::start(command));
+    let mut processor = Running::start(&mut command);
     let http = Http::new();
     let post = || http.post(processor.address(), "/enqueue", "{}");
     assert_eq!(post().await.status, 202);
@@ -30,8 +30,7 @@ async fn without_its_queue_a_processor_fails_fast_logs_once_and_exits_promptly()
     assert_eq!(lines("the queue is lost").await, 1);
     nats.kill();
     let asked = Instant::now();
-    processor.signal("-TERM");
-    assert_eq!(processor.ended().await.code(), Some(0));
+    processor.stop().await;
     // The shutdown deadline is 30 s.
     assert!(asked.elapsed() < Duration::from_secs(10), "{:?}", asked.elapsed());
 }

@@ -1,4 +1,4 @@
-//! The processor, section 2.3 of the interface, and its workers.
+//! The processor and its workers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -145,7 +145,7 @@ async fn a_full_queue_is_503_and_its_bound_is_exact() {
     assert_eq!(http.json(to, "/stats").await["queue"]["CurrentSize"], 10);
     assert_eq!(http.metric(to, r#"processor_refused_total{reason="queue_full"}"#).await, Some(1.0));
     gate.add_permits(10);
-    eventually("work", || http.json(to, "/stats"), |stats| stats["pool"]["ProcessedCount"] == 10).await;
+    http.until_processed(to, 10).await;
     assert_eq!(http.post(to, "/enqueue", &body("12", "x")).await.status, 202);
     gate.add_permits(1);
     processor.shutdown(Duration::from_secs(5)).await.unwrap();
@@ -161,7 +161,7 @@ async fn failures_are_tried_again_and_end_as_dead_letters_without_holding_up_oth
     let processor = processor::start_with(config, parts).await.unwrap();
     let (http, to) = (Http::new(), processor.address());
     assert_eq!(http.post(to, "/enqueue", &body("third-time", "third")).await.status, 202);
-    eventually("the third attempt", || http.json(to, "/stats"), |s| s["pool"]["ProcessedCount"] == 1).await;
+    http.until_processed(to, 1).await;
     assert_eq!(attempts.load(Ordering::SeqCst), 3);
 
     attempts.store(0, Ordering::SeqCst);
@@ -206,13 +206,8 @@ async fn an_unparsable_message_becomes_a_dead_letter_at_once() {
     let publisher = queue.publisher(Arc::new(())).await.unwrap();
     let junk = queuebench_system::message::Message::new(&b"\xff not json"[..]);
     assert_eq!(publisher.publish(junk, Token(1)).await.unwrap(), Submitted::Acknowledged);
-    let http = Http::new();
-    eventually(
-        "a dead letter",
-        || http.json(processor.address(), "/stats"),
-        |s| s["pool"]["ErrorCount"] == 1,
-    )
-    .await;
+    let (http, to) = (Http::new(), processor.address());
+    eventually("a dead letter", || http.json(to, "/stats"), |s| s["pool"]["ErrorCount"] == 1).await;
     assert_eq!(processor.dead_letters()[0].attempts, 0);
     processor.shutdown(Duration::from_secs(5)).await.unwrap();
 }
@@ -292,12 +287,9 @@ async fn shutdown_processes_every_acknowledged_message() {
         })),
     };
     let processor = processor::start_with(processor_config(), parts).await.unwrap();
-    let http = Http::new();
+    let (http, to) = (Http::new(), processor.address());
     for index in 0..200 {
-        assert_eq!(
-            http.post(processor.address(), "/enqueue", &body(&index.to_string(), "x")).await.status,
-            202
-        );
+        assert_eq!(http.post(to, "/enqueue", &body(&index.to_string(), "x")).await.status, 202);
     }
     assert_eq!(done.load(Ordering::SeqCst), 0);
     let (stopped, ()) = tokio::join!(processor.shutdown(Duration::from_secs(10)), async {
@@ -312,12 +304,9 @@ async fn shutdown_is_bounded_and_reports_unfinished_work() {
     let gate = Arc::new(Semaphore::new(0));
     let parts = Parts { queue: memory(1000), processing: Gated(gate), dead_letters: None, results: None };
     let processor = processor::start_with(processor_config(), parts).await.unwrap();
-    let http = Http::new();
+    let (http, to) = (Http::new(), processor.address());
     for index in 0..7 {
-        assert_eq!(
-            http.post(processor.address(), "/enqueue", &body(&index.to_string(), "x")).await.status,
-            202
-        );
+        assert_eq!(http.post(to, "/enqueue", &body(&index.to_string(), "x")).await.status, 202);
     }
     let begun = std::time::Instant::now();
     let error = processor.shutdown(Duration::from_millis(300)).await.unwrap_err();

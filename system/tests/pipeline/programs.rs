@@ -2,11 +2,13 @@
 
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::net::SocketAddr;
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, ExitStatus, Stdio};
+use std::time::Duration;
 
 use crate::client::{Http, eventually};
+use crate::common::ChildProcess;
 
+const EXIT_TIMEOUT: Duration = Duration::from_secs(40);
 const PROGRAMS: [(&str, &str); 4] = [
     ("api-gateway", env!("CARGO_BIN_EXE_api-gateway")),
     ("ingest", env!("CARGO_BIN_EXE_ingest")),
@@ -32,7 +34,7 @@ fn command_with_open_files(name: &str, limit: u32) -> Command {
 
 /// A running program; killed when the test ends.
 pub(crate) struct Running {
-    child: Child,
+    child: ChildProcess,
     address: SocketAddr,
     tls_address: Option<SocketAddr>,
 }
@@ -45,10 +47,15 @@ fn handles_sigterm(process: u32) -> bool {
 }
 
 impl Running {
-    pub(crate) fn start(mut command: Command) -> Self {
-        let mut child = command.spawn().unwrap();
+    pub(crate) fn program(name: &str, environment: &[(&str, &str)]) -> Self {
+        Self::start(command(name).envs(environment.iter().copied()))
+    }
+
+    /// Returns once the program has printed its address.
+    pub(crate) fn start(command: &mut Command) -> Self {
+        let mut child = ChildProcess::spawn(command);
         let mut line = String::new();
-        BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
+        BufReader::new(child.0.stdout.take().unwrap()).read_line(&mut line).unwrap();
         let of = |scheme| line.split_whitespace().find_map(|word| word.strip_prefix(scheme)?.parse().ok());
         let address = of("http://").unwrap_or_else(|| panic!("{line:?}"));
         Self { child, address, tls_address: of("https://") }
@@ -64,7 +71,7 @@ impl Running {
     }
 
     pub(crate) fn resident_bytes(&self) -> u64 {
-        let memory = std::fs::read_to_string(format!("/proc/{}/statm", self.child.id())).unwrap();
+        let memory = std::fs::read_to_string(format!("/proc/{}/statm", self.child.0.id())).unwrap();
         memory.split(' ').nth(1).unwrap().parse::<u64>().unwrap() * 4096
     }
 
@@ -73,27 +80,17 @@ impl Running {
     }
 
     pub(crate) fn signal(&self, name: &str) {
-        let sent = Command::new("kill").args([name, &self.child.id().to_string()]).status().unwrap();
-        assert!(sent.success());
+        self.child.signal(name);
     }
 
     pub(crate) async fn ended(&mut self) -> ExitStatus {
-        let until = Instant::now() + Duration::from_secs(40);
-        loop {
-            if let Some(status) = self.child.try_wait().unwrap() {
-                return status;
-            }
-            assert!(Instant::now() < until, "still running");
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        self.child.ended(EXIT_TIMEOUT).await
     }
-}
 
-impl Drop for Running {
-    fn drop(&mut self) {
-        // It may have ended already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+    /// Sends SIGTERM and asserts a clean exit.
+    pub(crate) async fn stop(&mut self) {
+        self.signal("-TERM");
+        assert_eq!(self.ended().await.code(), Some(0));
     }
 }
 
@@ -153,9 +150,8 @@ async fn an_empty_variable_is_an_unset_one() {
         command.env(name, "");
     }
     command.env("RUST_LOG", "").env("LOG_FORMAT", "");
-    let mut ingest = Running::start(command);
-    ingest.signal("-TERM");
-    assert_eq!(ingest.ended().await.code(), Some(0));
+    let mut ingest = Running::start(&mut command);
+    ingest.stop().await;
     let log = std::fs::read_to_string(&path).unwrap();
     assert!(log.contains("INFO") && log.contains("deadline=5s"), "{log}");
 }
@@ -169,7 +165,7 @@ async fn the_soft_limit_on_open_files_does_not_bound_the_connections() {
     std::fs::write(&path, "[ingest.server]\nheader_timeout_ms = 120000\n").unwrap();
     let mut command = command_with_open_files("ingest", LIMIT);
     command.env("INGEST_PORT", "0").arg("--config").arg(path);
-    let ingest = Running::start(command);
+    let ingest = Running::start(&mut command);
     let mut open = Vec::new();
     for _ in 0..LIMIT * 2 {
         open.push(tokio::net::TcpStream::connect(ingest.address()).await.unwrap());
@@ -191,52 +187,39 @@ async fn a_program_that_waits_for_its_broker_ends_when_asked() {
     {
         let mut command = command("processor");
         command.env("PROCESSOR_PORT", "0").env("QUEUE_TYPE", queue_type).env(variable, value);
-        let mut waiting = Running { child: command.spawn().unwrap(), address, tls_address: None };
-        eventually("a handler", async || handles_sigterm(waiting.child.id()), |heeds| *heeds).await;
+        let mut waiting = ChildProcess::spawn(&mut command);
+        eventually("a handler", async || handles_sigterm(waiting.0.id()), |heeds| *heeds).await;
         waiting.signal("-TERM");
-        assert_eq!(waiting.ended().await.code(), Some(0), "{queue_type}");
+        assert_eq!(waiting.ended(EXIT_TIMEOUT).await.code(), Some(0), "{queue_type}");
     }
 }
 
 #[tokio::test]
 async fn three_programs_serve_and_end_on_either_signal() {
     let http = Http::new();
-    let mut processor = Running::start({
-        let mut command = command("processor");
-        command.env("PROCESSOR_PORT", "0").env("QUEUE_SIZE", "50000");
-        // Everything through a composite without a broker; others are in the tests with real ones.
-        command.env("QUEUE_TYPE", "composite").env("COMPOSITE_PROVIDERS", "memory, memory");
-        command
-    });
-    let mut ingest = Running::start({
-        let mut command = command("ingest");
-        command.env("INGEST_PORT", "0").env("PROCESSOR_URL", processor.url());
-        command
-    });
-    let mut gateway = Running::start({
-        let mut command = command("api-gateway");
-        command.env("API_PORT", "0").env("INGEST_URL", ingest.url()).env("PROCESSOR_URL", processor.url());
-        // Callers use the first address that the program prints.
-        command.env("METRICS_PORT", "0");
-        command
-    });
+    let mut processor = Running::start(
+        command("processor")
+            .env("PROCESSOR_PORT", "0")
+            .env("QUEUE_SIZE", "50000")
+            // A composite without a broker; the tests with real brokers cover the others.
+            .env("QUEUE_TYPE", "composite")
+            .env("COMPOSITE_PROVIDERS", "memory, memory"),
+    );
+    let to_processor = ("PROCESSOR_URL", &*processor.url());
+    let mut ingest = Running::program("ingest", &[("INGEST_PORT", "0"), to_processor]);
+    // With a metrics port too, the first printed address must still be the public one.
+    let environment = [("API_PORT", "0"), ("METRICS_PORT", "0"), ("INGEST_URL", &ingest.url()), to_processor];
+    let mut gateway = Running::program("api-gateway", &environment);
     // The steps of the integration test: ten messages, ten answers, ten processed.
     for index in 0..10 {
         let body = format!(r#"{{"source":"test-{index}","data":"x","metadata":{{"seq":"{index}"}}}}"#);
         assert_eq!(http.post(gateway.address, "/api/v1/ingest", &body).await.status, 200);
     }
-    eventually(
-        "ten processed",
-        || http.json(processor.address, "/stats"),
-        |stats| stats["pool"]["ProcessedCount"] == 10,
-    )
-    .await;
+    http.until_processed(processor.address, 10).await;
     let status = http.json(gateway.address, "/api/v1/status").await;
     assert_eq!(status["ingest"]["stats"]["TotalSent"], 10);
-    gateway.signal("-TERM");
-    assert_eq!(gateway.ended().await.code(), Some(0));
+    gateway.stop().await;
     ingest.signal("-INT");
     assert_eq!(ingest.ended().await.code(), Some(0));
-    processor.signal("-TERM");
-    assert_eq!(processor.ended().await.code(), Some(0));
+    processor.stop().await;
 }

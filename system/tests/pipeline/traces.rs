@@ -10,29 +10,24 @@ use opentelemetry_proto::tonic::trace::v1::Span;
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
 use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
 
-use crate::client::{Http, eventually, free_port};
-use crate::collector::receiver;
+use crate::client::{Http, eventually, nowhere};
+use crate::common::{collector::receiver, listen};
 use crate::programs::{Running, command};
 
 /// A program that exports to `collector`.
 fn start(name: &str, collector: &str, environment: &[(&str, &str)]) -> Running {
-    let mut command = command(name);
-    command.env("OTEL_EXPORTER_OTLP_ENDPOINT", collector).envs(environment.iter().copied());
-    tokio::task::block_in_place(|| Running::start(command))
+    Running::program(name, &[environment, &[("OTEL_EXPORTER_OTLP_ENDPOINT", collector)]].concat())
 }
 
 async fn post(to: &Running, trace: &str) -> u16 {
-    let request = http::Request::post(format!("{}/ingest", to.url()))
-        .header("traceparent", format!("00-{trace}-b7ad6b7169203331-01"))
-        .body(http_body_util::Full::new(bytes::Bytes::from_static(br#"{"source":"secret","data":"secret"}"#)))
-        .unwrap();
-    Http::new().send(request).await.status.as_u16()
+    let parent = [("traceparent", &*format!("00-{trace}-b7ad6b7169203331-01"))];
+    Http::new().ingest(to.address(), &parent, r#"{"source":"secret","data":"secret"}"#).await.status.as_u16()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_service_exports_its_span_of_a_request_at_the_latest_when_it_ends() {
     let (collector, mut spans) = receiver().await;
-    let collector = format!("http://{collector}");
+
     let mut processor = start("processor", &collector, &[("PROCESSOR_PORT", "0")]);
     let to_processor = processor.url();
     let mut ingest = start("ingest", &collector, &[("INGEST_PORT", "0"), ("PROCESSOR_URL", &to_processor)]);
@@ -49,13 +44,10 @@ async fn every_service_exports_its_span_of_a_request_at_the_latest_when_it_ends(
     );
     let (taken, refused) = ("0af7651916cd43dd8448eb211c80319c", "1af7651916cd43dd8448eb211c80319c");
     assert_eq!(post(&gateway, taken).await, 200);
-    processor.signal("-TERM");
-    assert_eq!(processor.ended().await.code(), Some(0));
+    processor.stop().await;
     assert_eq!(post(&gateway, refused).await, 503);
-    for service in [&mut gateway, &mut ingest] {
-        service.signal("-TERM");
-        assert_eq!(service.ended().await.code(), Some(0));
-    }
+    gateway.stop().await;
+    ingest.stop().await;
     let mut traces: BTreeMap<String, Vec<(String, Span)>> = BTreeMap::new();
     while let Ok((service, span)) = spans.try_recv() {
         assert!(!format!("{span:?}").contains("secret"), "contents stay inside: {span:?}");
@@ -111,16 +103,13 @@ fn failed(span: &Span) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_collector_that_never_answers_holds_up_no_shutdown() {
-    // The kernel takes the connection, and nobody reads from it.
-    let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let collector = format!("http://{}", silent.local_addr().unwrap());
+    let (_silent, collector) = listen().await;
     let mut processor =
         start("processor", &collector, &[("PROCESSOR_PORT", "0"), ("SHUTDOWN_DEADLINE_S", "1")]);
     let answer = Http::new().post(processor.address(), "/enqueue", "{}").await;
     assert_eq!(answer.status, 202);
     let asked = Instant::now();
-    processor.signal("-TERM");
-    assert_eq!(processor.ended().await.code(), Some(0));
+    processor.stop().await;
     // The exporter's own timeout is at least 5 s.
     assert!(asked.elapsed() < Duration::from_secs(4), "{:?}", asked.elapsed());
 }
@@ -132,17 +121,16 @@ async fn lost_traces_are_one_line_of_the_log_however_many_they_are() {
     let mut command = command("processor");
     command
         .env("PROCESSOR_PORT", "0")
-        .env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{}", free_port().await))
+        .env("OTEL_EXPORTER_OTLP_ENDPOINT", nowhere().await)
         .env("OTEL_BSP_SCHEDULE_DELAY", "50")
         .stderr(std::fs::File::create(&path).unwrap());
-    let mut processor = tokio::task::block_in_place(|| Running::start(command));
+    let mut processor = Running::start(&mut command);
     let http = Http::new();
     let lines = async || std::fs::read_to_string(&path).unwrap().matches("traces are lost").count();
     assert_eq!(http.post(processor.address(), "/enqueue", "{}").await.status, 202);
     eventually("a warning", lines, |count| *count == 1).await;
     // This one is lost when the processor ends.
     assert_eq!(http.post(processor.address(), "/enqueue", "{}").await.status, 202);
-    processor.signal("-TERM");
-    assert_eq!(processor.ended().await.code(), Some(0));
+    processor.stop().await;
     assert_eq!(lines().await, 1);
 }

@@ -68,7 +68,7 @@ async fn incomplete_messages_use_at_most_a_share_of_the_budget() {
         let mut client = client.clone();
         async move { client.ingest(large()).await }
     };
-    eventually("the room of clients that are gone", again, Result::is_ok).await.unwrap();
+    eventually("the budget of disconnected clients", again, Result::is_ok).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,13 +3,13 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use queuebench_system::queue::nats::NatsConfig;
 
-use crate::ports::free_port;
+use crate::common::{ChildProcess, free_port};
 
 /// Finds the program. If it is missing, prints a note, or fails if it is required.
 pub(crate) fn program() -> Option<PathBuf> {
@@ -44,11 +44,12 @@ fn in_cache() -> Option<PathBuf> {
 }
 
 pub(crate) struct Server {
+    /// First, so that the process is killed before its directory is removed.
+    child: Option<ChildProcess>,
     program: PathBuf,
     pub(crate) dir: tempfile::TempDir,
     pub(crate) port: u16,
     pub(crate) monitor_port: u16,
-    child: Option<Child>,
 }
 
 impl Server {
@@ -75,15 +76,9 @@ impl Server {
     /// Starts the process on the data that is there, and waits for its port.
     pub(crate) fn run(&mut self) {
         let log = std::fs::File::options().create(true).append(true).open(self.path("log")).unwrap();
-        let child = Command::new(&self.program)
-            .arg("-c")
-            .arg(self.path("server.conf"))
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().unwrap())
-            .stderr(log)
-            .spawn()
-            .unwrap();
-        self.child = Some(child);
+        let mut command = Command::new(&self.program);
+        command.arg("-c").arg(self.path("server.conf")).stdin(Stdio::null());
+        self.child = Some(ChildProcess::spawn(command.stdout(log.try_clone().unwrap()).stderr(log)));
         let deadline = Instant::now() + Duration::from_secs(20);
         while TcpStream::connect(("127.0.0.1", self.port)).is_err() {
             if Instant::now() > deadline {
@@ -104,19 +99,17 @@ impl Server {
 
     /// kill -9.
     pub(crate) fn kill(&mut self) {
-        let mut child = self.child.take().unwrap();
-        child.kill().unwrap();
-        child.wait().unwrap();
+        drop(self.child.take().unwrap());
     }
 
     /// Stops (`-STOP`) or resumes (`-CONT`) the process.
     pub(crate) fn signal(&self, signal: &str) {
-        let pid = self.child.as_ref().unwrap().id().to_string();
-        assert!(Command::new("kill").args([signal, &pid]).status().unwrap().success());
+        let child = self.child.as_ref().unwrap();
+        child.signal(signal);
         // A stop reaches each thread on its own; the server responds until the last one has stopped.
         let deadline = Instant::now() + Duration::from_secs(10);
-        while signal == "-STOP" && !all_threads_stopped(&pid) {
-            assert!(Instant::now() < deadline, "the server does not stand still");
+        while signal == "-STOP" && !all_threads_stopped(child.0.id()) {
+            assert!(Instant::now() < deadline, "the server does not stop");
             std::thread::yield_now();
         }
     }
@@ -172,17 +165,8 @@ impl Server {
     }
 }
 
-impl Drop for Server {
-    fn drop(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
-    }
-}
-
 /// Whether every thread of a process is stopped.
-fn all_threads_stopped(pid: &str) -> bool {
+fn all_threads_stopped(pid: u32) -> bool {
     let threads = std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
     let states = threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("status")).ok());
     states.into_iter().all(|status| status.contains("State:\tT"))

@@ -1,4 +1,4 @@
-//! The log is cut at every single operation of its disk, and what is found afterwards is judged.
+//! Cuts the power at every disk operation of the log, and checks what recovery finds.
 
 use std::{
     collections::VecDeque,
@@ -170,7 +170,7 @@ fn judge(steps: &[Step], seed: u64) {
             (random >> 33) % below
         };
         let disk = disk.after_power_loss(&mut choose);
-        // It goes again while the log is being repaired.
+        // The power fails again during recovery.
         disk.fail_at(choose(12) + 1, Fault::PowerLoss);
         drop(open(&disk));
         let disk = disk.after_power_loss(&mut choose);
@@ -180,7 +180,7 @@ fn judge(steps: &[Step], seed: u64) {
             "cut at {cut} of {total}: found {after:?}, which is no state since the last acknowledged one, {:?}",
             trail.states[trail.durable]
         );
-        // It goes on from there, and nothing of the torn tail comes back.
+        // The log continues from there, and the torn tail does not reappear.
         let mut trail = Trail::new(after);
         let more = [Step::Append { count: 3, bytes: 40, wait: true }, Step::Vote];
         block_on(run(&disk, &more, &mut trail)).expect("the repaired log takes more");
@@ -257,7 +257,7 @@ fn a_failed_flush_stops_the_log_for_good() {
     }
 }
 
-/// As Linux has it: what could not be flushed reads back, and the next flush succeeds without it.
+/// As on Linux: data whose flush failed is still readable, and the next flush succeeds without writing it.
 #[test]
 fn a_restart_after_a_failed_flush_believes_only_what_it_has_written_again() {
     let disk = MemoryDisk::new();
@@ -289,7 +289,7 @@ fn who_is_alone_waits_for_the_disk_in_place_and_learns_of_its_failure() {
     let disk = MemoryDisk::new();
     let config = LogConfig { in_place: true, segment_bytes: 1 << 16, ..small_log() };
     let (mut log, handle) = LogStore::open(Arc::new(disk.clone()), config).unwrap();
-    // Whether the log gives the thread back that brings this entry while its disk hangs.
+    // Whether appending this entry returns to the caller while the disk hangs.
     let is_free = |log: &mut LogStore, index| {
         disk.fail_now(Fault::Stall);
         let (back, is_back) = mpsc::channel();

@@ -1,5 +1,5 @@
-//! All nodes converge: the same state everywhere, the assignment is the one the members lead to, and the
-//! votes are the members'.
+//! All nodes converge: they have the same state, the assignment follows from the members, and the members are the
+//! voters.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! No event out of order: every process is told exactly what its log says, entry after entry without a gap
-//! but where it was sent the state and told so, and a rebalance is whole and follows its cause.
+//! Events arrive in order. Each process receives exactly the events of its log, with gaps only where a snapshot event
+//! replaces them. The events of a rebalance are complete and follow their cause.
 
 use queuebench_system::cluster::{Event, event::StateReplaced};
 

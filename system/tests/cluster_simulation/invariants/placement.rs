@@ -22,7 +22,7 @@ pub(crate) fn check(world: &World) {
     replay(world);
 }
 
-/// Goes through the log again and looks at every rebalance that one node alone set off.
+/// Replays the log and checks every rebalance that a single node caused.
 fn replay(world: &World) {
     let mut state = State::default();
     for (at, entry) in world.log.iter().enumerate() {

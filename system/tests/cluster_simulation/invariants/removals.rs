@@ -1,5 +1,4 @@
-//! Nobody is removed who was not in real trouble: down, paused, or cut off from more than one other, within
-//! the time that detection takes.
+//! A member is removed only if it was down, paused, or cut off from two or more others within the detection time.
 
 use crate::world::World;
 

@@ -2,7 +2,7 @@
 
 use std::{path::Path, process::Command};
 
-/// Shows a program the time on the wall as many seconds ahead as a file says. Other clocks stay as they are.
+/// Shifts a program's wall clock by the seconds in a file. Other clocks are unchanged.
 const AHEAD: &str = r#"
 #define _GNU_SOURCE
 #include <fcntl.h>

@@ -1,7 +1,5 @@
 //! A receiver that speaks the OTLP collector's own gRPC service, for the tests of exported traces.
 
-use std::net::SocketAddr;
-
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
     TraceService, TraceServiceServer,
 };
@@ -11,7 +9,7 @@ use opentelemetry_proto::tonic::collector::trace::v1::{
 use opentelemetry_proto::tonic::trace::v1::Span;
 use tokio::sync::mpsc;
 
-/// Takes what exporters send.
+/// Passes exported spans to the test.
 struct Receiver(mpsc::UnboundedSender<(String, Span)>);
 
 #[tonic::async_trait]
@@ -32,13 +30,12 @@ impl TraceService for Receiver {
     }
 }
 
-/// Where it listens, and what it receives: the service's name and its span.
-pub(crate) async fn receiver() -> (SocketAddr, mpsc::UnboundedReceiver<(String, Span)>) {
+/// Starts a receiver. Returns its URL, and each span with the name of its service.
+pub(crate) async fn receiver() -> (String, mpsc::UnboundedReceiver<(String, Span)>) {
     let (sender, spans) = mpsc::unbounded_channel();
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
+    let (listener, url) = super::listen().await;
     let incoming = tonic::transport::server::TcpIncoming::from(listener);
     let server = tonic::transport::Server::builder().add_service(TraceServiceServer::new(Receiver(sender)));
     tokio::spawn(server.serve_with_incoming(incoming));
-    (address, spans)
+    (url, spans)
 }

@@ -2,23 +2,15 @@
 #![cfg(feature = "nats")]
 #![expect(clippy::unwrap_used, clippy::print_stdout, reason = "tests, and what they skip has to be seen")]
 
-#[path = "queue_nats/access.rs"]
 mod access;
-#[path = "queue_nats/conforms.rs"]
+#[path = "../common/mod.rs"]
+mod common;
 mod conforms;
-#[path = "queue_nats/connections.rs"]
 mod connections;
-#[path = "queue_nats/consuming.rs"]
 mod consuming;
-#[path = "queue_nats/faults.rs"]
 mod faults;
-#[path = "queue_nats/opening.rs"]
 mod opening;
-#[path = "support/ports.rs"]
-mod ports;
-#[path = "queue_nats/server.rs"]
 mod server;
-#[path = "queue_nats/sink.rs"]
 mod sink;
 
 use std::time::Duration;

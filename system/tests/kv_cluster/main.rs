@@ -1,0 +1,29 @@
+//! Three real `kvnode` processes on loopback, killed, paused and refilled under load.
+
+#![cfg(feature = "kv")]
+#![expect(
+    clippy::unwrap_used,
+    clippy::print_stderr,
+    reason = "helpers of tests fail the test, and say what they saw"
+)]
+
+mod cluster;
+#[path = "../common/mod.rs"]
+mod common;
+mod compaction;
+mod disks;
+mod failover;
+mod faults;
+mod forward;
+mod grpc;
+mod interface;
+mod kvctl;
+mod link;
+mod lost_disks;
+mod membership;
+mod partitions;
+mod released;
+mod restart;
+mod retries;
+mod security;
+mod traces;
