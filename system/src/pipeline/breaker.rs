@@ -130,7 +130,7 @@ mod tests {
         for _ in 0..2 {
             breaker.failed(start);
         }
-        assert_eq!(breaker.admit(start), Ok(()), "a success between failures begins the count anew");
+        assert_eq!(breaker.admit(start), Ok(()), "a success between failures resets the count");
         breaker.failed(start);
         assert_eq!(breaker.admit(start), Err(Duration::from_secs(1)));
 
@@ -142,7 +142,7 @@ mod tests {
         assert!(breaker.is_open(later));
 
         let much_later = later + Duration::from_secs(1);
-        assert!(!breaker.is_open(much_later), "without calls it does not stay open for ever");
+        assert!(!breaker.is_open(much_later), "without calls it does not stay open forever");
         assert_eq!(breaker.admit(much_later), Ok(()));
         breaker.succeeded();
         assert!(!breaker.is_open(much_later));

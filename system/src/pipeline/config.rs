@@ -201,9 +201,7 @@ pub struct TlsConfig {
 impl TlsConfig {
     /// Reads the TLS variables. The gateway and the gRPC server share the certificate, but each has its own `port`.
     fn apply(tls: &mut Option<Self>, env: &Env, port: &'static str, default: u16) -> Result<(), ConfigError> {
-        let (mut certificates, mut key) = (None, None);
-        env.optional_text("API_TLS_CERT", &mut certificates);
-        env.optional_text("API_TLS_KEY", &mut key);
+        let (certificates, key) = (env.get("API_TLS_CERT"), env.get("API_TLS_KEY"));
         if certificates.is_none() && tls.is_none() {
             let mut asked = None;
             env.optional_port(port, &mut asked)?;

@@ -50,8 +50,7 @@ pub struct Embedded {
 ///
 /// # Errors
 /// When a service fails to start. The services that already run are shut down.
-pub async fn start(settings: Settings) -> Result<Embedded, StartError> {
-    let mut settings = settings;
+pub async fn start(mut settings: Settings) -> Result<Embedded, StartError> {
     on_loopback(&mut settings);
     let processor = processor::start(settings.processor.clone()).await?;
     front(settings, processor).await
@@ -62,10 +61,9 @@ pub async fn start(settings: Settings) -> Result<Embedded, StartError> {
 /// # Errors
 /// As [`start`].
 pub async fn start_with<Q: Queue, P: Processing>(
-    settings: Settings,
+    mut settings: Settings,
     parts: Parts<Q, P>,
 ) -> Result<Embedded, StartError> {
-    let mut settings = settings;
     on_loopback(&mut settings);
     let processor = processor::start_with(settings.processor.clone(), parts).await?;
     front(settings, processor).await

@@ -74,7 +74,7 @@ pub async fn start(config: GatewayConfig) -> io::Result<Gateway> {
         ingest: Upstream::new("ingest", &config.ingest, &registry),
         processor: Upstream::new("processor", &config.processor, &registry),
         admission: Admission::new(config.server.max_in_flight, config.server.max_in_flight_bytes),
-        guard: Guard::new(&config.guard()),
+        guard: Guard::new(config.guard()),
         http,
         gateway: RequestMetrics::new(
             Arc::clone(&registry),
@@ -94,30 +94,26 @@ pub async fn start(config: GatewayConfig) -> io::Result<Gateway> {
         }
         None => None,
     };
-    let listen = |server: ServerConfig, tls| {
-        let (service, lifecycle) = (Arc::clone(&inner), inner.lifecycle.clone());
-        let registry = Arc::clone(&inner.registry);
-        async move {
-            let listening = listener::listen(&server, tls, service, &registry, lifecycle).await;
-            listening.map_err(cannot_listen(server.address()))
-        }
-    };
-    let address = listen(inner.config.server.clone(), None).await?;
+    let (registry, lifecycle) = (&inner.registry, &inner.lifecycle);
+    let server = &inner.config.server;
+    let listening = listener::listen(server, None, &inner, registry, lifecycle).await;
+    let address = listening.map_err(cannot_listen(server.address()))?;
     let further = async {
         let tls_address = match tls {
             Some((port, tls)) => {
-                let server = ServerConfig { port, ..inner.config.server.clone() };
-                Some(listen(server, Some(tls)).await?)
+                let server = ServerConfig { port, ..server.clone() };
+                let listening = listener::listen(&server, Some(tls), &inner, registry, lifecycle).await;
+                Some(listening.map_err(cannot_listen(server.address()))?)
             }
             None => None,
         };
         let metrics_address = match inner.config.metrics_port {
             Some(port) => {
-                let server = admin_port::server(port, &inner.config.server);
-                let (service, lifecycle) = (Arc::new(AdminPort(Arc::clone(&inner))), inner.lifecycle.clone());
+                let server = admin_port::server(port, server);
+                let service = Arc::new(AdminPort(Arc::clone(&inner)));
                 // A separate registry keeps admin connections out of the gateway's connection count.
                 let registry = Registry::default();
-                let listening = listener::listen(&server, None, service, &registry, lifecycle).await;
+                let listening = listener::listen(&server, None, &service, &registry, lifecycle).await;
                 Some(listening.map_err(cannot_listen(server.address()))?)
             }
             None => None,
@@ -173,7 +169,7 @@ impl HttpApi for Inner {
         let record = |status| {
             let took = started.elapsed();
             self.http.record(&method, route.pattern(), status, took);
-            if route.is_passed_on() || route == Route::Unmatched {
+            if route.is_forwarded() || route == Route::Unmatched {
                 self.gateway.record(&method, route.pattern(), status, took);
             }
         };

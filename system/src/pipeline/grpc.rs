@@ -135,7 +135,7 @@ pub async fn start(config: GrpcConfig) -> Result<GrpcServer, StartError> {
     let reflection_v1 = reflection().build_v1()?.max_decoding_message_size(REFLECTION_BYTES_MAX);
     let reflection_v1alpha = reflection().build_v1alpha()?.max_decoding_message_size(REFLECTION_BYTES_MAX);
     let (health, health_service) = tonic_health::server::health_reporter();
-    let guard = Arc::new(Guard::new(&config.guard()));
+    let guard = Arc::new(Guard::new(config.guard()));
     let asks_for_token = guard.asks_for_token();
     let authenticator = Authenticator::new(&guard, &inner.registry);
     let admission = Admission::new(config.http.max_in_flight, config.http.max_in_flight_bytes);
@@ -162,10 +162,9 @@ pub async fn start(config: GrpcConfig) -> Result<GrpcServer, StartError> {
         }
         None => (None, None),
     };
-    let http_address =
-        listener::listen(&config.http, None, Arc::clone(&inner), &inner.registry, inner.lifecycle.clone())
-            .await
-            .map_err(failed(config.http.address()))?;
+    let http_address = listener::listen(&config.http, None, &inner, &inner.registry, &inner.lifecycle)
+        .await
+        .map_err(failed(config.http.address()))?;
 
     let server = Server::builder()
         .initial_stream_window_size(STREAM_WINDOW)

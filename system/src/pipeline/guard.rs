@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use http::HeaderMap;
 use parking_lot::Mutex;
 
-use super::config::GuardConfig;
+use super::config::{GuardConfig, TrustedProxies};
 use super::rate_limit::RateLimiter;
 
 mod tokens;
@@ -17,19 +17,19 @@ pub(crate) use tokens::read as read_tokens;
 /// The token check and rate limiter of one service.
 #[derive(Debug)]
 pub(crate) struct Guard {
-    config: GuardConfig,
+    trusted_proxies: TrustedProxies,
     /// `None` if no token is required.
     tokens: Option<Tokens>,
     limiter: Option<Mutex<RateLimiter>>,
 }
 
 impl Guard {
-    pub(crate) fn new(config: &GuardConfig) -> Self {
+    pub(crate) fn new(config: GuardConfig) -> Self {
         let limiter = RateLimiter::new(config.rate_limit, Instant::now());
         Self {
             tokens: Tokens::new(config.bearer_token.as_deref(), config.bearer_token_file.as_deref()),
             limiter: limiter.is_limiting().then(|| Mutex::new(limiter)),
-            config: config.clone(),
+            trusted_proxies: config.trusted_proxies,
         }
     }
 
@@ -46,7 +46,7 @@ impl Guard {
 
     /// The client address of a request from `peer`: the peer itself, or the address that a trusted proxy reports.
     pub(crate) fn client(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
-        self.config.trusted_proxies.client(peer, headers)
+        self.trusted_proxies.client(peer, headers)
     }
 
     /// Charges one request to the client's rate limit and to the total one.

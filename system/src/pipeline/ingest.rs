@@ -7,7 +7,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, Request, StatusCode};
@@ -30,7 +30,7 @@ use super::stream::frame::RequestFrame;
 use super::stream::server::{ResponseSender, StreamLimits, StreamService};
 use super::upstream::{CallError, SharedPermit, Upstream};
 use super::validation;
-use super::wire::{IngestRequest, write_message};
+use super::wire::{IngestRequest, unix_seconds, write_message};
 use queuebench_service::telemetry::metrics::Registry;
 
 mod counters;
@@ -73,15 +73,9 @@ pub async fn start(config: IngestConfig) -> io::Result<Ingest> {
         config,
     });
     inner.admission.register_gauges(&inner.registry);
-    let address = listener::listen(
-        &inner.config.server,
-        None,
-        Arc::clone(&inner),
-        &inner.registry,
-        inner.lifecycle.clone(),
-    )
-    .await
-    .map_err(cannot_listen(inner.config.server.address()))?;
+    let server = &inner.config.server;
+    let listening = listener::listen(server, None, &inner, &inner.registry, &inner.lifecycle).await;
+    let address = listening.map_err(cannot_listen(server.address()))?;
     Ok(Ingest { address, inner })
 }
 
@@ -128,28 +122,20 @@ impl Reply {
     }
 
     fn invalid() -> Self {
-        Self {
-            status: StatusCode::BAD_REQUEST,
-            retry_after_s: 0,
-            body: Bytes::from_static(b"Invalid request body\n"),
-            outcome: RequestStatus::BadRequest,
-        }
+        Self::bad_request(StatusCode::BAD_REQUEST, "Invalid request body\n")
     }
 
-    /// The message is within this service's limit but too large for the queue, so a retry will not help.
-    fn too_large() -> Self {
-        Self {
-            status: StatusCode::PAYLOAD_TOO_LARGE,
-            retry_after_s: 0,
-            body: Bytes::from_static(b"Request body too large\n"),
-            outcome: RequestStatus::BadRequest,
-        }
+    fn bad_request(status: StatusCode, text: &'static str) -> Self {
+        Self { status, retry_after_s: 0, body: text.into(), outcome: RequestStatus::BadRequest }
     }
 
     fn of_processor(status: u16, retry_after_s: u16, id: &[u8]) -> Self {
         match StatusCode::from_u16(status) {
             Ok(StatusCode::ACCEPTED) => Self::accepted(id),
-            Ok(StatusCode::PAYLOAD_TOO_LARGE) => Self::too_large(),
+            // The message is within this service's limit but too large for the queue, so a retry will not help.
+            Ok(status @ StatusCode::PAYLOAD_TOO_LARGE) => {
+                Self::bad_request(status, "Request body too large\n")
+            }
             _ => Self::failed(retry_after_s),
         }
     }
@@ -165,13 +151,12 @@ fn new_id() -> Id {
 }
 
 fn write(into: &mut Vec<u8>, id: &Id, request: &IngestRequest<'_>) {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let metadata = request.metadata.iter().map(|(name, value)| (&**name, &**value));
     write_message(
         into,
         // Hexadecimal digits and hyphens.
         std::str::from_utf8(id).unwrap_or_default(),
-        i64::try_from(now).unwrap_or(i64::MAX),
+        unix_seconds(),
         &request.source,
         request.data.as_bytes(),
         metadata,
@@ -238,14 +223,7 @@ impl Inner {
         let mut answer = match response {
             Ok(response) => {
                 self.counters.record(response.outcome, took);
-                let answer = match response.status {
-                    StatusCode::OK => respond::json(StatusCode::OK, response.body),
-                    status => respond::plain_bytes(status, response.body),
-                };
-                match response.retry_after_s {
-                    0 => answer,
-                    seconds => respond::retry_after(answer, Duration::from_secs(seconds.into())),
-                }
+                respond::reply(response.status, response.retry_after_s, response.body)
             }
             Err(error) => {
                 let busy = error == BodyError::Busy;

@@ -7,6 +7,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -19,6 +20,12 @@ use surrogates::replace_lone_surrogates;
 
 /// Free-form labels, sorted by name. If a name repeats, the last value wins.
 pub type Metadata<'a> = BTreeMap<Cow<'a, str>, Cow<'a, str>>;
+
+/// The current time, as messages and results carry it.
+pub(crate) fn unix_seconds() -> i64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    i64::try_from(now).unwrap_or(i64::MAX)
+}
 
 /// A malformed body. The error is for logs and never quotes the content.
 #[derive(Debug, thiserror::Error)]

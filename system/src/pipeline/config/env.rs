@@ -63,7 +63,7 @@ impl Env {
     }
 
     /// The value, unless it is unset or empty.
-    fn get(&self, name: &'static str) -> Option<&str> {
+    pub(super) fn get(&self, name: &'static str) -> Option<&str> {
         self.notes.lock().asked.insert(name);
         self.variables.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }

@@ -83,12 +83,10 @@ impl ProgramSettings for GrpcConfig {
     }
 
     fn apply(&mut self, env: &Env) -> Result<(), ConfigError> {
-        let mut address = None;
-        env.optional_text("GRPC_ADDR", &mut address);
-        if let Some(text) = address {
+        if let Some(text) = env.get("GRPC_ADDR") {
             self.address = text.parse().map_err(|_| ConfigError::Value {
                 name: "GRPC_ADDR",
-                value: text,
+                value: text.to_owned(),
                 wanted: "an address and port such as [::]:50052",
             })?;
         }

@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use http::HeaderMap;
 use ipnet::IpNet;
-use queuebench_service::telemetry::redact;
+
 use serde::Deserialize;
 
 use super::{ConfigError, Env, env};
@@ -17,20 +17,12 @@ use crate::rate_limit::RateLimitConfig;
 const MAX_PROXIES: usize = 32;
 
 /// Tokens, rate limits and trusted proxies of one public service.
-#[derive(Clone)]
 pub(crate) struct GuardConfig {
     pub(crate) bearer_token: Option<String>,
     pub(crate) bearer_token_file: Option<PathBuf>,
     pub(crate) rate_limit: RateLimitConfig,
     pub(crate) trusted_proxies: TrustedProxies,
 }
-
-queuebench_service::redacted_debug!(GuardConfig {
-    bearer_token: redact::secret,
-    bearer_token_file,
-    rate_limit,
-    trusted_proxies
-});
 
 impl GuardConfig {
     /// Applies overrides from environment variables. `rates` holds the total rate, the per-client rate and the burst.
@@ -57,9 +49,7 @@ impl GuardConfig {
         if let Some(path) = bearer_token_file {
             read_tokens(path).map_err(|source| ConfigError::Read { path: path.clone(), source })?;
         }
-        let mut proxies = None;
-        env.optional_text("TRUSTED_PROXIES", &mut proxies);
-        if let Some(text) = proxies {
+        if let Some(text) = env.get("TRUSTED_PROXIES") {
             *trusted_proxies = text.parse().map_err(|error: ProxyError| ConfigError::Value {
                 name: "TRUSTED_PROXIES",
                 value: error.0,

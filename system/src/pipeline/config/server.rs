@@ -66,13 +66,11 @@ impl ServerConfig {
 
     pub(super) fn apply(&mut self, env: &Env, port: &'static str) -> Result<(), ConfigError> {
         env.port(port, &mut self.port)?;
-        let mut host = None;
-        env.optional_text("BIND_HOST", &mut host);
-        if let Some(host) = host {
+        if let Some(host) = env.get("BIND_HOST") {
             // An invalid host is an error: falling back to the default would bind all interfaces.
-            self.host = resolve_host(&host).ok_or(ConfigError::Value {
+            self.host = resolve_host(host).ok_or_else(|| ConfigError::Value {
                 name: "BIND_HOST",
-                value: host,
+                value: host.to_owned(),
                 wanted: "an address such as 127.0.0.1, or a host name that resolves",
             })?;
         }

@@ -162,7 +162,7 @@ fn debug_output_hides_secrets() {
     settings.gateway.bearer_token = Some("hunter2".to_owned());
     settings.grpc.bearer_token = Some("hunter2".to_owned());
     settings.processor.nats_url = "nats://me:hunter2@n:3".to_owned();
-    let guard = crate::guard::Guard::new(&settings.gateway.guard());
+    let guard = crate::guard::Guard::new(settings.gateway.guard());
     let shown = format!("{env:?} {settings:?} {guard:?}");
     assert!(!shown.contains("hunter2") && shown.contains("@n:3"), "{shown}");
 }

@@ -1,7 +1,6 @@
 //! Forwards a request to its upstream service.
 
 use std::net::{IpAddr, SocketAddr};
-use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::CONTENT_LENGTH;
@@ -102,15 +101,7 @@ fn over_stream(counters: &UpstreamCounters, posted: PostResponse) -> HttpRespons
     let PostResponse { status, retry_after_s, body } = posted;
     counters.record(Some(status));
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY);
-    let answer = match status {
-        StatusCode::OK => respond::json(status, body),
-        StatusCode::ACCEPTED => respond::empty(status),
-        _ => respond::plain_bytes(status, body),
-    };
-    match retry_after_s {
-        0 => answer,
-        seconds => respond::retry_after(answer, Duration::from_secs(seconds.into())),
-    }
+    respond::reply(status, retry_after_s, body)
 }
 
 /// Converts a plain HTTP response into the client's response.

@@ -44,7 +44,7 @@ impl Route {
     }
 
     /// Whether the gateway forwards it to another service.
-    pub(super) fn is_passed_on(self) -> bool {
+    pub(super) fn is_forwarded(self) -> bool {
         matches!(self, Self::Ingest { .. } | Self::Enqueue)
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use http::{Extensions, HeaderMap, StatusCode};
 use tokio::time::Instant;
@@ -23,7 +23,7 @@ use crate::http::abandoned::Abandoned;
 use crate::span::TraceSpan;
 use crate::upstream::Upstream;
 use crate::validation;
-use crate::wire::DataMessage;
+use crate::wire::{DataMessage, unix_seconds};
 
 /// The standard gRPC trailer that tells a client how long to wait before it retries.
 const PUSHBACK: &str = "grpc-retry-pushback-ms";
@@ -48,8 +48,8 @@ impl IngestHandler {
         client(&self.guard, request.extensions(), request.metadata().as_ref())
     }
 
-    /// Hands one message to the processor and returns its id.
-    async fn hand_over(
+    /// Sends one message to the processor and returns its id.
+    async fn enqueue(
         &self,
         request: IngestRequest,
         origin: IpAddr,
@@ -66,10 +66,10 @@ impl IngestHandler {
             return Err(overloaded());
         };
         let id = Uuid::new_v4().to_string();
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+
         let body = wire(&DataMessage {
             id: id.clone(),
-            timestamp: i64::try_from(now).unwrap_or(i64::MAX),
+            timestamp: unix_seconds(),
             source: request.source,
             payload: request.data,
             metadata: request.metadata.into_iter().collect::<BTreeMap<_, _>>(),
@@ -78,8 +78,8 @@ impl IngestHandler {
         match self.processor.post("/enqueue", context, body, permit.into(), deadline).await {
             Ok(answer) if answer.status == StatusCode::ACCEPTED.as_u16() => Ok(id),
             Ok(answer) => {
-                let said = String::from_utf8_lossy(&answer.body);
-                let reason = format!("processor answered {}: {}", answer.status, said.trim_end());
+                let text = String::from_utf8_lossy(&answer.body);
+                let reason = format!("processor answered {}: {}", answer.status, text.trim_end());
                 Err(failed(&reason, Duration::from_secs(answer.retry_after_s.into())))
             }
             Err(error) => {
@@ -90,7 +90,7 @@ impl IngestHandler {
         }
     }
 
-    async fn hand_over_all(
+    async fn enqueue_all(
         &self,
         mut requests: Streaming<IngestRequest>,
         origin: IpAddr,
@@ -99,8 +99,8 @@ impl IngestHandler {
         let mut sent = 0;
         // One after another, so that nothing after a failed message is enqueued.
         while let Some(request) = requests.message().await.map_err(|status| failed_at(sent, &status))? {
-            let handed = self.hand_over(request, origin, context).await;
-            handed.map_err(|status| failed_at(sent, &status))?;
+            let result = self.enqueue(request, origin, context).await;
+            result.map_err(|status| failed_at(sent, &status))?;
             sent += 1;
         }
         Ok(sent)
@@ -143,12 +143,12 @@ impl IngestService for IngestHandler {
         let span = TraceSpan::of_call("Ingest", &mut context);
         let gone = Abandoned::new(|| self.metrics.record("Ingest", Code::Cancelled, started.elapsed()));
         let origin = self.origin(&request);
-        let handed = self.hand_over(request.into_inner(), origin, &context).await;
+        let result = self.enqueue(request.into_inner(), origin, &context).await;
         gone.disarm();
-        let code = handed.as_ref().map_or_else(Status::code, |_| Code::Ok);
+        let code = result.as_ref().map_or_else(Status::code, |_| Code::Ok);
         span.returned(code);
         self.metrics.record("Ingest", code, started.elapsed());
-        handed.map(|message_id| Response::new(IngestResponse { message_id, status: "accepted".to_owned() }))
+        result.map(|message_id| Response::new(IngestResponse { message_id, status: "accepted".to_owned() }))
     }
 
     async fn ingest_stream(
@@ -160,12 +160,12 @@ impl IngestService for IngestHandler {
         let span = TraceSpan::of_call("IngestStream", &mut context);
         let gone = Abandoned::new(|| self.metrics.record("IngestStream", Code::Cancelled, started.elapsed()));
         let origin = self.origin(&request);
-        let handed = self.hand_over_all(request.into_inner(), origin, &context).await;
+        let result = self.enqueue_all(request.into_inner(), origin, &context).await;
         gone.disarm();
-        let code = handed.as_ref().map_or_else(Status::code, |_| Code::Ok);
+        let code = result.as_ref().map_or_else(Status::code, |_| Code::Ok);
         span.returned(code);
         self.metrics.record("IngestStream", code, started.elapsed());
-        handed.map(|sent| {
+        result.map(|sent| {
             Response::new(IngestResponse {
                 message_id: format!("batch-{sent}"),
                 status: "completed".to_owned(),

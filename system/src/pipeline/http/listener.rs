@@ -70,9 +70,9 @@ impl Lifecycle {
 pub(crate) async fn listen<S: HttpApi>(
     config: &ServerConfig,
     tls: Option<Arc<rustls::ServerConfig>>,
-    service: Arc<S>,
+    service: &Arc<S>,
     registry: &Registry,
-    lifecycle: Lifecycle,
+    lifecycle: &Lifecycle,
 ) -> io::Result<SocketAddr> {
     let listener = queuebench_service::listen::listen(config.address()).await?;
     let address = listener.local_addr()?;
@@ -93,9 +93,9 @@ pub(crate) async fn listen<S: HttpApi>(
         &[("tls", if tls.is_some() { "true" } else { "false" })],
         move || Some(counted.taken() as f64),
     );
-    let port = Port { service, tls: tls.is_some() };
-    let serving = server::serve(listener, slots, settings(config, tls), port, lifecycle.drain);
-    lifecycle.tasks.spawn(lifecycle.abort.run_until_cancelled_owned(serving));
+    let port = Port { service: Arc::clone(service), tls: tls.is_some() };
+    let serving = server::serve(listener, slots, settings(config, tls), port, lifecycle.drain.clone());
+    lifecycle.tasks.spawn(lifecycle.abort.clone().run_until_cancelled_owned(serving));
     Ok(address)
 }
 

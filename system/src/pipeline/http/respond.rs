@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER, X_CONTENT_TYPE_OPTIONS};
+use http::header::{
+    CONNECTION, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER, UPGRADE, X_CONTENT_TYPE_OPTIONS,
+};
 use http::{Response, StatusCode};
 use http_body_util::Full;
 
@@ -22,9 +24,8 @@ pub(crate) fn plain(status: StatusCode, message: &'static str) -> HttpResponse {
 }
 
 /// A plain-text body that already ends as it should.
-pub(crate) fn plain_bytes(status: StatusCode, body: Bytes) -> HttpResponse {
-    let mut answer = Response::new(Full::new(body));
-    *answer.status_mut() = status;
+fn plain_bytes(status: StatusCode, body: Bytes) -> HttpResponse {
+    let mut answer = response(status, body);
     let headers = answer.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
@@ -33,16 +34,36 @@ pub(crate) fn plain_bytes(status: StatusCode, body: Bytes) -> HttpResponse {
 
 /// A JSON body.
 pub(crate) fn json(status: StatusCode, body: impl Into<Bytes>) -> HttpResponse {
-    let mut answer = Response::new(Full::new(body.into()));
-    *answer.status_mut() = status;
+    let mut answer = response(status, body.into());
     answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     answer
 }
 
-/// No body.
-pub(crate) fn empty(status: StatusCode) -> HttpResponse {
-    let mut answer = Response::new(Full::new(Bytes::new()));
+fn response(status: StatusCode, body: Bytes) -> HttpResponse {
+    let mut answer = Response::new(Full::new(body));
     *answer.status_mut() = status;
+    answer
+}
+
+/// The HTTP form of a reply to one message, from the fields that a stream would carry. A `retry_after_s` of 0 adds no
+/// header.
+pub(crate) fn reply(status: StatusCode, retry_after_s: u16, body: Bytes) -> HttpResponse {
+    let answer = match status {
+        StatusCode::OK => json(status, body),
+        StatusCode::ACCEPTED => response(status, Bytes::new()),
+        _ => plain_bytes(status, body),
+    };
+    match retry_after_s {
+        0 => answer,
+        seconds => retry_after(answer, Duration::from_secs(seconds.into())),
+    }
+}
+
+/// Accepts an upgrade to `protocol`.
+pub(crate) fn switching_protocols(protocol: &'static str) -> HttpResponse {
+    let mut answer = response(StatusCode::SWITCHING_PROTOCOLS, Bytes::new());
+    answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("upgrade"));
+    answer.headers_mut().insert(UPGRADE, HeaderValue::from_static(protocol));
     answer
 }
 

@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::BufMut as _;
-use http::header::{CONNECTION, HeaderValue, UPGRADE};
-use http::{Request, Response, StatusCode};
+use http::header::UPGRADE;
+use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use parking_lot::RwLock;
@@ -38,27 +38,18 @@ const MAX_BEHIND_BYTES: usize = 64 << 20;
 const WRITE_LIMIT: Duration = Duration::from_secs(10);
 
 /// The connected listeners.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Feed {
     listeners: RwLock<Vec<Arc<Outbox>>>,
     next: AtomicUsize,
-    /// A sink that also receives every result.
-    also: Option<EmbedderSink>,
-}
-
-/// A sink that the embedding program supplied.
-struct EmbedderSink(Arc<dyn ResultSink>);
-
-impl std::fmt::Debug for EmbedderSink {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("EmbedderSink")
-    }
+    /// The embedding program's sink, which also receives every result.
+    sink: Option<Arc<dyn ResultSink>>,
 }
 
 impl ResultSink for Feed {
     fn result(&self, result: &ProcessingResult) {
-        if let Some(also) = &self.also {
-            also.0.result(result);
+        if let Some(sink) = &self.sink {
+            sink.result(result);
         }
         let listeners = self.listeners.read();
         if listeners.is_empty() {
@@ -74,8 +65,8 @@ impl ResultSink for Feed {
 }
 
 impl Feed {
-    pub(super) fn before(also: Option<Arc<dyn ResultSink>>) -> Self {
-        Self { also: also.map(EmbedderSink), ..Self::default() }
+    pub(super) fn new(sink: Option<Arc<dyn ResultSink>>) -> Self {
+        Self { sink, ..Self::default() }
     }
 
     /// Accepts an upgrade request and streams results to its client until either side closes.
@@ -97,12 +88,12 @@ impl Feed {
             }
             listeners.push(Arc::clone(&outbox));
         }
-        let (feed, of_task) = (Arc::clone(self), lifecycle.clone());
+        let (feed, abort) = (Arc::clone(self), lifecycle.abort.clone());
         let upgraded = hyper::upgrade::on(request);
         // Shutdown does not wait for this task, because results keep coming until the queue is closed. The task ends
         // when its client disconnects, or with the process.
         tokio::spawn(async move {
-            let telling = async {
+            let streaming = async {
                 let upgraded = upgraded.await?;
                 let (mut reader, mut writer) = tokio::io::split(TokioIo::new(upgraded));
                 let gone = async {
@@ -116,21 +107,13 @@ impl Feed {
                 }
                 Ok::<_, Box<dyn std::error::Error + Send + Sync>>(())
             };
-            let ended = tokio::select! {
-                ended = telling => ended,
-                () = of_task.abort.cancelled() => Ok(()),
-            };
-            if let Err(error) = ended {
+            if let Some(Err(error)) = abort.run_until_cancelled(streaming).await {
                 tracing::debug!(%error, "result feed client disconnected");
             }
             feed.listeners.write().retain(|other| !Arc::ptr_eq(other, &outbox));
             outbox.close();
         });
-        let mut answer = Response::new(http_body_util::Full::default());
-        *answer.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
-        answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("upgrade"));
-        answer.headers_mut().insert(UPGRADE, HeaderValue::from_static(PROTOCOL));
-        answer
+        respond::switching_protocols(PROTOCOL)
     }
 }
 

@@ -9,14 +9,13 @@ use std::time::Duration;
 
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use super::Parts;
 use super::backend::subject;
 use super::dead_letters::DeadLetters;
 use super::processing::{Processing, ResultSink};
 use crate::config::ProcessorConfig;
+use crate::http::listener::Lifecycle;
 use crate::span::Source;
 use queuebench_queue::{Acknowledge, Queue, QueueError, SubscribeError, SubscribeOptions, Subscriber};
 use queuebench_service::telemetry::metrics::{Counter, Gauge, Histogram, Registry};
@@ -67,9 +66,7 @@ impl PoolCounters {
 pub(super) struct Pool {
     counters: PoolCounters,
     dead_letters: Arc<DeadLetters>,
-    stop: CancellationToken,
-    abort: CancellationToken,
-    tasks: TaskTracker,
+    lifecycle: Lifecycle,
 }
 
 /// What every worker shares.
@@ -87,9 +84,7 @@ struct Shared<Q: Queue, P> {
     batch: usize,
     max_attempts: u32,
     retry_delay: Duration,
-    stop: CancellationToken,
-    abort: CancellationToken,
-    tasks: TaskTracker,
+    lifecycle: Lifecycle,
 }
 
 impl Pool {
@@ -109,9 +104,7 @@ impl Pool {
         let pool = Self {
             counters: PoolCounters::new(registry),
             dead_letters: Arc::new(DeadLetters::new(config.dead_letters, parts.dead_letters)),
-            stop: CancellationToken::new(),
-            abort: CancellationToken::new(),
-            tasks: TaskTracker::new(),
+            lifecycle: Lifecycle::default(),
         };
         let shared = Arc::new(Shared {
             queue: Arc::clone(queue),
@@ -126,12 +119,10 @@ impl Pool {
             batch: config.batch,
             max_attempts: config.max_attempts,
             retry_delay: config.retry_delay(),
-            stop: pool.stop.clone(),
-            abort: pool.abort.clone(),
-            tasks: pool.tasks.clone(),
+            lifecycle: pool.lifecycle.clone(),
         });
         for _ in 0..workers {
-            pool.tasks.spawn(work(Arc::clone(&shared)));
+            pool.lifecycle.tasks.spawn(work(Arc::clone(&shared)));
         }
         Ok(pool)
     }
@@ -146,12 +137,7 @@ impl Pool {
 
     /// Lets the workers finish the messages that they hold, until `deadline`. Unfinished ones go back to the queue.
     pub(super) async fn stop(&self, deadline: Instant) {
-        self.stop.cancel();
-        self.tasks.close();
-        if tokio::time::timeout_at(deadline, self.tasks.wait()).await.is_err() {
-            self.abort.cancel();
-            self.tasks.wait().await;
-        }
+        self.lifecycle.finish(deadline).await;
     }
 }
 
@@ -172,7 +158,7 @@ async fn work<Q: Queue, P: Processing>(shared: Arc<Shared<Q, P>>) {
         let max = usize::try_from(BATCH_TIME.as_nanos() / mean.as_nanos().max(1)).unwrap_or(usize::MAX);
         let is_over = tokio::select! {
             biased;
-            () = shared.stop.cancelled() => return,
+            () = shared.lifecycle.drain.cancelled() => return,
             taken = take(&shared, max.clamp(1, shared.batch), &mut batch) => taken.is_err(),
         };
         if is_over {
@@ -185,7 +171,7 @@ async fn work<Q: Queue, P: Processing>(shared: Arc<Shared<Q, P>>) {
                 biased;
                 () = attempt::first(&shared, delivery) => {}
                 // Dropped deliveries go back to the queue.
-                () = shared.abort.cancelled() => break,
+                () = shared.lifecycle.abort.cancelled() => break,
             }
         }
         shared.counters.active.add(-1.0);

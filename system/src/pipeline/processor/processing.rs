@@ -1,7 +1,6 @@
 //! What is done with a message, as a trait that a user implements.
 
 use std::future::Future;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::wire::DataMessage;
 
@@ -58,9 +57,4 @@ impl<F: Fn(&ProcessingResult) + Send + Sync + 'static> ResultSink for F {
     fn result(&self, result: &ProcessingResult) {
         self(result);
     }
-}
-
-pub(super) fn unix_seconds() -> i64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    i64::try_from(now).unwrap_or(i64::MAX)
 }

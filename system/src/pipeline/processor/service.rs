@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
 use tokio::time::Instant;
@@ -69,7 +68,7 @@ impl<Q: Queue> Inner<Q> {
         let Parts { queue, processing, dead_letters, results } = parts;
         let queue = Arc::new(queue);
         let (feed, results) = if config.result_feed {
-            let feed = Arc::new(Feed::before(results));
+            let feed = Arc::new(Feed::new(results));
             (Some(Arc::clone(&feed)), Some(feed as Arc<dyn ResultSink>))
         } else {
             (None, results)
@@ -107,10 +106,7 @@ impl<Q: Queue> Inner<Q> {
         inner.register_gauges();
         inner.admission.register_gauges(&inner.registry);
         let server = &inner.config.server;
-        let listening =
-            listener::listen(server, None, Arc::clone(&inner), &inner.registry, inner.lifecycle.clone())
-                .await;
-        let address = match listening {
+        let address = match listener::listen(server, None, &inner, &inner.registry, &inner.lifecycle).await {
             Ok(address) => address,
             Err(source) => {
                 inner.pool.stop(Instant::now() + CLOSE).await;
@@ -123,14 +119,15 @@ impl<Q: Queue> Inner<Q> {
         Ok((address, inner))
     }
 
+    #[expect(clippy::cast_precision_loss, reason = "Prometheus numbers are floats")]
     fn register_gauges(&self) {
         let registry = &self.registry;
-        #[expect(clippy::cast_precision_loss, reason = "Prometheus numbers are floats")]
+
         let workers = self.config.workers as f64;
         registry.gauge_fn("processor_worker_pool_size", "Workers configured.", &[], move || Some(workers));
         for name in ["processor_queue_size", "queue_size", "queue_current_size"] {
             let depth = Arc::clone(&self.depth);
-            #[expect(clippy::cast_precision_loss, reason = "Prometheus numbers are floats")]
+
             registry.gauge_fn(
                 name,
                 "Messages not yet processed, as the queue counts them.",
@@ -139,7 +136,7 @@ impl<Q: Queue> Inner<Q> {
             );
         }
         let queue = Arc::clone(&self.queue);
-        #[expect(clippy::cast_precision_loss, reason = "Prometheus numbers are floats")]
+
         registry.counter_fn(
             "queue_partial_total",
             "Messages that only some of a composite's queues have.",
@@ -150,7 +147,7 @@ impl<Q: Queue> Inner<Q> {
             },
         );
         let capacity = self.queue.statistics().capacity;
-        #[expect(clippy::cast_precision_loss, reason = "Prometheus numbers are floats")]
+
         registry.gauge_fn("queue_capacity", "Queue capacity in messages, if bounded.", &[], move || {
             capacity.map(|capacity| capacity as f64)
         });
@@ -167,10 +164,7 @@ impl<Q: Queue> Inner<Q> {
         let gone = Abandoned::new(|| {
             self.http.record(&Method::POST, ROUTE, abandoned::status(), started.elapsed());
         });
-        let mut answer = match self.enqueue(request, client, &context).await {
-            Ok(answer) => answer,
-            Err(error) => error.answer(),
-        };
+        let mut answer = self.enqueue(request, client, &context).await.unwrap_or_else(BodyError::answer);
         gone.disarm();
         span.answered(answer.status());
         answer.headers_mut().insert(X_REQUEST_ID, context.request_id_header());
@@ -194,14 +188,7 @@ impl<Q: Queue> Inner<Q> {
             None => return Ok(respond::plain(StatusCode::BAD_REQUEST, "Invalid request body")),
         };
         let response = self.response_for(&result);
-        if response.status == StatusCode::ACCEPTED {
-            return Ok(respond::empty(response.status));
-        }
-        let answer = respond::plain_bytes(response.status, Bytes::from_static(response.body));
-        Ok(match response.retry_after_s {
-            0 => answer,
-            seconds => respond::retry_after(answer, Duration::from_secs(seconds.into())),
-        })
+        Ok(respond::reply(response.status, response.retry_after_s, response.body.into()))
     }
 
     /// The size limit of a message, over plain HTTP and over a stream. The gRPC server accepts four times as much as
@@ -216,23 +203,17 @@ impl<Q: Queue> Inner<Q> {
 
     fn response_for(&self, result: &Result<(), EnqueueError>) -> EnqueueAnswer {
         match result {
-            Ok(()) => EnqueueAnswer { status: StatusCode::ACCEPTED, retry_after_s: 0, body: b"" },
+            Ok(()) => EnqueueAnswer::new(StatusCode::ACCEPTED, ""),
             Err(EnqueueError::Full) => {
                 self.full.increment();
-                EnqueueAnswer {
-                    status: StatusCode::SERVICE_UNAVAILABLE,
-                    retry_after_s: 1,
-                    body: b"Queue is full\n",
-                }
+                EnqueueAnswer::unavailable("Queue is full\n")
             }
-            Err(EnqueueError::TooLarge) => EnqueueAnswer {
-                status: StatusCode::PAYLOAD_TOO_LARGE,
-                retry_after_s: 0,
-                body: b"Request body too large\n",
-            },
+            Err(EnqueueError::TooLarge) => {
+                EnqueueAnswer::new(StatusCode::PAYLOAD_TOO_LARGE, "Request body too large\n")
+            }
             Err(error) => {
                 tracing::debug!(%error, "cannot enqueue the message");
-                let body = b"Failed to enqueue message\n";
+                let body = "Failed to enqueue message\n";
                 // Send `Retry-After` only if a retry cannot create a duplicate.
                 let retry_after_s = u16::from(error.can_be_sent_again());
                 EnqueueAnswer { status: StatusCode::INTERNAL_SERVER_ERROR, retry_after_s, body }
@@ -259,7 +240,17 @@ impl<Q: Queue> Inner<Q> {
 struct EnqueueAnswer {
     status: StatusCode,
     retry_after_s: u16,
-    body: &'static [u8],
+    body: &'static str,
+}
+
+impl EnqueueAnswer {
+    fn new(status: StatusCode, body: &'static str) -> Self {
+        Self { status, retry_after_s: 0, body }
+    }
+
+    fn unavailable(body: &'static str) -> Self {
+        Self { status: StatusCode::SERVICE_UNAVAILABLE, retry_after_s: 1, body }
+    }
 }
 
 /// A circuit breaker that refuses messages while the queue acknowledges none, so that clients fail fast.
@@ -354,30 +345,19 @@ impl<Q: Queue> StreamService for Inner<Q> {
         let started = Instant::now();
         let finish = move |inner: &Self, answers: &ResponseSender, id, response: &EnqueueAnswer| {
             inner.http.record(&Method::POST, ROUTE, response.status, started.elapsed());
-            answers.send(id, response.status, response.retry_after_s, response.body);
+            answers.send(id, response.status, response.retry_after_s, response.body.as_bytes());
         };
         let messages = requests.drain(..).filter_map(|mut request| {
             let id = request.id;
             let Some(permit) = self.admission.admit(request.body.len()) else {
                 self.overloaded.increment();
-                let status = StatusCode::SERVICE_UNAVAILABLE;
-                finish(
-                    self,
-                    answers,
-                    id,
-                    &EnqueueAnswer { status, retry_after_s: 1, body: b"Service overloaded\n" },
-                );
+                finish(self, answers, id, &EnqueueAnswer::unavailable("Service overloaded\n"));
                 return None;
             };
             let span = TraceSpan::of_request("processor", &Method::POST, ROUTE, &mut request.context);
             let Some(message) = self.read(&request.body, &request.context) else {
                 let status = StatusCode::BAD_REQUEST;
-                finish(
-                    self,
-                    answers,
-                    id,
-                    &EnqueueAnswer { status, retry_after_s: 0, body: b"Invalid request body\n" },
-                );
+                finish(self, answers, id, &EnqueueAnswer::new(status, "Invalid request body\n"));
                 span.answered(status);
                 return None;
             };

@@ -15,8 +15,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf as _, BytesMut};
-use http::header::{CONNECTION, HeaderValue, UPGRADE};
-use http::{Request, Response, StatusCode};
+use http::header::UPGRADE;
+use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
@@ -122,11 +122,7 @@ pub(crate) fn upgrade<S: StreamService>(
             tracing::debug!(%error, "stream from the previous service ended");
         }
     });
-    let mut answer = Response::new(http_body_util::Full::default());
-    *answer.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
-    answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("upgrade"));
-    answer.headers_mut().insert(UPGRADE, HeaderValue::from_static(PROTOCOL));
-    answer
+    respond::switching_protocols(PROTOCOL)
 }
 
 async fn read<S: StreamService>(

@@ -11,9 +11,9 @@ use tokio::time::Instant;
 
 use super::Shared;
 use crate::processor::dead_letters::DeadLetter;
-use crate::processor::processing::{Processing, ProcessingError, ProcessingResult, unix_seconds};
+use crate::processor::processing::{Processing, ProcessingError, ProcessingResult};
 use crate::span::TraceSpan;
-use crate::wire::DataMessage;
+use crate::wire::{DataMessage, unix_seconds};
 use queuebench_queue::message::Message;
 use queuebench_queue::{Delivery, Queue};
 
@@ -70,7 +70,7 @@ fn again<'s, Q: Queue, P: Processing, D: Delivery>(
         let pause = shared.retry_delay * (1 << (attempts - 1).min(31)).min(MAX_BACK_OFF);
         let of_task = Arc::clone(shared);
         shared.counters.retries.increment();
-        shared.tasks.spawn(async move {
+        shared.lifecycle.tasks.spawn(async move {
             let retry = async {
                 tokio::time::sleep(pause).await;
                 match run(&of_task, &data).await {
@@ -81,7 +81,7 @@ fn again<'s, Q: Queue, P: Processing, D: Delivery>(
             tokio::select! {
                 () = retry => {}
                 // The unacknowledged delivery is dropped and goes back to the queue.
-                () = of_task.abort.cancelled() => {}
+                () = of_task.lifecycle.abort.cancelled() => {}
             }
         });
     })
