@@ -17,7 +17,7 @@ use axum::{
 };
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
-use tokio_util::task::TaskTracker;
+
 use tower::ServiceExt as _;
 
 use super::{
@@ -46,7 +46,6 @@ pub(crate) struct Api {
     pub(super) access: Arc<Access>,
     pub(super) requests: Arc<RequestMetrics>,
     pub(super) serves: PortRole,
-    pub(super) peers: TaskTracker,
 }
 
 /// Which callers a port serves.
@@ -180,9 +179,9 @@ async fn peer(State(api): State<Api>, mut request: Request) -> Response {
         return ApiError::bad_request("this route is for peers of the same protocol version").into_response();
     }
     let upgrade = hyper::upgrade::on(&mut request);
-    let kv = api.kv.clone();
+    let kv = api.kv;
     // Ends with the connection, or when the node stops.
-    api.peers.spawn(async move {
+    tokio::spawn(async move {
         if let Ok(upgraded) = upgrade.await {
             kv.node().serve_peer(TokioIo::new(upgraded), kv.clone()).await;
         }

@@ -4,7 +4,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use opentelemetry_sdk::trace::SdkTracer;
 use tokio::{net::TcpListener, task::JoinSet};
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tokio_util::sync::CancellationToken;
 
 pub use super::access::Secrets;
 use super::{
@@ -156,7 +156,6 @@ impl KvServer {
             requests: requests("http_requests_total", "http_request_duration_seconds"),
             registry: registry.clone(),
             serves: peers_port.map_or(PortRole::All, |port| PortRole::Clients(at_port(&url, port).into())),
-            peers: TaskTracker::new(),
         };
         let stop = CancellationToken::new();
         let slots = client_slots(config.connections);
@@ -170,13 +169,8 @@ impl KvServer {
             let service = grpc::GrpcService::new(&api, requests)?;
             serving.spawn(serve(listener, slots.clone(), settings(tls.as_ref()), service, stop.clone()));
         }
-        serving.spawn(serve(
-            listeners.http,
-            slots,
-            settings(tls.as_ref()),
-            HttpService::new(api),
-            stop.clone(),
-        ));
+        let service = HttpService::new(api);
+        serving.spawn(serve(listeners.http, slots, settings(tls.as_ref()), service, stop.clone()));
         Ok(Self { kv, address, stop, listeners: serving })
     }
 

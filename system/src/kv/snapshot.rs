@@ -91,20 +91,10 @@ fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
 /// A checksum of the state without the cached responses. Those keep the encoding of the version that produced them, so
 /// they differ between members for a while after a rolling upgrade.
 pub(super) fn hash(store: &Store) -> u32 {
-    struct Hash(u32);
-    impl Write for Hash {
-        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.0 = crc32c::crc32c_append(self.0, bytes);
-            Ok(bytes.len())
-        }
-        fn flush(&mut self) -> io::Result<()> {
-            Ok(())
-        }
-    }
-    let mut hash = Hash(0);
-    // Hashing a string of bytes cannot fail.
+    let mut hash = crc32c::Crc32cWriter::new(io::sink());
+    // Writing to a sink cannot fail.
     let _ = write_keys(store, &mut hash);
-    hash.0
+    hash.crc32c()
 }
 
 /// Reads a store back, of any format since [`FORMAT_MIN`].

@@ -30,7 +30,7 @@ fn consistency(number: i32) -> Result<Consistency, Status> {
         Ok(WireConsistency::Linearizable) => Ok(Consistency::Linearizable),
         Ok(WireConsistency::Lease) => Ok(Consistency::Lease),
         Ok(WireConsistency::Serializable) => Ok(Consistency::Serializable),
-        Err(_) => Err(Status::invalid_argument(format!("consistency {number} is none; use 0, 1 or 2"))),
+        Err(_) => Err(Status::invalid_argument(format!("consistency {number} is unknown; use 0, 1 or 2"))),
     }
 }
 

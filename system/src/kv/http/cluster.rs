@@ -126,8 +126,8 @@ fn leaderless(status: &Status) -> String {
     match &urls[..] {
         [] => "this node knows no leader and waits to be added".into(),
         urls => format!(
-            "this node knows no leader; it looks for the other members at {}. Tell it by POST /raft/members of each that \
-             has moved",
+            "this node knows no leader; it looks for the other members at {}. If a member has moved, send its \
+             new URL with POST /raft/members",
             urls.join(", ")
         ),
     }

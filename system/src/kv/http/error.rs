@@ -37,6 +37,11 @@ impl ApiError {
         Self { status, body, headers: Vec::new() }
     }
 
+    fn retry_later(mut self) -> Self {
+        self.headers.push((header::RETRY_AFTER, "1".into()));
+        self
+    }
+
     pub(super) fn bad_request(message: impl std::fmt::Display) -> Self {
         Self::new(StatusCode::BAD_REQUEST, "bad_request", message)
     }
@@ -54,9 +59,7 @@ impl ApiError {
     }
 
     pub(super) fn no_leader(message: impl std::fmt::Display) -> Self {
-        let mut failure = Self::new(StatusCode::SERVICE_UNAVAILABLE, "no_leader", message);
-        failure.headers.push((header::RETRY_AFTER, "1".into()));
-        failure
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "no_leader", message).retry_later()
     }
 
     fn unknown(message: impl std::fmt::Display) -> Self {
@@ -66,33 +69,23 @@ impl ApiError {
     }
 
     fn busy(message: impl std::fmt::Display) -> Self {
-        let mut failure = Self::new(StatusCode::TOO_MANY_REQUESTS, "too_many_requests", message);
-        failure.headers.push((header::RETRY_AFTER, "1".into()));
-        failure
+        Self::new(StatusCode::TOO_MANY_REQUESTS, "too_many_requests", message).retry_later()
     }
 
     pub(super) fn too_many_connections() -> Self {
         let message = "this node has as many connections as it can serve";
-        let mut failure = Self::new(StatusCode::SERVICE_UNAVAILABLE, "too_many_connections", message);
-        failure.headers.push((header::RETRY_AFTER, "1".into()));
-        failure
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "too_many_connections", message).retry_later()
     }
 
     /// Sends the client to the leader with the same method, path, query and body.
-    fn redirect(api: &Api, leader: &Leader, uri: &Uri) -> Self {
+    fn redirect(api: &Api, leader: Option<&Leader>, uri: &Uri) -> Self {
+        let Some(leader) = leader else { return Self::no_leader("there is no leader at the moment") };
         let path = uri.path_and_query().map_or("/", |path| path.as_str());
         let mut failure = Self::new(StatusCode::TEMPORARY_REDIRECT, "not_leader", "this node does not lead");
         failure.headers.push((header::LOCATION, format!("{}{path}", leader.url)));
         let name = api.kv.node().identity().name_of(leader.node).unwrap_or_else(|| leader.node.to_string());
         failure.headers.push((header::HeaderName::from_static("x-raft-leader"), name));
         failure
-    }
-
-    fn to_leader(api: &Api, leader: Option<&Leader>, uri: &Uri) -> Self {
-        match leader {
-            Some(leader) => Self::redirect(api, leader, uri),
-            None => Self::no_leader("there is no leader at the moment"),
-        }
     }
 
     pub(super) fn of_write(api: &Api, error: &KvError, uri: &Uri) -> Self {
@@ -104,7 +97,7 @@ impl ApiError {
                 Self::new(StatusCode::INTERNAL_SERVER_ERROR, "corrupt", ReadError::Corrupt)
             }
             KvError::Refused(_) => Self::bad_request(error),
-            KvError::Write(WriteError::NotLeader(leader)) => Self::to_leader(api, leader.as_ref(), uri),
+            KvError::Write(WriteError::NotLeader(leader)) => Self::redirect(api, leader.as_ref(), uri),
             KvError::Write(WriteError::Busy) => Self::busy(error),
             KvError::Write(WriteError::Unknown(_)) => Self::unknown(error),
             KvError::Write(WriteError::Stopped(_)) => {
@@ -121,7 +114,7 @@ impl ApiError {
             ReadError::NoLeader(_) => match api.kv.node().leader() {
                 // This node could not reach the leader, but the client might.
                 Some(leader) if leader.node != api.kv.node().identity().node() => {
-                    Self::redirect(api, &leader, uri)
+                    Self::redirect(api, Some(&leader), uri)
                 }
                 _ => Self::no_leader(error),
             },
@@ -134,7 +127,7 @@ impl ApiError {
             ChangeError::Membership(error) => error,
         };
         match error {
-            MembershipError::NotLeader(leader) => Self::to_leader(api, leader.as_ref(), uri),
+            MembershipError::NotLeader(leader) => Self::redirect(api, leader.as_ref(), uri),
             MembershipError::InProgress => Self::new(StatusCode::CONFLICT, "change_in_progress", error),
             MembershipError::NotFound(_) => Self::new(StatusCode::NOT_FOUND, "member_not_found", error),
             MembershipError::Invalid(_) => Self::new(StatusCode::CONFLICT, "invalid_change", error),
