@@ -179,7 +179,7 @@ mod tests {
         assert_eq!(
             orders("a b c", "d a b", ""),
             [order("d", "a b c", false), order("a", "b c", true)],
-            "the demoted primary is told too, but holds it"
+            "the demoted primary gets an event too, but already has the data"
         );
     }
 

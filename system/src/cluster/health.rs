@@ -302,9 +302,9 @@ impl FailureDetector {
                 && scene.members.contains_key(&report.observer)
                 && scene.now.saturating_sub(*at) <= self.settings.freshness()
         });
-        let said: Vec<u32> = fresh.filter_map(|(_, report)| report.failures.get(node).copied()).collect();
-        let heard = said.contains(&0);
-        !heard && said.iter().any(|failures| *failures >= self.settings.failure_threshold)
+        let counts: Vec<u32> = fresh.filter_map(|(_, report)| report.failures.get(node).copied()).collect();
+        let answered = counts.contains(&0);
+        !answered && counts.iter().any(|failures| *failures >= self.settings.failure_threshold)
     }
 }
 

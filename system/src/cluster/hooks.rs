@@ -54,12 +54,12 @@ pub use self::StreamItem as Told;
 /// # let kit = ClusterKit::builder("node-1", "127.0.0.1:0").raft_addr("127.0.0.1:0").data_dir(directory.path());
 /// # let kit = kit.replication_factor(1).start().await.unwrap();
 /// # kit.wait_for_partitions(Duration::from_secs(20)).await.unwrap();
-/// let (told, mut heard) = mpsc::unbounded_channel();
-/// kit.add_hooks(Arc::new(Cleanup(told)));
+/// let (sender, mut receiver) = mpsc::unbounded_channel();
+/// kit.add_hooks(Arc::new(Cleanup(sender)));
 /// let mut events = kit.events();
 /// kit.grant_lease("worker-7", "the nightly job", Duration::from_secs(30)).await.unwrap();
 /// kit.revoke_lease("worker-7").await.unwrap();
-/// assert_eq!(heard.recv().await.unwrap(), "worker-7");
+/// assert_eq!(receiver.recv().await.unwrap(), "worker-7");
 /// let Some(StreamItem::Notice(notice)) = events.next().await else { panic!("no event") };
 /// assert!(matches!(&notice.event, Event::LeaseEnd(end) if end.lease == "worker-7"));
 /// # kit.stop().await;
@@ -124,8 +124,8 @@ impl HookGroup {
         self.0.lock().push(Registered { from, hooks });
     }
 
-    fn subscribers_of(&self, told: &StreamItem) -> Vec<Arc<dyn Hooks>> {
-        let wants = |to: &&Registered| match told {
+    fn subscribers_of(&self, item: &StreamItem) -> Vec<Arc<dyn Hooks>> {
+        let wants = |to: &&Registered| match item {
             StreamItem::Notice(notice) => to.from <= notice.number && to.hooks.wants(&notice.event),
             StreamItem::Missed(_) => true,
         };

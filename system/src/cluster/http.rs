@@ -32,7 +32,7 @@ use hyper_util::rt::TokioIo;
 use serde::Serialize;
 use serde_json::json;
 use tokio::net::TcpListener;
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tokio_util::sync::CancellationToken;
 use tower::ServiceExt as _;
 
 use super::{
@@ -182,9 +182,7 @@ pub(super) async fn serve_raft(
     settings: Settings,
     stop: CancellationToken,
 ) {
-    let peers = TaskTracker::new();
-    let state = (kit, peers.clone(), stop.clone());
-    let router = Router::new().route(network::PATH, post(peer)).with_state(state);
+    let router = Router::new().route(network::PATH, post(peer)).with_state((kit, stop.clone()));
     server::serve(listener, peer_slots(), settings, LazyRouter::from(router), stop).await;
 }
 
@@ -243,10 +241,7 @@ fn is_for_members_or_probes(path: &str) -> bool {
     ["/health", "/ready", "/join", network::PATH].contains(&path) || path.starts_with("/internal/")
 }
 
-async fn peer(
-    State((kit, peers, stop)): State<(ClusterKit, TaskTracker, CancellationToken)>,
-    mut request: Request,
-) -> Response {
+async fn peer(State((kit, stop)): State<(ClusterKit, CancellationToken)>, mut request: Request) -> Response {
     if !is_peer(&kit.0.settings.options, remote(&request), request.headers()) {
         return text(
             StatusCode::UNAUTHORIZED,
@@ -258,17 +253,11 @@ async fn peer(
         return text(StatusCode::BAD_REQUEST, "this port is for peers of the same protocol version\n");
     }
     let upgrade = hyper::upgrade::on(&mut request);
-    peers.spawn(async move {
-        let serve = async {
-            if let Ok(upgraded) = upgrade.await {
-                kit.0.raft.serve_peer(TokioIo::new(upgraded), Arc::new(kit.clone())).await;
-            }
-        };
-        tokio::select! {
-            () = stop.cancelled() => {}
-            () = serve => {}
+    tokio::spawn(stop.run_until_cancelled_owned(async move {
+        if let Ok(upgraded) = upgrade.await {
+            kit.0.raft.serve_peer(TokioIo::new(upgraded), Arc::new(kit.clone())).await;
         }
-    });
+    }));
     let headers = [(header::CONNECTION, "upgrade"), (header::UPGRADE, network::wire::PROTOCOL)];
     (StatusCode::SWITCHING_PROTOCOLS, headers).into_response()
 }

@@ -31,7 +31,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-pub(super) use discovery::KnownAddresses;
 pub(super) use join::{JoinAnswer, JoinRequest};
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
@@ -249,13 +248,7 @@ impl ClusterKit {
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let stop = self.0.stop.clone();
-        self.0.tasks.spawn(async move {
-            tokio::select! {
-                () = stop.cancelled() => {}
-                () = task => {}
-            }
-        });
+        self.0.tasks.spawn(self.0.stop.clone().run_until_cancelled_owned(task));
     }
 
     /// Stops this node within ten seconds without leaving the cluster, and writes the export file a last time. Hooks

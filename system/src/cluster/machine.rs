@@ -182,13 +182,13 @@ impl Machine for ClusterMachine {
         // A snapshot loaded at startup may cover commands with undelivered events.
         let undelivered = self.undelivered.filter(|undelivered| undelivered.contains(to_index));
         let from_index = undelivered.map_or_else(|| state.applied_index(), Undelivered::last_delivered);
-        let mut told = vec![Event::StateReplaced(StateReplaced { from_index, to_index })];
+        let mut published = vec![Event::StateReplaced(StateReplaced { from_index, to_index })];
         let begins = self.begin(&restored);
         if self.live.load(Ordering::Acquire) {
-            told.extend(restored.moved_since(&state, begins.as_ref()));
+            published.extend(restored.moved_since(&state, begins.as_ref()));
         }
         *state = restored;
-        self.publish(to_index, &state, told, true);
+        self.publish(to_index, &state, published, true);
         Ok(())
     }
 }
@@ -258,10 +258,10 @@ mod tests {
         let second = "node-2".parse().unwrap();
         let (owned, _) = ahead.read(|state| state.partitions_of(&second));
         assert!(!owned.is_empty());
-        let Some(StreamItem::Notice(first)) = events.next().await else { panic!("not told") };
+        let Some(StreamItem::Notice(first)) = events.next().await else { panic!("no event") };
         assert!(matches!(first.event, Event::StateReplaced(_)));
         for partition in owned {
-            let Some(StreamItem::Notice(notice)) = events.next().await else { panic!("not told") };
+            let Some(StreamItem::Notice(notice)) = events.next().await else { panic!("no event") };
             let Event::PartitionChange(change) = &notice.event else { panic!("{notice:?}") };
             assert_eq!((change.partition, &change.copy_to.id), (partition, &second));
             assert_eq!(change.copy_from[0].id.as_str(), "node-1");
@@ -283,7 +283,7 @@ mod tests {
         propose(&[&machine], 3, again);
         propose(&[&machine], 4, add(3));
         for (index, kind) in [(3, "node_rejoin"), (4, "node_join")] {
-            let Some(StreamItem::Notice(notice)) = events.next().await else { panic!("not told") };
+            let Some(StreamItem::Notice(notice)) = events.next().await else { panic!("no event") };
             assert_eq!(notice.index, index);
             assert_eq!(serde_json::to_value(&*notice).unwrap()["event"], kind);
         }
@@ -308,13 +308,13 @@ mod tests {
         propose(&[&ahead], 6, add(4));
         propose(&[&ahead], 7, Operation::RebalancePartitions(SetPartitions::default()));
         new.restore(&mut &state(&ahead)[..]).unwrap();
-        let Some(StreamItem::Notice(first)) = events.next().await else { panic!("not told") };
+        let Some(StreamItem::Notice(first)) = events.next().await else { panic!("no event") };
         assert_eq!(first.index, 7, "not of the state before it was listed");
         let (owned, held) = ahead.read(|state| state.partitions_of(&"node-4".parse().unwrap()));
         assert!(!owned.is_empty() && !held.is_empty());
         let mut ordered = std::collections::BTreeSet::new();
         while ordered.len() < owned.len() + held.len() {
-            let Some(StreamItem::Notice(notice)) = events.next().await else { panic!("not told") };
+            let Some(StreamItem::Notice(notice)) = events.next().await else { panic!("no event") };
             let Event::PartitionChange(change) = &notice.event else { panic!("{notice:?}") };
             assert!(change.copy_to.id.as_str() == "node-4" && !change.already_holder, "{change:?}");
             assert_eq!(change.copy_from.len(), 1);
@@ -334,7 +334,7 @@ mod tests {
         let mut events = machine.bus().listen();
         machine.restore(&mut &snapshot[..]).unwrap();
         assert_eq!(machine.topology().read().version(), 7);
-        let Some(StreamItem::Notice(notice)) = events.next().await else { panic!("not told") };
+        let Some(StreamItem::Notice(notice)) = events.next().await else { panic!("no event") };
         assert_eq!(notice.index, 7);
         assert!(machine.restore(&mut &snapshot[1..]).is_err());
         assert_eq!(machine.topology().read().version(), 7, "all or nothing");

@@ -240,13 +240,13 @@ mod tests {
 
     #[test]
     fn invalid_services_are_refused_with_the_specified_messages() {
-        let said = |name: &str, address: &str| {
+        let error = |name: &str, address: &str| {
             check_services(&[(name.to_owned(), address.to_owned())].into()).unwrap_err().to_string()
         };
-        assert_eq!(said("", ":1"), "service name cannot be empty");
-        assert_eq!(said("kv", ""), "service address for 'kv' cannot be empty");
+        assert_eq!(error("", ":1"), "service name cannot be empty");
+        assert_eq!(error("kv", ""), "service address for 'kv' cannot be empty");
         assert_eq!(
-            said("kv", "9080"),
+            error("kv", "9080"),
             "invalid service address format for 'kv': 9080 (expected format: ':port' or 'host:port')"
         );
     }

@@ -332,8 +332,8 @@ mod tests {
 
     #[test]
     fn missing_options_are_reported_with_the_specified_messages() {
-        let said = check(Options::default()).unwrap_err();
-        assert_eq!(said, "NodeID is required\nHTTPAddr is required");
+        let error = check(Options::default()).unwrap_err();
+        assert_eq!(error, "NodeID is required\nHTTPAddr is required");
     }
 
     #[test]
@@ -392,8 +392,8 @@ mod tests {
         );
         for nowhere in [":9001", "0.0.0.0:9001", "[::]:9001"] {
             let advertise_raft_addr = nowhere.to_owned();
-            let said = check(Options { advertise_raft_addr, ..options() }).unwrap_err();
-            assert!(said.contains("AdvertiseRaftAddr") && said.contains(nowhere), "{said}");
+            let error = check(Options { advertise_raft_addr, ..options() }).unwrap_err();
+            assert!(error.contains("AdvertiseRaftAddr") && error.contains(nowhere), "{error}");
         }
     }
 
@@ -419,7 +419,7 @@ mod tests {
 
     #[test]
     fn all_problems_are_reported_together() {
-        let said = check(Options {
+        let error = check(Options {
             cluster_name: "../c".to_owned(),
             join_addrs: vec!["http://h".to_owned()],
             services: [("kv".to_owned(), "9080".to_owned())].into(),
@@ -427,7 +427,7 @@ mod tests {
         })
         .unwrap_err();
         for part in ["node id", "HTTPAddr", "JoinAddr", "invalid service address", "cluster name"] {
-            assert!(said.contains(part), "{part} is not in {said}");
+            assert!(error.contains(part), "{part} is not in {error}");
         }
     }
 }

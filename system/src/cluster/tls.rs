@@ -123,6 +123,6 @@ mod tests {
         assert!(authorized(&only_encrypted, remote(false), &HeaderMap::new()));
         assert!(!is_peer(&only_encrypted, remote(false), &HeaderMap::new()));
         assert!(is_peer(&only_encrypted, remote(true), &HeaderMap::new()));
-        assert!(is_peer(&open, remote(false), &HeaderMap::new()), "nobody has anything to show");
+        assert!(is_peer(&open, remote(false), &HeaderMap::new()), "no credentials are configured");
     }
 }

@@ -139,22 +139,22 @@ impl EventBus {
         let (mut stream, counters) = (self.listen_until(stop), self.counters.clone());
         let (abandoned, first_undelivered) = (self.abandoned.clone(), self.first_undelivered.clone());
         let at = Arc::new(AtomicU64::new(u64::MAX));
-        let telling = at.clone();
-        let tell = async move {
-            while let Some(told) = stream.next().await {
-                if let StreamItem::Notice(notice) = &told {
-                    telling.store(notice.index, Ordering::Relaxed);
+        let delivering = at.clone();
+        let deliver = async move {
+            while let Some(item) = stream.next().await {
+                if let StreamItem::Notice(notice) = &item {
+                    delivering.store(notice.index, Ordering::Relaxed);
                 }
-                let subscribers_of = group.subscribers_of(&told);
-                if let StreamItem::Missed(events) = told
+                let subscribers_of = group.subscribers_of(&item);
+                if let StreamItem::Missed(events) = item
                     && !subscribers_of.is_empty()
                 {
                     counters.missed.fetch_add(events, Ordering::Relaxed);
                     tracing::warn!(events, "a hook is too slow and has missed events");
                 }
                 for hooks in subscribers_of {
-                    let told = told.clone();
-                    let called = tokio::task::spawn_blocking(move || match &told {
+                    let item = item.clone();
+                    let called = tokio::task::spawn_blocking(move || match &item {
                         StreamItem::Notice(notice) => hooks.event(&notice.event),
                         StreamItem::Missed(events) => hooks.missed(*events),
                     });
@@ -166,12 +166,12 @@ impl EventBus {
                         }
                     };
                 }
-                telling.store(u64::MAX, Ordering::Relaxed);
+                delivering.store(u64::MAX, Ordering::Relaxed);
             }
         };
         async move {
             tokio::select! {
-                () = tell => {}
+                () = deliver => {}
                 () = abandoned.cancelled() => {
                     first_undelivered.fetch_min(at.load(Ordering::Relaxed), Ordering::Relaxed);
                 }
@@ -241,56 +241,56 @@ mod tests {
 
     /// Records its events. Panics at 3, and blocks at 100 until released.
     struct Recorder {
-        told: mpsc::Sender<u64>,
+        events: mpsc::Sender<u64>,
         leave: Mutex<mpsc::Receiver<()>>,
     }
 
     impl Hooks for Recorder {
         fn state_replaced(&self, replaced: &StateReplaced) {
-            self.told.send(replaced.to_index).unwrap();
+            self.events.send(replaced.to_index).unwrap();
             assert!(replaced.to_index != 3, "as asked for");
             if replaced.to_index == 100 {
                 self.leave.lock().recv().unwrap();
             }
         }
 
-        fn missed(&self, events: u64) {
-            self.told.send(1_000 + events).unwrap();
+        fn missed(&self, count: u64) {
+            self.events.send(1_000 + count).unwrap();
         }
     }
 
     /// Records its name with each event. Panics at 3.
     struct Named {
         name: &'static str,
-        told: Mutex<mpsc::Sender<(&'static str, u64)>>,
+        events: mpsc::Sender<(&'static str, u64)>,
     }
 
     impl Hooks for Named {
         fn state_replaced(&self, replaced: &StateReplaced) {
-            self.told.lock().send((self.name, replaced.to_index)).unwrap();
+            self.events.send((self.name, replaced.to_index)).unwrap();
             assert!(replaced.to_index != 3, "as asked for");
         }
     }
 
     fn recorder() -> (Arc<Recorder>, mpsc::Receiver<u64>, mpsc::Sender<()>) {
-        let ((told, heard), (go, leave)) = (mpsc::channel(), mpsc::channel());
-        (Arc::new(Recorder { told, leave: Mutex::new(leave) }), heard, go)
+        let ((events, received), (go, leave)) = (mpsc::channel(), mpsc::channel());
+        (Arc::new(Recorder { events, leave: Mutex::new(leave) }), received, go)
     }
 
-    async fn take(heard: mpsc::Receiver<u64>, count: usize) -> (Vec<u64>, mpsc::Receiver<u64>) {
-        let take = move || ((0..count).map(|_| heard.recv().unwrap()).collect(), heard);
+    async fn take(received: mpsc::Receiver<u64>, count: usize) -> (Vec<u64>, mpsc::Receiver<u64>) {
+        let take = move || ((0..count).map(|_| received.recv().unwrap()).collect(), received);
         tokio::task::spawn_blocking(take).await.unwrap()
     }
 
     #[tokio::test]
     async fn a_hook_gets_events_in_order_and_survives_its_panic() {
         let (bus, stop) = (EventBus::default(), CancellationToken::new());
-        let (recorder, heard, _go) = recorder();
+        let (recorder, received, _go) = recorder();
         bus.publish(0, vec![event(0)]);
         let driving = tokio::spawn(bus.drive(recorder, stop.clone()));
         bus.publish(1, (1..=5).map(event).collect());
-        let (told, _heard) = take(heard, 5).await;
-        assert_eq!(told, [1, 2, 3, 4, 5], "from its registration on, without what came before");
+        let (events, _received) = take(received, 5).await;
+        assert_eq!(events, [1, 2, 3, 4, 5], "from its registration on, without what came before");
         drop(bus);
         driving.await.unwrap();
     }
@@ -298,35 +298,35 @@ mod tests {
     #[tokio::test]
     async fn pending_events_are_delivered_at_shutdown_and_abandoned_ones_recorded() {
         let (bus, stop) = (EventBus::default(), CancellationToken::new());
-        let (recorder, heard, go) = recorder();
+        let (recorder, received, go) = recorder();
         let driving = bus.drive(recorder.clone(), stop.clone());
         bus.publish(1, vec![event(1)]);
         bus.publish(2, vec![event(2), event(4)]);
         stop.cancel();
         driving.await;
-        let (told, heard) = take(heard, 3).await;
-        assert_eq!((told, bus.first_undelivered()), (vec![1, 2, 4], None));
+        let (events, received) = take(received, 3).await;
+        assert_eq!((events, bus.first_undelivered()), (vec![1, 2, 4], None));
         let driving = tokio::spawn(bus.drive(recorder, CancellationToken::new()));
         bus.publish(7, vec![event(5)]);
         bus.publish(8, vec![event(100)]);
         bus.publish(9, vec![event(6)]);
-        assert_eq!(take(heard, 2).await.0, [5, 100]);
+        assert_eq!(take(received, 2).await.0, [5, 100]);
         bus.abandon();
         driving.await.unwrap();
-        assert_eq!(bus.first_undelivered(), Some(8), "the one it was at work on");
+        assert_eq!(bus.first_undelivered(), Some(8), "the event that was being delivered");
         go.send(()).unwrap();
     }
 
     #[tokio::test]
     async fn panics_are_counted() {
         let bus = EventBus::default();
-        let (recorder, heard, _go) = recorder();
+        let (recorder, received, _go) = recorder();
         let driving = tokio::spawn(bus.drive(recorder, CancellationToken::new()));
         bus.publish(1, vec![event(3), event(4)]);
         let counters = bus.counters.clone();
         drop(bus.sender);
         driving.await.unwrap();
-        assert_eq!(take(heard, 2).await.0, [3, 4]);
+        assert_eq!(take(received, 2).await.0, [3, 4]);
         let bus = EventBus { counters, ..EventBus::with_capacity(1) };
         assert_eq!(bus.statistics(), HookStatistics { delivered: 1, missed: 0, panicked: 1 });
     }
@@ -334,22 +334,22 @@ mod tests {
     #[tokio::test]
     async fn a_slow_hook_blocks_no_other_and_learns_how_many_events_it_missed() {
         let (bus, stop) = (EventBus::with_capacity(4), CancellationToken::new());
-        let (slow, slow_heard, go) = recorder();
-        let (quick, quick_heard, _) = recorder();
+        let (slow, slow_received, go) = recorder();
+        let (quick, quick_received, _) = recorder();
         let slow_driving = tokio::spawn(bus.drive(slow, stop.clone()));
         bus.publish(1, vec![event(100)]);
-        let (told, slow_heard) = take(slow_heard, 1).await;
-        assert_eq!(told, [100]);
+        let (events, slow_received) = take(slow_received, 1).await;
+        assert_eq!(events, [100]);
         let quick_driving = tokio::spawn(bus.drive(quick, stop.clone()));
-        let mut quick_heard = quick_heard;
+        let mut quick_received = quick_received;
         for number in 1..=10 {
             bus.publish(2, vec![event(if number == 3 { 33 } else { number })]);
-            let (told, heard) = take(quick_heard, 1).await;
-            assert_eq!(told, [if number == 3 { 33 } else { number }]);
-            quick_heard = heard;
+            let (events, received) = take(quick_received, 1).await;
+            assert_eq!(events, [if number == 3 { 33 } else { number }]);
+            quick_received = received;
         }
         go.send(()).unwrap();
-        assert_eq!(take(slow_heard, 5).await.0, [1_006, 7, 8, 9, 10]);
+        assert_eq!(take(slow_received, 5).await.0, [1_006, 7, 8, 9, 10]);
         assert_eq!(bus.statistics().missed, 6);
         stop.cancel();
         slow_driving.await.unwrap();
@@ -359,8 +359,8 @@ mod tests {
     #[tokio::test]
     async fn hooks_of_a_group_get_each_event_in_turn() {
         let (bus, group) = (EventBus::default(), HookGroup::default());
-        let (told, heard) = mpsc::channel();
-        let named = |name| Arc::new(Named { name, told: Mutex::new(told.clone()) });
+        let (events, received) = mpsc::channel();
+        let named = |name| Arc::new(Named { name, events: events.clone() });
         group.add(named("first"), 0);
         let driving = tokio::spawn(bus.drive_group(group.clone(), CancellationToken::new()));
         bus.publish(1, vec![event(1), event(3)]);
@@ -369,9 +369,9 @@ mod tests {
         bus.publish(2, vec![event(4), event(5)]);
         drop(bus);
         driving.await.unwrap();
-        let told: Vec<_> = heard.try_iter().collect();
+        let events: Vec<_> = received.try_iter().collect();
         let expected = [("first", 1), ("first", 3), ("first", 4), ("second", 4), ("first", 5), ("second", 5)];
-        assert_eq!(told, expected, "the panic at 3 is the first one's own");
+        assert_eq!(events, expected, "the panic at 3 is the first one's own");
     }
 
     #[tokio::test]
@@ -380,7 +380,7 @@ mod tests {
         let mut stream = bus.listen_until(stop.clone());
         bus.publish(1, vec![event(1)]);
         stop.cancel();
-        assert!(matches!(stream.next().await, Some(StreamItem::Notice(_))), "told before");
+        assert!(matches!(stream.next().await, Some(StreamItem::Notice(_))), "published before the stop");
         assert_eq!(stream.next().await, None);
     }
 

@@ -8,7 +8,7 @@ use axum::{
 };
 use bytes::Bytes;
 use http::{Method, StatusCode, header};
-use serde::Deserialize;
+use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::json as object;
 use tracing::{info, warn};
 
@@ -16,13 +16,15 @@ use super::{BODY_BYTES_MAX, json, json_with, remote, text};
 use crate::{
     command::{CommandOutput, Operation, Refusal, SetPartitions},
     error::ChangeError,
-    health::Report,
-    kit::{ClusterKit, JoinAnswer, JoinRequest, KnownAddresses},
+    kit::{ClusterKit, JoinAnswer, JoinRequest},
     name::NodeId,
     node::Node,
     tls::Remote,
     view::StatusBody,
 };
+
+/// An error response with a plain-text body.
+type Rejection = (StatusCode, String);
 
 /// The client that requested a membership change, for logging.
 struct Requester(Option<Remote>);
@@ -64,34 +66,28 @@ fn redirect_to_leader(kit: &ClusterKit, leader: Option<&Node>, path: &str, what:
     (location, json_with(StatusCode::TEMPORARY_REDIRECT, body)).into_response()
 }
 
-pub(super) async fn join(State(kit): State<ClusterKit>, request: Request) -> Response {
+pub(super) async fn join(State(kit): State<ClusterKit>, request: Request) -> Result<Response, Rejection> {
     let asked_by = Requester::of(&request);
     if request.method() != Method::POST {
-        return text(StatusCode::METHOD_NOT_ALLOWED, "Method not allowed\n");
+        return Err((StatusCode::METHOD_NOT_ALLOWED, "Method not allowed\n".into()));
     }
-    let Ok(body) = axum::body::to_bytes(request.into_body(), BODY_BYTES_MAX).await else {
-        return text(StatusCode::PAYLOAD_TOO_LARGE, "the body is too large\n");
-    };
-    let request: JoinRequest = match serde_json::from_slice(&body) {
-        Ok(request) => request,
-        Err(error) => return text(StatusCode::BAD_REQUEST, error.to_string()),
-    };
+    let request: JoinRequest = receive(request).await?;
     let (node_id, raft_id) = (request.node.id.clone(), request.raft_id);
     match kit.handle_join(request).await {
         JoinAnswer::Joined { cluster_id, node_count } => {
-            info!(node = %node_id, raft_id, %asked_by, "taken in as a member");
+            info!(node = %node_id, raft_id, %asked_by, "added as a member");
             let data = object!({ "node_id": node_id, "cluster_id": cluster_id, "node_count": node_count });
-            answer("Node joined successfully", Some(data))
+            Ok(answer("Node joined successfully", Some(data)))
         }
-        JoinAnswer::Elsewhere(leader) => redirect_to_leader(&kit, leader.as_ref(), "/join", "join"),
+        JoinAnswer::Elsewhere(leader) => Ok(redirect_to_leader(&kit, leader.as_ref(), "/join", "join")),
         JoinAnswer::Raft(reason) => {
-            text(StatusCode::INTERNAL_SERVER_ERROR, format!("failed to add to raft: {reason}"))
+            Err((StatusCode::INTERNAL_SERVER_ERROR, format!("failed to add to raft: {reason}")))
         }
         JoinAnswer::Proposal(error) => {
-            text(StatusCode::INTERNAL_SERVER_ERROR, format!("failed to propose: {error}"))
+            Err((StatusCode::INTERNAL_SERVER_ERROR, format!("failed to propose: {error}")))
         }
-        JoinAnswer::Invalid(reason) => text(StatusCode::BAD_REQUEST, reason),
-        JoinAnswer::OtherCluster(reason) => text(StatusCode::CONFLICT, reason),
+        JoinAnswer::Invalid(reason) => Err((StatusCode::BAD_REQUEST, reason)),
+        JoinAnswer::OtherCluster(reason) => Err((StatusCode::CONFLICT, reason)),
     }
 }
 
@@ -100,11 +96,16 @@ struct RemoveRequest {
     node_id: NodeId,
 }
 
-fn read<T: serde::de::DeserializeOwned>(body: &[u8]) -> Result<T, Box<Response>> {
-    serde_json::from_slice(body).map_err(|error| Box::new(text(StatusCode::BAD_REQUEST, error.to_string())))
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Rejection> {
+    serde_json::from_slice(body).map_err(|error| (StatusCode::BAD_REQUEST, error.to_string()))
 }
 
-fn failure(error: &ChangeError) -> Response {
+async fn receive<T: DeserializeOwned>(request: Request) -> Result<T, Rejection> {
+    let body = axum::body::to_bytes(request.into_body(), BODY_BYTES_MAX).await;
+    parse(&body.map_err(|_| (StatusCode::PAYLOAD_TOO_LARGE, "the body is too large\n".to_owned()))?)
+}
+
+fn failure(error: &ChangeError) -> Rejection {
     let status = match error {
         ChangeError::Refused(Refusal::UnknownNode(_)) => StatusCode::NOT_FOUND,
         ChangeError::Refused(Refusal::ValueTooLarge(_)) => StatusCode::PAYLOAD_TOO_LARGE,
@@ -118,30 +119,24 @@ fn failure(error: &ChangeError) -> Response {
         | ChangeError::Busy => StatusCode::SERVICE_UNAVAILABLE,
         ChangeError::Unknown(_) => StatusCode::GATEWAY_TIMEOUT,
     };
-    text(status, error.to_string())
+    (status, error.to_string())
 }
 
-pub(super) async fn remove_node(State(kit): State<ClusterKit>, request: Request) -> Response {
+pub(super) async fn remove_node(
+    State(kit): State<ClusterKit>,
+    request: Request,
+) -> Result<Response, Rejection> {
     let asked_by = Requester::of(&request);
-    let Ok(body) = axum::body::to_bytes(request.into_body(), BODY_BYTES_MAX).await else {
-        return text(StatusCode::PAYLOAD_TOO_LARGE, "the body is too large\n");
-    };
-    let request: RemoveRequest = match read(&body) {
-        Ok(request) => request,
-        Err(response) => return *response,
-    };
+    let RemoveRequest { node_id } = receive(request).await?;
     if !kit.is_leader() {
-        return redirect_to_leader(&kit, kit.leader().as_ref(), "/remove-node", "remove");
+        return Ok(redirect_to_leader(&kit, kit.leader().as_ref(), "/remove-node", "remove"));
     }
-    let removed = kit.remove_node(&request.node_id).await;
-    match &removed {
-        Ok(()) => info!(node = %request.node_id, %asked_by, "removed"),
-        Err(error) => warn!(node = %request.node_id, %asked_by, %error, "not removed"),
+    if let Err(error) = kit.remove_node(&node_id).await {
+        warn!(node = %node_id, %asked_by, %error, "not removed");
+        return Err(failure(&error));
     }
-    match removed {
-        Ok(()) => answer("Node removed successfully", Some(object!({ "node_id": request.node_id }))),
-        Err(error) => failure(&error),
-    }
+    info!(node = %node_id, %asked_by, "removed");
+    Ok(answer("Node removed successfully", Some(object!({ "node_id": node_id }))))
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -150,20 +145,14 @@ struct RebalanceRequest {
     topology_version: Option<u64>,
 }
 
-pub(super) async fn rebalance(State(kit): State<ClusterKit>, body: Bytes) -> Response {
-    let request = if body.is_empty() { Ok(RebalanceRequest::default()) } else { read(&body) };
-    let if_topology_version = match request {
-        Ok(request) => request.topology_version,
-        Err(response) => return *response,
+pub(super) async fn rebalance(State(kit): State<ClusterKit>, body: Bytes) -> Result<Response, Rejection> {
+    let request = if body.is_empty() { RebalanceRequest::default() } else { parse(&body)? };
+    let set = SetPartitions { partitions: None, if_topology_version: request.topology_version };
+    let data = match kit.change(Operation::RebalancePartitions(set)).await.map_err(|error| failure(&error))? {
+        CommandOutput::Assigned { changed } => Some(object!({ "changed": changed })),
+        _ => None,
     };
-    let set = SetPartitions { partitions: None, if_topology_version };
-    match kit.change(Operation::RebalancePartitions(set)).await {
-        Ok(CommandOutput::Assigned { changed }) => {
-            answer("Rebalanced", Some(object!({ "changed": changed })))
-        }
-        Ok(_) => answer("Rebalanced", None),
-        Err(error) => failure(&error),
-    }
+    Ok(answer("Rebalanced", data))
 }
 
 /// A no-op kept for the older API: the replicated log is the only synchronisation.
@@ -171,25 +160,19 @@ pub(super) async fn sync() -> Response {
     answer("nothing to do: the replicated log is the only synchronisation", None)
 }
 
-pub(super) async fn report(State(kit): State<ClusterKit>, body: Bytes) -> Response {
-    let report: Report = match read(&body) {
-        Ok(report) => report,
-        Err(response) => return *response,
-    };
-    match kit.0.record_report(report) {
-        Some(suspects) => json(&suspects),
-        None => text(StatusCode::SERVICE_UNAVAILABLE, "not the leader, or the observer is no member\n"),
-    }
+pub(super) async fn report(State(kit): State<ClusterKit>, body: Bytes) -> Result<Response, Rejection> {
+    let refused =
+        || (StatusCode::SERVICE_UNAVAILABLE, "not the leader, or the observer is no member\n".to_owned());
+    Ok(json(&kit.0.record_report(parse(&body)?).ok_or_else(refused)?))
 }
 
 /// Exchanges addresses between members while there is no leader.
-pub(super) async fn known_addresses(State(kit): State<ClusterKit>, body: Bytes) -> Response {
-    let announced: KnownAddresses = match read(&body) {
-        Ok(announced) => announced,
-        Err(response) => return *response,
-    };
-    kit.learn_address(&announced);
-    json(&kit.known_addresses())
+pub(super) async fn known_addresses(
+    State(kit): State<ClusterKit>,
+    body: Bytes,
+) -> Result<Response, Rejection> {
+    kit.learn_address(&parse(&body)?);
+    Ok(json(&kit.known_addresses()))
 }
 
 pub(super) async fn listed(
@@ -209,13 +192,13 @@ pub(super) async fn set_custom_data(
 ) -> Response {
     match kit.set_custom_data(&key, value).await {
         Ok(()) => answer("stored", None),
-        Err(error) => failure(&error),
+        Err(error) => failure(&error).into_response(),
     }
 }
 
 pub(super) async fn delete_custom_data(State(kit): State<ClusterKit>, Path(key): Path<String>) -> Response {
     match kit.delete_custom_data(&key).await {
         Ok(()) => answer("deleted", None),
-        Err(error) => failure(&error),
+        Err(error) => failure(&error).into_response(),
     }
 }

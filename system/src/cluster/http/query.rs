@@ -190,8 +190,8 @@ pub(super) async fn backup(State(kit): State<ClusterKit>) -> Response {
 pub(super) async fn custom_data(State(kit): State<ClusterKit>, Path(key): Path<String>) -> Response {
     if !kit.has_caught_up().await {
         let later = [(header::RETRY_AFTER, "1")];
-        let told = "no leader has confirmed yet that this node is up to date since it started\n";
-        return (later, text(StatusCode::SERVICE_UNAVAILABLE, told)).into_response();
+        let message = "no leader has confirmed yet that this node is up to date since it started\n";
+        return (later, text(StatusCode::SERVICE_UNAVAILABLE, message)).into_response();
     }
     match kit.custom_data(&key) {
         Ok(value) => ([(header::CONTENT_TYPE, "application/octet-stream")], value).into_response(),

@@ -21,7 +21,7 @@ use crate::{
 ///
 /// # tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap().block_on(async {
 /// # let directory = tempfile::tempdir().unwrap();
-/// let (told, joined) = mpsc::channel();
+/// let (sender, joined) = mpsc::channel();
 /// let kit = ClusterKit::builder("node-1", "127.0.0.1:0")
 ///     .raft_addr("127.0.0.1:0")
 ///     .data_dir(directory.path())
@@ -29,7 +29,7 @@ use crate::{
 ///     .replication_factor(1)
 ///     .service("kv", ":9080")
 ///     .health_check(HealthSettings { interval: Duration::from_secs(1), ..HealthSettings::default() })
-///     .on_node_join(move |join| told.send(join.clone()).unwrap_or_default())
+///     .on_node_join(move |join| sender.send(join.clone()).unwrap_or_default())
 ///     .start()
 ///     .await
 ///     .unwrap();

@@ -293,7 +293,7 @@ impl Forwarded for ClusterKit {
                 Err(error) => Err(ChangeError::Rejected(error.to_string())),
             };
             if made == Err(ChangeError::Stopped) {
-                return Err(WriteError::Stopped("it was told to".to_owned()));
+                return Err(WriteError::Stopped("shutdown was requested".to_owned()));
             }
             let answer = serde_json::to_vec(&made).map_err(|error| WriteError::Unknown(error.to_string()))?;
             Ok(answer.into())

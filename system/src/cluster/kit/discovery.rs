@@ -45,17 +45,17 @@ impl ClusterKit {
     }
 
     /// Uses the address that a member announces, but only while there is no leader.
-    pub(crate) fn learn_address(&self, told: &KnownAddresses) {
-        let valid = check_reachable("raft_addr", &told.raft_addr).is_ok()
-            && check_address("http_addr", &told.http_addr).is_ok();
+    pub(crate) fn learn_address(&self, peer: &KnownAddresses) {
+        let valid = check_reachable("raft_addr", &peer.raft_addr).is_ok()
+            && check_address("http_addr", &peer.http_addr).is_ok();
         if !valid || self.0.raft.leader().is_some() {
             return;
         }
-        let url = self.0.settings.raft_url(&told.raft_addr);
-        if self.0.raft.override_address(told.raft_id, &url) {
-            let before = self.0.learned_addrs.lock().insert(told.raft_id, told.http_addr.clone());
-            if before.as_ref() != Some(&told.http_addr) {
-                info!(member = told.raft_id, at = told.http_addr, "a member announced its address");
+        let url = self.0.settings.raft_url(&peer.raft_addr);
+        if self.0.raft.override_address(peer.raft_id, &url) {
+            let before = self.0.learned_addrs.lock().insert(peer.raft_id, peer.http_addr.clone());
+            if before.as_ref() != Some(&peer.http_addr) {
+                info!(member = peer.raft_id, at = peer.http_addr, "a member announced its address");
             }
         }
     }
@@ -66,10 +66,10 @@ impl ClusterKit {
         let mut next: BTreeSet<String> =
             self.contacts().into_iter().chain(self.known_addresses().others).collect();
         while !next.is_empty() && asked.len() <= CONTACTS_MAX {
-            let told = self.known_addresses();
+            let own = self.known_addresses();
             let questions = next.iter().take(CONTACTS_MAX).map(|address| {
                 let path = "/internal/whereabouts";
-                self.0.client.ask::<KnownAddresses>(address, path, &told, ANSWER_TIMEOUT)
+                self.0.client.ask::<KnownAddresses>(address, path, &own, ANSWER_TIMEOUT)
             });
             // A peer that does not answer, or is an older node, is asked again next time.
             let answers: Vec<_> = join_all(questions).await.into_iter().flatten().collect();

@@ -152,13 +152,13 @@ impl ClusterKit {
     /// Finds the Raft id for a third party's join request: asks the node, then falls back to the member list.
     async fn raft_id_of(&self, node: &Node) -> Option<u64> {
         let asked = self.0.client.get(&node.http_addr(), "/health/detailed", PEER_TIMEOUT).await;
-        let told = asked.ok().and_then(|answer| {
+        let reported = asked.ok().and_then(|answer| {
             // An address such as `:8080` may reach a different node than intended.
             let who: serde_json::Value = serde_json::from_slice(&answer.body).ok()?;
             answer.raft_id.filter(|_| who["node_id"] == node.id.as_str())
         });
         let listed = || self.read(|state| Some(state.members().get(&node.id)?.member.raft_id));
-        told.or_else(listed)
+        reported.or_else(listed)
     }
 
     async fn admit(&self, request: JoinRequest) -> JoinAnswer {
@@ -256,9 +256,9 @@ impl ClusterKit {
 
     /// Asks other nodes about this node's membership, and ignores responses from before log index `since`. Each call
     /// starts at a different contact, because a member that was removed together with this node is just as stale.
-    async fn listed_elsewhere(&self, since: u64, look: usize) -> Option<Listing> {
+    async fn listed_elsewhere(&self, since: u64, attempt: usize) -> Option<Listing> {
         let mut contacts = self.contacts();
-        let first = look % contacts.len().max(1);
+        let first = attempt % contacts.len().max(1);
         contacts.rotate_left(first);
         for contact in contacts {
             let path = format!("/internal/listed?id={}", self.node_id());
@@ -401,8 +401,8 @@ pub(super) async fn run(kit: ClusterKit) {
     // The log index of the last join. Older listings describe an earlier membership.
     let mut since = 0;
     // The newest listing received from another member.
-    let mut told: Option<Listing> = None;
-    let mut look = 0;
+    let mut reported: Option<Listing> = None;
+    let mut attempt = 0;
     while !kit.0.stopped() {
         if kit.0.joined.load(Ordering::Relaxed) {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -413,12 +413,12 @@ pub(super) async fn run(kit: ClusterKit) {
             // A member that is removed while partitioned still believes in its last leader.
             let report_rejected = kit.0.report_rejected.swap(false, Ordering::Relaxed);
             let alone = silence.elapsed() > PEER_TIMEOUT && kit.leader().is_none();
-            look += 1;
+            attempt += 1;
             let elsewhere =
-                if report_rejected || alone { kit.listed_elsewhere(since, look).await } else { None };
-            told = told.into_iter().chain(elsewhere).max_by_key(|listing| listing.index);
+                if report_rejected || alone { kit.listed_elsewhere(since, attempt).await } else { None };
+            reported = reported.into_iter().chain(elsewhere).max_by_key(|listing| listing.index);
             let mine = kit.listing(kit.node_id().as_str());
-            let newest = told.filter(|listing| listing.index > mine.index).unwrap_or(mine);
+            let newest = reported.filter(|listing| listing.index > mine.index).unwrap_or(mine);
             let member_status = kit.member_status(&newest, since);
             if elsewhere.is_some() {
                 kit.0.unlisted.store(member_status != MemberStatus::Member, Ordering::Relaxed);
@@ -443,7 +443,7 @@ pub(super) async fn run(kit: ClusterKit) {
             Ok(()) => {
                 info!("this node is a member");
                 since = kit.joined_at().await;
-                told = None;
+                reported = None;
                 kit.0.joined.store(true, Ordering::Relaxed);
                 kit.0.unlisted.store(false, Ordering::Relaxed);
                 pause = FIRST_PAUSE;

@@ -90,7 +90,6 @@ fn lost(state: &State, me: &NodeId, voters: &BTreeSet<u64>, learners: &BTreeSet<
 }
 
 async fn execute(kit: &ClusterKit, action: Action) -> Result<(), String> {
-    let said = |error: MembershipError| error.to_string();
     match action {
         Action::Propose(Operation::LeaderStarted { term, .. }) => {
             info!(term, "this node leads");
@@ -119,7 +118,7 @@ async fn execute(kit: &ClusterKit, action: Action) -> Result<(), String> {
             info!(raft_id, "removing a voter that is not a listed member");
             match kit.0.raft.remove_member(raft_id).await {
                 Ok(()) | Err(MembershipError::NotFound(_)) => Ok(()),
-                Err(error) => Err(said(error)),
+                Err(error) => Err(error.to_string()),
             }
         }
     }

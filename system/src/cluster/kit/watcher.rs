@@ -131,9 +131,8 @@ pub(super) async fn round(kit: &ClusterKit, timeout: Duration) {
     let answers = join_all(probes.map(|(id, address, raft_id)| async move {
         let answer = kit.0.client.get(address, "/health", timeout).await;
         // A node with the member's id but another Raft id is not that member.
-        let alive = answer.is_ok_and(|answer| {
-            answer.status.is_success() && answer.raft_id.is_none_or(|told| told == raft_id)
-        });
+        let alive = answer
+            .is_ok_and(|answer| answer.status.is_success() && answer.raft_id.is_none_or(|id| id == raft_id));
         (id, alive)
     }))
     .await;
@@ -155,9 +154,9 @@ pub(super) async fn round(kit: &ClusterKit, timeout: Duration) {
     match kit.leader() {
         Some(leader) if leader.id != *me => {
             let path = "/internal/report";
-            let told =
+            let response =
                 kit.0.client.ask::<BTreeSet<NodeId>>(&leader.http_addr(), path, &report, timeout).await;
-            match told {
+            match response {
                 Ok(suspects) => {
                     kit.0.unlisted.store(false, Ordering::Relaxed);
                     unhealthy.extend(suspects.iter().cloned());

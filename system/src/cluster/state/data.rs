@@ -95,8 +95,8 @@ mod tests {
     fn values_have_the_specified_limits_and_messages() {
         let mut data = CustomData::default();
         assert_eq!(data.set("", &value(1)).unwrap_err().to_string(), "key cannot be empty");
-        let said = data.set("k", &value(MAX_VALUE_BYTES + 1)).unwrap_err().to_string();
-        assert_eq!(said, "value too large (max 1MB, got 1048577 bytes)");
+        let error = data.set("k", &value(MAX_VALUE_BYTES + 1)).unwrap_err().to_string();
+        assert_eq!(error, "value too large (max 1MB, got 1048577 bytes)");
         data.set("k", &value(MAX_VALUE_BYTES)).unwrap();
         data.delete("k").unwrap();
         data.delete("k").unwrap();
