@@ -143,7 +143,7 @@ pub struct Node<M: Machine> {
     instruments: Arc<Instruments>,
     /// Why this founder cannot initialize the cluster yet.
     bootstrap_blocker: parking_lot::Mutex<Option<String>>,
-    barred: AtomicBool,
+    refuses_clients: AtomicBool,
     stop: CancellationToken,
     fatal: watch::Receiver<Option<String>>,
     tasks: parking_lot::Mutex<Vec<AbortOnDropHandle<()>>>,
@@ -256,7 +256,7 @@ impl<M: Machine> Node<M> {
             behind: AtomicBool::new(false),
             instruments,
             bootstrap_blocker: parking_lot::Mutex::default(),
-            barred: AtomicBool::new(true),
+            refuses_clients: AtomicBool::new(true),
             stop,
             fatal,
             tasks: parking_lot::Mutex::new(Vec::new()),
@@ -265,8 +265,8 @@ impl<M: Machine> Node<M> {
         status::register_gauges(&node, &config.registry);
         let watchdog = watchdog::run(Arc::downgrade(&node), config.registry, fatal_out);
         let name_lookup = member_names::run(Arc::downgrade(&node), network);
-        let introduction = exclusion::check_with_peers(Arc::downgrade(&node));
-        let spawned = [tokio::spawn(introduction), tokio::spawn(watchdog), tokio::spawn(name_lookup)];
+        let peer_check = exclusion::check_with_peers(Arc::downgrade(&node));
+        let spawned = [tokio::spawn(peer_check), tokio::spawn(watchdog), tokio::spawn(name_lookup)];
         let spawned = spawned.map(AbortOnDropHandle::new);
         node.tasks.lock().extend(spawned.into_iter().chain([read_task]));
         if let Membership::Founder(urls) = &config.membership
@@ -386,7 +386,7 @@ impl<M: Machine> Node<M> {
     fn admit(&self) -> Result<SemaphorePermit<'_>, WriteError> {
         let permit = self.writes.try_acquire().map_err(|_| WriteError::Busy)?;
         if self.stop.is_cancelled() {
-            return Err(WriteError::Stopped("it was told to".into()));
+            return Err(WriteError::Stopped("shutdown was requested".into()));
         }
         // A follower redirects the client to the leader, however far behind it is.
         if self.behind.load(Ordering::Relaxed) && self.leads() {
@@ -403,7 +403,7 @@ impl<M: Machine> Node<M> {
         let write = async {
             loop {
                 let written = self.raft.client_write(Command(command.clone())).await;
-                if !lacks_quorum(&written) || !self.is_followed().await {
+                if !lacks_quorum(&written) || !self.has_quorum().await {
                     return written;
                 }
             }
@@ -421,7 +421,7 @@ impl<M: Machine> Node<M> {
 
     /// Whether to retry a write that Raft refused for lack of quorum acknowledgements. A newly elected leader waits
     /// briefly for its first ones. A leader that has lost its followers does not wait.
-    async fn is_followed(&self) -> bool {
+    async fn has_quorum(&self) -> bool {
         let (term, members) = {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
@@ -432,10 +432,10 @@ impl<M: Machine> Node<M> {
         let within = |time| quorum_acks.by_majority(own, term, members, Since::Within(time));
         let is_new = within(Duration::MAX).now_or_never().is_none();
         let timeout = if is_new { self.election_timeout } else { Duration::ZERO };
-        let is_followed = tokio::time::timeout(timeout, within(self.election_timeout / 2)).await.is_ok();
+        let has_quorum = tokio::time::timeout(timeout, within(self.election_timeout / 2)).await.is_ok();
         // Raft processes the same responses slightly later.
         tokio::time::sleep(Duration::from_millis(1)).await;
-        is_followed
+        has_quorum
     }
 
     /// How long a write may take.

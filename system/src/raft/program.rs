@@ -88,9 +88,9 @@ pub fn reason(error: &dyn Error) -> String {
     let mut reason = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
-        let said = error.to_string();
-        if !reason.contains(&said) {
-            reason = format!("{reason}: {said}");
+        let text = error.to_string();
+        if !reason.contains(&text) {
+            reason = format!("{reason}: {text}");
         }
         cause = error.source();
     }

@@ -39,7 +39,7 @@ pub(super) async fn run<M: Machine>(node: Weak<Node<M>>, members: BTreeMap<NodeI
         if let Err(reason) = begun {
             let mut known = node.bootstrap_blocker.lock();
             if known.as_ref() != Some(&reason) {
-                tracing::info!(reason, "this founder waits");
+                tracing::info!(reason, "waiting to bootstrap the cluster");
                 *known = Some(reason);
             }
         }

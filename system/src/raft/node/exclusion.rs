@@ -64,13 +64,13 @@ impl<M: Machine> Node<M> {
     fn start_participating(&self) {
         if self.identity.may_vote().is_ok() {
             self.raft.runtime_config().elect(true);
-            self.barred.store(false, Ordering::Release);
+            self.refuses_clients.store(false, Ordering::Release);
         }
     }
 
     /// Whether this node must refuse clients; [`Node::refusal`] says why.
     pub fn refuses_clients(&self) -> bool {
-        self.barred.load(Ordering::Acquire)
+        self.refuses_clients.load(Ordering::Acquire)
     }
 
     /// Acts on a peer's report of data loss: overrules the peer, or excludes this node.
@@ -92,7 +92,7 @@ impl<M: Machine> Node<M> {
             loss => {
                 let is_clear =
                     loss.is_none() && self.identity.is_checked_with_peers() && self.refusal().is_none();
-                return self.barred.store(!is_clear, Ordering::Release);
+                return self.refuses_clients.store(!is_clear, Ordering::Release);
             }
         };
         match decided {

@@ -46,7 +46,9 @@ impl<M: Machine> Node<M> {
             // The leader stopped before it began the write.
             Ok(Err(WriteError::Stopped(_))) => Err(WriteError::NotLeader(None)),
             Ok(answer) => answer,
-            Err(error) => Err(WriteError::Unknown(format!("the leader was asked: {error}"))),
+            Err(error) => {
+                Err(WriteError::Unknown(format!("the write was forwarded to the leader:  {error}")))
+            }
         }
     }
 }
@@ -72,7 +74,7 @@ fn decode(answer: &Bytes) -> Result<Result<Bytes, WriteError>, WireError> {
     match answer.first() {
         Some(&DONE) => Ok(Ok(answer.slice(1..))),
         Some(&FAILED) => Ok(Err(serde_json::from_slice(&answer[1..])?)),
-        _ => Err(io::Error::other("an answer to a write begins with neither of its two tags").into()),
+        _ => Err(io::Error::other("the response to a forwarded write has an unknown tag").into()),
     }
 }
 
@@ -88,7 +90,7 @@ mod tests {
         assert_eq!(there_and_back(Ok(Bytes::new())).unwrap(), "");
         let leader = Leader { node: u64::MAX, url: "http://kv1:8080".into() };
         let elsewhere = there_and_back(Err(WriteError::NotLeader(Some(leader.clone()))));
-        assert!(matches!(elsewhere, Err(WriteError::NotLeader(Some(told))) if told == leader));
+        assert!(matches!(elsewhere, Err(WriteError::NotLeader(Some(named))) if named == leader));
         let unknown = there_and_back(Err(WriteError::Unknown("late".into())));
         assert!(matches!(unknown, Err(WriteError::Unknown(reason)) if reason == "late"));
         decode(&Bytes::new()).unwrap_err();

@@ -103,7 +103,7 @@ impl<M: Machine> Node<M> {
         Ok(tokio::spawn(async move {
             let _one = one;
             tokio::select! {
-                () = stop.cancelled() => Err(MembershipError::Unknown("this node stops".into())),
+                () = stop.cancelled() => Err(MembershipError::Unknown("this node is stopping".into())),
                 changed = change => changed,
             }
         }))

@@ -108,7 +108,7 @@ impl ReadIndexes {
     async fn ask(&self, here: bool, policy: ReadPolicy) -> Result<ReadIndex, ReadError> {
         let (answer, answered) = oneshot::channel();
         self.waiting.try_send(PendingRead { here, policy, answer }).map_err(|_| ReadError::Busy)?;
-        answered.await.unwrap_or_else(|_| Err(ReadError::NoLeader("this node stops".into())))
+        answered.await.unwrap_or_else(|_| Err(ReadError::NoLeader("this node is stopping".into())))
     }
 
     /// Gets a read index for a follower. Fails unless this node is the leader.
@@ -145,7 +145,7 @@ impl ReadIndexes {
         let caught_up = applied.wait_for(|next| *next > read.index);
         match tokio::time::timeout(self.timeout, caught_up).await {
             Ok(Ok(_)) => Ok(read),
-            Ok(Err(_)) => Err(ReadError::NoLeader("this node stops".into())),
+            Ok(Err(_)) => Err(ReadError::NoLeader("this node is stopping".into())),
             Err(_) => Err(ReadError::Behind),
         }
     }

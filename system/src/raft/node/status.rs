@@ -71,7 +71,7 @@ pub struct Status {
     pub role: Role,
     /// Its term.
     pub term: u64,
-    /// Whom it voted for in this term.
+    /// The node that it voted for in this term.
     pub voted_for: Option<String>,
     /// The leader it knows.
     pub leader: Option<String>,
