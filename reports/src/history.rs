@@ -8,6 +8,7 @@ use crate::{
     figures::{Scale, with_unit},
     ratio,
     record::Interval,
+    sort::sort_by,
     statistics::{Metric, changes, median},
     stored::StoredRun,
 };
@@ -77,7 +78,7 @@ pub fn history(runs: &[StoredRun], wanted: &HistoryQuery) -> Vec<Row> {
     let is = |wanted: &Option<String>, name: &str| wanted.as_deref().is_none_or(|wanted| wanted == name);
     let mut rows: Vec<Row> = Vec::new();
     let mut runs: Vec<&StoredRun> = runs.iter().collect();
-    runs.sort_by(|a, b| a.started_at.cmp(&b.started_at));
+    sort_by(&mut runs, |a, b| a.started_at.cmp(&b.started_at));
     for run in runs {
         for subject in run.subjects.iter().filter(|subject| is(&wanted.subject, &subject.name)) {
             for (phase, summary) in subject.summary.iter().filter(|(phase, _)| is(&wanted.phase, phase)) {
@@ -106,7 +107,7 @@ pub fn history(runs: &[StoredRun], wanted: &HistoryQuery) -> Vec<Row> {
         }
     }
     rows.iter_mut().for_each(Row::find_changes);
-    rows.sort_by_key(|row| std::cmp::Reverse(row.points.len()));
+    sort_by(&mut rows, |a, b| b.points.len().cmp(&a.points.len()));
     rows
 }
 

@@ -31,6 +31,7 @@ mod ratio;
 pub mod record;
 pub mod render;
 mod scaling;
+mod sort;
 pub mod statistics;
 pub mod stored;
 mod summary_table;

@@ -11,6 +11,7 @@ use crate::{
         Delivery, DeliveryVerdict, Latency, LoadVerdict, Phase, Resources, Run, Series, Subject, Trial,
         Usage, Warning, Window,
     },
+    sort::sort_by,
     statistics::summarize,
 };
 
@@ -163,7 +164,7 @@ fn merge_run(run: &mut Run, shard: Run) {
                 None => subject.trials.push(trial),
             }
         }
-        subject.trials.sort_by_key(|trial| trial.index);
+        sort_by(&mut subject.trials, |a, b| a.index.cmp(&b.index));
     }
     add_new(&mut run.skipped, shard.skipped);
     add_new(&mut run.warnings, shard.warnings);
@@ -186,7 +187,7 @@ fn merge_trial(trial: &mut Trial, shard: Trial) {
             None => trial.phases.push(phase),
         }
     }
-    trial.phases.sort_by(|a, b| a.start_s.total_cmp(&b.start_s));
+    sort_by(&mut trial.phases, |a, b| a.start_s.total_cmp(&b.start_s));
     merge_delivery(&mut trial.delivery, shard.delivery);
     merge_resources(&mut trial.resources, shard.resources, trial.delivery.acknowledged);
     add_new(&mut trial.faults, shard.faults);
@@ -305,7 +306,7 @@ fn merge_series(series: &mut Series, shard: Series) {
     let mut merged: Vec<Window> = Vec::with_capacity(series.windows.len().max(shard.windows.len()));
     let mut all = std::mem::take(&mut series.windows);
     all.extend(shard.windows);
-    all.sort_by(|a, b| a.start_s.total_cmp(&b.start_s));
+    sort_by(&mut all, |a, b| a.start_s.total_cmp(&b.start_s));
     for window in all {
         match merged.last_mut() {
             Some(last) if window.start_s - last.start_s < series.window_s / 2.0 => {

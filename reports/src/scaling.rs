@@ -13,6 +13,7 @@ use crate::{
     answer,
     figures::{rate, significant},
     record::{Run, Subject, Trial},
+    sort::sort_by,
     statistics::{Metric, WarningCode},
     words::plural,
 };
@@ -71,7 +72,7 @@ pub(crate) fn scalings(run: &Run) -> Vec<Scaling> {
         .filter_map(|backend| {
             let subjects = run.subjects.iter().filter(|subject| subject.backend == backend);
             let mut points: Vec<Point> = subjects.filter_map(|subject| point(subject, &phase)).collect();
-            points.sort_by_key(|point| point.processors);
+            sort_by(&mut points, |a, b| a.processors.cmp(&b.processors));
             let counts: Vec<u32> = points.iter().map(|point| point.processors).collect();
             let distinct = counts.windows(2).all(|pair| pair[0] < pair[1]);
             (distinct && points.len() >= 2).then(|| Scaling {
@@ -92,7 +93,7 @@ fn point(subject: &Subject, phase: &str) -> Option<Point> {
     let median = |metric: Metric| summary.get(metric.key()).map(|interval| interval.median);
     let mut used: Vec<f64> =
         subject.trials.iter().filter_map(|trial| cores_used(trial, phase)).filter(|u| *u > 0.0).collect();
-    used.sort_by(f64::total_cmp);
+    sort_by(&mut used, f64::total_cmp);
     Some(Point {
         subject: subject.name.clone(),
         processors,

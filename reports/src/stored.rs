@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     folder::{FolderError, RECORD_FILE, REPORT_FILE},
     record::{Environment, FORMAT, PhaseSummary, Skipped, Verdicts},
+    sort::sort_by,
     words::plural,
 };
 
@@ -163,9 +164,9 @@ struct Entry {
 /// When the folder cannot be listed. Unreadable runs are listed in the result and do not hide the others.
 pub fn stored(root: &Path) -> Result<Stored, FolderError> {
     let listing = |source| FolderError::Io { action: "cannot list", path: root.to_owned(), source };
-    let known: Cache = fs::read(root.join(CACHE_FILE))
+    let known: Cache = fs::read_to_string(root.join(CACHE_FILE))
         .ok()
-        .and_then(|bytes| serde_json::from_slice(&bytes).ok())
+        .and_then(|text| serde_json::from_str(&text).ok())
         .filter(|cache: &Cache| cache.version == CACHE_VERSION)
         .unwrap_or_default();
     let mut found = Vec::new();
@@ -210,7 +211,7 @@ pub fn stored(root: &Path) -> Result<Stored, FolderError> {
         }
     });
     let (runs, mut unreadable) = read.into_inner().unwrap_or_else(PoisonError::into_inner);
-    unreadable.sort();
+    sort_by(&mut unreadable, Ord::cmp);
     let cache = Cache { version: CACHE_VERSION, runs };
     let same = known.runs.len() == cache.runs.len()
         && found.iter().all(|(name, _, bytes, changed_ns)| is_known(name, *bytes, *changed_ns).is_some());
@@ -219,7 +220,7 @@ pub fn stored(root: &Path) -> Result<Stored, FolderError> {
         let _ = crate::folder::write_whole(&root.join(CACHE_FILE), &json);
     }
     let mut runs: Vec<StoredRun> = cache.runs.into_values().map(|entry| entry.run).collect();
-    runs.sort_by(|a, b| b.started_at.cmp(&a.started_at).then_with(|| b.id.cmp(&a.id)));
+    sort_by(&mut runs, |a, b| b.started_at.cmp(&a.started_at).then_with(|| b.id.cmp(&a.id)));
     Ok(Stored { runs, unreadable })
 }
 

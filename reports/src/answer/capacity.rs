@@ -4,6 +4,7 @@ use super::{Answer, broken_promises, skipped};
 use crate::{
     figures::rate,
     record::{Capacity, CapacityLimit, CapacitySearch, Run},
+    sort::sort_by,
     words::{and, highest_held, is_unfinished},
 };
 
@@ -15,7 +16,7 @@ pub(super) fn answer(run: &Run, search: &CapacitySearch) -> Answer {
     let slo = slo_words(search);
     let mut found: Vec<(&Capacity, f64)> =
         search.subjects.iter().filter_map(|c| Some((c, c.highest_per_s?))).collect();
-    found.sort_by(|a, b| b.1.total_cmp(&a.1));
+    sort_by(&mut found, |a, b| b.1.total_cmp(&a.1));
     let clauses: Vec<String> = found.iter().map(|(capacity, highest)| carries(capacity, *highest)).collect();
     let clauses: Vec<&str> = clauses.iter().map(String::as_str).collect();
     let (unfinished, none): (Vec<&Capacity>, Vec<&Capacity>) =

@@ -11,6 +11,7 @@ use crate::{
     figures::with_unit,
     ratio::{Amount, Ratio, Share},
     record::{Comparison, ComparisonVerdict, Durability, Interval, Provisioner, Run, Subject},
+    sort::sort_by,
     statistics::{Direction, Metric, is_decided, is_limited},
     words::{Counted, and, capitalized, column_scale, survives},
 };
@@ -164,14 +165,15 @@ impl<'r> Ranker<'r> {
             }
         }
         for (_, group) in &mut groups {
-            group.sort_by(|a, b| match metric.better() {
+            sort_by(group, |a, b| match metric.better() {
                 Direction::Lower => a.interval.median.total_cmp(&b.interval.median),
                 Direction::Higher => b.interval.median.total_cmp(&a.interval.median),
             });
         }
-        groups.sort_by_key(|(conditions, group)| {
+        let priority = |(conditions, group): &Group<'_>| {
             (Reverse(group.len()), conditions.is_embedded, Reverse(conditions.durability))
-        });
+        };
+        sort_by(&mut groups, |a, b| priority(a).cmp(&priority(b)));
         (groups, unranked)
     }
 

@@ -9,13 +9,9 @@ use crate::{
 };
 
 pub(super) fn summary(run: &Run) -> Result<String, ExportError> {
-    let mut summary = Map::new();
-    // Taken from the record's own encoding, so that keys and spellings cannot drift from it.
-    if let Value::Object(record) = serde_json::to_value(run)? {
-        for (key, value) in record {
-            summary.insert(key, value);
-        }
-    }
+    // Parsed from the record's own encoding, so that keys and spellings cannot drift from it. `to_value` would compile
+    // every record type for one more serializer.
+    let mut summary: Map<String, Value> = serde_json::from_str(&serde_json::to_string(run)?)?;
     let said = answer(run);
     if let Some(Value::Array(subjects)) = summary.get_mut("subjects") {
         for (value, subject) in subjects.iter_mut().zip(&run.subjects) {

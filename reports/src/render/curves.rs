@@ -9,6 +9,7 @@ use super::{
     dots::shortened,
     sheet::{Caption, Margin, Sheet, Size, chart, spread_labels, text_width},
 };
+use crate::sort::sort_by;
 
 /// Minimum distance between two labels.
 const LABEL_GAP: f64 = 15.0;
@@ -135,7 +136,7 @@ fn labels(sheet: &Sheet<'_>, curves: &[Curve], width: Width) -> Result<(), Rende
 /// Names beside the last point of each curve, moved down where another name is in the way.
 fn labels_at_points(sheet: &Sheet<'_>, curves: &[Curve], width: Width) -> Result<(), RenderError> {
     let mut ends = ends(sheet, curves);
-    ends.sort_by(|a, b| a.2.total_cmp(&b.2));
+    sort_by(&mut ends, |a, b| a.2.total_cmp(&b.2));
     let mut taken: Vec<(f64, f64, f64)> = Vec::new();
     for (curve, x, y) in ends {
         let name = shortened(&curve.name, width.label_max());

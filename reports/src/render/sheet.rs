@@ -15,6 +15,7 @@ use super::{
     axis::Axis,
     canvas::{Canvas, FINE, Ink, escape},
 };
+use crate::sort::sort_by;
 
 /// Size of a chart in pixels.
 #[derive(Clone, Copy, Debug)]
@@ -254,7 +255,7 @@ pub(super) fn bold_width(text: &str) -> f64 {
 /// Takes the preferred positions in any order and returns the adjusted ones in the same order.
 pub(super) fn spread_labels(wished: &[f64], gap: f64, low: f64, high: f64) -> Vec<f64> {
     let mut order: Vec<usize> = (0..wished.len()).collect();
-    order.sort_by(|a, b| wished[*a].total_cmp(&wished[*b]));
+    sort_by(&mut order, |a, b| wished[*a].total_cmp(&wished[*b]));
     let mut placed = wished.to_vec();
     let mut floor = low;
     for index in &order {

@@ -16,10 +16,10 @@ pub(crate) fn changes(values: &[f64]) -> Vec<usize> {
     let logarithms: Vec<f64> = values.iter().map(|value| value.ln()).collect();
     let mut found = Vec::new();
     cut(&logarithms, 0, &mut found);
-    found.sort_unstable();
     found
 }
 
+/// Appends the change points of `values` in ascending order. `from` is the index of the first value in the series.
 fn cut(values: &[f64], from: usize, found: &mut Vec<usize>) {
     if values.len() < 2 * STRETCH_MIN {
         return;

@@ -6,6 +6,7 @@ use super::{Metric, TRIALS_MIN, by_round, measured_phases};
 use crate::record::{
     DeliveryVerdict, Durability, LoadVerdict, Model, Phase, Provisioner, Run, Subject, Trial, Warning,
 };
+use crate::sort::sort_by;
 use crate::words::{Counted, and, capitalized, plural, survives};
 
 mod code;
@@ -31,7 +32,7 @@ pub(super) fn find(run: &Run) -> Vec<Warning> {
         found.about_cost(subject);
     }
     found.about_spread(run);
-    found.warnings.sort_by_key(|(code, _)| *code);
+    sort_by(&mut found.warnings, |a, b| a.0.cmp(&b.0));
     found.warnings.into_iter().map(|(_, warning)| warning).collect()
 }
 

@@ -13,6 +13,7 @@ use crate::{
         page::{Chart, Section, Table, Variant},
         sheet::Caption,
     },
+    sort::sort_by,
     statistics::{Metric, Unit},
 };
 
@@ -90,8 +91,9 @@ fn latency(metric: Metric) -> Option<fn(&Probe) -> f64> {
 fn points(probes: &[Probe], metric: Metric) -> Vec<(f64, f64, bool)> {
     let Some(latency) = latency(metric) else { return Vec::new() };
     let mut probes: Vec<&Probe> = probes.iter().filter(|probe| latency(probe) > 0.0).collect();
-    probes
-        .sort_by(|a, b| a.offered_per_s.total_cmp(&b.offered_per_s).then(latency(a).total_cmp(&latency(b))));
+    sort_by(&mut probes, |a, b| {
+        a.offered_per_s.total_cmp(&b.offered_per_s).then(latency(a).total_cmp(&latency(b)))
+    });
     probes
         .chunk_by(|a, b| a.offered_per_s.total_cmp(&b.offered_per_s).is_eq())
         .map(|same| {

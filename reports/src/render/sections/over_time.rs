@@ -14,6 +14,7 @@ use crate::{
         sheet::Caption,
         time::{self, Line, Panel},
     },
+    sort::sort_by,
     words::plural,
 };
 
@@ -199,7 +200,7 @@ impl Sections<'_> {
             .filter_map(|subject| {
                 let mut trials: Vec<&Trial> =
                     subject.trials.iter().filter(|trial| !trial.series.windows.is_empty()).collect();
-                trials.sort_by(|a, b| p95(a).total_cmp(&p95(b)));
+                sort_by(&mut trials, |a, b| p95(a).total_cmp(&p95(b)));
                 let last = trials.len().checked_sub(1)?;
                 Some((subject, trials[last / 2]))
             })

@@ -11,6 +11,7 @@ use crate::{
         page::{Chart, Section, Table, Variant},
         sheet::Caption,
     },
+    sort::sort_by,
     statistics::{Metric, measured_phases},
 };
 
@@ -86,7 +87,7 @@ impl Sections<'_> {
                 })
                 .filter(|(rate, us, _)| *rate > 0.0 && *us > 0.0)
                 .collect();
-            points.sort_by(|a, b| a.0.total_cmp(&b.0));
+            sort_by(&mut points, |a, b| a.0.total_cmp(&b.0));
             Curve {
                 name: subject.name.clone(),
                 ink: self.ink(subject),
