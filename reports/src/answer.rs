@@ -17,6 +17,7 @@ pub(crate) use faults::describe_fault;
 pub(crate) use load::{headline_phase, load_of, phases_of, planned, rate_varies, throughput_phase};
 
 use crate::{
+    figures::count,
     record::{DeliveryVerdict, LoadVerdict, Run, Subject},
     statistics::{Metric, measured_phases},
     words::{Counted, and},
@@ -114,10 +115,8 @@ type PhaseMetric = (Metric, String);
 /// Returns the metrics to rank by: those of events (recovery, drain time), and those of normal operation (response
 /// time, throughput).
 pub(crate) fn ranking_metrics(run: &Run) -> (Vec<PhaseMetric>, Vec<PhaseMetric>) {
-    let has = |metric: Metric, phase: &str| {
-        let mut summaries = run.subjects.iter().filter_map(|subject| subject.summary.get(phase));
-        summaries.any(|summary| summary.contains_key(metric.key()))
-    };
+    let has =
+        |metric, phase: &str| run.subjects.iter().any(|subject| subject.figure(phase, metric).is_some());
     let first = |metric: Metric| {
         measured_phases(run).into_iter().find(|phase| has(metric, phase)).map(|phase| (metric, phase))
     };
@@ -129,8 +128,7 @@ pub(crate) fn ranking_metrics(run: &Run) -> (Vec<PhaseMetric>, Vec<PhaseMetric>)
 
 /// Whether more than 1 % of the requests have no response time. A full queue must not win by rejecting quickly.
 fn has_high_error_share(subject: &Subject, phase: &str) -> bool {
-    let share = subject.summary.get(phase).and_then(|figures| figures.get(Metric::ErrorShare.key()));
-    share.is_some_and(|share| share.median > MAX_ERROR_SHARE)
+    subject.figure(phase, Metric::ErrorShare).is_some_and(|share| share.median > MAX_ERROR_SHARE)
 }
 
 fn broken_promises(run: &Run) -> String {
@@ -146,13 +144,13 @@ fn broken_promises(run: &Run) -> String {
             continue;
         }
         let lost: u64 = broken.iter().map(|delivery| delivery.lost).sum();
-        let acknowledged: u64 = subject.trials.iter().map(|trial| trial.delivery.acknowledged).sum();
+        let acknowledged = subject.total(|delivery| delivery.acknowledged);
         sentences.push(if lost > 0 {
             format!(
                 "{} lost {} of {} acknowledged {}.",
                 subject.name,
-                crate::figures::count(lost),
-                crate::figures::count(acknowledged),
+                count(lost),
+                count(acknowledged),
                 Counted::of(run).many()
             )
         } else {

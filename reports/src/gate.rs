@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     figures::{Scale, significant},
     ratio,
-    record::{Delivery, Run, Subject},
+    record::{Count, Run, Subject},
     statistics::{Metric, Unit, by_round, measured_phases, ratio_across},
 };
 
@@ -43,8 +43,8 @@ pub struct Gate {
 enum Target {
     /// `SUBJECT.PHASE`, and the metric.
     Phase(String, Metric),
-    /// `SUBJECT`, and the count.
-    Delivery(String, DeliveryCount),
+    /// `SUBJECT`, and the index into [`DELIVERY_COUNTS`].
+    Delivery(String, usize),
 }
 
 /// Whether the pattern is `*` or equals the name.
@@ -60,53 +60,16 @@ fn matches_pair(pattern: &str, subject: &str, phase: &str) -> bool {
     })
 }
 
-/// A count of the ledger.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum DeliveryCount {
-    Lost,
-    Duplicated,
-    Reordered,
-    Corrupted,
-    Stray,
-    Unknown,
-    Rejected,
-}
-
-impl DeliveryCount {
-    const ALL: [Self; 7] = [
-        Self::Lost,
-        Self::Duplicated,
-        Self::Reordered,
-        Self::Corrupted,
-        Self::Stray,
-        Self::Unknown,
-        Self::Rejected,
-    ];
-
-    fn key(self) -> &'static str {
-        match self {
-            Self::Lost => "lost",
-            Self::Duplicated => "duplicated",
-            Self::Reordered => "reordered",
-            Self::Corrupted => "corrupted",
-            Self::Stray => "stray",
-            Self::Unknown => "unknown",
-            Self::Rejected => "rejected",
-        }
-    }
-
-    fn of(self, delivery: &Delivery) -> u64 {
-        match self {
-            Self::Lost => delivery.lost,
-            Self::Duplicated => delivery.duplicated,
-            Self::Reordered => delivery.reordered,
-            Self::Corrupted => delivery.corrupted,
-            Self::Stray => delivery.stray,
-            Self::Unknown => delivery.unknown,
-            Self::Rejected => delivery.rejected,
-        }
-    }
-}
+/// The counts of the ledger that a gate can name.
+const DELIVERY_COUNTS: [(&str, Count); 7] = [
+    ("lost", |delivery| delivery.lost),
+    ("duplicated", |delivery| delivery.duplicated),
+    ("reordered", |delivery| delivery.reordered),
+    ("corrupted", |delivery| delivery.corrupted),
+    ("stray", |delivery| delivery.stray),
+    ("unknown", |delivery| delivery.unknown),
+    ("rejected", |delivery| delivery.rejected),
+];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Operator {
@@ -302,9 +265,14 @@ impl Gate {
         }
         let phases = measured_phases(run);
         let results: Vec<GateResult> = match &self.target {
-            Target::Delivery(pattern, count) => {
-                let meant = run.subjects.iter().filter(|subject| matches_name(pattern, &subject.name));
-                meant.map(|subject| self.judge_ledger(subject, *count, baseline)).collect()
+            Target::Delivery(pattern, index) => {
+                let (key, count) = DELIVERY_COUNTS[*index];
+                let matching = run.subjects.iter().filter(|subject| matches_name(pattern, &subject.name));
+                matching
+                    .map(|subject| {
+                        self.judge(subject, "delivery", key, baseline, |subject| ledger(subject, count))
+                    })
+                    .collect()
             }
             Target::Phase(pattern, metric) => {
                 let all =
@@ -322,10 +290,6 @@ impl Gate {
         Ok(results)
     }
 
-    fn judge_ledger(&self, subject: &Subject, count: DeliveryCount, baseline: Option<&Run>) -> GateResult {
-        self.judge(subject, "delivery", count.key(), baseline, |subject| ledger(subject, count))
-    }
-
     fn judge_phase(
         &self,
         subject: &Subject,
@@ -339,7 +303,7 @@ impl Gate {
                 // Use the worst trial: a median would hide the errors of a single trial.
                 return by_round(subject, phase, metric).into_values().reduce(f64::max);
             }
-            Some(subject.summary.get(phase)?.get(metric.key())?.median)
+            Some(subject.figure(phase, metric)?.median)
         });
         if let (Limit::Baseline(times), Some(other), false) =
             (self.limit, baseline.and_then(|run| subject_of(run, subject)), is_refusal)
@@ -405,9 +369,8 @@ impl fmt::Display for Gate {
 
 /// The count summed over trials; `None` if the subject was not measured.
 #[expect(clippy::cast_precision_loss, reason = "messages of one run")]
-fn ledger(subject: &Subject, count: DeliveryCount) -> Option<f64> {
-    let counts = subject.trials.iter().map(|trial| count.of(&trial.delivery));
-    (!subject.trials.is_empty()).then(|| counts.sum::<u64>() as f64)
+fn ledger(subject: &Subject, count: Count) -> Option<f64> {
+    (!subject.trials.is_empty()).then(|| subject.total(count) as f64)
 }
 
 /// Evaluates several gates; returns all results and whether all hold.

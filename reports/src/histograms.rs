@@ -236,17 +236,12 @@ impl Histograms {
 
     /// All trials of a subject and phase in one histogram; `None` when nothing was recorded.
     pub fn merged(&self, subject: &str, phase: &str, kind: Kind) -> Option<Histogram<u64>> {
-        let mut merged: Option<Histogram<u64>> = None;
-        let of_subject = self
-            .entries
-            .iter()
-            .filter(|(key, _)| key.subject == subject && key.phase == phase && key.kind == kind);
-        for (_, entry) in of_subject {
-            match &mut merged {
-                None => merged = Some(entry.unpack()),
-                Some(sum) => sum.add(entry.unpack()).expect("all entries have the same range"),
-            }
-        }
+        let is_wanted = |key: &Key| key.subject == subject && key.phase == phase && key.kind == kind;
+        let trials = self.entries.iter().filter(|(key, _)| is_wanted(key)).map(|(_, entry)| entry.unpack());
+        let merged = trials.reduce(|mut sum, next| {
+            sum.add(next).expect("all entries have the same range");
+            sum
+        });
         merged.filter(|histogram| !histogram.is_empty())
     }
 

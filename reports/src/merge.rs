@@ -5,11 +5,13 @@
 //! of the shards; a warning marks them as upper bounds. Shards of different runs are rejected, and the error names the
 //! field that differs.
 
+use std::ops::Add;
+
 use crate::{
     histograms::{Histograms, Key, Kind, RangeError},
     record::{
-        Delivery, DeliveryVerdict, Latency, LoadVerdict, Phase, Resources, Run, Series, Subject, Trial,
-        Usage, Warning, Window,
+        Backlog, Delivery, DeliveryVerdict, Latency, LoadVerdict, Phase, Resources, Run, Series, Subject,
+        Trial, Usage, Warning, Window,
     },
     sort::sort_by,
     statistics::summarize,
@@ -180,6 +182,14 @@ fn add_new<T: PartialEq>(known: &mut Vec<T>, reported: Vec<T>) {
     }
 }
 
+/// Combines two values if both exist, and otherwise keeps the one that does.
+fn combine<T>(a: Option<T>, b: Option<T>, both: fn(T, T) -> T) -> Option<T> {
+    match (a, b) {
+        (Some(a), Some(b)) => Some(both(a, b)),
+        (a, b) => a.or(b),
+    }
+}
+
 fn merge_trial(trial: &mut Trial, shard: Trial) {
     for phase in shard.phases {
         match trial.phases.iter_mut().find(|known| known.name == phase.name) {
@@ -193,16 +203,12 @@ fn merge_trial(trial: &mut Trial, shard: Trial) {
     add_new(&mut trial.faults, shard.faults);
     add_new(&mut trial.deaths, shard.deaths);
     merge_series(&mut trial.series, shard.series);
-    trial.backlog = match (trial.backlog, shard.backlog) {
-        (Some(mut a), Some(b)) => {
-            a.messages += b.messages;
-            a.build_s = a.build_s.max(b.build_s);
-            a.drain_per_s += b.drain_per_s;
-            a.time_to_parity_s = a.time_to_parity_s.max(b.time_to_parity_s);
-            Some(a)
-        }
-        (a, b) => a.or(b),
-    };
+    trial.backlog = combine(trial.backlog, shard.backlog, |a, b| Backlog {
+        messages: a.messages + b.messages,
+        build_s: a.build_s.max(b.build_s),
+        drain_per_s: a.drain_per_s + b.drain_per_s,
+        time_to_parity_s: a.time_to_parity_s.max(b.time_to_parity_s),
+    });
 }
 
 fn merge_phase(phase: &mut Phase, shard: Phase) {
@@ -217,18 +223,12 @@ fn merge_phase(phase: &mut Phase, shard: Phase) {
     phase.achieved_per_s = achieved / seconds;
     phase.received_per_s = received / seconds;
     // Offered rates add up directly: the planned rate does not drop because a shard took longer.
-    phase.offered_per_s = match (phase.offered_per_s, shard.offered_per_s) {
-        (Some(a), Some(b)) => Some(a + b),
-        (a, b) => a.or(b),
-    };
+    phase.offered_per_s = combine(phase.offered_per_s, shard.offered_per_s, Add::add);
     phase.measured |= shard.measured;
     phase.errors += shard.errors;
     phase.unknown += shard.unknown;
     phase.load_verdict = worse(phase.load_verdict, shard.load_verdict);
-    phase.in_flight = match (phase.in_flight, shard.in_flight) {
-        (Some(a), Some(b)) => Some(a + b),
-        (a, b) => a.or(b),
-    };
+    phase.in_flight = combine(phase.in_flight, shard.in_flight, Add::add);
     for (mine, theirs) in [
         (&mut phase.response_us, shard.response_us),
         (&mut phase.service_us, shard.service_us),
@@ -280,10 +280,7 @@ fn merge_resources(resources: &mut Resources, shard: Resources, acknowledged: u6
         cpu_us_per_message: 0.0,
         rss_peak_bytes: resources.harness.rss_peak_bytes + shard.harness.rss_peak_bytes,
         disk_written_bytes: resources.harness.disk_written_bytes + shard.harness.disk_written_bytes,
-        network_bytes: match (resources.harness.network_bytes, shard.harness.network_bytes) {
-            (Some(a), Some(b)) => Some(a + b),
-            (a, b) => a.or(b),
-        },
+        network_bytes: combine(resources.harness.network_bytes, shard.harness.network_bytes, Add::add),
     };
     let (mine, theirs) = (resources.subject, shard.subject);
     resources.subject = Usage {
@@ -319,10 +316,7 @@ fn merge_series(series: &mut Series, shard: Series) {
 }
 
 fn merge_window(window: &mut Window, shard: &Window) {
-    let highest = |a: Option<f64>, b: Option<f64>| match (a, b) {
-        (Some(a), Some(b)) => Some(a.max(b)),
-        (a, b) => a.or(b),
-    };
+    let highest = |a, b| combine(a, b, f64::max);
     window.sent += shard.sent;
     window.acknowledged += shard.acknowledged;
     window.received += shard.received;
@@ -332,15 +326,9 @@ fn merge_window(window: &mut Window, shard: &Window) {
     window.response_p99_us = highest(window.response_p99_us, shard.response_p99_us);
     window.schedule_lag_p99_us = highest(window.schedule_lag_p99_us, shard.schedule_lag_p99_us);
     window.end_to_end_p95_us = highest(window.end_to_end_p95_us, shard.end_to_end_p95_us);
-    window.backlog = match (window.backlog, shard.backlog) {
-        (Some(a), Some(b)) => Some(a + b),
-        (a, b) => a.or(b),
-    };
+    window.backlog = combine(window.backlog, shard.backlog, Add::add);
     window.subject_cpu_cores = highest(window.subject_cpu_cores, shard.subject_cpu_cores);
-    window.harness_cpu_cores = match (window.harness_cpu_cores, shard.harness_cpu_cores) {
-        (Some(a), Some(b)) => Some(a + b),
-        (a, b) => a.or(b),
-    };
+    window.harness_cpu_cores = combine(window.harness_cpu_cores, shard.harness_cpu_cores, Add::add);
     window.subject_rss_bytes = window.subject_rss_bytes.max(shard.subject_rss_bytes);
     window.subject_open_files = window.subject_open_files.max(shard.subject_open_files);
     window.subject_tasks = window.subject_tasks.max(shard.subject_tasks);
@@ -354,18 +342,15 @@ fn recompute(run: &mut Run, histograms: &Histograms) {
     for subject in &mut run.subjects {
         for trial in &mut subject.trials {
             for phase in &mut trial.phases {
-                let of = |kind| histograms.unpacked(&Key::new(&subject.name, trial.index, &phase.name, kind));
-                let found =
-                    Kind::ALL.map(|kind| of(kind).map(|histogram| Latency::from_nanoseconds(&histogram)));
-                let [response, service, lag, far] = found;
-                for (slot, latency) in [
-                    (&mut phase.response_us, response),
-                    (&mut phase.service_us, service),
-                    (&mut phase.schedule_lag_us, lag),
-                    (&mut phase.end_to_end_us, far),
+                for (kind, latency) in [
+                    (Kind::Response, &mut phase.response_us),
+                    (Kind::Service, &mut phase.service_us),
+                    (Kind::ScheduleLag, &mut phase.schedule_lag_us),
+                    (Kind::EndToEnd, &mut phase.end_to_end_us),
                 ] {
-                    if let Some(latency) = latency {
-                        *slot = latency;
+                    let key = Key::new(&subject.name, trial.index, &phase.name, kind);
+                    if let Some(histogram) = histograms.unpacked(&key) {
+                        *latency = Latency::from_nanoseconds(&histogram);
                     }
                 }
             }

@@ -24,6 +24,7 @@ pub use environment::{ContainerEngine, Environment};
 pub use failover::Failover;
 pub use phase::{Latency, LoadVerdict, Model, Phase};
 pub use series::{Series, Window};
+pub(crate) use subject::Count;
 pub use subject::{
     Backlog, Calibration, Durability, Fault, Interval, PhaseSummary, Provisioner, Resources, Skipped,
     Subject, Trial, Usage,

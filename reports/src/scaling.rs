@@ -15,7 +15,7 @@ use crate::{
     record::{Run, Subject, Trial},
     sort::sort_by,
     statistics::{Metric, WarningCode},
-    words::plural,
+    words::{distinct, plural},
 };
 
 /// One backend over several counts of processors.
@@ -64,7 +64,7 @@ const GROWTH: f64 = 1.1;
 /// Every backend of the run that was measured with at least two counts of processors.
 pub(crate) fn scalings(run: &Run) -> Vec<Scaling> {
     let Some(phase) = answer::throughput_phase(run) else { return Vec::new() };
-    let backends: indexmap::IndexSet<&str> = run.subjects.iter().map(|subject| &*subject.backend).collect();
+    let backends = distinct(run.subjects.iter().map(|subject| &subject.backend));
     let disturbing = [WarningCode::MachineBusy, WarningCode::CpuStolen].map(WarningCode::as_str);
     let disturbed = run.warnings.iter().any(|warning| disturbing.contains(&warning.code.as_str()));
     backends
@@ -74,8 +74,8 @@ pub(crate) fn scalings(run: &Run) -> Vec<Scaling> {
             let mut points: Vec<Point> = subjects.filter_map(|subject| point(subject, &phase)).collect();
             sort_by(&mut points, |a, b| a.processors.cmp(&b.processors));
             let counts: Vec<u32> = points.iter().map(|point| point.processors).collect();
-            let distinct = counts.windows(2).all(|pair| pair[0] < pair[1]);
-            (distinct && points.len() >= 2).then(|| Scaling {
+            let counts_differ = counts.windows(2).all(|pair| pair[0] < pair[1]);
+            (counts_differ && points.len() >= 2).then(|| Scaling {
                 backend: backend.to_owned(),
                 phase: phase.clone(),
                 law: Law::fit(&points.iter().map(|p| (p.processors, p.per_s)).collect::<Vec<_>>()),
@@ -89,8 +89,7 @@ pub(crate) fn scalings(run: &Run) -> Vec<Scaling> {
 
 fn point(subject: &Subject, phase: &str) -> Option<Point> {
     let processors = u32::try_from(subject.settings.get("processors")?.as_u64()?).ok()?;
-    let summary = subject.summary.get(phase)?;
-    let median = |metric: Metric| summary.get(metric.key()).map(|interval| interval.median);
+    let median = |metric: Metric| subject.figure(phase, metric).map(|interval| interval.median);
     let mut used: Vec<f64> =
         subject.trials.iter().filter_map(|trial| cores_used(trial, phase)).filter(|u| *u > 0.0).collect();
     sort_by(&mut used, f64::total_cmp);

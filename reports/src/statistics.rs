@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use crate::record::{Interval, LoadVerdict, Phase, PhaseSummary, Run, Subject, Trial};
+use crate::words::distinct;
 
 mod bootstrap;
 mod changes;
@@ -40,7 +41,7 @@ pub fn summarize(run: &mut Run) {
     let seed = run.seed;
     for subject in &mut run.subjects {
         let mut summary = indexmap::IndexMap::new();
-        for phase in measured_phases_of(&subject.trials) {
+        for phase in measured_phases_of(subject.trials.iter()) {
             summary.insert(phase.clone(), summarize_phase(seed, subject, &phase));
         }
         subject.summary = summary;
@@ -54,25 +55,12 @@ pub fn summarize(run: &mut Run) {
 
 /// Names of the measured phases of a run, in order of time.
 pub fn measured_phases(run: &Run) -> Vec<String> {
-    let mut names: Vec<String> = Vec::new();
-    for subject in &run.subjects {
-        for name in measured_phases_of(&subject.trials) {
-            if !names.contains(&name) {
-                names.push(name);
-            }
-        }
-    }
-    names
+    measured_phases_of(run.subjects.iter().flat_map(|subject| &subject.trials))
 }
 
-fn measured_phases_of(trials: &[Trial]) -> Vec<String> {
-    let mut names: Vec<String> = Vec::new();
-    for phase in trials.iter().flat_map(|trial| &trial.phases) {
-        if phase.measured && !names.contains(&phase.name) {
-            names.push(phase.name.clone());
-        }
-    }
-    names
+fn measured_phases_of<'a>(trials: impl Iterator<Item = &'a Trial>) -> Vec<String> {
+    let measured = trials.flat_map(|trial| &trial.phases).filter(|phase| phase.measured);
+    distinct(measured.map(|phase| &phase.name)).into_iter().map(str::to_owned).collect()
 }
 
 fn summarize_phase(seed: u64, subject: &Subject, phase: &str) -> PhaseSummary {

@@ -76,11 +76,10 @@ fn row(run: &Run, subject: &Subject, columns: &[(Metric, String)]) -> Vec<(Strin
         ));
     }
     for (metric, phase) in columns {
-        let interval = subject.summary.get(phase).and_then(|summary| summary.get(metric.key()));
-        cells.push(interval.map_or_else(
+        cells.push(subject.figure(phase, *metric).map_or_else(
             || ("–".to_owned(), String::new()),
             |interval| {
-                let figure = column_scale(run, phase, *metric).figure(interval);
+                let figure = column_scale(run, phase, *metric).figure(&interval);
                 (figure.value, figure.interval.unwrap_or_default())
             },
         ));
@@ -91,7 +90,7 @@ fn row(run: &Run, subject: &Subject, columns: &[(Metric, String)]) -> Vec<(Strin
 }
 
 fn delivery(subject: &Subject) -> String {
-    let lost: u64 = subject.trials.iter().map(|trial| trial.delivery.lost).sum();
+    let lost = subject.total(|delivery| delivery.lost);
     let violated = subject.trials.iter().any(|trial| trial.delivery.verdict == DeliveryVerdict::Violated);
     match (subject.trials.is_empty(), violated, lost) {
         (true, ..) => "not measured".to_owned(),

@@ -37,8 +37,8 @@ pub fn summary_within(run: &Run, report: Option<&Path>, width: usize) -> String 
         out.push('\n');
     }
     for warning in &run.warnings {
-        let weighty = warning.code.parse::<WarningCode>().ok().is_none_or(WarningCode::limits_comparison);
-        let sign = if weighty { "△" } else { "·" };
+        let is_serious = warning.code.parse::<WarningCode>().ok().is_none_or(WarningCode::limits_comparison);
+        let sign = if is_serious { "△" } else { "·" };
         push_wrapped(&mut out, width, "  ", &format!("{sign} {}: {}", warning.code, warning.text));
     }
     if let Some(report) = report {
@@ -57,7 +57,7 @@ fn push_table(out: &mut String, table: &SummaryTable, width: usize) {
         return;
     }
     let heads: Vec<Vec<String>> =
-        table.head.iter().zip(&widths).map(|(head, width)| broken(head, *width)).collect();
+        table.head.iter().zip(&widths).map(|(head, width)| wrap_cell(head, *width)).collect();
     let height = heads.iter().map(Vec::len).max().unwrap_or(0);
     // Align the headings at the bottom.
     let heads = heads.into_iter().map(|lines| [vec![String::new(); height - lines.len()], lines].concat());
@@ -69,8 +69,8 @@ fn push_table(out: &mut String, table: &SummaryTable, width: usize) {
             .iter()
             .zip(&widths)
             .map(|((text, below), width)| {
-                let mut lines = broken(text, *width);
-                lines.extend(broken(below, *width).into_iter().filter(|line| !line.is_empty()));
+                let mut lines = wrap_cell(text, *width);
+                lines.extend(wrap_cell(below, *width).into_iter().filter(|line| !line.is_empty()));
                 lines
             })
             .collect();
@@ -123,7 +123,7 @@ fn pieces(text: &str) -> impl Iterator<Item = &str> {
     text.split_inclusive([' ', '–'])
 }
 
-fn broken(text: &str, width: usize) -> Vec<String> {
+fn wrap_cell(text: &str, width: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     for piece in pieces(text) {
         let line = lines.last_mut().expect("never empty");

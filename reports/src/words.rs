@@ -1,5 +1,9 @@
 //! Wording and column choices that the report, the summaries and the terminal share.
 
+use std::borrow::Borrow;
+
+use indexmap::IndexSet;
+
 use crate::{
     answer::{headline_phase, ranking_metrics, throughput_phase},
     figures::{Scale, count, rate},
@@ -69,12 +73,17 @@ impl Counted {
 }
 
 /// `a`, `a and b`, `a, b and c`.
-pub(crate) fn and(names: &[&str]) -> String {
+pub(crate) fn and<S: Borrow<str>>(names: &[S]) -> String {
     match names {
         [] => String::new(),
-        [one] => (*one).to_owned(),
-        [rest @ .., last] => format!("{} and {last}", rest.join(", ")),
+        [one] => one.borrow().to_owned(),
+        [rest @ .., last] => format!("{} and {}", rest.join(", "), last.borrow()),
     }
+}
+
+/// Each text once, in the order of first appearance.
+pub(crate) fn distinct<'a>(texts: impl IntoIterator<Item = &'a String>) -> Vec<&'a str> {
+    texts.into_iter().map(String::as_str).collect::<IndexSet<_>>().into_iter().collect()
 }
 
 /// `1 trial`, `2 trials`.
@@ -186,8 +195,10 @@ pub(crate) fn column_scale(run: &Run, phase: &str, metric: Metric) -> Scale {
 
 /// One unit for a metric over all subjects of a phase.
 fn scale(run: &Run, phase: &str, metrics: &[Metric]) -> Scale {
-    let values = run.subjects.iter().filter_map(|subject| subject.summary.get(phase)).flat_map(|summary| {
-        metrics.iter().filter_map(|metric| summary.get(metric.key())).map(|interval| interval.median)
-    });
+    let figures = run
+        .subjects
+        .iter()
+        .flat_map(|subject| metrics.iter().filter_map(|metric| subject.figure(phase, *metric)));
+    let values = figures.map(|interval| interval.median);
     Scale::of(metrics.first().map_or(Unit::Messages, |metric| metric.unit()), values)
 }

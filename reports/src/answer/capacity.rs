@@ -18,7 +18,6 @@ pub(super) fn answer(run: &Run, search: &CapacitySearch) -> Answer {
         search.subjects.iter().filter_map(|c| Some((c, c.highest_per_s?))).collect();
     sort_by(&mut found, |a, b| b.1.total_cmp(&a.1));
     let clauses: Vec<String> = found.iter().map(|(capacity, highest)| carries(capacity, *highest)).collect();
-    let clauses: Vec<&str> = clauses.iter().map(String::as_str).collect();
     let (unfinished, none): (Vec<&Capacity>, Vec<&Capacity>) =
         search.subjects.iter().filter(|c| c.highest_per_s.is_none()).partition(|c| is_unfinished(c));
     let (unsteady, none): (Vec<&Capacity>, Vec<&Capacity>) =
@@ -73,7 +72,6 @@ pub(crate) fn slo_words(search: &CapacitySearch) -> String {
         .iter()
         .map(|text| text.parse::<crate::gate::Slo>().map_or_else(|_| text.clone(), |slo| slo.words()))
         .collect();
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
     and(&words)
 }
 

@@ -2,9 +2,9 @@
 
 use crate::{
     figures::count,
-    record::{Delivery, Fault, Phase, Run, Subject, Trial},
+    record::{Fault, Phase, Run, Subject, Trial},
     statistics::{FaultRecovery, Metric, median, phase_of, recovery_after},
-    words::{Counted, and, plural},
+    words::{Counted, and, distinct, plural},
 };
 
 /// Faults of one kind that start within this time count as one fault, across servers and trials.
@@ -92,7 +92,6 @@ pub(super) fn outage(run: &Run) -> Option<String> {
         (seconds >= MIN_OUTAGE_S).then(|| format!("{} was unavailable for {seconds:.1} s", subject.name))
     };
     let outages: Vec<String> = run.subjects.iter().filter_map(of_subject).collect();
-    let outages: Vec<&str> = outages.iter().map(String::as_str).collect();
     (!outages.is_empty()).then(|| format!("After the fault, {}.", and(&outages)))
 }
 
@@ -107,17 +106,11 @@ fn line(run: &Run, subject: &Subject) -> Option<String> {
         return None;
     }
     let hit: Vec<&Trial> = subject.trials.iter().filter(|trial| !trial.faults.is_empty()).collect();
-    let mut descriptions: Vec<String> = Vec::new();
-    for fault in hit.iter().flat_map(|trial| &trial.faults) {
-        let text = describe_fault(subject, fault);
-        if !descriptions.contains(&text) {
-            descriptions.push(text);
-        }
-    }
+    let faults = hit.iter().flat_map(|trial| &trial.faults);
+    let descriptions: Vec<String> = faults.map(|fault| describe_fault(subject, fault)).collect();
     if descriptions.is_empty() {
         return None;
     }
-    let descriptions: Vec<&str> = descriptions.iter().map(String::as_str).collect();
     let after: Vec<Vec<FaultRecovery>> = hit
         .iter()
         .filter_map(|trial| {
@@ -129,7 +122,7 @@ fn line(run: &Run, subject: &Subject) -> Option<String> {
         .collect();
     let only_clients = hit.iter().flat_map(|trial| &trial.faults).all(Fault::hit_client);
     let effect = if only_clients { longest_delay(&hit)? } else { recovery(&after) };
-    let mut text = format!("{} ({}): {effect}", subject.name, and(&descriptions));
+    let mut text = format!("{} ({}): {effect}", subject.name, and(&distinct(&descriptions)));
     text.push_str(&format!("; {}", delivery_counts(run, subject)));
     if hit.len() > 1 {
         text.push_str(&format!(" in {}", plural(hit.len(), "trial")));
@@ -206,11 +199,10 @@ fn recovery(trials: &[Vec<FaultRecovery>]) -> String {
 
 /// Formats the delivery counts, like `none lost, 12 duplicated, 3 reordered`.
 fn delivery_counts(run: &Run, subject: &Subject) -> String {
-    let sum = |of: fn(&Delivery) -> u64| subject.trials.iter().map(|trial| of(&trial.delivery)).sum::<u64>();
-    let mut counts = vec![(sum(|delivery| delivery.lost), "lost")];
+    let mut counts = vec![(subject.total(|delivery| delivery.lost), "lost")];
     if Counted::of(run) == Counted::Messages {
-        counts.push((sum(|delivery| delivery.duplicated), "duplicated"));
-        counts.push((sum(|delivery| delivery.reordered), "reordered"));
+        counts.push((subject.total(|delivery| delivery.duplicated), "duplicated"));
+        counts.push((subject.total(|delivery| delivery.reordered), "reordered"));
     }
     let text: Vec<String> = counts
         .into_iter()

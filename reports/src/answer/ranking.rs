@@ -60,9 +60,7 @@ pub(super) fn by_metric(run: &Run, phase: &str, metric: Metric) -> Ranking {
     let ranker = Ranker { run, phase, metric };
     let (groups, mut unranked) = ranker.groups();
     let Some(((conditions, main), others)) = groups.split_first() else {
-        let has_figure =
-            |subject: &Subject| subject.summary.get(phase).is_some_and(|of| of.contains_key(metric.key()));
-        let headline = if run.subjects.iter().any(has_figure) {
+        let headline = if run.subjects.iter().any(|subject| subject.figure(phase, metric).is_some()) {
             format!(
                 "{} no subject accepted all requests, so none is ranked by {}.",
                 ranker.load(),
@@ -136,8 +134,7 @@ impl<'r> Ranker<'r> {
         let mut groups: Vec<Group<'r>> = Vec::new();
         let mut unranked = Vec::new();
         for subject in &run.subjects {
-            let interval = subject.summary.get(phase).and_then(|summary| summary.get(metric.key()));
-            let Some(interval) = interval.copied() else {
+            let Some(interval) = subject.figure(phase, metric) else {
                 unranked.push(format!("{} ({})", subject.name, self.why_missing(subject)));
                 continue;
             };
@@ -233,7 +230,6 @@ impl<'r> Ranker<'r> {
     fn describe_separately(&self, groups: &[Group<'_>]) -> (String, Option<String>) {
         let facts: Vec<String> =
             groups.iter().flat_map(|(_, group)| group).map(|entry| self.fact(entry)).collect();
-        let facts: Vec<&str> = facts.iter().map(String::as_str).collect();
         let (first, second) = (&groups[0].0, &groups[1].0);
         let names = |is: fn(&Conditions) -> bool| -> Vec<&str> {
             let those = groups.iter().filter(|(conditions, _)| is(conditions));
@@ -294,7 +290,6 @@ impl<'r> Ranker<'r> {
                 beaten.split_first().expect("the rest is not empty and nothing in it is equal");
             let text = format!("{load} {} {}.", best.name(), leads(next));
             let others: Vec<String> = others.iter().map(leads).collect();
-            let others: Vec<&str> = others.iter().map(String::as_str).collect();
             let more = (!others.is_empty()).then(|| format!("{} {}.", best.name(), and(&others)));
             return (text, more);
         }

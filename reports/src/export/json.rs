@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use super::ExportError;
 use crate::{
     answer::answer,
-    record::{Delivery, DeliveryVerdict, Run},
+    record::{DeliveryVerdict, Run},
 };
 
 pub(super) fn summary(run: &Run) -> Result<String, ExportError> {
@@ -17,23 +17,22 @@ pub(super) fn summary(run: &Run) -> Result<String, ExportError> {
         for (value, subject) in subjects.iter_mut().zip(&run.subjects) {
             let Value::Object(fields) = value else { continue };
             let verdicts: Vec<_> = subject.trials.iter().map(|trial| &trial.delivery).collect();
-            let sum = |field: fn(&Delivery) -> u64| verdicts.iter().map(|d| field(d)).sum::<u64>();
             // A subject without trials gets no verdict; `kept` would be wrong.
             let verdict = (!verdicts.is_empty()).then(|| {
                 let kept = verdicts.iter().all(|d| d.verdict == DeliveryVerdict::Kept);
                 if kept { DeliveryVerdict::Kept } else { DeliveryVerdict::Violated }
             });
             let delivery = json!({
-                "attempted": sum(|d| d.attempted),
-                "acknowledged": sum(|d| d.acknowledged),
-                "rejected": sum(|d| d.rejected),
-                "unknown": sum(|d| d.unknown),
-                "received": sum(|d| d.received),
-                "lost": sum(|d| d.lost),
-                "duplicated": sum(|d| d.duplicated),
-                "reordered": sum(|d| d.reordered),
-                "corrupted": sum(|d| d.corrupted),
-                "stray": sum(|d| d.stray),
+                "attempted": subject.total(|d| d.attempted),
+                "acknowledged": subject.total(|d| d.acknowledged),
+                "rejected": subject.total(|d| d.rejected),
+                "unknown": subject.total(|d| d.unknown),
+                "received": subject.total(|d| d.received),
+                "lost": subject.total(|d| d.lost),
+                "duplicated": subject.total(|d| d.duplicated),
+                "reordered": subject.total(|d| d.reordered),
+                "corrupted": subject.total(|d| d.corrupted),
+                "stray": subject.total(|d| d.stray),
                 "verdict": verdict,
             });
             fields.insert("trials".to_owned(), json!(subject.trials.len()));

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fmt::Write as _};
 use super::figures;
 use crate::{
     histograms::{Histograms, Kind},
-    record::{Delivery, Run, Subject},
+    record::{Count, Run, Subject},
     statistics::Metric,
 };
 
@@ -69,7 +69,7 @@ fn labels(pairs: &[(&str, &str)]) -> String {
 }
 
 fn ledger(out: &mut String, run: &Run) {
-    type Family = (&'static str, &'static str, &'static str, &'static str, fn(&Delivery) -> u64);
+    type Family = (&'static str, &'static str, &'static str, &'static str, Count);
     let families: [Family; 7] = [
         ("queuebench_messages_sent", "counter", "_total", "Messages tried.", |d| d.attempted),
         ("queuebench_messages_acknowledged", "counter", "_total", "Messages acknowledged.", |d| {
@@ -84,7 +84,7 @@ fn ledger(out: &mut String, run: &Run) {
     for (name, kind, suffix, help, field) in families {
         family(out, name, kind, None, help);
         for subject in &run.subjects {
-            let sum: u64 = subject.trials.iter().map(|trial| field(&trial.delivery)).sum();
+            let sum = subject.total(field);
             let _ = writeln!(out, "{name}{suffix}{} {sum}", labels(&[("system", &subject.name)]));
         }
     }

@@ -1,6 +1,6 @@
 //! Parses gates. Errors give the column and what was expected there.
 
-use super::{DeliveryCount, Gate, Limit, Operator, Slo, Target, unit_factor, unit_words};
+use super::{DELIVERY_COUNTS, Gate, Limit, Operator, Slo, Target, unit_factor, unit_words};
 use crate::statistics::{Metric, Unit};
 
 /// A syntax error in a gate.
@@ -99,11 +99,11 @@ fn target(path: &str) -> Result<(Target, Unit), SyntaxError> {
     }
     let key_at = path.len() - key.len();
     if phase == "delivery" {
-        let count = DeliveryCount::ALL.into_iter().find(|count| count.key() == key).ok_or_else(|| {
-            let known = DeliveryCount::ALL.map(DeliveryCount::key).join(", ");
+        let index = DELIVERY_COUNTS.iter().position(|(name, _)| *name == key).ok_or_else(|| {
+            let known = DELIVERY_COUNTS.map(|(name, _)| name).join(", ");
             (key_at, format!("the ledger has no \"{key}\"; it has {known}"))
         })?;
-        return Ok((Target::Delivery(subject.to_owned(), count), Unit::Messages));
+        return Ok((Target::Delivery(subject.to_owned(), index), Unit::Messages));
     }
     let metric = metric(key).map_err(|expected| (key_at, expected))?;
     Ok((Target::Phase(pair.to_owned(), metric), metric.unit()))

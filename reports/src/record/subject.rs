@@ -4,6 +4,7 @@ use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
 use super::{Delivery, Failover, Phase, Series, Settings, Window};
+use crate::statistics::Metric;
 
 /// One system under comparison with its settings.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -27,6 +28,21 @@ pub struct Subject {
     pub summary: IndexMap<String, PhaseSummary>,
 }
 
+impl Subject {
+    /// A metric's summary in a phase; `None` if it was not measured.
+    pub(crate) fn figure(&self, phase: &str, metric: Metric) -> Option<Interval> {
+        self.summary.get(phase)?.get(metric.key()).copied()
+    }
+
+    /// A count of the ledger, summed over trials.
+    pub(crate) fn total(&self, count: Count) -> u64 {
+        self.trials.iter().map(|trial| count(&trial.delivery)).sum()
+    }
+}
+
+/// Reads one count of a ledger.
+pub(crate) type Count = fn(&Delivery) -> u64;
+
 /// Metric name (`throughput_per_s`, `response_p95_us`, …) to its median and interval.
 pub type PhaseSummary = IndexMap<String, Interval>;
 
@@ -39,6 +55,14 @@ pub struct Interval {
     pub ci95: Option<[f64; 2]>,
     /// Number of trials behind it.
     pub trials: u32,
+}
+
+impl Interval {
+    /// The lower bound, the median and the upper bound. Without bounds, all three are the median.
+    pub(crate) fn values(self) -> [f64; 3] {
+        let [low, high] = self.ci95.unwrap_or([self.median; 2]);
+        [low, self.median, high]
+    }
 }
 
 /// One pass of the profile over one subject, in a process of its own.

@@ -147,11 +147,7 @@ pub(super) fn latency_tick(us: f64) -> String {
 
 /// A rate on an axis.
 pub(super) fn rate_tick(per_s: f64) -> String {
-    match per_s {
-        per_s if per_s >= 995_000.0 => format!("{}M/s", trimmed(per_s / 1e6)),
-        per_s if per_s >= 995.0 => format!("{}k/s", trimmed(per_s / 1e3)),
-        per_s => format!("{}/s", trimmed(per_s)),
-    }
+    format!("{}/s", count_tick(per_s))
 }
 
 /// Messages on an axis.

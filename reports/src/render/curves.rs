@@ -67,8 +67,8 @@ pub(super) fn percentiles(
     let y = Axis::decades(curves.iter().flat_map(|curve| &curve.points).map(|(_, us)| *us));
     let axes = (Axis::percentiles(highest), y);
     chart(caption, width.size(), margin(curves, width), axes, |sheet| {
-        sheet.x_axis(&sheet.x().ticks(8), percent_tick)?;
-        sheet.y_axis(&sheet.y().ticks(7), latency_tick)?;
+        sheet.x_axis(&sheet.x.ticks(8), percent_tick)?;
+        sheet.y_axis(&sheet.y.ticks(7), latency_tick)?;
         for curve in curves {
             sheet.curve(curve.points.clone(), curve.ink, 2.0, curve.opacity)?;
         }
@@ -88,13 +88,13 @@ pub(super) fn rates(
     let axes = (Axis::of(all().map(|(rate, _)| *rate)), Axis::decades(latencies));
     chart(caption, width.size(), margin(curves, width), axes, |sheet| {
         let most = if width == Width::Wide { 8 } else { 4 };
-        sheet.x_axis(&sheet.x().ticks(most), rate_tick)?;
-        sheet.y_axis(&sheet.y().ticks(7), latency_tick)?;
+        sheet.x_axis(&sheet.x.ticks(most), rate_tick)?;
+        sheet.y_axis(&sheet.y.ticks(7), latency_tick)?;
         if let Some(limit) = limit_us {
             let y = sheet.y_of(limit);
-            sheet.segment((sheet.left(), y), (sheet.right(), y), Ink::Neutral, 1.5)?;
+            sheet.segment((sheet.left, y), (sheet.right, y), Ink::Neutral, 1.5)?;
             let words = format!("objective {}", latency_tick(limit));
-            sheet.words((sheet.left() + 6.0, y - 6.0), HPos::Left, Ink::Text, false, &words)?;
+            sheet.text((sheet.left + 6.0, y - 6.0), HPos::Left, Ink::Text, false, &words)?;
         }
         for curve in curves {
             sheet.curve(curve.points.clone(), curve.ink, 1.5, 0.6)?;
@@ -122,13 +122,13 @@ fn margin(curves: &[Curve], width: Width) -> Margin {
 fn labels(sheet: &Sheet<'_>, curves: &[Curve], width: Width) -> Result<(), RenderError> {
     let ends = ends(sheet, curves);
     let wished: Vec<f64> = ends.iter().map(|(_, _, y)| *y).collect();
-    let placed = spread_labels(&wished, LABEL_GAP, sheet.top() + 4.0, sheet.bottom());
+    let placed = spread_labels(&wished, LABEL_GAP, sheet.top + 4.0, sheet.bottom);
     for ((curve, x, y), label) in ends.into_iter().zip(placed) {
         if (label - y).abs() > 3.0 {
-            sheet.segment_with((x + 2.0, y), (sheet.right() + 7.0, label), curve.ink, 1.0, 0.5)?;
+            sheet.segment_with((x + 2.0, y), (sheet.right + 7.0, label), curve.ink, 1.0, 0.5)?;
         }
         let name = shortened(&curve.name, width.label_max());
-        sheet.words((sheet.right() + 9.0, label + 4.0), HPos::Left, curve.ink, true, &name)?;
+        sheet.text((sheet.right + 9.0, label + 4.0), HPos::Left, curve.ink, true, &name)?;
     }
     Ok(())
 }
@@ -148,7 +148,7 @@ fn labels_at_points(sheet: &Sheet<'_>, curves: &[Curve], width: Width) -> Result
             }
         }
         taken.push((from, to, label));
-        sheet.words((from, label + 4.0), HPos::Left, curve.ink, true, &name)?;
+        sheet.text((from, label + 4.0), HPos::Left, curve.ink, true, &name)?;
     }
     Ok(())
 }

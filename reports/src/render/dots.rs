@@ -27,12 +27,7 @@ pub(super) struct Row {
 
 /// Every value that the axis has to hold.
 pub(super) fn extent(rows: &[Row]) -> impl Iterator<Item = f64> {
-    rows.iter()
-        .filter_map(|row| row.interval.as_ref())
-        .flat_map(|interval| {
-            [Some(interval.median), interval.ci95.map(|c| c[0]), interval.ci95.map(|c| c[1])]
-        })
-        .flatten()
+    rows.iter().filter_map(|row| row.interval).flat_map(Interval::values)
 }
 
 /// Draws the rows.
@@ -54,7 +49,7 @@ pub(super) fn draw(
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a few hundred pixels")]
     let size = Size { width: WIDTH, height: (rows_high + margin.top + margin.bottom) as u32 };
     chart(caption, size, margin, (axis, Axis::linear(0.0, 1.0)), |sheet| {
-        sheet.x_axis(&sheet.x().ticks(4), tick)?;
+        sheet.x_axis(&sheet.x.ticks(4), tick)?;
         let mut y = margin.top + ROW / 2.0;
         for row in rows {
             draw_row(sheet, row, figures, y)?;
@@ -66,18 +61,17 @@ pub(super) fn draw(
 
 /// From the lowest to the highest value of a mark.
 fn reach(interval: &Interval) -> (f64, f64) {
-    let [low, high] = interval.ci95.unwrap_or([interval.median; 2]);
-    (low.min(interval.median), high.max(interval.median))
+    let [low, median, high] = interval.values();
+    (low.min(median), high.max(median))
 }
 
 fn draw_row(sheet: &Sheet<'_>, row: &Row, figures: ValueLabels, y: f64) -> Result<(), RenderError> {
-    let fits = sheet.left() - 10.0;
-    sheet.words((fits, y + 4.0), HPos::Right, Ink::Text, true, &shortened(&row.name, fits))?;
+    let fits = sheet.left - 10.0;
+    sheet.text((fits, y + 4.0), HPos::Right, Ink::Text, true, &shortened(&row.name, fits))?;
     let Some(interval) = row.interval else {
-        return sheet.words((sheet.left() + 6.0, y + 4.0), HPos::Left, Ink::Dim, false, &row.text);
+        return sheet.text((sheet.left + 6.0, y + 4.0), HPos::Left, Ink::Dim, false, &row.text);
     };
-    let x = sheet.x_of(interval.median);
-    let [low, high] = interval.ci95.unwrap_or([interval.median; 2]).map(|value| sheet.x_of(value));
+    let [low, x, high] = interval.values().map(|value| sheet.x_of(value));
     if interval.ci95.is_some() {
         sheet.segment_with((low, y), (high, y), row.ink, 4.0, 0.45)?;
         for end in [low, high] {

@@ -3,7 +3,7 @@
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{CHART_STYLE, EXPLORE, RenderError, STYLE, sections, tables};
+use super::{CHART_STYLE, EXPLORE, RenderError, STYLE, curves::Width, sections, sheet::Caption, tables};
 use crate::{
     answer::{self, answer},
     histograms::Histograms,
@@ -87,12 +87,39 @@ pub(super) struct Variant {
     pub(super) svg: String,
 }
 
+impl Variant {
+    /// The only variant of a chart that fits every page width.
+    pub(super) fn only(id: String, svg: String) -> Vec<Self> {
+        vec![Self { id, class: "any", svg }]
+    }
+
+    /// Draws a chart once for each width. The ids are the caption's with the width appended.
+    pub(super) fn for_widths(
+        caption: &Caption<'_>,
+        widths: &[Width],
+        draw: &dyn Fn(&Caption<'_>, Width) -> Result<String, RenderError>,
+    ) -> Result<Vec<Self>, RenderError> {
+        let variant = |width: &Width| {
+            let id = format!("{}-{}", caption.id, width.suffix());
+            let svg = draw(&Caption { id: &id, ..*caption }, *width)?;
+            Ok(Self { id, class: if widths.len() == 1 { "any" } else { width.suffix() }, svg })
+        };
+        widths.iter().map(variant).collect()
+    }
+}
+
 /// A plain table: the first column names the row.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Table {
     pub(super) caption: String,
     pub(super) head: Vec<String>,
     pub(super) rows: Vec<Vec<String>>,
+}
+
+impl Table {
+    pub(super) fn new(caption: &str, head: &[&str], rows: Vec<Vec<String>>) -> Self {
+        Self { caption: caption.to_owned(), head: head.iter().copied().map(str::to_owned).collect(), rows }
+    }
 }
 
 impl Page {

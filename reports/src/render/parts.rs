@@ -41,18 +41,18 @@ pub(super) fn draw(
     let mut margin = MARGIN;
     let figures = ValueLabels::place(&axis, SIZE.width, &mut margin, marks);
     chart(caption, SIZE, margin, (axis, Axis::linear(0.0, 1.0)), |sheet| {
-        sheet.x_axis(&sheet.x().ticks(4), latency_tick)?;
-        sheet.words((MARGIN.left, 13.0), HPos::Left, ink, true, &shortened(subject, 190.0))?;
+        sheet.x_axis(&sheet.x.ticks(4), latency_tick)?;
+        sheet.text((MARGIN.left, 13.0), HPos::Left, ink, true, &shortened(subject, 190.0))?;
         let mut y = MARGIN.top + ROW / 2.0;
         for (part, text) in parts.iter().zip(&texts) {
-            sheet.words((MARGIN.left - 8.0, y + 4.0), HPos::Right, Ink::Dim, false, part.name)?;
+            sheet.text((MARGIN.left - 8.0, y + 4.0), HPos::Right, Ink::Dim, false, part.name)?;
             if let (Some([p50, p95, p99]), Some(text)) = (part.us, text) {
                 let [low, dot, high] = [p50, p95, p99].map(|us| sheet.x_of(us));
                 sheet.segment_with((low, y), (high, y), ink, 4.0, 0.4)?;
                 sheet.pixel_dot((dot, y), 4.0, ink)?;
                 figures.write(sheet, (low, high), y + 4.0, text)?;
             } else {
-                sheet.words((MARGIN.left + 6.0, y + 4.0), HPos::Left, Ink::Dim, false, "not measured")?;
+                sheet.text((MARGIN.left + 6.0, y + 4.0), HPos::Left, Ink::Dim, false, "not measured")?;
             }
             y += ROW;
         }

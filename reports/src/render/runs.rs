@@ -21,7 +21,7 @@ use crate::{
     ratio,
     record::{ComparisonVerdict, Interval, Run},
     statistics::{Metric, RunComparison, compare_runs},
-    words::and,
+    words::{and, distinct},
 };
 
 mod differences;
@@ -99,12 +99,7 @@ impl Page {
         let palette = Palette::of(runs.iter().map(|one| one.run));
         let compared: Vec<Compared> =
             runs.iter().skip(1).map(|one| (one.letter, compare_runs(runs[0].run, one.run))).collect();
-        let mut phases: Vec<&str> = Vec::new();
-        for comparison in compared.iter().flat_map(|(_, found)| found) {
-            if !phases.contains(&comparison.phase.as_str()) {
-                phases.push(&comparison.phase);
-            }
-        }
+        let phases = distinct(compared.iter().flat_map(|(_, found)| found).map(|c| &c.phase));
         let mut tables = Vec::new();
         for phase in &phases {
             for (letter, found) in &compared {
@@ -153,12 +148,12 @@ fn headline(letter: &str, compared: &[RunComparison]) -> String {
         return format!("Too few trials to tell {letter} from A.");
     }
     let of = |verdict: ComparisonVerdict| -> Vec<String> {
-        // List the most telling metrics first. Whole-trial metrics repeat in every phase, so name them once.
-        let is_telling = |c: &&RunComparison| matches!(c.metric, Metric::Throughput | Metric::ResponseP95);
-        let (telling, others): (Vec<_>, Vec<_>) =
-            compared.iter().filter(|c| c.verdict == verdict).partition(is_telling);
+        // List throughput and p95 first. Whole-trial metrics repeat in every phase, so name them once.
+        let is_main = |c: &&RunComparison| matches!(c.metric, Metric::Throughput | Metric::ResponseP95);
+        let (main, others): (Vec<_>, Vec<_>) =
+            compared.iter().filter(|c| c.verdict == verdict).partition(is_main);
         let mut named: Vec<String> = Vec::new();
-        for c in telling.into_iter().chain(others) {
+        for c in main.into_iter().chain(others) {
             let name = match c.metric {
                 Metric::CpuPerMessage | Metric::RssPeak => format!("{} of {}", c.metric.title(), c.subject),
                 metric => format!("{} of {} in {}", metric.title(), c.subject, c.phase),
@@ -291,16 +286,9 @@ fn dots_of(
     let description = "A dot for each subject and run, with its interval.";
     let svg =
         dots::draw(&Caption { id, title: &title, description }, &rows, Axis::of(dots::extent(&rows)), tick)?;
-    let table = Table {
-        caption: title.clone(),
-        head: ["Subject and run", "Median"].map(str::to_owned).to_vec(),
-        rows: rows.iter().map(|row| vec![row.name.clone(), row.text.clone()]).collect(),
-    };
-    Ok(Chart {
-        caption: phase.to_owned(),
-        variants: vec![Variant { id: id.to_owned(), class: "any", svg }],
-        table,
-    })
+    let cells = rows.iter().map(|row| vec![row.name.clone(), row.text.clone()]);
+    let table = Table::new(&title, &["Subject and run", "Median"], cells.collect());
+    Ok(Chart { caption: phase.to_owned(), variants: Variant::only(id.to_owned(), svg), table })
 }
 
 fn percentiles_of(
@@ -332,20 +320,13 @@ fn percentiles_of(
         return Ok(None);
     }
     let title = format!("Response time by percentile, {phase}, run by run");
-    let variants = Width::BOTH
-        .into_iter()
-        .map(|width| {
-            let id = format!("chart-percentiles-{index}-{}", width.suffix());
-            let caption =
-                Caption { id: &id, title: &title, description: "A curve for each subject and run." };
-            let svg = curves::percentiles(&caption, &curves, highest, width)?;
-            Ok(Variant { id, class: width.suffix(), svg })
-        })
-        .collect::<Result<_, RenderError>>()?;
-    let head = ["Subject and run", "Messages"].map(str::to_owned).to_vec();
-    Ok(Some(Chart {
-        caption: phase.to_owned(),
-        variants,
-        table: Table { caption: title.clone(), head, rows },
-    }))
+    let id = format!("chart-percentiles-{index}");
+    let description = "A curve for each subject and run.";
+    let variants = Variant::for_widths(
+        &Caption { id: &id, title: &title, description },
+        &Width::BOTH,
+        &|caption, width| curves::percentiles(caption, &curves, highest, width),
+    )?;
+    let table = Table::new(&title, &["Subject and run", "Messages"], rows);
+    Ok(Some(Chart { caption: phase.to_owned(), variants, table }))
 }

@@ -84,8 +84,7 @@ impl Sections<'_> {
             .subjects
             .iter()
             .map(|subject| {
-                let interval =
-                    subject.summary.get(phase).and_then(|summary| summary.get(metric.key())).copied();
+                let interval = subject.figure(phase, metric);
                 let text = interval
                     .map_or_else(|| "not measured".to_owned(), |interval| tables::labelled(scale, &interval));
                 // Plot bytes in the displayed unit, so that the ticks are round numbers.
@@ -105,30 +104,18 @@ impl Sections<'_> {
             axis,
             tick,
         )?;
-        let table = Table {
-            caption: title.clone(),
-            head: ["Subject", "Median", "Interval", "Trials"].map(str::to_owned).to_vec(),
-            rows: rows
-                .iter()
-                .map(|row| {
-                    let interval = self.interval_of(&row.name, phase, metric);
-                    let bounds = interval.and_then(|interval| scale.figure(&interval).interval);
-                    vec![
-                        row.name.clone(),
-                        row.text.clone(),
-                        bounds.unwrap_or_else(|| "–".to_owned()),
-                        interval.map_or(0, |interval| interval.trials).to_string(),
-                    ]
-                })
-                .collect(),
-        };
-        let variants = vec![Variant { id: id.to_owned(), class: "any", svg }];
-        Ok(Some(Chart { caption, variants, table }))
-    }
-
-    fn interval_of(&self, subject: &str, phase: &str, metric: Metric) -> Option<Interval> {
-        let subject = self.run.subjects.iter().find(|candidate| candidate.name == subject)?;
-        subject.summary.get(phase)?.get(metric.key()).copied()
+        let cells = rows.iter().zip(&self.run.subjects).map(|(row, subject)| {
+            let interval = subject.figure(phase, metric);
+            let bounds = interval.and_then(|interval| scale.figure(&interval).interval);
+            vec![
+                row.name.clone(),
+                row.text.clone(),
+                bounds.unwrap_or_else(|| "–".to_owned()),
+                interval.map_or(0, |interval| interval.trials).to_string(),
+            ]
+        });
+        let table = Table::new(&title, &["Subject", "Median", "Interval", "Trials"], cells.collect());
+        Ok(Some(Chart { caption, variants: Variant::only(id.to_owned(), svg), table }))
     }
 
     /// The axis that some phases and metrics share.
@@ -137,10 +124,7 @@ impl Sections<'_> {
             let summaries = phases.iter().filter_map(|phase| subject.summary.get(phase));
             summaries.flat_map(|summary| metrics.iter().filter_map(|metric| summary.get(metric.key())))
         });
-        Axis::of(intervals.flat_map(|interval| {
-            let [low, high] = interval.ci95.unwrap_or([interval.median; 2]);
-            [low, interval.median, high]
-        }))
+        Axis::of(intervals.flat_map(|interval| interval.values()))
     }
 
     fn response(&self) -> Result<Option<Section>, RenderError> {
@@ -169,7 +153,7 @@ impl Sections<'_> {
 
     fn throughput(&self) -> Result<Option<Section>, RenderError> {
         let measured = measured_phases(self.run);
-        let telling: Vec<String> = measured
+        let saturated: Vec<String> = measured
             .iter()
             .filter(|name| {
                 phases_of(self.run, name).any(|phase| phase.model == Model::Closed || phase.fell_short())
@@ -183,7 +167,7 @@ impl Sections<'_> {
             Counted::Operations => "Completed operations per second. Higher is better.",
         }
         .to_owned();
-        let shown = if telling.is_empty() { measured.clone() } else { telling };
+        let shown = if saturated.is_empty() { measured.clone() } else { saturated };
         if shown.len() < measured.len() {
             text.push_str(" Every subject carried the offered rate in the other phases.");
         }

@@ -46,12 +46,13 @@ pub(super) struct Margin {
 pub(super) struct Sheet<'a> {
     root: DrawingArea<Canvas<'a>, Shift>,
     plot: DrawingArea<Canvas<'a>, Cartesian2d<Axis, Axis>>,
-    x: Axis,
-    y: Axis,
-    left: f64,
-    right: f64,
-    top: f64,
-    bottom: f64,
+    pub(super) x: Axis,
+    pub(super) y: Axis,
+    /// The edges of the plot area, in pixels.
+    pub(super) left: f64,
+    pub(super) right: f64,
+    pub(super) top: f64,
+    pub(super) bottom: f64,
 }
 
 /// Draws a chart and returns it as one `svg` element.
@@ -88,18 +89,18 @@ pub(super) fn chart(
 
 impl Sheet<'_> {
     /// Vertical grid lines with their labels below.
-    pub(super) fn x_axis(&self, ticks: &[f64], word: impl Fn(f64) -> String) -> Result<(), RenderError> {
+    pub(super) fn x_axis(&self, ticks: &[f64], label: fn(f64) -> String) -> Result<(), RenderError> {
         let mut free_from = f64::NEG_INFINITY;
         for tick in ticks {
             let x = self.x_of(*tick);
             self.segment((x, self.top), (x, self.bottom), Ink::Grid, 1.0)?;
-            let word = word(*tick);
+            let label = label(*tick);
             // Keep the outermost labels inside the chart.
-            let half = text_width(&word) / 2.0;
+            let half = text_width(&label) / 2.0;
             let width = f64::from(self.root.dim_in_pixel().0) / f64::from(FINE);
             let at = x.clamp(half.min(width / 2.0), (width - half).max(width / 2.0));
             if at - half >= free_from {
-                self.words((at, self.bottom + 17.0), HPos::Center, Ink::Dim, false, &word)?;
+                self.text((at, self.bottom + 17.0), HPos::Center, Ink::Dim, false, &label)?;
                 free_from = at + half + 6.0;
             }
         }
@@ -107,11 +108,11 @@ impl Sheet<'_> {
     }
 
     /// Horizontal grid lines with their labels on the left.
-    pub(super) fn y_axis(&self, ticks: &[f64], word: impl Fn(f64) -> String) -> Result<(), RenderError> {
+    pub(super) fn y_axis(&self, ticks: &[f64], label: fn(f64) -> String) -> Result<(), RenderError> {
         for tick in ticks {
             let y = self.y_of(*tick);
             self.segment((self.left, y), (self.right, y), Ink::Grid, 1.0)?;
-            self.words((self.left - 6.0, y + 4.0), HPos::Right, Ink::Dim, false, &word(*tick))?;
+            self.text((self.left - 6.0, y + 4.0), HPos::Right, Ink::Dim, false, &label(*tick))?;
         }
         Ok(())
     }
@@ -124,8 +125,7 @@ impl Sheet<'_> {
         width: f64,
         opacity: f64,
     ) -> Result<(), RenderError> {
-        let style =
-            ShapeStyle { color: ink.with_opacity(opacity), filled: false, stroke_width: fine_u(width) };
+        let style = stroke(ink, width, opacity);
         if points.len() == 1 {
             return Ok(self.plot.draw(&Circle::new(points[0], fine(width), style.filled()))?);
         }
@@ -145,7 +145,7 @@ impl Sheet<'_> {
 
     /// A hollow point in the units of the axes.
     pub(super) fn ring(&self, at: (f64, f64), radius: f64, ink: Ink) -> Result<(), RenderError> {
-        let style = ShapeStyle { color: ink.with_opacity(1.0), filled: false, stroke_width: 20 };
+        let style = stroke(ink, 2.0, 1.0);
         Ok(self.plot.draw(&Circle::new(at, fine(radius), style))?)
     }
 
@@ -178,14 +178,13 @@ impl Sheet<'_> {
         width: f64,
         opacity: f64,
     ) -> Result<(), RenderError> {
-        let style =
-            ShapeStyle { color: ink.with_opacity(opacity), filled: false, stroke_width: fine_u(width) };
+        let style = stroke(ink, width, opacity);
         let points = [from, to].map(|(x, y)| (fine(x), fine(y)));
         Ok(self.root.draw(&PathElement::new(points, style))?)
     }
 
     /// Draws text with its baseline at a pixel.
-    pub(super) fn words(
+    pub(super) fn text(
         &self,
         (x, y): (f64, f64),
         anchor: HPos,
@@ -211,30 +210,6 @@ impl Sheet<'_> {
     pub(super) fn y_of(&self, value: f64) -> f64 {
         let (_, y) = self.plot.map_coordinate(&(0.0, value));
         f64::from(y) / f64::from(FINE)
-    }
-
-    pub(super) fn left(&self) -> f64 {
-        self.left
-    }
-
-    pub(super) fn right(&self) -> f64 {
-        self.right
-    }
-
-    pub(super) fn top(&self) -> f64 {
-        self.top
-    }
-
-    pub(super) fn bottom(&self) -> f64 {
-        self.bottom
-    }
-
-    pub(super) fn x(&self) -> &Axis {
-        &self.x
-    }
-
-    pub(super) fn y(&self) -> &Axis {
-        &self.y
     }
 }
 
@@ -275,8 +250,8 @@ fn fine(pixels: f64) -> i32 {
     (pixels * f64::from(FINE)).round() as i32
 }
 
-fn fine_u(pixels: f64) -> u32 {
-    fine(pixels).unsigned_abs()
+fn stroke(ink: Ink, width: f64, opacity: f64) -> ShapeStyle {
+    ShapeStyle { color: ink.with_opacity(opacity), filled: false, stroke_width: fine(width).unsigned_abs() }
 }
 
 #[cfg(test)]

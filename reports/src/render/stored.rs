@@ -114,11 +114,11 @@ impl History {
             _ => format!("{metric}: {}.", changed.join("; ")),
         };
         let palette = Palette::of_names(rows.iter().map(|row| row.subject.as_str()));
-        let pictures = rows.iter().enumerate().map(|(at, row)| picture(at, row, &palette));
+        let charts = rows.iter().enumerate().map(|(at, row)| history_chart(at, row, &palette));
         Ok(Self {
             title: format!("{metric} over time · queuebench"),
             headline: crate::words::capitalized(&headline),
-            charts: pictures.collect::<Result<_, _>>()?,
+            charts: charts.collect::<Result<_, _>>()?,
             style: format!("{CHART_STYLE}{STYLE}"),
         })
     }
@@ -138,7 +138,7 @@ fn day_tick(days: f64) -> String {
     moment.map_or_else(|_| String::new(), |moment| moment.strftime("%-d %b").to_string())
 }
 
-fn picture(at: usize, row: &Row, palette: &Palette) -> Result<Chart, RenderError> {
+fn history_chart(at: usize, row: &Row, palette: &Palette) -> Result<Chart, RenderError> {
     let tick = match row.metric.unit() {
         Unit::PerSecond => rate_tick,
         Unit::Microseconds => latency_tick,
@@ -148,23 +148,20 @@ fn picture(at: usize, row: &Row, palette: &Palette) -> Result<Chart, RenderError
     let days: Vec<f64> = row.points.iter().map(|point| day(&point.started_at)).collect();
     let (first, last) = (days.first().copied().unwrap_or(0.0), days.last().copied().unwrap_or(0.0));
     // Padding before the first and after the last run keeps their dots inside the chart.
-    let air = ((last - first) * 0.03).max(0.02);
-    let x = Axis::linear(first - air, last + air);
-    let y = Axis::of(row.points.iter().flat_map(|point| {
-        let [low, high] = point.interval.ci95.unwrap_or([point.interval.median; 2]);
-        [low, point.interval.median, high]
-    }));
+    let padding = ((last - first) * 0.03).max(0.02);
+    let x = Axis::linear(first - padding, last + padding);
+    let y = Axis::of(row.points.iter().flat_map(|point| point.interval.values()));
     let (id, title) = (format!("chart-history-{at}"), row.title());
     let description = "A dot for each run with its interval; a line marks a lasting change.";
     let svg = chart(&Caption { id: &id, title: &title, description }, SIZE, MARGIN, (x, y), |sheet| {
-        sheet.y_axis(&sheet.y().ticks(5), tick)?;
-        sheet.x_axis(&sheet.x().ticks(5), day_tick)?;
+        sheet.y_axis(&sheet.y.ticks(5), tick)?;
+        sheet.x_axis(&sheet.x.ticks(5), day_tick)?;
         for change in &row.changes {
             let x = f64::midpoint(sheet.x_of(days[change.at - 1]), sheet.x_of(days[change.at]));
-            sheet.segment((x, sheet.top()), (x, sheet.bottom()), Ink::Text, 1.0)?;
-            let beyond_middle = x > f64::midpoint(sheet.left(), sheet.right());
+            sheet.segment((x, sheet.top), (x, sheet.bottom), Ink::Text, 1.0)?;
+            let beyond_middle = x > f64::midpoint(sheet.left, sheet.right);
             let (x, side) = if beyond_middle { (x - 4.0, HPos::Right) } else { (x + 4.0, HPos::Left) };
-            sheet.words((x, sheet.top() - 6.0), side, Ink::Text, true, &ratio::against(change.ratio))?;
+            sheet.text((x, sheet.top - 6.0), side, Ink::Text, true, &ratio::against(change.ratio))?;
         }
         for (day, point) in days.iter().zip(&row.points) {
             if let Some([low, high]) = point.interval.ci95 {
@@ -176,27 +173,16 @@ fn picture(at: usize, row: &Row, palette: &Palette) -> Result<Chart, RenderError
         Ok(())
     })?;
     let scale = row.scale();
-    let table = Table {
-        caption: title.clone(),
-        head: ["Run", "Version", "Median", "Changed"].map(str::to_owned).to_vec(),
-        rows: row
-            .points
-            .iter()
-            .enumerate()
-            .map(|(place, point)| {
-                let change = row.changes.iter().find(|change| change.at == place);
-                vec![
-                    point.id.clone(),
-                    point.version.clone(),
-                    labelled(scale, &point.interval),
-                    change.map_or_else(String::new, |change| ratio::against(change.ratio)),
-                ]
-            })
-            .collect(),
-    };
-    Ok(Chart {
-        caption: format!("{title} ({}; {})", row.profile, row.machine),
-        variants: vec![Variant { id, class: "any", svg }],
-        table,
-    })
+    let cells = row.points.iter().enumerate().map(|(place, point)| {
+        let change = row.changes.iter().find(|change| change.at == place);
+        vec![
+            point.id.clone(),
+            point.version.clone(),
+            labelled(scale, &point.interval),
+            change.map_or_else(String::new, |change| ratio::against(change.ratio)),
+        ]
+    });
+    let table = Table::new(&title, &["Run", "Version", "Median", "Changed"], cells.collect());
+    let caption = format!("{title} ({}; {})", row.profile, row.machine);
+    Ok(Chart { caption, variants: Variant::only(id, svg), table })
 }

@@ -169,10 +169,8 @@ fn measured(run: &Run, palette: &Palette) -> AnswerTable {
                 .iter()
                 .map(|(metric, phase)| Cell {
                     figure: subject
-                        .summary
-                        .get(phase)
-                        .and_then(|summary| summary.get(metric.key()))
-                        .map(|interval| column_scale(run, phase, *metric).figure(interval)),
+                        .figure(phase, *metric)
+                        .map(|interval| column_scale(run, phase, *metric).figure(&interval)),
                     href: row_id(run, index, phase),
                     flag: match metric {
                         Metric::CpuPerMessage | Metric::RssPeak => None,

@@ -50,13 +50,13 @@ impl ValueLabels {
         text: &str,
     ) -> Result<(), RenderError> {
         let (x, anchor) = if self.in_column {
-            (sheet.right() + GAP, HPos::Left)
-        } else if fits_right(high, text_width(text), sheet.right()) {
+            (sheet.right + GAP, HPos::Left)
+        } else if fits_right(high, text_width(text), sheet.right) {
             (high + GAP, HPos::Left)
         } else {
             (low - GAP, HPos::Right)
         };
-        sheet.words((x, y), anchor, Ink::Text, false, text)
+        sheet.text((x, y), anchor, Ink::Text, false, text)
     }
 }
 

@@ -31,18 +31,13 @@ pub(super) fn interval95(values: &[f64], seed: u64) -> [f64; 2] {
         });
     }
     let mut rng = Pcg64::seed_from_u64(seed);
-    let mut resample = Vec::with_capacity(values.len());
-    interval_of(|| resampled_median(values, &mut resample, &mut rng))
-}
-
-fn resampled_median(values: &[f64], resample: &mut Vec<f64>, rng: &mut Pcg64) -> f64 {
-    resample.clear();
-    resample.extend((0..values.len()).map(|_| values[rng.random_range(0..values.len())]));
-    median_in_place(resample)
-}
-
-fn interval_of(mut draw: impl FnMut() -> f64) -> [f64; 2] {
-    let mut drawn: Vec<f64> = (0..RESAMPLES).map(|_| draw()).collect();
+    let mut resample = vec![0.0; values.len()];
+    let mut drawn: Vec<f64> = (0..RESAMPLES)
+        .map(|_| {
+            resample.fill_with(|| values[rng.random_range(0..values.len())]);
+            median_in_place(&mut resample)
+        })
+        .collect();
     drawn.sort_unstable_by(f64::total_cmp);
     let tail = RESAMPLES / 40;
     [drawn[tail - 1], drawn[RESAMPLES - tail]]

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use super::{Metric, TRIALS_MIN, by_round, measured_phases};
 use crate::record::{
-    DeliveryVerdict, Durability, LoadVerdict, Model, Phase, Provisioner, Run, Subject, Trial, Warning,
+    DeliveryVerdict, Durability, LoadVerdict, Model, Phase, Provisioner, Run, Subject, Warning,
 };
 use crate::sort::sort_by;
-use crate::words::{Counted, and, capitalized, plural, survives};
+use crate::words::{Counted, and, capitalized, distinct, plural, survives};
 
 mod code;
 
@@ -80,7 +80,7 @@ impl Warnings {
                 ),
             );
         }
-        if measured(run).any(|(_, _, phase)| phase.model == Model::Closed) {
+        if run.subjects.iter().flat_map(measured_of).any(|phase| phase.model == Model::Closed) {
             self.push(
                 WarningCode::ClosedModelPercentiles,
                 None,
@@ -168,15 +168,9 @@ impl Warnings {
     }
 
     fn about_promises(&mut self, subject: &Subject, counted: Counted) {
-        let mut violations: Vec<&str> = Vec::new();
-        for trial in subject.trials.iter().filter(|t| t.delivery.verdict == DeliveryVerdict::Violated) {
-            for text in &trial.delivery.violations {
-                if !violations.contains(&text.as_str()) {
-                    violations.push(text);
-                }
-            }
-        }
-        let broken = count(subject, |trial| trial.delivery.verdict == DeliveryVerdict::Violated);
+        let violated = subject.trials.iter().filter(|t| t.delivery.verdict == DeliveryVerdict::Violated);
+        let violations = distinct(violated.clone().flat_map(|trial| &trial.delivery.violations));
+        let broken = violated.count();
         if broken > 0 {
             let why =
                 if violations.is_empty() { String::new() } else { format!(": {}", violations.join("; ")) };
@@ -194,7 +188,7 @@ impl Warnings {
                 ),
             );
         }
-        let late = count(subject, |trial| trial.delivery.drain_deadline_passed);
+        let late = subject.trials.iter().filter(|trial| trial.delivery.drain_deadline_passed).count();
         if late > 0 {
             self.push(
                 WarningCode::DrainDeadlinePassed,
@@ -207,8 +201,8 @@ impl Warnings {
                 ),
             );
         }
-        let errors: u64 = subject.trials.iter().map(|t| t.delivery.rejected).sum();
-        let unknown: u64 = subject.trials.iter().map(|t| t.delivery.unknown).sum();
+        let errors = subject.total(|delivery| delivery.rejected);
+        let unknown = subject.total(|delivery| delivery.unknown);
         if errors + unknown > 0 {
             self.push(
                 WarningCode::ErrorsSeen,
@@ -296,42 +290,23 @@ impl Warnings {
                 }
             }
             if !unstable.is_empty() {
-                let parts: Vec<&str> = unstable.iter().map(String::as_str).collect();
                 self.push(
                     WarningCode::UnstableTrials,
                     Some(subject),
-                    format!("Trials of {} differ: {}.", subject.name, and(&parts)),
+                    format!("Trials of {} differ: {}.", subject.name, and(&unstable)),
                 );
             }
         }
     }
 }
 
-fn measured(run: &Run) -> impl Iterator<Item = (&Subject, &Trial, &Phase)> {
-    run.subjects.iter().flat_map(|subject| {
-        subject.trials.iter().flat_map(move |trial| {
-            trial.phases.iter().filter(|phase| phase.measured).map(move |phase| (subject, trial, phase))
-        })
-    })
-}
-
 /// Names of the measured phases in which a trial had this verdict.
 fn phases_of(subject: &Subject, verdict: LoadVerdict) -> Vec<&str> {
-    let mut names: Vec<&str> = Vec::new();
-    for phase in measured_of(subject) {
-        if phase.load_verdict == verdict && !names.contains(&phase.name.as_str()) {
-            names.push(&phase.name);
-        }
-    }
-    names
+    distinct(measured_of(subject).filter(|phase| phase.load_verdict == verdict).map(|phase| &phase.name))
 }
 
 fn measured_of(subject: &Subject) -> impl Iterator<Item = &Phase> {
     subject.trials.iter().flat_map(|trial| &trial.phases).filter(|phase| phase.measured)
-}
-
-fn count(subject: &Subject, matches: impl Fn(&Trial) -> bool) -> usize {
-    subject.trials.iter().filter(|trial| matches(trial)).count()
 }
 
 fn provisioner_word(provisioner: Provisioner) -> &'static str {

@@ -40,16 +40,13 @@ impl Sections<'_> {
             return Ok(None);
         }
         let title = format!("{} against offered rate", metric.title());
-        let variants = Width::BOTH
-            .into_iter()
-            .map(|width| {
-                let id = format!("chart-capacity-{}", width.suffix());
-                let description = "One line per subject through the rates that were tried; hollow where the objective broke.";
-                let caption = Caption { id: &id, title: &title, description };
-                let svg = curves::rates(&caption, &curves, limit_us, width)?;
-                Ok(Variant { id, class: width.suffix(), svg })
-            })
-            .collect::<Result<_, RenderError>>()?;
+        let description =
+            "One line per subject through the rates that were tried; hollow where the objective broke.";
+        let variants = Variant::for_widths(
+            &Caption { id: "chart-capacity", title: &title, description },
+            &Width::BOTH,
+            &|caption, width| curves::rates(caption, &curves, limit_us, width),
+        )?;
         let charts = vec![Chart { caption: String::new(), variants, table: table(search, metric) }];
         let text = format!(
             "Each point is one trial at an offered rate, or the median if the rate was repeated. The objective: {}, \
@@ -119,11 +116,7 @@ fn table(search: &CapacitySearch, metric: Metric) -> Table {
     });
     let metric = format!("{} ms", metric.title());
     let head = ["Subject", "Step", "Offered/s", "Achieved/s", metric.as_str(), "Lost", "Objective"];
-    Table {
-        caption: "Every trial of the search".to_owned(),
-        head: head.map(str::to_owned).to_vec(),
-        rows: rows.collect(),
-    }
+    Table::new("Every trial of the search", &head, rows.collect())
 }
 
 fn kind(kind: ProbeKind) -> &'static str {

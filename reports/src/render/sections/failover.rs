@@ -62,9 +62,7 @@ impl Sections<'_> {
             Axis::linear(0.0, dots::extent(&rows).fold(0.0, f64::max) * 1.12),
             tick,
         )?;
-        let variants = vec![Variant { id, class: "any", svg }];
-        let table = self.failover_table(figure);
-        Ok(Chart { caption, variants, table })
+        Ok(Chart { caption, variants: Variant::only(id, svg), table: self.failover_table(figure) })
     }
 
     /// One row per death with the chart's figure. The last chart's table also has the hook counts.
@@ -93,11 +91,7 @@ impl Sections<'_> {
             let row = &row;
             failovers(subject).map(move |(trial, failover)| row(subject, trial, failover))
         });
-        Table {
-            caption: format!("{}, death by death", caption(figure)),
-            head: head.into_iter().map(str::to_owned).collect(),
-            rows: rows.collect(),
-        }
+        Table::new(&format!("{}, death by death", caption(figure)), &head, rows.collect())
     }
 }
 

@@ -82,18 +82,13 @@ impl Sections<'_> {
             .collect();
         let caption = self.phase_caption(phase);
         let title = format!("Response time by percentile, {caption}");
-        let variants = widths
-            .iter()
-            .map(|width| {
-                let id = format!("chart-percentiles-{index}-{}", width.suffix());
-                let description =
-                    "One curve per subject on an axis where each step to the right is ten times rarer.";
-                let caption = Caption { id: &id, title: &title, description };
-                let svg = curves::percentiles(&caption, &curves, highest, *width)?;
-                let class = if widths.len() == 1 { "any" } else { width.suffix() };
-                Ok(Variant { id, class, svg })
-            })
-            .collect::<Result<_, RenderError>>()?;
+        let id = format!("chart-percentiles-{index}");
+        let description = "One curve per subject on an axis where each step to the right is ten times rarer.";
+        let variants = Variant::for_widths(
+            &Caption { id: &id, title: &title, description },
+            widths,
+            &|caption, width| curves::percentiles(caption, &curves, highest, width),
+        )?;
         let levels = [0.5, 0.75, 0.9, 0.95, 0.99, 0.999, 0.9999, 0.99999];
         let mut head = vec!["Subject".to_owned(), self.counted.title().to_owned()];
         head.extend(levels.iter().map(|level| format!("{} ms", percent_tick(*level))));
@@ -161,12 +156,8 @@ impl Sections<'_> {
                 );
                 [vec![part.name.to_owned()], figures].concat()
             });
-            let head = ["Latency", "p50 ms", "p95 ms", "p99 ms"].map(str::to_owned).to_vec();
-            charts.push(Chart {
-                caption: String::new(),
-                variants: vec![Variant { id: id.clone(), class: "any", svg }],
-                table: Table { caption: title.clone(), head, rows: rows.collect() },
-            });
+            let table = Table::new(&title, &["Latency", "p50 ms", "p95 ms", "p99 ms"], rows.collect());
+            charts.push(Chart { caption: String::new(), variants: Variant::only(id, svg), table });
         }
         Ok(section(
             "parts",

@@ -240,7 +240,7 @@ impl Sections<'_> {
             let caption = Caption { id: &id, title: &title, description: &band_words(panel) };
             let svg = time::draw(&caption, panel, end_s, axis.clone(), theme.tick)?;
             let table = window_table(title, trial, theme);
-            Ok(Chart { caption: String::new(), variants: vec![Variant { id, class: "any", svg }], table })
+            Ok(Chart { caption: String::new(), variants: Variant::only(id, svg), table })
         };
         panels.iter().enumerate().map(draw).collect()
     }

@@ -79,9 +79,8 @@ impl Sections<'_> {
             let mut points: Vec<(f64, f64, bool)> = phases
                 .iter()
                 .filter_map(|name| {
-                    let summary = subject.summary.get(*name)?;
-                    let rate = summary.get(Metric::Throughput.key())?.median;
-                    let us = summary.get(Metric::ResponseP95.key())?.median;
+                    let rate = subject.figure(name, Metric::Throughput)?.median;
+                    let us = subject.figure(name, Metric::ResponseP95)?.median;
                     let closed = phases_of(self.run, name).any(|phase| phase.model == Model::Closed);
                     Some((rate, us, closed))
                 })
@@ -131,16 +130,13 @@ impl Sections<'_> {
             return Ok(None);
         }
         let title = if caption.is_empty() { TITLE.to_owned() } else { format!("{TITLE}, {caption}") };
-        let variants = widths
-            .iter()
-            .map(|width| {
-                let id = format!("chart-rate-{index}-{}", width.suffix());
-                let description = "One line per subject; hollow points are closed phases.";
-                let svg =
-                    curves::rates(&Caption { id: &id, title: &title, description }, &curves, None, *width)?;
-                Ok(Variant { id, class: if widths.len() == 1 { "any" } else { width.suffix() }, svg })
-            })
-            .collect::<Result<_, RenderError>>()?;
+        let id = format!("chart-rate-{index}");
+        let description = "One line per subject; hollow points are closed phases.";
+        let variants = Variant::for_widths(
+            &Caption { id: &id, title: &title, description },
+            widths,
+            &|caption, width| curves::rates(caption, &curves, None, width),
+        )?;
         let row = |name: &String, (rate, us): &(f64, f64)| {
             vec![name.clone(), crate::figures::rate(*rate), significant(us / 1e3, 3)]
         };

@@ -52,16 +52,14 @@ impl Sections<'_> {
             }
             None => "One dot per number of processors, labelled with its p95 response time.",
         };
-        let variants = Width::BOTH
-            .into_iter()
-            .map(|width| {
-                let id = format!("chart-scaling-{index}-{}", width.suffix());
-                let svg = draw(&Caption { id: &id, title: &title, description }, scaling, ink, width)?;
-                Ok(Variant { id, class: width.suffix(), svg })
-            })
-            .collect::<Result<_, RenderError>>()?;
+        let id = format!("chart-scaling-{index}");
+        let variants = Variant::for_widths(
+            &Caption { id: &id, title: &title, description },
+            &Width::BOTH,
+            &|caption, width| draw(caption, scaling, ink, width),
+        )?;
         let caption = format!("{}, {}", scaling.backend, load_of(self.run, &scaling.phase));
-        Ok(Chart { caption, variants, table: table(scaling, title) })
+        Ok(Chart { caption, variants, table: table(scaling, &title) })
     }
 }
 
@@ -82,7 +80,7 @@ fn draw(caption: &Caption<'_>, scaling: &Scaling, ink: Ink, width: Width) -> Res
     chart(caption, size, margin, axes, |sheet: &Sheet<'_>| {
         let counts: Vec<f64> = scaling.points.iter().map(|point| f64::from(point.processors)).collect();
         sheet.x_axis(&counts, trimmed)?;
-        sheet.y_axis(&sheet.y().ticks(5), rate_tick)?;
+        sheet.y_axis(&sheet.y.ticks(5), rate_tick)?;
         if !fitted.is_empty() {
             sheet.curve(fitted, ink, 1.5, 0.6)?;
         }
@@ -102,7 +100,7 @@ fn draw(caption: &Caption<'_>, scaling: &Scaling, ink: Ink, width: Width) -> Res
             };
             // Above the point, or below it; where neither is free, the table has the figure.
             if let Some(label) = [y - 10.0, y + 19.0].into_iter().find(is_free) {
-                sheet.words((x, label), HPos::Center, Ink::Text, false, &text)?;
+                sheet.text((x, label), HPos::Center, Ink::Text, false, &text)?;
                 taken.push((x - half, x + half, label));
             }
         }
@@ -110,7 +108,7 @@ fn draw(caption: &Caption<'_>, scaling: &Scaling, ink: Ink, width: Width) -> Res
     })
 }
 
-fn table(scaling: &Scaling, caption: String) -> Table {
+fn table(scaling: &Scaling, caption: &str) -> Table {
     let one = scaling.points.first().map(|point| (point.per_s, f64::from(point.processors)));
     let rows = scaling.points.iter().map(|point| {
         let n = f64::from(point.processors);
@@ -126,11 +124,6 @@ fn table(scaling: &Scaling, caption: String) -> Table {
             or_dash(point.cores_used.map(|used| significant(used, 2))),
         ]
     });
-    Table {
-        caption,
-        head: ["Processors", "Messages/s", "By the law", "Efficiency", "p95", "Cores busy"]
-            .map(str::to_owned)
-            .to_vec(),
-        rows: rows.collect(),
-    }
+    let head = ["Processors", "Messages/s", "By the law", "Efficiency", "p95", "Cores busy"];
+    Table::new(caption, &head, rows.collect())
 }

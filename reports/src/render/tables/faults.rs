@@ -3,7 +3,7 @@
 use crate::{
     answer::describe_fault,
     figures::{count, significant},
-    record::{Delivery, Fault, Run, Trial, Window},
+    record::{Count, Fault, Run, Trial, Window},
     render::page::Table,
     statistics::{median, phase_of, recovery_after},
 };
@@ -52,8 +52,6 @@ const COUNTS: [(&str, Count); 5] = [
 
 /// A backlog of this many messages is normal in transit to consumers that keep up.
 const IN_TRANSIT: f64 = 100.0;
-
-type Count = fn(&Delivery) -> u64;
 
 fn seconds(value: f64) -> String {
     format!("{value:.1}")
@@ -116,7 +114,7 @@ pub(in crate::render) fn faults(run: &Run) -> Option<Table> {
                     .map_or("–".to_owned(), written)
             });
             let counts = COUNTS.map(|(_, of)| match index {
-                0 => count(subject.trials.iter().map(|trial| of(&trial.delivery)).sum()),
+                0 => count(subject.total(of)),
                 _ => String::new(),
             });
             rows.push(

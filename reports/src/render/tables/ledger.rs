@@ -6,9 +6,9 @@ use super::{Name, State, name, promise};
 use crate::{
     figures::{count, significant},
     palette::Palette,
-    record::{Delivery, DeliveryVerdict, Run},
+    record::{Count, DeliveryVerdict, Run},
     render::page::Table,
-    words::Counted,
+    words::{Counted, distinct},
 };
 
 /// The ledger's counts.
@@ -28,10 +28,10 @@ struct LedgerRow {
 }
 
 /// A count of the ledger and its name.
-type Field = (&'static str, fn(&Delivery) -> u64);
+type Field = (&'static str, Count);
 
 /// The outcomes of operations.
-fn answered(run: &Run, palette: &Palette) -> Ledger {
+fn operations_ledger(run: &Run, palette: &Palette) -> Ledger {
     let mut fields: Vec<Field> = vec![
         ("Done", |d| d.acknowledged),
         ("Refused", |d| d.rejected),
@@ -46,7 +46,7 @@ fn answered(run: &Run, palette: &Palette) -> Ledger {
 
 pub(in crate::render) fn ledger(run: &Run, palette: &Palette) -> Ledger {
     if Counted::of(run) == Counted::Operations {
-        return answered(run, palette);
+        return operations_ledger(run, palette);
     }
     let mut fields: Vec<Field> = vec![
         ("Acknowledged", |d| d.acknowledged),
@@ -76,22 +76,14 @@ fn ledger_of(run: &Run, palette: &Palette, fields: &[Field]) -> Ledger {
         .iter()
         .filter(|subject| !subject.trials.is_empty())
         .map(|subject| {
-            let mut violations: Vec<String> = Vec::new();
-            for text in subject.trials.iter().flat_map(|trial| &trial.delivery.violations) {
-                if !violations.contains(text) {
-                    violations.push(text.clone());
-                }
-            }
+            let violations = distinct(subject.trials.iter().flat_map(|trial| &trial.delivery.violations));
             let kept = subject.trials.iter().all(|trial| trial.delivery.verdict == DeliveryVerdict::Kept);
             LedgerRow {
                 subject: name(subject, palette),
-                counts: fields
-                    .iter()
-                    .map(|(_, field)| count(subject.trials.iter().map(|trial| field(&trial.delivery)).sum()))
-                    .collect(),
+                counts: fields.iter().map(|(_, field)| count(subject.total(*field))).collect(),
                 promise: promise(subject),
                 verdict: if kept { State::good("kept") } else { State::bad("broken") },
-                violations,
+                violations: violations.into_iter().map(str::to_owned).collect(),
             }
         })
         .collect();
@@ -117,9 +109,5 @@ pub(in crate::render) fn backlog(run: &Run) -> Option<Table> {
         })
         .collect();
     let head = ["Subject", "Trial", "Messages waiting", "Built in", "Drained at", "Parity after"];
-    (!rows.is_empty()).then(|| Table {
-        caption: "Backlog by subject and trial".to_owned(),
-        head: head.map(str::to_owned).to_vec(),
-        rows,
-    })
+    (!rows.is_empty()).then(|| Table::new("Backlog by subject and trial", &head, rows))
 }
