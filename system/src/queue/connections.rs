@@ -3,6 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -16,6 +17,12 @@ use crate::{Completions, QueueError};
 const DRAIN_STEP: Duration = Duration::from_millis(2);
 /// Tasks get this long to send their last acknowledgements, even past the deadline.
 const LAST_WRITES: Duration = Duration::from_millis(500);
+
+/// Boxes a task that lives as long as a connection. tokio compiles about 25 KB of code for each type of future that it
+/// spawns, and boxed tasks share one type.
+pub(crate) fn boxed_task(task: impl Future<Output = ()> + Send + 'static) -> BoxFuture<'static, ()> {
+    Box::pin(task)
+}
 
 /// Owns a queue's connection tasks. Dropping it stops them.
 #[derive(Debug)]
@@ -53,6 +60,11 @@ impl Connections {
         if self.closed.is_cancelled() { Err(QueueError::Closed(self.backend)) } else { Ok(()) }
     }
 
+    /// Spawns a task that `close` waits for.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn(boxed_task(task));
+    }
+
     /// Creates a publisher and spawns `send` to drain its outbox. Messages left there when the task ends are rejected.
     pub(crate) fn publisher<F: Future<Output = ()> + Send + 'static>(
         &self,
@@ -69,7 +81,7 @@ impl Connections {
         outboxes.push(Arc::downgrade(&outbox));
         drop(outboxes);
         let sending = send(Arc::clone(&outbox), self.stop.clone());
-        self.tasks.spawn(async move {
+        self.spawn(async move {
             sending.await;
             outbox.close();
             outbox.give_up();

@@ -59,6 +59,7 @@ use super::{
     Acknowledge, Completions, DeliveryPromise, Depth, Promise, Queue, QueueError, Statistics,
     SubscribeOptions, compiled_here,
 };
+use crate::connections::boxed_task;
 use crate::counters::Counters;
 use connect::{OnEvent, chain, failed};
 use delivery::{DeliveryContext, History};
@@ -304,7 +305,7 @@ impl Queue for Nats {
             if context.server_wants_acks {
                 let ack_wait = consumer.ack_wait;
                 let (context, inbox) = (Arc::downgrade(&context), Arc::downgrade(&inbox));
-                tokio::spawn(progress::report(context, inbox, ack_wait, gone));
+                tokio::spawn(boxed_task(progress::report(context, inbox, ack_wait, gone)));
             }
             Ok(NatsSubscriber {
                 next_subject: Subject::from(format!(

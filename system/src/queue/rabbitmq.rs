@@ -140,7 +140,7 @@ impl Rabbitmq {
             next_offset: 0,
         };
         consumer.subscribe(&mut connection).await?;
-        self.connections.tasks.spawn(consumer.run(connection));
+        self.connections.spawn(consumer.run(connection));
         Ok(context)
     }
 }

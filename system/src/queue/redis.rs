@@ -105,7 +105,7 @@ impl Redis {
             connections: Connections::new(BACKEND),
         };
         if this.config.trim {
-            this.connections.tasks.spawn(trim(Arc::clone(&this.control), this.connections.stop.clone()));
+            this.connections.spawn(trim(Arc::clone(&this.control), this.connections.stop.clone()));
         }
         Ok(this)
     }
@@ -186,7 +186,7 @@ impl Queue for Redis {
                 prefetch,
                 stop: self.connections.stop.clone(),
             };
-            self.connections.tasks.spawn(acknowledger.run(ack_connection));
+            self.connections.spawn(acknowledger.run(ack_connection));
             let mut check = interval(Duration::from_millis(250));
             check.set_missed_tick_behavior(MissedTickBehavior::Delay);
             Ok(RedisSubscriber {

@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 use super::strategy::{ChildSet, Strategy};
 use super::table::Table;
 use super::{BACKEND, Inner};
+use crate::connections::boxed_task;
 use crate::message::{Message, MessageId};
 use crate::{
     Completions, Outcome, PublishError, Publisher, Queue, QueueError, RejectReason, Submitted, Token,
@@ -83,7 +84,7 @@ impl<Q: Queue> CompositePublisher<Q> {
         inner.register(&table);
         let limit = inner.settings.answer_timeout.as_millis().div_ceil(TICK.as_millis());
         let limit = u64::try_from(limit).unwrap_or(u64::MAX);
-        inner.tasks.spawn(sweep(Arc::downgrade(&table), limit, inner.stop.child_token()));
+        inner.tasks.spawn(boxed_task(sweep(Arc::downgrade(&table), limit, inner.stop.child_token())));
         Ok(Self(Arc::new(Core { inner: Arc::clone(inner), children, table })))
     }
 

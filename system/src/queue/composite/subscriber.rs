@@ -11,6 +11,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::delivery::{AckContext, CompositeDelivery};
 use super::merge::{Disposition, Merge};
 use super::{ChildDelivery, Inner};
+use crate::connections::boxed_task;
 use crate::counters::Counters;
 use crate::{Acknowledge, Delivery, Queue, QueueError, SubscribeError, SubscribeOptions, Subscriber};
 
@@ -77,7 +78,7 @@ impl<Q: Queue> CompositeSubscriber<Q> {
                 pass: pass.clone(),
                 stop: stop.clone(),
             };
-            inner.tasks.spawn(puller.run(subscriber));
+            inner.tasks.spawn(boxed_task(puller.run(subscriber)));
         }
         Ok(Self { ready, counters: Arc::clone(&inner.common.counters), _stop: stop.drop_guard() })
     }

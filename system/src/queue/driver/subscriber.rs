@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -31,7 +32,7 @@ impl<D: Driver> DrivenSubscriber<D> {
         let (into, prefetched) = mpsc::channel(options.prefetch.clamp(1, super::MAX_IN_FLIGHT));
         let stop = connections.stop.child_token();
         let receiving = receive(Arc::clone(driver), consumer, options, into);
-        connections.tasks.spawn(stop.clone().run_until_cancelled_owned(receiving));
+        connections.spawn(stop.clone().run_until_cancelled_owned(receiving).map(drop));
         let (counters, closed) = (Arc::clone(&connections.counters), connections.closed.clone());
         Self { prefetched, counters, closed, _stops_task: stop.drop_guard() }
     }

@@ -19,7 +19,7 @@ use super::config::Assignors;
 use super::membership::{GroupEvents, Membership, Phase, Record};
 use super::native::{self, FetchQueue, Fetched, Route};
 use super::tracker::Tracker;
-use super::{BACKEND, KafkaConfig};
+use super::{BACKEND, KafkaConfig, blocking};
 use crate::{QueueError, SubscribeError};
 
 /// Messages taken at a time.
@@ -43,33 +43,30 @@ pub(super) fn start(
     let config = config.clone();
     let limit = config.connect_timeout();
     let brokers = config.brokers.clone();
-    std::thread::Builder::new()
-        .name("kafka-poll".to_owned())
-        .spawn(move || {
-            // Ends the subscription even if this thread panics, so that the subscriber does not wait for ever.
-            let _end = End(Arc::clone(&shared));
-            shared.register_poller();
-            let Some(route) = Route::new(&consumer).map(Arc::new) else { return };
-            *shared.route.lock() = Some(Arc::clone(&route));
-            let mut poller = Poller {
-                unroute: RouteGuard(Arc::clone(&shared)),
-                queue: FetchQueue::new(route, BATCH),
-                shared: Arc::clone(&shared),
-                consumer,
-                fetched: Vec::with_capacity(BATCH),
-                joining: Some(PendingJoin { joined, started: Instant::now(), limit, brokers }),
-                config,
-                assignors,
-            };
-            if let Err(error) = poller.consumer.subscribe(&[shared.topic.as_str()]) {
-                shared.end(SubscribeError::Client { backend: BACKEND, reason: error.to_string() });
-                return;
-            }
-            poller.run();
-            poller.leave();
-        })
-        .map_err(|error| failed(format!("cannot start a thread: {error}")))?;
-    Ok(())
+    let poll = move || {
+        // Ends the subscription even if this thread panics, so that the subscriber does not wait for ever.
+        let _end = EndOnDrop(Arc::clone(&shared));
+        shared.register_poller();
+        let Some(route) = Route::new(&consumer).map(Arc::new) else { return };
+        *shared.route.lock() = Some(Arc::clone(&route));
+        let mut poller = Poller {
+            unroute: RouteGuard(Arc::clone(&shared)),
+            queue: FetchQueue::new(route, BATCH),
+            shared: Arc::clone(&shared),
+            consumer,
+            fetched: Vec::with_capacity(BATCH),
+            joining: Some(PendingJoin { joined, started: Instant::now(), limit, brokers }),
+            config,
+            assignors,
+        };
+        if let Err(error) = poller.consumer.subscribe(&[shared.topic.as_str()]) {
+            shared.end(SubscribeError::Client { backend: BACKEND, reason: error.to_string() });
+            return;
+        }
+        poller.run();
+        poller.leave();
+    };
+    blocking::spawn("poll", Box::new(poll)).map(drop).map_err(failed)
 }
 
 /// Creates a consumer for the group, without joining it.
@@ -91,9 +88,9 @@ impl Drop for RouteGuard {
     }
 }
 
-struct End(Arc<Membership>);
+struct EndOnDrop(Arc<Membership>);
 
-impl Drop for End {
+impl Drop for EndOnDrop {
     fn drop(&mut self) {
         self.0.poller_ended();
     }
@@ -327,14 +324,9 @@ impl Poller {
     }
 
     /// Commits the processed offsets and leaves the group. Later acks fail.
-    fn leave(self) {
+    fn leave(mut self) {
+        self.store_processed();
         let Self { unroute, queue, shared, consumer, .. } = self;
-        if !shared.on_receive
-            && let Some(positions) = shared.moved_positions()
-            && let Err(error) = consumer.store_offsets(&positions)
-        {
-            tracing::debug!(%error, "positions not stored");
-        }
         if !shared.on_receive
             && let Err(error) = consumer.commit_consumer_state(CommitMode::Sync)
             && error.rdkafka_error_code() != Some(RDKafkaErrorCode::NoOffset)

@@ -2,7 +2,7 @@
 //!
 //! The caller's token travels through librdkafka as the message's opaque and comes back with the delivery
 //! report, on librdkafka's delivery thread, which calls the completions sink. Nothing is allocated per
-//! message on our side. In flight is bounded by a [`InFlightLimit`]; at the bound `publish` waits.
+//! message on our side. An [`InFlightLimit`] bounds the messages in flight; at the bound `publish` waits.
 //!
 //! The last clone of a publisher may be dropped with messages in flight. A background thread then waits until they are
 //! sent and reported, at most for the delivery timeout.
@@ -303,7 +303,7 @@ impl Drop for Handle {
         };
         // Dropping a producer joins its thread, which must not block an async caller. If no thread can be spawned, the
         // registry keeps the producer until the queue is closed.
-        if let Err(error) = std::thread::Builder::new().name("kafka-drain".to_owned()).spawn(drain) {
+        if let Err(error) = blocking::spawn("drain", Box::new(drain)) {
             tracing::warn!(%error, "a producer is kept until its queue is closed");
         }
     }

@@ -17,6 +17,7 @@ use rdkafka::producer::{Producer, PurgeConfig, ThreadedProducer};
 use rdkafka::types::RDKafkaErrorCode;
 use tokio::sync::Notify;
 
+use super::blocking;
 use super::config::Transactions;
 use super::publisher::Core;
 use super::reports::Reports;
@@ -86,15 +87,13 @@ impl Transaction {
     /// Starts the thread that commits.
     pub(super) fn start(self: &Arc<Self>, core: &Arc<Core>) -> Result<(), String> {
         let (this, core) = (Arc::clone(self), Arc::downgrade(core));
-        let thread = std::thread::Builder::new()
-            .name("kafka-commit".to_owned())
-            .spawn(move || {
-                while this.wait() {
-                    let Some(core) = core.upgrade() else { return };
-                    this.end_transaction(&core);
-                }
-            })
-            .map_err(|error| format!("cannot start a thread: {error}"))?;
+        let commit = move || {
+            while this.wait() {
+                let Some(core) = core.upgrade() else { return };
+                this.end_transaction(&core);
+            }
+        };
+        let thread = blocking::spawn("commit", Box::new(commit))?;
         *self.thread.lock() = Some(thread);
         Ok(())
     }

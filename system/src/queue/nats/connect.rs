@@ -68,7 +68,9 @@ pub(super) fn connect_once<'a>(
                     .client_capacity(capacity)
                     .max_reconnects(1)
                     .reconnect_delay_callback(|_| Duration::ZERO);
-                let outcome = timeout_at(attempts.deadline, options.connect(address)).await;
+                // A slice, as in `connect`: the library's code is compiled once for each type of address.
+                let connecting = options.connect(std::slice::from_ref(address));
+                let outcome = timeout_at(attempts.deadline, connecting).await;
                 if let Some(client) = attempts.classify(outcome.ok())? {
                     client.set_server_pool(std::slice::from_ref(&nowhere)).await.map_err(|error| {
                         failed(&format!("the connection broke at once: {}", chain(&error)))

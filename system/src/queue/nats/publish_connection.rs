@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 use super::publisher::Owner;
 use super::slots::{Entry, Slots};
 use super::{NatsConfig, headers};
+use crate::connections::boxed_task;
 use crate::counters::Counters;
 use crate::message::Message;
 use crate::{Outcome, PublishError, QueueError, RejectReason, Token, UnknownReason};
@@ -86,7 +87,7 @@ impl PublishConnection {
             runtime: Handle::current(),
             task: Mutex::new(None),
         });
-        let task = tokio::spawn(supervisor::run(SettleOnDrop(Arc::clone(&link)), session, acks));
+        let task = tokio::spawn(boxed_task(supervisor::run(SettleOnDrop(Arc::clone(&link)), session, acks)));
         *link.task.lock() = Some(task);
         Ok(link)
     }

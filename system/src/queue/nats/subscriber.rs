@@ -22,6 +22,7 @@ use super::connect::chain;
 use super::delivery::{DeliveryContext, NatsDelivery, nack_all};
 use super::inbox::Inbox;
 use super::{BACKEND, NatsConfig, headers, stream};
+use crate::connections::boxed_task;
 use crate::{SubscribeError, Subscriber};
 
 /// How long a pull request stays open on the server.
@@ -317,7 +318,7 @@ impl Drop for NatsSubscriber {
         if !waiting.is_empty() {
             let context = Arc::clone(&self.context);
             let task = async move { nack_all(&context.client, waiting).await };
-            self.tasks.spawn_on(task, &self.runtime);
+            self.tasks.spawn_on(boxed_task(task), &self.runtime);
         }
     }
 }
