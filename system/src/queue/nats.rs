@@ -83,8 +83,8 @@ pub(crate) struct Inner {
     /// For JetStream API requests, not for messages.
     js: Context,
     stream_created: bool,
-    links: tokio::sync::Mutex<Vec<Arc<PublishConnection>>>,
-    next_link: AtomicUsize,
+    publishing: tokio::sync::Mutex<Vec<Arc<PublishConnection>>>,
+    next_connection: AtomicUsize,
     consuming: tokio::sync::Mutex<Vec<ConsumeConnection>>,
     groups: Mutex<BTreeMap<String, Group>>,
     /// Stops the connections' tasks.
@@ -136,8 +136,8 @@ impl Nats {
                 counters: Arc::default(),
                 js,
                 stream_created,
-                links: tokio::sync::Mutex::default(),
-                next_link: AtomicUsize::new(0),
+                publishing: tokio::sync::Mutex::default(),
+                next_connection: AtomicUsize::new(0),
                 consuming: tokio::sync::Mutex::default(),
                 groups: Mutex::default(),
                 stop: CancellationToken::new(),
@@ -163,25 +163,25 @@ impl Inner {
     }
 
     /// The next publishing connection, round robin. Opens new ones up to `connections`.
-    async fn link(&self) -> Result<Arc<PublishConnection>, QueueError> {
-        let mut links = self.links.lock().await;
+    async fn connection(&self) -> Result<Arc<PublishConnection>, QueueError> {
+        let mut open = self.publishing.lock().await;
         self.refuse_when_closed()?;
-        links.retain(|link| link.is_alive());
-        if links.len() < self.config.connections {
-            let name = format!("queuebench-publish-{}", links.len());
-            let link = PublishConnection::open(
+        open.retain(|connection| connection.is_alive());
+        if open.len() < self.config.connections {
+            let name = format!("queuebench-publish-{}", open.len());
+            let connection = PublishConnection::open(
                 Arc::clone(&self.config),
                 name,
                 Arc::clone(&self.counters),
                 self.stop.child_token(),
             );
-            let link = self.unless_closed(link).await?;
-            links.push(Arc::clone(&link));
-            return Ok(link);
+            let connection = self.unless_closed(connection).await?;
+            open.push(Arc::clone(&connection));
+            return Ok(connection);
         }
-        let local: Vec<_> = links.iter().filter(|link| link.is_local()).collect();
-        let turn = self.next_link.fetch_add(1, Relaxed);
-        Ok(Arc::clone(if local.is_empty() { &links[turn % links.len()] } else { local[turn % local.len()] }))
+        let local: Vec<_> = open.iter().filter(|connection| connection.is_local()).collect();
+        let turn = self.next_connection.fetch_add(1, Relaxed);
+        Ok(Arc::clone(if local.is_empty() { &open[turn % open.len()] } else { local[turn % local.len()] }))
     }
 
     async fn consuming(&self) -> Result<(Client, watch::Receiver<u64>), QueueError> {
@@ -244,8 +244,8 @@ impl Queue for Nats {
     ) -> impl Future<Output = Result<NatsPublisher, QueueError>> + Send {
         compiled_here(async move {
             self.inner.refuse_when_closed()?;
-            let link = self.inner.link().await?;
-            Ok(NatsPublisher::new(Arc::clone(&self.inner), link, completions))
+            let connection = self.inner.connection().await?;
+            Ok(NatsPublisher::new(Arc::clone(&self.inner), connection, completions))
         })
     }
 
@@ -321,7 +321,7 @@ impl Queue for Nats {
                 inbox_subject,
                 requested: 0,
                 prefetch: options.prefetch,
-                allowed: PullLimits::by(&consumer),
+                limits: PullLimits::of(&consumer),
                 refusals: 0,
                 refusal: String::new(),
                 on_receipt: options.acknowledge == Acknowledge::OnReceive,
@@ -379,17 +379,17 @@ impl Queue for Nats {
         let inner = &self.inner;
         let until = Instant::now() + deadline;
         inner.closed.cancel();
-        let links: Vec<_> = inner.links.lock().await.clone();
-        for link in &links {
-            link.close_intake();
+        let publishing: Vec<_> = inner.publishing.lock().await.clone();
+        for connection in &publishing {
+            connection.close_intake();
         }
         let open = || inner.counters.in_flight() + inner.counters.in_hand();
         while open() > 0 && Instant::now() < until {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
         let outstanding = open();
-        for link in &links {
-            link.stop(Duration::from_secs(1)).await;
+        for connection in &publishing {
+            connection.stop(Duration::from_secs(1)).await;
         }
         inner.tasks.close();
         let left = until.saturating_duration_since(Instant::now()).max(Duration::from_millis(500));

@@ -105,7 +105,7 @@ pub(super) async fn change_stream(js: &Context, target: &Config) -> Result<(), S
     let name = &target.name;
     let existing = look_up(js, format!("STREAM.INFO.{name}")).await?;
     let config = merge_settings(&existing["config"], target, &STREAM_SETTINGS)?;
-    ask(js, format!("STREAM.UPDATE.{name}"), &config).await.map(drop)
+    request_change(js, format!("STREAM.UPDATE.{name}"), &config).await.map(drop)
 }
 
 /// Updates the consumer's changeable settings from `target` and keeps all others.
@@ -118,7 +118,7 @@ pub(super) async fn change_consumer(
     let existing = look_up(js, format!("CONSUMER.INFO.{stream}.{group}")).await?;
     let config = merge_settings(&existing["config"], target, &CONSUMER_SETTINGS)?;
     let request = json!({ "stream_name": stream, "config": config, "action": "update" });
-    ask(js, format!("CONSUMER.CREATE.{stream}.{group}"), &request).await.map(drop)
+    request_change(js, format!("CONSUMER.CREATE.{stream}.{group}"), &request).await.map(drop)
 }
 
 fn merge_settings(existing: &Value, target: &impl Serialize, names: &[&str]) -> Result<Value, String> {
@@ -134,7 +134,7 @@ fn merge_settings(existing: &Value, target: &impl Serialize, names: &[&str]) -> 
     Ok(Value::Object(config))
 }
 
-async fn ask(js: &Context, subject: String, request: &Value) -> Result<Value, String> {
+async fn request_change(js: &Context, subject: String, request: &Value) -> Result<Value, String> {
     check_response(js.request(subject, request).await.map_err(|error| chain(&error))?)
 }
 

@@ -53,9 +53,9 @@ impl Inbox {
     }
 
     /// The reply subjects of the messages that were already buffered at the previous call.
-    pub(super) fn old(&mut self) -> Vec<Subject> {
+    pub(super) fn overdue_replies(&mut self) -> Vec<Subject> {
         let old = self.replies();
-        self.look();
+        self.buffer_all();
         // Polling the source replaced the waiting call's waker. Wake that call so that it registers again.
         if let Some(waker) = self.waker.take() {
             waker.wake();
@@ -74,13 +74,13 @@ impl Inbox {
 
     /// Empties the inbox and returns the reply subjects of its messages.
     pub(super) fn clear(&mut self) -> Vec<Subject> {
-        self.look();
+        self.buffer_all();
         let replies = self.replies();
         self.seen.clear();
         replies
     }
 
-    fn look(&mut self) {
+    fn buffer_all(&mut self) {
         while let Some(message) = self.take() {
             self.seen.push_back(message);
         }

@@ -62,7 +62,7 @@ impl InProgress {
     }
 
     /// The reply subjects of the messages that were also present at the previous scan, which `last` records.
-    fn old(&self, last: &mut Vec<u64>) -> Vec<Subject> {
+    fn overdue_replies(&self, last: &mut Vec<u64>) -> Vec<Subject> {
         last.resize(self.entries.len(), 0);
         let Some((before, after)) = self.form.get() else { return Vec::new() };
         let mut old = Vec::new();
@@ -90,13 +90,14 @@ pub(super) async fn report(
         loop {
             scans.tick().await;
             // Hold the context only during the scan: the task ends when the context is dropped.
-            let Some((client, mut old)) =
-                context.upgrade().map(|context| (context.client.clone(), context.in_progress.old(&mut last)))
+            let Some((client, mut old)) = context
+                .upgrade()
+                .map(|context| (context.client.clone(), context.in_progress.overdue_replies(&mut last)))
             else {
                 return;
             };
             if let Some(inbox) = inbox.upgrade() {
-                old.extend(inbox.lock().old());
+                old.extend(inbox.lock().overdue_replies());
             }
             for reply in old {
                 if client.publish(reply, PROGRESS).await.is_err() {
@@ -121,18 +122,18 @@ mod tests {
         let reply = |sequence: u64| format!("$JS.ACK.S.C.1.{sequence}.9.1690000000000000000.5");
         let enter = |sequence| work.enter(&reply(sequence), sequence).unwrap();
         let first = enter(7);
-        assert!(work.old(&mut last).is_empty());
+        assert!(work.overdue_replies(&mut last).is_empty());
         let second = enter(8);
-        assert_eq!(work.old(&mut last), [Subject::from(reply(7))]);
+        assert_eq!(work.overdue_replies(&mut last), [Subject::from(reply(7))]);
         work.remove(first);
-        assert_eq!(work.old(&mut last), [Subject::from(reply(8))]);
+        assert_eq!(work.overdue_replies(&mut last), [Subject::from(reply(8))]);
         work.remove(second);
         // Entries can be reused any number of times, and a long-lived entry does not block the others.
         enter(9);
         for sequence in 10..30 {
             work.remove(enter(sequence));
         }
-        work.old(&mut last);
-        assert_eq!(work.old(&mut last), [Subject::from(reply(9))]);
+        work.overdue_replies(&mut last);
+        assert_eq!(work.overdue_replies(&mut last), [Subject::from(reply(9))]);
     }
 }

@@ -1,12 +1,12 @@
 //! One publishing connection: its sessions, its messages in flight, and the task that reads acknowledgements.
 //!
 //! A *session* is one TCP connection with its own inbox, so a response can never match a message of an earlier session.
-//! The link drops the whole session when the connection breaks, a response is missing for `ack_timeout_ms`, or the
-//! stream has no leader. It opens a new session once the stream responds, and resends the messages in flight in
-//! acceptance order, before any newer message. It does not resend a message without an id that may have been stored;
-//! that message's outcome is unknown.
+//! The task drops the whole session when the socket breaks, a response is missing for `ack_timeout_ms`, or the stream
+//! has no leader. It opens a new session once the stream responds, and resends the messages in flight in acceptance
+//! order, before any newer message. It does not resend a message without an id that may have been stored; that
+//! message's outcome is unknown.
 //!
-//! Bounds: `max_in_flight` messages, and `max_tries` attempts for each within `retry_for_ms`. After that the link
+//! Bounds: `max_in_flight` messages, and `max_tries` attempts for each within `retry_for_ms`. After that the task
 //! reports the message's outcome.
 
 use std::sync::Arc;
@@ -74,7 +74,7 @@ impl PublishConnection {
         stop: CancellationToken,
     ) -> Result<Arc<Self>, QueueError> {
         let (session, acks) = Session::open(&config, &name, 1).await?;
-        let link = Arc::new(Self {
+        let connection = Arc::new(Self {
             slots: Slots::new(config.max_in_flight),
             max_payload: AtomicUsize::new(session.client.max_payload()),
             state: RwLock::new(State::Up(Arc::clone(&session))),
@@ -87,9 +87,9 @@ impl PublishConnection {
             runtime: Handle::current(),
             task: Mutex::new(None),
         });
-        let task = tokio::spawn(boxed_task(supervisor::run(SettleOnDrop(Arc::clone(&link)), session, acks)));
-        *link.task.lock() = Some(task);
-        Ok(link)
+        let task = supervisor::run(SettleOnDrop(Arc::clone(&connection)), session, acks);
+        *connection.task.lock() = Some(tokio::spawn(boxed_task(task)));
+        Ok(connection)
     }
 
     /// Whether the task that reads acknowledgements still runs; it ends with its runtime.
@@ -97,7 +97,7 @@ impl PublishConnection {
         self.task.lock().as_ref().is_some_and(|task| !task.is_finished())
     }
 
-    /// Whether this link's connection lives on the current runtime.
+    /// Whether this connection lives on the current runtime.
     pub(super) fn is_local(&self) -> bool {
         Handle::try_current().is_ok_and(|current| current.id() == self.runtime.id())
     }
@@ -133,8 +133,8 @@ impl PublishConnection {
         if self.hand_over(slot, message, token, owner).await { Ok(()) } else { refuse(PublishError::Closed) }
     }
 
-    /// Fills a reserved slot, and sends at once if a session is up. Returns false if the link has ended: the message is
-    /// then not accepted, and the slot is freed.
+    /// Fills a reserved slot, and sends at once if a session is up. Returns false if the connection has ended: the
+    /// message is then not accepted, and the slot is freed.
     async fn hand_over(&self, slot: u32, message: Message, token: Token, owner: &Arc<Owner>) -> bool {
         let payload = message.payload.clone();
         let header_map = headers::build(&message);
@@ -174,7 +174,8 @@ impl PublishConnection {
             let Some(session) = session else { return true };
             Arc::clone(session)
         };
-        let mut guard = WithdrawOnCancel { link: self, slot, order, session: session.number, done: false };
+        let mut guard =
+            WithdrawOnCancel { connection: self, slot, order, session: session.number, done: false };
         let sent = session.send(slot as usize, payload, header_map).await;
         guard.done = true;
         let ours = |entry: &Entry| entry.order == order && entry.session == session.number;
@@ -212,7 +213,7 @@ impl PublishConnection {
         if let Some(task) = task
             && let Err(error) = tokio::time::timeout(limit, task).await
         {
-            tracing::warn!(link = %self.name, %error, "publishing connection did not stop in time");
+            tracing::warn!(connection = %self.name, %error, "publishing connection did not stop in time");
         }
     }
 
@@ -269,7 +270,7 @@ fn final_outcome(entry: &Entry, doubt: UnknownReason) -> Outcome {
 
 /// Withdraws a message if the caller drops the publish future before the session has taken it.
 struct WithdrawOnCancel<'a> {
-    link: &'a PublishConnection,
+    connection: &'a PublishConnection,
     slot: u32,
     order: u64,
     session: u64,
@@ -282,10 +283,10 @@ impl Drop for WithdrawOnCancel<'_> {
             return;
         }
         let ours = |entry: &Entry| entry.order == self.order && entry.session == self.session;
-        if let Some(entry) = self.link.slots.take_if(self.slot as usize, ours) {
-            self.link.counters.accepted.fetch_sub(1, Relaxed);
+        if let Some(entry) = self.connection.slots.take_if(self.slot as usize, ours) {
+            self.connection.counters.accepted.fetch_sub(1, Relaxed);
             entry.owner.withdraw();
-            self.link.slots.pool.release(self.slot);
+            self.connection.slots.pool.release(self.slot);
         }
     }
 }

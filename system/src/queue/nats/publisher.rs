@@ -20,7 +20,7 @@ use crate::{Completions, Outcome, PublishError, Publisher, Submitted, Token};
 /// The publish waits when `max_in_flight` messages of its connection are without an outcome.
 #[derive(Clone, Debug)]
 pub struct NatsPublisher {
-    link: Arc<PublishConnection>,
+    connection: Arc<PublishConnection>,
     owner: Arc<Owner>,
     /// Keeps the connection up while there is a publisher, even if the queue itself is gone.
     _queue: Arc<Inner>,
@@ -29,23 +29,23 @@ pub struct NatsPublisher {
 impl NatsPublisher {
     pub(super) fn new(
         queue: Arc<Inner>,
-        link: Arc<PublishConnection>,
+        connection: Arc<PublishConnection>,
         completions: Arc<dyn Completions>,
     ) -> Self {
-        Self { link, owner: Arc::new(Owner::new(completions)), _queue: queue }
+        Self { connection, owner: Arc::new(Owner::new(completions)), _queue: queue }
     }
 }
 
 impl Publisher for NatsPublisher {
     async fn publish(&self, message: Message, token: Token) -> Result<Submitted, PublishError> {
-        self.link.publish(message, token, &self.owner).await?;
+        self.connection.publish(message, token, &self.owner).await?;
         Ok(Submitted::Pending)
     }
 
     async fn publish_batch(&self, batch: &mut VecDeque<(Message, Token)>) -> Result<usize, PublishError> {
         let mut accepted = 0;
         while let Some((message, token)) = batch.front() {
-            match self.link.publish(message.clone(), *token, &self.owner).await {
+            match self.connection.publish(message.clone(), *token, &self.owner).await {
                 Ok(()) => batch.pop_front(),
                 Err(error) if accepted == 0 => return Err(error),
                 Err(_) => break,
@@ -56,7 +56,7 @@ impl Publisher for NatsPublisher {
     }
 
     async fn flush(&self, deadline: Duration) -> usize {
-        let sleep = self.link.sleep(deadline);
+        let sleep = self.connection.sleep(deadline);
         tokio::pin!(sleep);
         loop {
             let idle = self.owner.idle.notified();

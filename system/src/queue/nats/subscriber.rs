@@ -46,7 +46,7 @@ pub(super) struct PullLimits {
 
 impl PullLimits {
     /// Reads the limits from the consumer's configuration, which includes the server's own limits.
-    pub(super) fn by(consumer: &consumer::Config) -> Self {
+    pub(super) fn of(consumer: &consumer::Config) -> Self {
         Self {
             batch: usize::try_from(consumer.max_batch).ok().filter(|&most| most > 0).unwrap_or(usize::MAX),
             expires: match consumer.max_expires {
@@ -85,7 +85,7 @@ pub struct NatsSubscriber {
     /// How many messages the server still owes us.
     pub(super) requested: usize,
     pub(super) prefetch: usize,
-    pub(super) allowed: PullLimits,
+    pub(super) limits: PullLimits,
     /// Requests that the server refused since the last message.
     pub(super) refusals: u32,
     /// The server's reason for the last refusal.
@@ -136,7 +136,7 @@ impl NatsSubscriber {
         if room == 0 {
             return Ok(());
         }
-        let (batch, request) = self.allowed.request(room);
+        let (batch, request) = self.limits.request(room);
         // Count first: if the caller cancels during the send, too few messages are requested and never too many.
         self.requested = batch;
         self.last_heard = Instant::now();
@@ -212,7 +212,7 @@ impl NatsSubscriber {
                 Ok(None) => {}
                 // The consumer's limits may have changed.
                 Ok(Some(there)) => {
-                    self.allowed = PullLimits::by(&there.config);
+                    self.limits = PullLimits::of(&there.config);
                     return Ok(());
                 }
                 Err(error) => {
@@ -373,7 +373,7 @@ mod tests {
     #[test]
     fn no_more_is_asked_for_than_the_server_allows() {
         let limits = |max_batch, max_expires| {
-            PullLimits::by(&consumer::Config { max_batch, max_expires, ..consumer::Config::default() })
+            PullLimits::of(&consumer::Config { max_batch, max_expires, ..consumer::Config::default() })
         };
         let (batch, request) = limits(0, Duration::ZERO).request(4_096);
         assert_eq!(batch, 4_096);

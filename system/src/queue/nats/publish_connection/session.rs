@@ -13,7 +13,7 @@ use crate::nats::connect::{chain, connect_once, failed};
 
 #[derive(Debug)]
 pub(super) struct Session {
-    /// Counted from 1 within a link.
+    /// Counted from 1 within a connection.
     pub(super) number: u64,
     pub(super) client: Client,
     /// Cancelled when the connection breaks.

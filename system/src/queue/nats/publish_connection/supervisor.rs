@@ -1,4 +1,4 @@
-//! The task of a link: it reads acknowledgements, enforces timeouts and replaces broken sessions.
+//! The task of a connection: it reads acknowledgements, enforces timeouts and replaces broken sessions.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -26,39 +26,39 @@ enum End {
     Broken(UnknownReason),
 }
 
-pub(super) async fn run(link: SettleOnDrop, session: Arc<Session>, acks: Subscriber) {
-    let link = &link.0;
-    let mut ticker = interval(link.tick_length());
+pub(super) async fn run(connection: SettleOnDrop, session: Arc<Session>, acks: Subscriber) {
+    let connection = &connection.0;
+    let mut ticker = interval(connection.tick_length());
     ticker.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let (mut session, mut acks) = (session, acks);
     loop {
         let mut quarantine = Vec::new();
-        let end = serve(link, &session, &mut acks, &mut ticker, &mut quarantine).await;
-        *link.state.write() = State::Down;
+        let end = serve(connection, &session, &mut acks, &mut ticker, &mut quarantine).await;
+        *connection.state.write() = State::Down;
         match end {
             End::Stop => return,
-            End::Broken(doubt) => link.after_break(doubt),
+            End::Broken(doubt) => connection.after_break(doubt),
         }
         let number = session.number + 1;
         drop(session);
         // No response from the old session can arrive any more.
-        quarantine.into_iter().for_each(|slot| link.free(slot));
-        let Some(next) = reopen(link, &mut ticker, number).await else { return };
+        quarantine.into_iter().for_each(|slot| connection.free(slot));
+        let Some(next) = reopen(connection, &mut ticker, number).await else { return };
         (session, acks) = next;
-        link.counters.reconnects.fetch_add(1, Relaxed);
-        tracing::info!(link = %link.name, session = number, "publishing again");
+        connection.counters.reconnects.fetch_add(1, Relaxed);
+        tracing::info!(connection = %connection.name, session = number, "publishing again");
     }
 }
 
 /// Reads acknowledgements until the session is over.
 async fn serve(
-    link: &PublishConnection,
+    connection: &PublishConnection,
     session: &Session,
     acks: &mut Subscriber,
     ticker: &mut Interval,
     quarantine: &mut Vec<usize>,
 ) -> End {
-    let (stopped, broken) = (link.stop.cancelled(), session.broken.cancelled());
+    let (stopped, broken) = (connection.stop.cancelled(), session.broken.cancelled());
     tokio::pin!(stopped, broken);
     loop {
         let message = tokio::select! {
@@ -66,8 +66,8 @@ async fn serve(
             () = &mut stopped => return End::Stop,
             () = &mut broken => return End::Broken(UnknownReason::Disconnected),
             _ = ticker.tick() => {
-                link.read_clock();
-                if link.expire(session.number, quarantine) {
+                connection.read_clock();
+                if connection.expire(session.number, quarantine) {
                     return End::Broken(UnknownReason::TimedOut);
                 }
                 continue;
@@ -75,10 +75,10 @@ async fn serve(
             message = acks.next() => message,
         };
         let Some(message) = message else { return End::Broken(UnknownReason::Disconnected) };
-        let mut available = link.on_answer(session, &message);
+        let mut available = connection.on_answer(session, &message);
         for _ in 1..ACK_BATCH {
             let Some(Some(message)) = acks.next().now_or_never() else { break };
-            available &= link.on_answer(session, &message);
+            available &= connection.on_answer(session, &message);
         }
         if !available {
             return End::Broken(UnknownReason::Disconnected);
@@ -86,9 +86,9 @@ async fn serve(
     }
 }
 
-/// Opens the next session and resends the messages in flight; `None` if the link is stopped.
+/// Opens the next session and resends the messages in flight; `None` if the connection is stopped.
 async fn reopen(
-    link: &PublishConnection,
+    connection: &PublishConnection,
     ticker: &mut Interval,
     number: u64,
 ) -> Option<(Arc<Session>, Subscriber)> {
@@ -98,25 +98,25 @@ async fn reopen(
         pause = (pause * 2).min(LONGEST_PAUSE);
         let attempt = async move {
             tokio::time::sleep(wait).await;
-            let (session, acks) = Session::open(&link.config, &link.name, number).await?;
-            link.max_payload.store(session.client.max_payload(), Relaxed);
-            link.replay(&session).await?;
+            let (session, acks) = Session::open(&connection.config, &connection.name, number).await?;
+            connection.max_payload.store(session.client.max_payload(), Relaxed);
+            connection.replay(&session).await?;
             Ok::<_, QueueError>((session, acks))
         };
         tokio::pin!(attempt);
         let outcome = loop {
             tokio::select! {
-                () = link.stop.cancelled() => return None,
+                () = connection.stop.cancelled() => return None,
                 _ = ticker.tick() => {
-                    link.read_clock();
-                    link.expire_waiting();
+                    connection.read_clock();
+                    connection.expire_waiting();
                 }
                 outcome = &mut attempt => break outcome,
             }
         };
         match outcome {
             Ok(next) => return Some(next),
-            Err(error) => tracing::warn!(link = %link.name, %error, "still not publishing"),
+            Err(error) => tracing::warn!(connection = %connection.name, %error, "still not publishing"),
         }
     }
 }
@@ -141,7 +141,7 @@ impl PublishConnection {
                 return false;
             }
             PublishResponse::Malformed => {
-                tracing::warn!(link = %self.name, bytes = message.payload.len(), "answer not understood");
+                tracing::warn!(connection = %self.name, bytes = message.payload.len(), "answer not understood");
             }
         }
         true
@@ -238,12 +238,12 @@ pub(super) struct SettleOnDrop(pub(super) Arc<PublishConnection>);
 
 impl Drop for SettleOnDrop {
     fn drop(&mut self) {
-        let link = &self.0;
-        link.slots.pool.close();
-        *link.state.write() = State::Ended;
-        for slot in link.slots.select(|_| true) {
-            if let Some(entry) = link.slots.take(slot) {
-                link.settle(slot, &entry, final_outcome(&entry, UnknownReason::TimedOut));
+        let connection = &self.0;
+        connection.slots.pool.close();
+        *connection.state.write() = State::Ended;
+        for slot in connection.slots.select(|_| true) {
+            if let Some(entry) = connection.slots.take(slot) {
+                connection.settle(slot, &entry, final_outcome(&entry, UnknownReason::TimedOut));
             }
         }
     }

@@ -26,14 +26,14 @@ fn without_session() -> Arc<PublishConnection> {
     })
 }
 
-/// The link ends after a message reserves its slot and before it fills the slot.
+/// The connection ends after a message reserves its slot and before it fills the slot.
 #[tokio::test]
 async fn a_message_is_not_accepted_after_the_connection_ends() {
-    let link = without_session();
+    let connection = without_session();
     let owner = Arc::new(Owner::new(Arc::new(NoOutcomeExpected)));
-    let slot = link.slots.reserve().await.unwrap();
-    drop(SettleOnDrop(Arc::clone(&link)));
-    assert!(!link.hand_over(slot, Message::new("late"), Token(1), &owner).await);
-    assert_eq!((owner.outstanding(), link.counters.in_flight()), (0, 0));
-    assert!(link.slots.select(|_| true).is_empty());
+    let slot = connection.slots.reserve().await.unwrap();
+    drop(SettleOnDrop(Arc::clone(&connection)));
+    assert!(!connection.hand_over(slot, Message::new("late"), Token(1), &owner).await);
+    assert_eq!((owner.outstanding(), connection.counters.in_flight()), (0, 0));
+    assert!(connection.slots.select(|_| true).is_empty());
 }
