@@ -47,11 +47,11 @@ pub use config::CompositeConfig;
 pub use delivery::CompositeDelivery;
 pub use publisher::CompositePublisher;
 pub use strategy::{ChildOutcomes, ChildSet, Strategy};
+pub use subscriber::CompositeSubscriber;
 
 /// Deprecated name of [`ChildOutcomes`].
 #[deprecated(note = "renamed to `ChildOutcomes`")]
 pub type Answers = ChildOutcomes;
-pub use subscriber::CompositeSubscriber;
 
 use health::Health;
 use merge::Merge;

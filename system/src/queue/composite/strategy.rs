@@ -67,7 +67,7 @@ impl ChildSet {
     }
 
     #[must_use]
-    pub(super) fn and(self, others: Self) -> Self {
+    pub(super) fn union(self, others: Self) -> Self {
         Self(self.0 | others.0)
     }
 
@@ -155,7 +155,7 @@ impl ChildOutcomes {
     }
 
     fn children(&self) -> usize {
-        self.acknowledged.and(self.rejected).and(self.unknown).and(self.pending).len()
+        self.acknowledged.union(self.rejected).union(self.unknown).union(self.pending).len()
     }
 
     /// Whether some children have the message and others do not, or may not.

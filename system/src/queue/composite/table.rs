@@ -60,12 +60,8 @@ pub(super) struct Table {
     pool: SlotPool,
     /// Notified when no message is undecided.
     settled: Notify,
-    children: usize,
-    strategy: Strategy,
+    context: TableContext,
     completions: Arc<dyn Completions>,
-    counters: Arc<Counters>,
-    health: Arc<Health>,
-    partials: Arc<OnceLock<Arc<dyn Partials>>>,
 }
 
 /// What every table of a composite shares.
@@ -80,8 +76,7 @@ pub(super) struct TableContext {
 }
 
 impl Table {
-    pub(super) fn new(slots: u32, common: TableContext, completions: Arc<dyn Completions>) -> Self {
-        let TableContext { children, strategy, counters, health, partials } = common;
+    pub(super) fn new(slots: u32, context: TableContext, completions: Arc<dyn Completions>) -> Self {
         Self {
             slots: Mutex::new(Slots {
                 entries: (0..slots).map(|_| Entry { generation: 0, message: None }).collect(),
@@ -90,12 +85,8 @@ impl Table {
             }),
             pool: SlotPool::new(slots),
             settled: Notify::new(),
-            children,
-            strategy,
+            context,
             completions,
-            counters,
-            health,
-            partials,
         }
     }
 
@@ -113,8 +104,8 @@ impl Table {
         entry.message = Some(InFlight {
             token,
             id,
-            answers: ChildOutcomes::new(self.children, plan.tried, plan.probes),
-            recoveries: self.health.recoveries(),
+            answers: ChildOutcomes::new(self.context.children, plan.tried, plan.probes),
+            recoveries: self.context.health.recoveries(),
             submitting: true,
             decided: false,
             tick: slots.tick,
@@ -127,7 +118,7 @@ impl Table {
     pub(super) fn answer(&self, slot: Token, child: usize, outcome: Outcome) {
         // A full child is up: the next message may find room.
         if matches!(outcome, Outcome::Acknowledged | Outcome::Rejected(RejectReason::Full)) {
-            self.health.up(child);
+            self.context.health.up(child);
         }
         let notifications = self
             .change(slot, |message, _| message.answers.take(child, outcome).then_some(message.recoveries));
@@ -136,7 +127,7 @@ impl Table {
         if let Outcome::Unknown(UnknownReason::TimedOut | UnknownReason::Disconnected) = outcome
             && let Some(recoveries) = waited_since
         {
-            self.health.timed_out(child, recoveries);
+            self.context.health.timed_out(child, recoveries);
         }
         self.notify(notifications);
     }
@@ -149,10 +140,10 @@ impl Table {
     ) -> Result<Submitted, PublishError> {
         if let Some(error) = refusal {
             self.give_up(slot);
-            self.counters.refused.fetch_add(1, Relaxed);
+            self.context.counters.refused.fetch_add(1, Relaxed);
             return Err(error);
         }
-        self.counters.accepted.fetch_add(1, Relaxed);
+        self.context.counters.accepted.fetch_add(1, Relaxed);
         let submitted = self.change(slot, |message, tick| {
             message.submitting = false;
             message.tick = tick;
@@ -161,7 +152,7 @@ impl Table {
         let at_once = matches!(notifications.outcome, Some((_, Outcome::Acknowledged)));
         if at_once {
             notifications.outcome = None;
-            self.counters.acknowledged.fetch_add(1, Relaxed);
+            self.context.counters.acknowledged.fetch_add(1, Relaxed);
         }
         self.notify(notifications);
         Ok(if at_once { Submitted::Acknowledged } else { Submitted::Pending })
@@ -204,7 +195,7 @@ impl Table {
             return Some((result, notifications));
         }
         if !message.decided
-            && let Some(outcome) = message.answers.decide(self.strategy)
+            && let Some(outcome) = message.answers.decide(self.context.strategy)
         {
             message.decided = true;
             slots.undecided -= 1;
@@ -227,12 +218,12 @@ impl Table {
             self.pool.release(index);
         }
         if let Some((token, outcome)) = notifications.outcome {
-            self.counters.settle(outcome);
+            self.context.counters.settle(outcome);
             self.completions.complete(token, outcome);
         }
         if let Some((token, id, answers)) = notifications.partial {
-            self.counters.partial.fetch_add(1, Relaxed);
-            if let Some(partials) = self.partials.get() {
+            self.context.counters.partial.fetch_add(1, Relaxed);
+            if let Some(partials) = self.context.partials.get() {
                 partials.partial(&Partial { token, id, answers });
             }
         }

@@ -16,7 +16,7 @@ const FAILING: u8 = 1;
 /// Messages are accepted, but never get an outcome.
 const SILENT: u8 = 2;
 /// Subscribing fails.
-const DEAF: u8 = 3;
+const NO_SUBSCRIBERS: u8 = 3;
 /// Messages are accepted, and acknowledged when the test says so.
 const SLOW: u8 = 4;
 
@@ -57,7 +57,7 @@ impl Child {
         }
     }
 
-    fn is(&self, mode: u8) {
+    fn set(&self, mode: u8) {
         self.mode.store(mode, Ordering::SeqCst);
     }
 
@@ -145,6 +145,17 @@ async fn composite(strategy: Strategy, children: &[Child]) -> Composite<Child> {
         ..CompositeConfig::new(children.to_vec())
     };
     Composite::open(config, async |child: Child| Ok(child)).await.unwrap()
+}
+
+/// A composite over children with these capacities, and a producer on it.
+async fn setup<const N: usize>(
+    strategy: Strategy,
+    capacities: [usize; N],
+) -> ([Child; N], Composite<Child>, Producer<CompositePublisher<Child>>) {
+    let children = capacities.map(Child::new);
+    let queue = composite(strategy, &children).await;
+    let producer = Producer::open(&queue, 8).await.unwrap();
+    (children, queue, producer)
 }
 
 fn options() -> SubscribeOptions {

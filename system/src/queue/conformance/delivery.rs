@@ -7,8 +7,8 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 
 use super::support::{
-    ack, acknowledged, ensure, fail, id, ids, in_step, numbered, on_queue, plain, producer, publish_all,
-    receive, receive_until_all, submit, subscriber, within,
+    ack, acknowledged, ensure, fail, id, ids, numbered, on_queue, plain, producer, publish_all, receive,
+    receive_until_all, step, submit, subscriber,
 };
 use super::{CaseResult, Factory, Verdict};
 use crate::message::Message;
@@ -124,8 +124,7 @@ pub async fn redelivery_after_nack<F: Factory>(factory: &F) -> CaseResult {
                     attempt.is_none_or(|n| n == given_back),
                     "delivery {given_back} of {id} counts as attempt {attempt:?}"
                 );
-                let what = "nacking a message";
-                in_step(what, within(patience, what, delivery.nack(Duration::ZERO)).await?)?;
+                step(patience, "nacking a message", delivery.nack(Duration::ZERO)).await?;
             } else {
                 ack(delivery, patience).await?;
                 acked.insert(id);
@@ -219,9 +218,8 @@ pub async fn batches<F: Factory>(factory: &F) -> CaseResult {
         let mut pending = Vec::new();
         while !batch.is_empty() {
             let (before, left) = (pending.len(), batch.len());
-            let what = "publishing a batch";
             let publishing = producer.publish_batch(&mut batch, &mut pending);
-            let accepted = in_step(what, within(patience, what, publishing).await?)?;
+            let accepted = step(patience, "publishing a batch", publishing).await?;
             ensure!(
                 accepted > 0 && accepted == left - batch.len() && accepted == pending.len() - before,
                 "a batch of {left} counts {accepted} accepted, {} left, {} acknowledgements",
@@ -236,8 +234,7 @@ pub async fn batches<F: Factory>(factory: &F) -> CaseResult {
         let mut taken = Vec::new();
         while expected < COUNT {
             let what = format!("receiving a batch after {expected} messages");
-            let count =
-                in_step(&what, within(patience, &what, subscriber.recv_batch(MOST, &mut taken)).await?)?;
+            let count = step(patience, &what, subscriber.recv_batch(MOST, &mut taken)).await?;
             ensure!(
                 count == taken.len() && (1..=MOST).contains(&count),
                 "a receive of at most {MOST} says {count} and gave {}",

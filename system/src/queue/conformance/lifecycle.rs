@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 
 use super::support::{
     ack, ensure, eventually, fail, ids, in_step, numbered, on_queue, plain, producer, publish_all, receive,
-    receive_until_all, subscriber, within,
+    receive_until_all, step, subscriber, within,
 };
 use super::{CaseResult, Factory, Verdict};
 use crate::{Delivery, Outcome, PublishError, Queue, QueueError, Statistics, SubscribeError, Subscriber};
@@ -27,8 +27,7 @@ pub async fn statistics_add_up<F: Factory>(factory: &F) -> CaseResult {
             received += 1;
             if nack && nacked == 0 {
                 nacked += 1;
-                let what = "nacking a message";
-                in_step(what, within(patience, what, delivery.nack(Duration::ZERO)).await?)?;
+                step(patience, "nacking a message", delivery.nack(Duration::ZERO)).await?;
             } else {
                 missing.remove(delivery.message().id.as_str());
                 acked += 1;
@@ -158,7 +157,7 @@ async fn outcome(pending: crate::Acknowledgement, patience: Duration) -> Result<
 pub async fn publish_after_close<F: Factory>(factory: &F) -> CaseResult {
     on_queue(factory, plain("publish_after_close"), async |queue, patience| {
         let producer = producer(queue, patience).await?;
-        in_step("closing", within(patience * 2, "closing", queue.close(patience)).await?)?;
+        step(patience * 2, "closing", queue.close(patience)).await?;
         match within(patience, "publishing after close", producer.publish(numbered("late", 0))).await? {
             Err(PublishError::Closed) => {}
             Err(error) => fail!("publishing after close should fail as closed, but: {error}"),
@@ -170,7 +169,7 @@ pub async fn publish_after_close<F: Factory>(factory: &F) -> CaseResult {
             Err(error) => fail!("opening a publisher after close should fail as closed, but: {error}"),
             Ok(_) => fail!("a closed queue gave a publisher"),
         }
-        in_step("closing again", within(patience, "closing again", queue.close(patience)).await?)
+        step(patience, "closing again", queue.close(patience)).await
     })
     .await
 }
@@ -181,7 +180,7 @@ pub async fn receive_after_close<F: Factory>(factory: &F) -> CaseResult {
         let mut subscriber = subscriber(queue, "workers", patience).await?;
         let receiving = tokio::spawn(async move { subscriber.recv().await.map(drop) });
         tokio::task::yield_now().await;
-        in_step("closing", within(patience * 2, "closing", queue.close(patience)).await?)?;
+        step(patience * 2, "closing", queue.close(patience)).await?;
         match in_step("the subscriber", within(patience, "the subscriber's end", receiving).await?)? {
             Err(SubscribeError::Closed) => Ok(()),
             Err(error) => fail!("a subscriber of a closed queue should end as closed, but: {error}"),

@@ -34,18 +34,17 @@ pub(super) async fn on_queue<F: Factory>(
     body: impl AsyncFnOnce(&F::Queue, Duration) -> Result<(), Failure>,
 ) -> CaseResult {
     let patience = factory.capabilities().patience;
-    let opened = within(patience, "opening the queue", factory.open(wanted)).await?;
-    let queue = opened.map_err(|error| Failure::new(format!("opening the queue: {error}")))?;
+    let queue = step(patience, "opening the queue", factory.open(wanted)).await?;
     let result = body(&queue, patience).await;
     let closed = within(patience * 2, "closing the queue", queue.close(patience)).await;
-    let removed = within(patience, "removing the queue", queue.remove()).await;
+    let removed = step(patience, "removing the queue", queue.remove()).await;
     result?;
     match closed? {
         // A case may leave messages outstanding on purpose. The lifecycle cases test closing.
         Ok(()) | Err(QueueError::CloseDeadline { .. }) => {}
         Err(error) => fail!("closing the queue: {error}"),
     }
-    removed?.map_err(|error| Failure::new(format!("removing the queue: {error}")))?;
+    removed?;
     Ok(Verdict::Passed)
 }
 
@@ -68,14 +67,20 @@ pub(super) fn in_step<T, E: Display>(what: &str, result: Result<T, E>) -> Result
     result.map_err(|error| Failure::new(format!("{what}: {error}")))
 }
 
+/// Awaits a step that can fail. A timeout or an error fails the case and names the step.
+pub(super) async fn step<T, E: Display>(
+    patience: Duration,
+    what: &str,
+    future: impl Future<Output = Result<T, E>>,
+) -> Result<T, Failure> {
+    in_step(what, within(patience, what, future).await?)
+}
+
 pub(super) async fn producer<Q: Queue>(
     queue: &Q,
     patience: Duration,
 ) -> Result<Producer<Q::Publisher>, Failure> {
-    in_step(
-        "opening a producer",
-        within(patience, "opening a producer", Producer::open(queue, IN_FLIGHT)).await?,
-    )
+    step(patience, "opening a producer", Producer::open(queue, IN_FLIGHT)).await
 }
 
 pub(super) async fn subscriber<Q: Queue>(
@@ -85,7 +90,7 @@ pub(super) async fn subscriber<Q: Queue>(
 ) -> Result<Q::Subscriber, Failure> {
     let options =
         SubscribeOptions { group: group.to_owned(), prefetch: 64, acknowledge: Acknowledge::Explicit };
-    in_step("subscribing", within(patience, "subscribing", queue.subscriber(options)).await?)
+    step(patience, "subscribing", queue.subscriber(options)).await
 }
 
 /// Publishes without waiting for the outcome.
@@ -95,7 +100,7 @@ pub(super) async fn submit<P: Publisher>(
     patience: Duration,
 ) -> Result<Acknowledgement, Failure> {
     let what = format!("publishing {:?}", message.id);
-    in_step(&what, within(patience, &what, producer.publish(message)).await?)
+    step(patience, &what, producer.publish(message)).await
 }
 
 /// Waits for the outcome and fails unless it is `Acknowledged`.
@@ -138,11 +143,11 @@ pub(super) async fn receive<S: Subscriber>(
     what: &str,
     patience: Duration,
 ) -> Result<S::Delivery, Failure> {
-    in_step(what, within(patience, what, subscriber.recv()).await?)
+    step(patience, what, subscriber.recv()).await
 }
 
 pub(super) async fn ack<D: Delivery>(delivery: D, patience: Duration) -> Result<(), Failure> {
-    in_step("acknowledging", within(patience, "acknowledging", delivery.ack()).await?)
+    step(patience, "acknowledging", delivery.ack()).await
 }
 
 /// Receives and acknowledges until each of `ids` has arrived at least once. Returns how often each id arrived,

@@ -168,7 +168,7 @@ impl Admin {
     fn request<T>(
         &self,
         until: Instant,
-        ask: impl AsyncFnOnce(&AdminClient<DefaultClientContext>, &AdminOptions) -> KafkaResult<T>,
+        send: impl AsyncFnOnce(&AdminClient<DefaultClientContext>, &AdminOptions) -> KafkaResult<T>,
     ) -> KafkaResult<T> {
         let mut config: ClientConfig = self.config.admin();
         // Nothing reads this client's log queue.
@@ -179,7 +179,7 @@ impl Admin {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .build()
             .map_err(|error| KafkaError::AdminOpCreation(error.to_string()))?;
-        runtime.block_on(ask(&client, &options))
+        runtime.block_on(send(&client, &options))
     }
 
     /// Creates the topic. Returns `false` if another client created it first.

@@ -19,7 +19,7 @@ pub(super) const INTERVAL_MS: u32 = 200;
 const KEPT_ERRORS: usize = 4;
 
 /// The recent errors and the readiness of one client.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct ClientStatus {
     counters: Arc<Counters>,
     errors: Mutex<VecDeque<String>>,
@@ -31,14 +31,7 @@ pub(super) struct ClientStatus {
 
 impl ClientStatus {
     pub(super) fn new(counters: Arc<Counters>) -> Self {
-        Self {
-            counters,
-            errors: Mutex::default(),
-            refusal: OnceLock::new(),
-            connects: AtomicI64::new(0),
-            producer_ready: AtomicBool::new(false),
-            group_joined: AtomicBool::new(false),
-        }
+        Self { counters, ..Self::default() }
     }
 
     /// A log line of librdkafka.
@@ -84,7 +77,7 @@ impl ClientStatus {
     pub(super) fn recent_errors(&self) -> String {
         let errors = self.errors.lock();
         if errors.is_empty() {
-            return "nothing was heard".to_owned();
+            return "librdkafka reported no error".to_owned();
         }
         errors.iter().map(String::as_str).collect::<Vec<_>>().join("; ")
     }

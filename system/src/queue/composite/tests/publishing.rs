@@ -21,14 +21,14 @@ impl Partials for PartialLog {
 async fn fail_fast_reports_partial_acceptance_and_a_retry_is_deduplicated() {
     let children = [Child::new(10), Child::new(1)];
     let queue = composite(Strategy::FailFast, &children).await;
-    let told = Arc::new(PartialLog::default());
-    assert!(queue.report_partials(Arc::clone(&told) as Arc<dyn Partials>));
+    let reported = Arc::new(PartialLog::default());
+    assert!(queue.report_partials(Arc::clone(&reported) as Arc<dyn Partials>));
     let producer = Producer::open(&queue, 8).await.unwrap();
     assert_eq!(outcome(&producer, "a").await, Outcome::Acknowledged);
     assert_eq!(outcome(&producer, "b").await, Outcome::Unknown(UnknownReason::Partial));
     {
-        let told = told.0.lock();
-        let [partial] = &told[..] else { panic!("told {told:?}") };
+        let reported = reported.0.lock();
+        let [partial] = &reported[..] else { panic!("reported {reported:?}") };
         assert_eq!(partial.id.as_str(), "b");
         assert!(partial.answers.acknowledged.contains(0) && partial.answers.rejected.contains(1));
     }
@@ -52,15 +52,13 @@ async fn fail_fast_reports_partial_acceptance_and_a_retry_is_deduplicated() {
 
 #[tokio::test(start_paused = true)]
 async fn fail_fast_refuses_before_any_child_has_the_message_while_one_is_down() {
-    let children = [Child::new(10), Child::new(10)];
-    let queue = composite(Strategy::FailFast, &children).await;
-    let producer = Producer::open(&queue, 8).await.unwrap();
-    children[1].is(FAILING);
+    let (children, _queue, producer) = setup(Strategy::FailFast, [10, 10]).await;
+    children[1].set(FAILING);
     assert_eq!(outcome(&producer, "a").await, Outcome::Unknown(UnknownReason::Partial));
     let refused = producer.publish(message("b")).await.unwrap_err();
     assert!(refused.to_string().contains("memory-2"), "{refused}");
     assert_eq!(children[0].queue.statistics().accepted, 1);
-    children[1].is(UP);
+    children[1].set(UP);
     tokio::time::advance(Duration::from_secs(1)).await;
     assert_eq!(outcome(&producer, "b").await, Outcome::Acknowledged);
     assert_eq!(outcome(&producer, "c").await, Outcome::Acknowledged);
@@ -68,16 +66,14 @@ async fn fail_fast_refuses_before_any_child_has_the_message_while_one_is_down() 
 
 #[tokio::test(start_paused = true)]
 async fn fail_fast_goes_on_when_children_that_went_down_at_different_times_are_back() {
-    let children = [Child::new(10), Child::new(10)];
-    let queue = composite(Strategy::FailFast, &children).await;
-    let producer = Producer::open(&queue, 8).await.unwrap();
-    children[1].is(SILENT);
+    let (children, _queue, producer) = setup(Strategy::FailFast, [10, 10]).await;
+    children[1].set(SILENT);
     let unanswered = producer.publish(message("a")).await.unwrap();
     tokio::time::sleep(Duration::from_millis(1_600)).await;
-    children[1].is(UP);
-    children[0].is(FAILING);
+    children[1].set(UP);
+    children[0].set(FAILING);
     assert_eq!(outcome(&producer, "b").await, Outcome::Unknown(UnknownReason::Partial));
-    children[0].is(UP);
+    children[0].set(UP);
     // The second is marked down half a second after the first.
     assert_eq!(unanswered.await, Outcome::Unknown(UnknownReason::Partial));
     let back = tokio::time::timeout(Duration::from_secs(10), async {
@@ -96,7 +92,7 @@ async fn a_child_that_had_to_wait_for_room_has_its_whole_time_to_answer() {
     let queue = composite(Strategy::FailFast, &children).await;
     let producer = Producer::open(&queue, 8).await.unwrap();
     assert_eq!(outcome(&producer, "a").await, Outcome::Acknowledged);
-    children[1].is(SLOW);
+    children[1].set(SLOW);
     let mut publishing = Box::pin(producer.publish(message("b")));
     assert!(poll!(publishing.as_mut()).is_pending(), "the second child is full");
     tokio::time::sleep(Duration::from_secs(5)).await;
@@ -110,10 +106,8 @@ async fn a_child_that_had_to_wait_for_room_has_its_whole_time_to_answer() {
 
 #[tokio::test(start_paused = true)]
 async fn best_effort_goes_on_without_a_child_and_takes_it_back() {
-    let children = [Child::new(100), Child::new(100)];
-    let queue = composite(Strategy::BestEffort, &children).await;
-    let producer = Producer::open(&queue, 8).await.unwrap();
-    children[1].is(SILENT);
+    let (children, _queue, producer) = setup(Strategy::BestEffort, [100, 100]).await;
+    children[1].set(SILENT);
     let start = Instant::now();
     assert_eq!(outcome(&producer, "a").await, Outcome::Acknowledged);
     let waited = start.elapsed();
@@ -126,7 +120,7 @@ async fn best_effort_goes_on_without_a_child_and_takes_it_back() {
     tokio::time::advance(Duration::from_millis(1_500)).await;
     assert_eq!(outcome(&producer, "probe").await, Outcome::Acknowledged);
     assert_eq!(start.elapsed(), Duration::from_millis(1_500), "nor is a probe");
-    children[1].is(UP);
+    children[1].set(UP);
     tokio::time::advance(Duration::from_millis(1_500)).await;
     assert_eq!(outcome(&producer, "back").await, Outcome::Acknowledged);
     assert_eq!(outcome(&producer, "both").await, Outcome::Acknowledged);
@@ -136,15 +130,13 @@ async fn best_effort_goes_on_without_a_child_and_takes_it_back() {
 
 #[tokio::test(start_paused = true)]
 async fn a_stale_timeout_does_not_mark_a_recovered_child_down() {
-    let children = [Child::new(10), Child::new(10)];
-    let queue = composite(Strategy::BestEffort, &children).await;
-    let producer = Producer::open(&queue, 8).await.unwrap();
-    children[1].is(SILENT);
+    let (children, _queue, producer) = setup(Strategy::BestEffort, [10, 10]).await;
+    children[1].set(SILENT);
     let first = producer.publish(message("a")).await.unwrap();
     tokio::time::sleep(Duration::from_millis(1_500)).await;
     let second = producer.publish(message("b")).await.unwrap();
     assert_eq!(first.await, Outcome::Acknowledged);
-    children[1].is(UP);
+    children[1].set(UP);
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(outcome(&producer, "c").await, Outcome::Acknowledged);
     assert_eq!(second.await, Outcome::Acknowledged);
@@ -154,13 +146,11 @@ async fn a_stale_timeout_does_not_mark_a_recovered_child_down() {
 
 #[tokio::test(start_paused = true)]
 async fn a_child_that_is_back_and_full_is_not_down() {
-    let children = [Child::new(10), Child::new(1)];
-    let queue = composite(Strategy::FailFast, &children).await;
-    let producer = Producer::open(&queue, 8).await.unwrap();
+    let (children, _queue, producer) = setup(Strategy::FailFast, [10, 1]).await;
     assert_eq!(outcome(&producer, "a").await, Outcome::Acknowledged);
-    children[1].is(FAILING);
+    children[1].set(FAILING);
     assert_eq!(outcome(&producer, "b").await, Outcome::Unknown(UnknownReason::Partial));
-    children[1].is(UP);
+    children[1].set(UP);
     tokio::time::advance(Duration::from_secs(1)).await;
     assert_eq!(outcome(&producer, "b").await, Outcome::Unknown(UnknownReason::Partial), "it is full");
     let mut consumer = children[1].queue.subscriber(options()).await.unwrap();
@@ -170,12 +160,10 @@ async fn a_child_that_is_back_and_full_is_not_down() {
 
 #[tokio::test(start_paused = true)]
 async fn best_effort_is_no_success_when_no_child_has_the_message() {
-    let children = [Child::new(1), Child::new(1)];
-    let queue = composite(Strategy::BestEffort, &children).await;
-    let producer = Producer::open(&queue, 8).await.unwrap();
+    let (children, queue, producer) = setup(Strategy::BestEffort, [1, 1]).await;
     assert_eq!(outcome(&producer, "a").await, Outcome::Acknowledged);
     assert_eq!(producer.publish(message("b")).await.unwrap_err(), PublishError::Full);
-    children.iter().for_each(|child| child.is(FAILING));
+    children.iter().for_each(|child| child.set(FAILING));
     assert!(matches!(producer.publish(message("c")).await, Err(PublishError::Client { .. })));
     assert!(matches!(producer.publish(message("d")).await, Err(PublishError::Client { .. })));
     let counted = queue.statistics();
@@ -185,31 +173,29 @@ async fn best_effort_is_no_success_when_no_child_has_the_message() {
 
 #[tokio::test(start_paused = true)]
 async fn best_effort_does_not_reject_a_message_that_a_recovered_child_may_have() {
-    let children = [Child::new(1), Child::new(100)];
-    let queue = composite(Strategy::BestEffort, &children).await;
-    let producer = Producer::open(&queue, 8).await.unwrap();
-    children.iter().for_each(|child| child.is(FAILING));
+    let (children, _queue, producer) = setup(Strategy::BestEffort, [1, 100]).await;
+    children.iter().for_each(|child| child.set(FAILING));
     assert!(producer.publish(message("a")).await.is_err());
     // Both have recovered, but acknowledge slowly.
-    children.iter().for_each(|child| child.is(SLOW));
+    children.iter().for_each(|child| child.set(SLOW));
     tokio::time::advance(Duration::from_secs(1)).await;
     let mut sent = producer.publish(message("b")).await.unwrap();
     assert_eq!(poll!(&mut sent), Poll::Pending);
     children.iter().for_each(Child::acknowledge);
     assert_eq!(sent.await, Outcome::Acknowledged);
     // The first is full from here on, and the second was down.
-    children[1].is(FAILING);
+    children[1].set(FAILING);
     assert_eq!(producer.publish(message("c")).await.unwrap_err(), PublishError::Full);
-    children[1].is(SLOW);
+    children[1].set(SLOW);
     tokio::time::advance(Duration::from_secs(1)).await;
     let mut sent = producer.publish(message("d")).await.unwrap();
     assert_eq!(poll!(&mut sent), Poll::Pending);
     children[1].acknowledge();
     assert_eq!(sent.await, Outcome::Acknowledged);
     // A probe that gets no response has the same timeout as any other message.
-    children[1].is(FAILING);
+    children[1].set(FAILING);
     assert_eq!(producer.publish(message("e")).await.unwrap_err(), PublishError::Full);
-    children[1].is(SILENT);
+    children[1].set(SILENT);
     tokio::time::advance(Duration::from_secs(1)).await;
     let start = Instant::now();
     assert_eq!(outcome(&producer, "f").await, Outcome::Unknown(UnknownReason::Partial));
@@ -218,14 +204,12 @@ async fn best_effort_does_not_reject_a_message_that_a_recovered_child_may_have()
 
 #[tokio::test(start_paused = true)]
 async fn quorum_does_not_wait_for_the_last_child() {
-    let children = [Child::new(10), Child::new(10), Child::new(10)];
-    let queue = composite(Strategy::Quorum, &children).await;
-    let producer = Producer::open(&queue, 8).await.unwrap();
-    children[2].is(SILENT);
+    let (children, _queue, producer) = setup(Strategy::Quorum, [10, 10, 10]).await;
+    children[2].set(SILENT);
     let start = Instant::now();
     assert_eq!(outcome(&producer, "a").await, Outcome::Acknowledged);
     assert_eq!(start.elapsed(), Duration::ZERO);
-    children[1].is(SILENT);
+    children[1].set(SILENT);
     assert_eq!(outcome(&producer, "b").await, Outcome::Unknown(UnknownReason::Partial));
     assert!(start.elapsed() >= Duration::from_secs(2));
 }
@@ -236,14 +220,14 @@ async fn messages_in_flight_are_bounded_and_a_dropped_publish_frees_its_place() 
     let config = CompositeConfig { max_in_flight: 1, ..CompositeConfig::new(children.to_vec()) };
     let queue = Composite::open(config, async |child: Child| Ok(child)).await.unwrap();
     let publisher = queue.publisher(Arc::new(())).await.unwrap();
-    children.iter().for_each(|child| child.is(SILENT));
+    children.iter().for_each(|child| child.set(SILENT));
     assert_eq!(publisher.publish(message("a"), Token(1)).await, Ok(Submitted::Pending));
     let mut second = Box::pin(publisher.publish(message("b"), Token(2)));
     assert!(poll!(second.as_mut()).is_pending());
     drop(second);
     assert_eq!(publisher.flush(Duration::from_millis(10)).await, 1);
     // The first message times out, which frees its slot.
-    children.iter().for_each(|child| child.is(UP));
+    children.iter().for_each(|child| child.set(UP));
     assert_eq!(publisher.flush(Duration::from_secs(60)).await, 0);
     let third = tokio::time::timeout(Duration::from_secs(60), async {
         // Both children stay marked down for a moment after the timeout.
@@ -256,10 +240,8 @@ async fn messages_in_flight_are_bounded_and_a_dropped_publish_frees_its_place() 
 
 #[tokio::test(start_paused = true)]
 async fn close_gives_every_message_an_outcome_though_a_child_is_silent() {
-    let children = [Child::new(100), Child::new(100)];
-    let queue = composite(Strategy::FailFast, &children).await;
-    let producer = Producer::open(&queue, 8).await.unwrap();
-    children[1].is(SILENT);
+    let (children, queue, producer) = setup(Strategy::FailFast, [100, 100]).await;
+    children[1].set(SILENT);
     let pending = producer.publish(message("a")).await.unwrap();
     let closed = queue.close(Duration::from_millis(500)).await;
     assert_eq!(pending.now_or_never(), Some(Outcome::Unknown(UnknownReason::Partial)));

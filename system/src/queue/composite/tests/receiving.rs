@@ -5,9 +5,7 @@ use crate::{Delivery, SubscribeError};
 
 #[tokio::test(start_paused = true)]
 async fn every_message_is_delivered_once_and_acknowledged_everywhere() {
-    let children = [Child::new(100), Child::new(100), Child::new(100)];
-    let queue = composite(Strategy::FailFast, &children).await;
-    let producer = Producer::open(&queue, 8).await.unwrap();
+    let (_children, queue, producer) = setup(Strategy::FailFast, [100, 100, 100]).await;
     let mut subscriber = queue.subscriber(options()).await.unwrap();
     for number in 0..50 {
         // Every other message has no id of its own.
@@ -32,9 +30,7 @@ async fn every_message_is_delivered_once_and_acknowledged_everywhere() {
 
 #[tokio::test(start_paused = true)]
 async fn a_nacked_or_dropped_message_is_redelivered_once() {
-    let children = [Child::new(100), Child::new(100)];
-    let queue = composite(Strategy::FailFast, &children).await;
-    let producer = Producer::open(&queue, 8).await.unwrap();
+    let (_children, queue, producer) = setup(Strategy::FailFast, [100, 100]).await;
     let mut subscriber = queue.subscriber(options()).await.unwrap();
     assert_eq!(outcome(&producer, "a").await, Outcome::Acknowledged);
     for attempt in 1..=4 {
@@ -59,9 +55,7 @@ async fn a_nacked_or_dropped_message_is_redelivered_once() {
 
 #[tokio::test(start_paused = true)]
 async fn a_delayed_message_is_not_delivered_early_from_another_child() {
-    let children = [Child::new(100), Child::new(100)];
-    let queue = composite(Strategy::FailFast, &children).await;
-    let producer = Producer::open(&queue, 8).await.unwrap();
+    let (_children, queue, producer) = setup(Strategy::FailFast, [100, 100]).await;
     let mut subscriber = queue.subscriber(options()).await.unwrap();
     assert_eq!(outcome(&producer, "a").await, Outcome::Acknowledged);
     let delivery = subscriber.recv().await.unwrap();
@@ -78,9 +72,7 @@ async fn a_delayed_message_is_not_delivered_early_from_another_child() {
 
 #[tokio::test(start_paused = true)]
 async fn excess_copies_are_not_redelivered_in_a_loop() {
-    let children = [Child::new(100), Child::new(100)];
-    let queue = composite(Strategy::FailFast, &children).await;
-    let producer = Producer::open(&queue, 8).await.unwrap();
+    let (children, queue, producer) = setup(Strategy::FailFast, [100, 100]).await;
     let mut subscriber = queue.subscriber(options()).await.unwrap();
     for _ in 0..6 {
         assert_eq!(outcome(&producer, "a").await, Outcome::Acknowledged);
@@ -106,13 +98,13 @@ async fn a_copy_that_lags_behind_the_window_is_delivered_again_and_one_within_it
     let queue = composite(Strategy::FailFast, &children).await;
     let producer = Producer::open(&queue, 16).await.unwrap();
     // Subscribing to the second child fails at first, so its copies lag.
-    children[1].is(DEAF);
+    children[1].set(NO_SUBSCRIBERS);
     let mut subscriber = queue.subscriber(options()).await.unwrap();
     for number in 0..6 {
         assert_eq!(outcome(&producer, &format!("{number}")).await, Outcome::Acknowledged);
         subscriber.recv().await.unwrap().ack().await.unwrap();
     }
-    children[1].is(UP);
+    children[1].set(UP);
     // The window holds 4 of the 6 ids, so the copies of 0 and 1 count as new.
     for expected in ["0", "1"] {
         let delivery =
@@ -129,26 +121,22 @@ async fn a_copy_that_lags_behind_the_window_is_delivered_again_and_one_within_it
 
 #[tokio::test(start_paused = true)]
 async fn a_child_that_cannot_be_received_from_joins_later() {
-    let children = [Child::new(100), Child::new(100)];
-    let queue = composite(Strategy::BestEffort, &children).await;
-    let producer = Producer::open(&queue, 8).await.unwrap();
-    children[1].is(FAILING);
+    let (children, queue, producer) = setup(Strategy::BestEffort, [100, 100]).await;
+    children[1].set(FAILING);
     let mut subscriber = queue.subscriber(options()).await.unwrap();
-    children[1].is(UP);
-    children[0].is(FAILING);
+    children[1].set(UP);
+    children[0].set(FAILING);
     assert_eq!(outcome(&producer, "a").await, Outcome::Acknowledged, "only the second child has it");
     let delivery = subscriber.recv().await.unwrap();
     assert_eq!(delivery.message().id.as_str(), "a");
     delivery.ack().await.unwrap();
-    children.iter().for_each(|child| child.is(FAILING));
+    children.iter().for_each(|child| child.set(FAILING));
     assert!(queue.subscriber(options()).await.is_err(), "all children failed");
 }
 
 #[tokio::test(start_paused = true)]
 async fn prefetch_bounds_what_a_subscriber_holds() {
-    let children = [Child::new(100), Child::new(100)];
-    let queue = composite(Strategy::FailFast, &children).await;
-    let producer = Producer::open(&queue, 8).await.unwrap();
+    let (_children, queue, producer) = setup(Strategy::FailFast, [100, 100]).await;
     let mut subscriber = queue.subscriber(SubscribeOptions { prefetch: 1, ..options() }).await.unwrap();
     for id in ["a", "b"] {
         assert_eq!(outcome(&producer, id).await, Outcome::Acknowledged);

@@ -165,11 +165,8 @@ impl KafkaConfig {
         // The broker refuses a whole batch that is larger than the topic allows.
         let most = self.max_batch_bytes();
         for property in ["batch.size", "message.max.bytes"] {
-            if config
-                .get(property)
-                .and_then(|bytes| bytes.parse().ok())
-                .is_some_and(|bytes: usize| bytes > most)
-            {
+            let bytes = config.get(property).and_then(|bytes| bytes.parse::<usize>().ok());
+            if bytes > Some(most) {
                 config.set(property, most.to_string());
             }
         }

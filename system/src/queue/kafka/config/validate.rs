@@ -41,6 +41,13 @@ impl KafkaConfig {
     /// [`QueueError::Setting`] naming the first invalid setting and its valid values.
     pub fn validate(&self) -> Result<(), QueueError> {
         let wrong = |setting, reason: String| Err(QueueError::Setting { backend: BACKEND, setting, reason });
+        let within = |setting, value: usize, most: usize| {
+            if (1..=most).contains(&value) {
+                Ok(())
+            } else {
+                wrong(setting, format!("{value} is not within 1 and {most}"))
+            }
+        };
         if self.brokers.split(',').any(|broker| broker.trim().is_empty()) {
             return wrong("brokers", "want host:port, separated by commas".to_owned());
         }
@@ -75,33 +82,17 @@ impl KafkaConfig {
             return wrong("client", "`stock` has no transactions; want `tuned`".to_owned());
         }
         // librdkafka's own bound on message.max.bytes is 1,000,000,000.
-        if self.max_payload_bytes == 0 || self.max_payload_bytes > 900_000_000 {
-            return wrong(
-                "max_payload_bytes",
-                format!("{} is not within 1 and 900000000", self.max_payload_bytes),
-            );
-        }
-        if self.max_in_flight == 0 || self.max_in_flight > 1_000_000 {
-            return wrong("max_in_flight", format!("{} is not within 1 and 1000000", self.max_in_flight));
-        }
+        within("max_payload_bytes", self.max_payload_bytes, 900_000_000)?;
+        within("max_in_flight", self.max_in_flight, 1_000_000)?;
         if self.max_in_flight_bytes < 2 * (self.max_payload_bytes + ENVELOPE_BYTES) {
             return wrong("max_in_flight_bytes", "want room for two of the largest messages".to_owned());
         }
         if self.linger_ms >= self.delivery_timeout_ms {
             return wrong("linger_ms", "want less than delivery_timeout_ms".to_owned());
         }
-        if self.batch_bytes == 0 || i32::try_from(self.batch_bytes).is_err() {
-            return wrong("batch_bytes", format!("{} is not within 1 and 2147483647", self.batch_bytes));
-        }
-        if self.batch_messages == 0 || self.batch_messages > 1_000_000 {
-            return wrong("batch_messages", format!("{} is not within 1 and 1000000", self.batch_messages));
-        }
-        if self.request_timeout_ms == 0 || self.request_timeout_ms > 900_000 {
-            return wrong(
-                "request_timeout_ms",
-                format!("{} is not within 1 and 900000", self.request_timeout_ms),
-            );
-        }
+        within("batch_bytes", self.batch_bytes, i32::MAX as usize)?;
+        within("batch_messages", self.batch_messages as usize, 1_000_000)?;
+        within("request_timeout_ms", self.request_timeout_ms as usize, 900_000)?;
         if self.session_timeout_ms < 6_000 {
             return wrong("session_timeout_ms", "brokers accept 6000 and more".to_owned());
         }
@@ -126,11 +117,10 @@ impl KafkaConfig {
             }
         }
         if let Some(name) = self.properties.keys().find(|name| RESERVED.contains(&name.as_str())) {
-            return Err(QueueError::Setting {
-                backend: BACKEND,
-                setting: "properties",
-                reason: format!("`{name}` is set by this backend, whose guarantees depend on it"),
-            });
+            return wrong(
+                "properties",
+                format!("`{name}` is set by this backend, whose guarantees depend on it"),
+            );
         }
         if self.properties.get("auto.commit.interval.ms").is_some_and(|interval| interval.trim() == "0") {
             let reason = "`auto.commit.interval.ms` of 0 would switch commits off; want 1 or more";
