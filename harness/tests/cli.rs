@@ -44,20 +44,21 @@ in_flight = 64
 duration = "100ms"
 "#;
 
-fn queuebench(dir: &Path, arguments: &[&str]) -> Output {
-    Command::new(PROGRAM)
-        .args(arguments)
-        .current_dir(dir)
-        .env_remove("QUEUEBENCH_REQUIRE")
-        // A deployment's setting, which trials must ignore.
-        .env("API_BEARER_TOKEN", "secret")
-        .output()
-        .expect("the program starts")
+fn command(dir: &Path, arguments: &[&str]) -> Command {
+    let mut command = Command::new(PROGRAM);
+    command.args(arguments).current_dir(dir).env_remove("QUEUEBENCH_REQUIRE");
+    command
 }
 
-fn scene(profile: &str) -> TempDir {
+fn queuebench(dir: &Path, arguments: &[&str]) -> Output {
+    // A deployment's setting, which trials must ignore.
+    command(dir, arguments).env("API_BEARER_TOKEN", "secret").output().expect("the program starts")
+}
+
+/// A temporary directory with `profile` in `quick.toml`.
+fn with_profile(profile: &str) -> TempDir {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    std::fs::write(dir.path().join("quick.toml"), profile).expect("it takes a file");
+    std::fs::write(dir.path().join("quick.toml"), profile).expect("the file is written");
     dir
 }
 
@@ -65,13 +66,36 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
+/// The record of the latest run in `dir`.
+fn record(dir: &Path) -> serde_json::Value {
+    let bytes = std::fs::read(dir.join("reports/runs/latest/result.json")).expect("the record exists");
+    serde_json::from_slice(&bytes).expect("the record is JSON")
+}
+
+/// The report of the latest run in `dir`.
+fn page(dir: &Path) -> String {
+    std::fs::read_to_string(dir.join("reports/runs/latest/index.html")).expect("the page exists")
+}
+
+#[track_caller]
+fn assert_exit(run: &Output, code: i32) {
+    assert_eq!(run.status.code(), Some(code), "{}{}", text(&run.stdout), text(&run.stderr));
+}
+
+/// Checks the exit code, and that standard error contains `wanted`.
+#[track_caller]
+fn assert_fails(run: &Output, code: i32, wanted: &str) {
+    let stderr = text(&run.stderr);
+    assert_eq!((run.status.code(), stderr.contains(wanted)), (Some(code), true), "{wanted}: {stderr}");
+}
+
 const COMPARE: [&str; 6] = ["compare", "queues", "--backends", "memory", "--profile", "quick.toml"];
 
 #[test]
 fn a_run_of_the_memory_queue_leaves_a_folder_that_renders() {
-    let dir = scene(QUICK);
+    let dir = with_profile(QUICK);
     let run = queuebench(dir.path(), &COMPARE);
-    assert_eq!(run.status.code(), Some(0), "{}", text(&run.stderr));
+    assert_exit(&run, 0);
     let table = text(&run.stdout);
     assert!(table.contains("memory") && table.contains("index.html"), "{table}");
 
@@ -79,12 +103,10 @@ fn a_run_of_the_memory_queue_leaves_a_folder_that_renders() {
     for name in ["result.json", "histograms.hlog", "index.html", "summary.md", "summary.csv", "log.txt"] {
         assert!(folder.join(name).is_file(), "{name} is missing");
     }
-    let record = std::fs::read_to_string(folder.join("result.json")).expect("the record is there");
-    let record: serde_json::Value = serde_json::from_str(&record).expect("the record is JSON");
+    let record = record(dir.path());
     assert_eq!(record["format"], "queuebench.run/1");
     assert_eq!(record["partial"], false);
-    let page = std::fs::read_to_string(folder.join("index.html")).expect("the page is there");
-    assert!(!page.contains("Incomplete"), "a whole run does not draw as an incomplete one");
+    assert!(!page(dir.path()).contains("Incomplete"), "a whole run does not draw as an incomplete one");
     let trials = record["subjects"][0]["trials"].as_array().expect("trials are a list");
     assert_eq!(trials.len(), 3);
     for trial in trials {
@@ -106,7 +128,7 @@ fn a_run_of_the_memory_queue_leaves_a_folder_that_renders() {
     // The run is rendered again from its record alone, exported, and checked against gates.
     std::fs::remove_file(folder.join("index.html")).expect("it was there");
     let drawn = queuebench(dir.path(), &["report", "reports/runs/latest"]);
-    assert_eq!(drawn.status.code(), Some(0), "{}", text(&drawn.stderr));
+    assert_exit(&drawn, 0);
     assert!(Path::new(text(&drawn.stdout).trim()).is_file(), "the page's path and nothing else");
     assert!(folder.join("index.html").is_file());
     let csv = queuebench(dir.path(), &["report", "reports/runs/latest", "--format", "csv"]);
@@ -114,28 +136,22 @@ fn a_run_of_the_memory_queue_leaves_a_folder_that_renders() {
     let gate = |expression| queuebench(dir.path(), &["report", "reports/runs/latest", "--gate", expression]);
     assert_eq!(gate("*.delivery.lost == 0").status.code(), Some(0));
     assert_eq!(gate("memory.steady.response_p95_us < 1ns").status.code(), Some(3));
-    let wrong = gate("memory.steady.response_p95 < 1ms");
-    assert_eq!(wrong.status.code(), Some(2), "{}", text(&wrong.stderr));
-    let three = queuebench(dir.path(), &[&["report"][..], &["reports/runs/latest"; 3]].concat());
-    assert_eq!(three.status.code(), Some(0), "{}", text(&three.stderr));
+    assert_exit(&gate("memory.steady.response_p95 < 1ms"), 2);
+    assert_exit(&queuebench(dir.path(), &[&["report"][..], &["reports/runs/latest"; 3]].concat()), 0);
     assert!(dir.path().join("comparison.html").is_file());
     let hgrm = ["report", "reports/runs/latest", "--format", "hgrm", "--out", "plots"];
-    let hgrm = queuebench(dir.path(), &hgrm);
-    assert_eq!(hgrm.status.code(), Some(0), "{}", text(&hgrm.stderr));
+    assert_exit(&queuebench(dir.path(), &hgrm), 0);
     let plot = std::fs::read_to_string(dir.path().join("plots/memory/steady/response.hgrm")).expect("a file");
     assert!(plot.trim_start().starts_with("Value") && plot.matches("#[Mean").count() == 1, "{plot}");
 }
 
 #[test]
 fn the_pipeline_is_measured_through_its_gateway_and_every_id_is_matched() {
-    let dir = scene(QUICK);
+    let dir = with_profile(QUICK);
     let arguments =
         ["compare", "pipeline", "--backends", "memory", "--profile", "quick.toml", "--trials", "1"];
-    let run = queuebench(dir.path(), &arguments);
-    assert_eq!(run.status.code(), Some(0), "{}", text(&run.stderr));
-    let folder = dir.path().join("reports/runs/latest");
-    let record = std::fs::read_to_string(folder.join("result.json")).expect("the record is there");
-    let record: serde_json::Value = serde_json::from_str(&record).expect("the record is JSON");
+    assert_exit(&queuebench(dir.path(), &arguments), 0);
+    let record = record(dir.path());
     assert_eq!(
         (&record["compared"], &record["warnings"].to_string().contains("ended")),
         (&"pipeline".into(), &false)
@@ -153,15 +169,14 @@ fn the_pipeline_is_measured_through_its_gateway_and_every_id_is_matched() {
     assert_eq!(matched, delivery["acknowledged"].to_string());
     assert_eq!(settings["server.ids.mismatched"], "0");
 
-    let wrong = queuebench(dir.path(), &["compare", "pipeline", "--backends", "null"]);
-    assert_eq!(wrong.status.code(), Some(2), "{}", text(&wrong.stderr));
+    assert_exit(&queuebench(dir.path(), &["compare", "pipeline", "--backends", "null"]), 2);
 }
 
 #[test]
 fn json_stands_alone_on_standard_output() {
-    let dir = scene(QUICK);
+    let dir = with_profile(QUICK);
     let run = queuebench(dir.path(), &[&COMPARE[..], &["--json", "--trials", "1"]].concat());
-    assert_eq!(run.status.code(), Some(0), "{}", text(&run.stderr));
+    assert_exit(&run, 0);
     let summary: serde_json::Value = serde_json::from_slice(&run.stdout).expect("nothing but JSON");
     assert!(summary.to_string().contains("memory"));
 }
@@ -169,7 +184,7 @@ fn json_stands_alone_on_standard_output() {
 #[test]
 fn a_load_may_have_more_files_open_than_the_soft_limit_allows() {
     // Each consumer is a thread with a runtime of its own, which takes two files or more.
-    let dir = scene(&QUICK.replace("[workload]", "[workload]\nconsumers = 64"));
+    let dir = with_profile(&QUICK.replace("[workload]", "[workload]\nconsumers = 64"));
     let run = Command::new("sh")
         .args(["-c", r#"ulimit -S -n 128 && exec "$0" "$@""#, PROGRAM])
         .args(COMPARE)
@@ -178,12 +193,12 @@ fn a_load_may_have_more_files_open_than_the_soft_limit_allows() {
         .env_remove("QUEUEBENCH_REQUIRE")
         .output()
         .expect("there is a shell");
-    assert_eq!(run.status.code(), Some(0), "{}", text(&run.stderr));
+    assert_exit(&run, 0);
 }
 
 #[test]
 fn bad_input_is_refused_with_2_and_the_reason() {
-    let dir = scene(&QUICK.replace("rate =", "rtae ="));
+    let dir = with_profile(&QUICK.replace("rate =", "rtae ="));
     for (arguments, wants) in [
         (&COMPARE[..], "line 9: unknown field `rtae`"),
         (&COMPARE[..], "did you mean `rate`?"),
@@ -201,43 +216,39 @@ fn bad_input_is_refused_with_2_and_the_reason() {
         (&["report", ".", "--format", "pdf"][..], "html, md, csv, json, hgrm"),
     ] {
         let run = queuebench(dir.path(), arguments);
-        let said = text(&run.stderr);
-        assert_eq!(run.status.code(), Some(2), "{arguments:?}: {said}");
-        assert!(said.contains(wants), "{arguments:?} should say {wants:?}: {said}");
+        assert_fails(&run, 2, wants);
         assert!(run.stdout.is_empty(), "errors go to standard error");
     }
-    assert!(!dir.path().join("reports").exists(), "nothing was begun");
+    assert!(!dir.path().join("reports").exists(), "no run was started");
 }
 
 #[test]
 fn an_openmessaging_workload_is_shown_as_the_profile_that_it_becomes() {
     let workload = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/omb-workload.yaml");
     let run = queuebench(Path::new("."), &["profiles", "show", &workload.to_string_lossy()]);
-    let said = text(&run.stderr);
-    assert_eq!(run.status.code(), Some(0), "{said}");
-    assert!(said.starts_with("warning: ") && said.contains("line 14: `randomizedPayloadPoolSize`"), "{said}");
+    let output = text(&run.stderr);
+    assert_eq!(run.status.code(), Some(0), "{output}");
+    assert!(
+        output.starts_with("warning: ") && output.contains("line 14: `randomizedPayloadPoolSize`"),
+        "{output}"
+    );
     let profile = queuebench::profile::Profile::parse(&text(&run.stdout), "shown").expect("it can be run");
     assert_eq!(profile.name, "Orders-2-topics-512b");
 }
 
 #[test]
 fn options_of_k6_are_run_and_their_thresholds_judged() {
-    let dir = scene(QUICK);
+    let dir = with_profile(QUICK);
     let options = r#"{
         "scenarios": { "steady": { "executor": "constant-arrival-rate", "rate": 500, "duration": "400ms",
                                    "preAllocatedVUs": 100 } },
         "thresholds": { "http_req_failed": ["rate==0"], "http_req_duration": ["p(95)<0"] } }"#;
-    std::fs::write(dir.path().join("load.json"), options).expect("it takes a file");
+    std::fs::write(dir.path().join("load.json"), options).expect("the file is written");
     let run =
         queuebench(dir.path(), &["compare", "queues", "--backends", "memory", "--profile", "load.json"]);
-    let said = text(&run.stderr);
-    assert_eq!(run.status.code(), Some(3), "{said}");
-    assert!(said.contains("✓ *.steady.error_share == 0"), "{said}");
-    assert!(said.contains("✗ *.steady.response_p95_us < 0ms"), "{said}");
-    let record =
-        std::fs::read_to_string(dir.path().join("reports/runs/latest/result.json")).expect("a record");
-    let record: serde_json::Value = serde_json::from_str(&record).expect("the record is JSON");
-    assert_eq!(record["subjects"][0]["trials"][0]["phases"][0]["response_us"]["count"], 200);
+    assert_fails(&run, 3, "✓ *.steady.error_share == 0");
+    assert_fails(&run, 3, "✗ *.steady.response_p95_us < 0ms");
+    assert_eq!(record(dir.path())["subjects"][0]["trials"][0]["phases"][0]["response_us"]["count"], 200);
 }
 
 #[test]
@@ -268,27 +279,22 @@ fn impossible_settings_of_a_subject_are_refused_with_their_line_before_anything_
             "`subjects.nats.backend`: `natz` is not a backend (did you mean `nats`?)",
         ),
     ] {
-        let dir = scene(&format!("{QUICK}{settings}\n"));
+        let dir = with_profile(&format!("{QUICK}{settings}\n"));
         let run =
             queuebench(dir.path(), &["compare", "queues", "--backends", backends, "--profile", "quick.toml"]);
-        let said = text(&run.stderr);
-        assert_eq!(run.status.code(), Some(2), "{said}");
-        assert!(
-            said.contains(&format!("quick.toml, line {line}: ")) && said.contains(wants),
-            "{wants}: {said}"
-        );
-        assert!(!dir.path().join("reports").exists(), "nothing was begun");
+        assert_fails(&run, 2, &format!("quick.toml, line {line}: "));
+        assert_fails(&run, 2, wants);
+        assert!(!dir.path().join("reports").exists(), "no run was started");
     }
 }
 
 #[test]
 fn an_external_server_must_report_whether_it_flushes() {
-    let dir = scene(QUICK);
+    let dir = with_profile(QUICK);
     let compare =
         ["compare", "queues", "--backends", "nats", "--profile", "quick.toml", "--durability", "power-loss"];
     let run = queuebench(dir.path(), &[&compare[..], &["--at", "nats=127.0.0.1:1"]].concat());
-    let said = text(&run.stderr);
-    assert_eq!((run.status.code(), said.contains("`monitor_url`: is needed")), (Some(2), true), "{said}");
+    assert_fails(&run, 2, "`monitor_url`: is needed");
 }
 
 /// Every file below `folder` that holds `word`.
@@ -307,7 +313,7 @@ fn files_with(folder: &Path, word: &str) -> Vec<std::path::PathBuf> {
 
 #[test]
 fn no_password_of_a_profile_gets_into_the_folder_of_a_run() {
-    let dir = scene(&format!(
+    let dir = with_profile(&format!(
         "{QUICK}
 [subjects.memory]
 [subjects.kafka]
@@ -318,8 +324,7 @@ servers = [\"nats://me:hunter2@127.0.0.1:4222\"]
 auth = {{ token = \"hunter2\" }}
 "
     ));
-    let run = queuebench(dir.path(), &[&COMPARE[..], &["--trials", "1"]].concat());
-    assert_eq!(run.status.code(), Some(0), "{}", text(&run.stderr));
+    assert_exit(&queuebench(dir.path(), &[&COMPARE[..], &["--trials", "1"]].concat()), 0);
     let folder = dir.path().join("reports/runs/latest").canonicalize().expect("a folder");
     assert!(!files_with(&folder, "ssl.key.password").is_empty(), "the settings are there");
     assert_eq!(files_with(&folder, "hunter2"), Vec::<std::path::PathBuf>::new());
@@ -327,64 +332,48 @@ auth = {{ token = \"hunter2\" }}
 
 #[test]
 fn messages_that_a_subject_does_not_take_are_refused_before_anything_starts() {
-    let dir = scene(&QUICK.replace("128B", "2MiB"));
-    let compare = |what: &str, backends: &str| {
-        let run = Command::new(PROGRAM)
-            .args(["compare", what, "--backends", backends, "--profile", "quick.toml"])
-            .current_dir(dir.path())
-            .env_remove("NATS_URL")
-            .env_remove("KAFKA_BROKERS")
-            .output()
-            .expect("the program starts");
-        (run.status.code(), text(&run.stderr))
-    };
+    let dir = with_profile(&QUICK.replace("128B", "2MiB"));
     for (what, backends, wants) in [
         ("queues", "memory,nats", "profile quick has messages of 2MiB, and nats takes at most 1MiB"),
         ("queues", "kafka", "kafka takes at most 1MiB"),
         ("queues", "composite", "composite takes at most 1MiB"),
         ("pipeline", "memory", "pipeline-memory takes at most 700KiB"),
     ] {
-        let (code, said) = compare(what, backends);
-        assert_eq!((code, said.contains(wants)), (Some(2), true), "{wants}: {said}");
+        let run = command(dir.path(), &["compare", what, "--backends", backends, "--profile", "quick.toml"])
+            .env_remove("NATS_URL")
+            .env_remove("KAFKA_BROKERS")
+            .output()
+            .expect("the program starts");
+        assert_fails(&run, 2, wants);
     }
-    assert!(!dir.path().join("reports").exists(), "nothing was begun");
+    assert!(!dir.path().join("reports").exists(), "no run was started");
 }
 
 #[test]
 fn a_required_subject_that_cannot_be_started_is_5_and_another_is_skipped_by_name() {
-    let dir = scene(QUICK);
+    let dir = with_profile(QUICK);
     let compare_among = |backends: &str, require: &[&str]| {
-        Command::new(PROGRAM)
-            .args(["compare", "queues", "--backends", backends, "--profile", "quick.toml", "--trials", "1"])
+        command(dir.path(), &["compare", "queues", "--backends", backends, "--profile", "quick.toml"])
+            .args(["--trials", "1"])
             .args(require)
-            .current_dir(dir.path())
-            .env_remove("QUEUEBENCH_REQUIRE")
             // Nothing listens on this port, and a given address takes precedence over starting a server.
             .env("NATS_URL", "nats://me:secret@127.0.0.1:1")
             .output()
             .expect("the program starts")
     };
     let compare = |require: &[&str]| compare_among("memory,nats", require);
-    let required = compare(&["--require", "nats"]);
-    assert_eq!(required.status.code(), Some(5), "{}", text(&required.stderr));
-    assert!(text(&required.stderr).contains("nats is required"), "{}", text(&required.stderr));
-    let misspelt = compare(&["--require", "natz"]);
-    assert_eq!(misspelt.status.code(), Some(2), "{}", text(&misspelt.stderr));
-    assert!(text(&misspelt.stderr).contains("`natz` is not a backend"), "{}", text(&misspelt.stderr));
-    let needed = compare_among("memory,composite", &["--require", "nats"]);
-    assert_eq!(needed.status.code(), Some(5), "{}", text(&needed.stderr));
+    assert_fails(&compare(&["--require", "nats"]), 5, "nats is required");
+    assert_fails(&compare(&["--require", "natz"]), 2, "`natz` is not a backend");
+    assert_exit(&compare_among("memory,composite", &["--require", "nats"]), 5);
     let left_out = compare_among("memory", &["--require", "nats"]);
-    assert_eq!(left_out.status.code(), Some(2), "{}", text(&left_out.stderr));
-    let said = text(&left_out.stderr);
-    assert!(said.contains("--require names nats") && said.contains("--backends"), "{said}");
+    assert_fails(&left_out, 2, "--require names nats");
+    assert_fails(&left_out, 2, "--backends");
     let skipped = compare(&[]);
-    assert_eq!(skipped.status.code(), Some(0), "{}", text(&skipped.stderr));
+    assert_exit(&skipped, 0);
     assert!(text(&skipped.stdout).contains("nats"), "the table names what was skipped");
     // The command that repeats the run works from a clone and in another shell, and contains no password.
-    let record = std::fs::read_to_string(dir.path().join("reports/runs/latest/result.json")).expect("one");
-    let record: serde_json::Value = serde_json::from_str(&record).expect("JSON");
     assert_eq!(
-        record["command"],
+        record(dir.path())["command"],
         "cargo queuebench compare queues --backends memory,nats --profile quick.toml --trials 1 --seed 1 \
          --at nats=nats://127.0.0.1:1"
     );
@@ -392,22 +381,18 @@ fn a_required_subject_that_cannot_be_started_is_5_and_another_is_skipped_by_name
 
 #[test]
 fn a_signal_ends_a_run_with_130_and_keeps_what_was_measured() {
-    let dir = scene(&QUICK.replace("300ms", "1h"));
+    let dir = with_profile(&QUICK.replace("300ms", "1h"));
     let run = start(dir.path(), &COMPARE);
     let pid = run.id();
     wait_until("the load has begun", || !shards_of(pid).is_empty());
     signal(pid, rustix::process::Signal::INT);
-    let ended = finish(run, Duration::from_secs(60));
-    assert_eq!(ended.status.code(), Some(130), "{}", text(&ended.stderr));
-    let record = dir.path().join("reports/runs/latest/result.json");
-    let record: serde_json::Value =
-        serde_json::from_str(&std::fs::read_to_string(record).expect("a record is left")).expect("JSON");
-    assert_eq!(record["partial"], true);
+    assert_exit(&finish(run, Duration::from_secs(60)), 130);
+    assert_eq!(record(dir.path())["partial"], true);
 }
 
 #[test]
 fn a_killed_run_ends_its_shards_and_its_folder_still_renders() {
-    let dir = scene(&QUICK.replace("300ms", "3s"));
+    let dir = with_profile(&QUICK.replace("300ms", "3s"));
     let mut run = start(dir.path(), &COMPARE);
     let pid = run.id();
     let runs = dir.path().join("reports/runs");
@@ -419,27 +404,26 @@ fn a_killed_run_ends_its_shards_and_its_folder_still_renders() {
     };
     wait_until("a trial is recorded", || partial().is_some() && !shards_of(pid).is_empty());
     let shards = shards_of(pid);
-    run.kill().expect("it is ours");
+    run.kill().expect("the child is killed");
     run.wait().expect("it ends");
     wait_until("no shard is left", || shards.iter().all(|&shard| !is_running(shard)));
     let folder = partial().expect("the partial folder is there");
     assert!(folder.to_string_lossy().ends_with(".partial"), "{}", folder.display());
-    let drawn = queuebench(dir.path(), &["report", &folder.to_string_lossy()]);
-    assert_eq!(drawn.status.code(), Some(0), "{}", text(&drawn.stderr));
+    assert_exit(&queuebench(dir.path(), &["report", &folder.to_string_lossy()]), 0);
     assert!(folder.join("index.html").is_file());
 }
 
 #[test]
 fn shards_of_a_trial_merge_into_the_whole() {
-    let dir = scene(QUICK);
+    let dir = with_profile(QUICK);
     let plan = queuebench(dir.path(), &["plan", "null", "--profile", "quick.toml", "--seed", "5"]);
-    assert_eq!(plan.status.code(), Some(0), "{}", text(&plan.stderr));
-    std::fs::write(dir.path().join("spec.json"), plan.stdout).expect("it takes a file");
+    assert_exit(&plan, 0);
+    std::fs::write(dir.path().join("spec.json"), plan.stdout).expect("the file is written");
     for index in ["0", "1"] {
         let out = format!("shard-{index}");
         let shard =
             queuebench(dir.path(), &["shard", "spec.json", "--index", index, "--of", "2", "--out", &out]);
-        assert_eq!(shard.status.code(), Some(0), "{}", text(&shard.stderr));
+        assert_exit(&shard, 0);
         let events = text(&shard.stdout);
         assert!(
             events.lines().all(|line| serde_json::from_str::<serde_json::Value>(line).is_ok()),
@@ -448,26 +432,17 @@ fn shards_of_a_trial_merge_into_the_whole() {
     }
     let alone = queuebench(dir.path(), &["merge", "shard-0", "--out", "whole"]);
     assert_eq!(alone.status.code(), Some(1), "a shard is missing");
-    let merged = queuebench(dir.path(), &["merge", "shard-1", "shard-0", "--out", "whole"]);
-    assert_eq!(merged.status.code(), Some(0), "{}", text(&merged.stderr));
+    assert_exit(&queuebench(dir.path(), &["merge", "shard-1", "shard-0", "--out", "whole"]), 0);
     let (whole, histograms) = queuebench::shard::read(&dir.path().join("whole")).expect("it was written");
     assert_eq!(whole.record.trial.phases[0].response_us.count, 300, "the plan was cut, not copied");
     assert_eq!(whole.record.trial.delivery.lost, 0);
-    let drawn = queuebench(dir.path(), &["report", "whole"]);
-    assert_eq!(drawn.status.code(), Some(0), "{}", text(&drawn.stderr));
+    assert_exit(&queuebench(dir.path(), &["report", "whole"]), 0);
     let responses = histograms.iter().filter(|(key, ..)| key.kind == Kind::Response);
     assert_eq!(responses.map(|(_, _, h)| h.len()).sum::<u64>(), whole.record.trial.delivery.acknowledged);
 }
 
 fn start(dir: &Path, arguments: &[&str]) -> Child {
-    Command::new(PROGRAM)
-        .args(arguments)
-        .current_dir(dir)
-        .env_remove("QUEUEBENCH_REQUIRE")
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("the program starts")
+    command(dir, arguments).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the program starts")
 }
 
 fn signal(pid: u32, signal: rustix::process::Signal) {
@@ -527,6 +502,5 @@ fn a_run_goes_on_when_a_build_replaces_its_program() {
         .spawn()
         .unwrap();
     std::fs::remove_file(&program).unwrap();
-    let run = child.wait_with_output().unwrap();
-    assert!(run.status.success(), "{}", text(&run.stderr));
+    assert_exit(&child.wait_with_output().unwrap(), 0);
 }

@@ -4,7 +4,7 @@
 #[path = "liars/common.rs"]
 mod common;
 #[path = "liars/liar.rs"]
-#[expect(dead_code, reason = "of the lies, this test needs one")]
+#[expect(dead_code, reason = "this test injects only one kind of fault")]
 mod liar;
 #[path = "stall/search.rs"]
 mod search;
@@ -34,29 +34,29 @@ static ALONE: Mutex<()> = Mutex::new(());
 /// Other work on the cores distorts the percentiles and shows as lag. Such a trial is repeated, at most this
 /// many times.
 const ATTEMPTS: usize = 6;
-/// The lag at p99 above which the harness did not keep its schedule: it is below the 5 % that are allowed.
-const KEPT_US: f64 = 4_000.0;
+/// The p99 lag above which a trial is repeated. It is below the 5 % tolerance of the percentiles.
+const MAX_LAG_US: f64 = 4_000.0;
 
-/// A fifth of the messages wait, evenly up to 200 ms: p90 is 100 ms, p95 150 ms, p99 190 ms. Whoever
-/// measures from the actual send sees none of it, because nothing is sent late here either.
+/// A fifth of the messages wait, evenly up to 200 ms: p90 is 100 ms, p95 150 ms, p99 190 ms.
+/// The harness itself sends nothing late.
 #[test]
 fn a_stall_gives_the_calculated_percentiles() {
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let stall = Lie::Stall { period: Duration::from_secs(1), length: Duration::from_millis(200) };
     let mut trials = (0..ATTEMPTS).map(|_| trial(stall, PROFILE).0);
     let outcome = trials
-        .find(|outcome| outcome.trial.phases[0].schedule_lag_us.p99 < KEPT_US)
+        .find(|outcome| outcome.trial.phases[0].schedule_lag_us.p99 < MAX_LAG_US)
         .expect("the harness keeps its schedule in one of the trials");
     let phase = &outcome.trial.phases[0];
     assert_eq!(phase.response_us.count, 50_000);
-    for (is_us, should_us) in [
+    for (actual_us, expected_us) in [
         (phase.response_us.p90, 100_000.0),
         (phase.response_us.p95, 150_000.0),
         (phase.response_us.p99, 190_000.0),
     ] {
         assert!(
-            (is_us / should_us - 1.0_f64).abs() < 0.05,
-            "{is_us} is not within 5 % of {should_us}: lag {:?}",
+            (actual_us / expected_us - 1.0_f64).abs() < 0.05,
+            "{actual_us} is not within 5 % of {expected_us}: lag {:?}",
             phase.schedule_lag_us
         );
     }

@@ -4,7 +4,7 @@
 use queuebench_testcontainers::{Provisioner, Server, StartOptions, require, survey};
 use serde_json::Value;
 
-use super::{PROGRAM, queuebench, scene, text};
+use super::{PROGRAM, assert_exit, assert_fails, page, queuebench, record, with_profile};
 
 fn profile(fault: &str) -> String {
     format!(
@@ -39,14 +39,10 @@ partitions = 64
 
 /// Runs `nodes` nodes with the provisioner `via`; returns the record of the run and the page.
 fn run(nodes: u32, via: &str, fault: &str) -> (Value, String) {
-    let dir = scene(&profile(fault).replace("nodes = 3", &format!("nodes = {nodes}")));
-    let run = queuebench(dir.path(), &["run", "quick.toml", "--via", via]);
-    assert_eq!(run.status.code(), Some(0), "{}", text(&run.stderr));
-    let folder = dir.path().join("reports/runs/latest");
-    let record = std::fs::read_to_string(folder.join("result.json")).expect("the record is there");
-    assert!(!folder.join("shards").exists(), "the nodes' data is gone");
-    let page = std::fs::read_to_string(folder.join("index.html")).expect("the page is there");
-    (serde_json::from_str(&record).expect("the record is JSON"), page)
+    let dir = with_profile(&profile(fault).replace("nodes = 3", &format!("nodes = {nodes}")));
+    assert_exit(&queuebench(dir.path(), &["run", "quick.toml", "--via", via]), 0);
+    assert!(!dir.path().join("reports/runs/latest/shards").exists(), "the nodes' data is gone");
+    (record(dir.path()), page(dir.path()))
 }
 
 /// Kills a follower, then checks the failover figures and that no acknowledged value is lost.
@@ -122,8 +118,8 @@ fn seven_child_processes_agree_again_after_the_leader_and_a_follower_were_cut_of
         run(7, "native", &format!("kind = \"cut\"\ntarget = \"leader\"\nduration = \"2s\"\n{others}"));
     let trial = &record["subjects"][0]["trials"][0];
     let faults = trial["faults"].as_array().expect("a list");
-    let told: Vec<_> = faults.iter().map(|fault| fault["kind"].as_str().expect("a word")).collect();
-    assert_eq!(told, ["cut", "cut", "kill"], "{faults:?}");
+    let kinds: Vec<_> = faults.iter().map(|fault| fault["kind"].as_str().expect("a word")).collect();
+    assert_eq!(kinds, ["cut", "cut", "kill"], "{faults:?}");
     assert!(faults[0]["target"].as_str().expect("a name").ends_with("(leader)"), "{faults:?}");
     assert!(trial["deaths"][0]["returned_s"].as_f64().is_some(), "they did not agree: {}", trial["deaths"]);
     assert_eq!((&trial["delivery"]["lost"], &trial["delivery"]["corrupted"]), (&0.into(), &0.into()));
@@ -132,10 +128,8 @@ fn seven_child_processes_agree_again_after_the_leader_and_a_follower_were_cut_of
 #[test]
 fn what_a_cluster_cannot_do_is_refused_before_anything_starts() {
     let refused = |profile: &str, arguments: &[&str], word: &str| {
-        let dir = scene(profile);
-        let run = queuebench(dir.path(), arguments);
-        assert_eq!(run.status.code(), Some(2), "{}", text(&run.stderr));
-        assert!(text(&run.stderr).contains(word), "{}", text(&run.stderr));
+        let dir = with_profile(profile);
+        assert_fails(&queuebench(dir.path(), arguments), 2, word);
     };
     let whole = profile("kind = \"restart\"");
     refused(&whole, &["run", "quick.toml"], "follower");

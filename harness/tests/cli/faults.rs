@@ -3,17 +3,17 @@
 use queuebench_testcontainers::{Disk, require};
 use serde_json::Value;
 
-use super::servers::{nats_is_available, record};
-use super::{QUICK, queuebench, scene, text};
+use super::servers::nats_is_available;
+use super::{QUICK, assert_exit, queuebench, record, text, with_profile};
 
 /// One trial of 200 messages/s; `rest` is appended to the phase's table.
 fn run(faults: &str, seconds: u32, rest: &str) -> (Value, String) {
-    let dir = scene(&format!(
+    let dir = with_profile(&format!(
         "name = 'faults'\ntrials = 1\ndrain_deadline = '90s'\nfault = [{faults}]\n[workload]\npayload = '128B'\n\
          [[phase]]\nname = 'steady'\nmodel = 'open'\nrate = '200/s'\nduration = '{seconds}s'\n{rest}"
     ));
     let run = queuebench(dir.path(), &["run", "quick.toml", "--via", "native", "--require", "all"]);
-    assert_eq!(run.status.code(), Some(0), "{}", text(&run.stderr));
+    assert_exit(&run, 0);
     (record(dir.path()), text(&run.stdout))
 }
 
@@ -27,12 +27,12 @@ fn a_power_cut_takes_what_nats_had_not_flushed_and_that_breaks_no_promise() {
         return;
     }
     let subjects = "consumers = 'absent'\n[subjects.nats]\n[subjects.flush]\nbackend = 'nats'\ndurability = 'power-loss'";
-    let (record, said) = run("{ at = '2s', kind = 'power-cut', duration = '200ms' }", 5, subjects);
+    let (record, output) = run("{ at = '2s', kind = 'power-cut', duration = '200ms' }", 5, subjects);
     let lost =
         |subject: usize| record["subjects"][subject]["trials"][0]["delivery"]["lost"].as_u64().unwrap();
-    assert!(lost(0) > 100, "two seconds of messages were only in the page cache: {said}");
+    assert!(lost(0) > 100, "two seconds of messages were only in the page cache: {output}");
     assert_eq!(lost(1), 0);
-    assert!(said.contains("In a power cut, nats lost acknowledged messages; flush lost none."), "{said}");
+    assert!(output.contains("In a power cut, nats lost acknowledged messages; flush lost none."), "{output}");
 }
 
 /// `QUEUEBENCH_POWER_CUTS` overrides the default of five power cuts.
@@ -81,12 +81,12 @@ fn messages_of_a_killed_consumer_are_redelivered_after_the_ack_wait() {
         return;
     }
     let faults = "{ at = '500ms', kind = 'kill-consumer' }, { at = '1s', kind = 'kill-producer' }";
-    let (record, said) = run(faults, 5, "[subjects.nats]\nack_wait_ms = 2000");
+    let (record, output) = run(faults, 5, "[subjects.nats]\nack_wait_ms = 2000");
     let trial = &record["subjects"][0]["trials"][0];
     assert_eq!(trial["delivery"]["received"], 1_000);
-    assert!(trial["delivery"]["stray"].as_u64() > Some(0), "the killed producer's messages: {said}");
-    assert!(trial["phases"][0]["end_to_end_us"]["max"].as_f64() > Some(1.9e6), "{said}");
-    assert!(said.contains("a consumer killed") && said.contains("a producer killed"), "{said}");
+    assert!(trial["delivery"]["stray"].as_u64() > Some(0), "the killed producer's messages: {output}");
+    assert!(trial["phases"][0]["end_to_end_us"]["max"].as_f64() > Some(1.9e6), "{output}");
+    assert!(output.contains("a consumer killed") && output.contains("a producer killed"), "{output}");
 }
 
 #[test]
@@ -103,10 +103,13 @@ fn a_pipeline_over_three_replicas_outlives_their_leader() {
 
 #[test]
 fn a_dry_run_prints_the_timeline_and_starts_nothing() {
-    let dir = scene(QUICK);
+    let dir = with_profile(QUICK);
     let command = "compare queues --backends kafka,redis --replicas 3 --faults cut-leader --dry-run";
-    let said = text(&queuebench(dir.path(), &command.split(' ').collect::<Vec<_>>()).stdout);
-    assert!(said.contains("kafka (3 replicas), redis:") && said.contains("fault: cut leader for "), "{said}");
+    let output = text(&queuebench(dir.path(), &command.split(' ').collect::<Vec<_>>()).stdout);
+    assert!(
+        output.contains("kafka (3 replicas), redis:") && output.contains("fault: cut leader for "),
+        "{output}"
+    );
     assert!(!dir.path().join("reports").exists());
 }
 
@@ -123,12 +126,15 @@ fn what_cannot_be_deployed_is_refused_by_name_and_shows_no_secret() {
         ("nats]\nauth = 'hunter2'", "", "`subjects.nats.auth`: cannot be read"),
         ("\"a\\u001b[2J\"]\nbackend = 'memory'", "", "without control characters"),
     ] {
-        let dir = scene(&format!("{QUICK}[subjects.{subject}"));
+        let dir = with_profile(&format!("{QUICK}[subjects.{subject}"));
         let command = format!("run quick.toml --dry-run {flags}");
         let run = queuebench(dir.path(), &command.split_whitespace().collect::<Vec<_>>());
-        let said = text(&run.stderr);
-        assert_eq!(run.status.code(), Some(2), "{subject}: {said}");
-        assert!(said.contains(wanted) && !said.contains("hunter2") && !said.contains('\u{1b}'), "{said}");
+        let output = text(&run.stderr);
+        assert_eq!(run.status.code(), Some(2), "{subject}: {output}");
+        assert!(
+            output.contains(wanted) && !output.contains("hunter2") && !output.contains('\u{1b}'),
+            "{output}"
+        );
     }
 }
 
@@ -143,12 +149,12 @@ fn a_subject_with_its_own_address_and_the_stock_client_stands_beside_ours() {
         .block_on(start(Server::Nats, StartOptions { via: Via::Native, ..Default::default() }))
         .unwrap();
     let at = theirs.address();
-    let (record, said) = run(
+    let (record, output) = run(
         "",
         1,
         &format!("[subjects.nats]\n[subjects.theirs]\nbackend = 'nats'\nclient = 'stock'\nat = '{at}'"),
     );
     assert_eq!([0, 1].map(|subject| &record["subjects"][subject]["provisioner"]), ["native", "external"]);
     assert_eq!(record["subjects"][1]["trials"][0]["delivery"]["received"], 200);
-    assert!(said.contains("theirs used the stock client library: the load took"), "{said}");
+    assert!(output.contains("theirs used the stock client library: the load took"), "{output}");
 }

@@ -1,6 +1,6 @@
 //! Loads from simulated users, who send a record, wait for a think time, and send the next.
 
-use super::{queuebench, scene, text};
+use super::{assert_fails, queuebench, with_profile};
 
 /// Two kinds of users, a few at first and then more.
 const VISIT: &str = r#"
@@ -35,12 +35,10 @@ const COMPARE: [&str; 6] = ["compare", "pipeline", "--backends", "memory", "--pr
 #[cfg(feature = "journeys")]
 #[test]
 fn every_record_of_every_user_is_accounted_for() {
-    let dir = scene(VISIT);
+    let dir = with_profile(VISIT);
     let run = queuebench(dir.path(), &COMPARE);
-    assert_eq!(run.status.code(), Some(0), "{}", text(&run.stderr));
-    let path = dir.path().join("reports/runs/latest/result.json");
-    let record = std::fs::read_to_string(path).expect("the record is there");
-    let record: serde_json::Value = serde_json::from_str(&record).expect("it is JSON");
+    super::assert_exit(&run, 0);
+    let record = super::record(dir.path());
     let subject = &record["subjects"][0];
     let trial = &subject["trials"][0];
     let delivery = &trial["delivery"];
@@ -66,21 +64,14 @@ fn every_record_of_every_user_is_accounted_for() {
 #[cfg(not(feature = "journeys"))]
 #[test]
 fn a_program_without_users_says_how_to_build_one_with_them() {
-    let dir = scene(VISIT);
-    let run = queuebench(dir.path(), &COMPARE);
-    let said = text(&run.stderr);
-    assert_eq!(
-        (run.status.code(), said.contains("cargo journeys compare pipeline")),
-        (Some(2), true),
-        "{said}"
-    );
+    let dir = with_profile(VISIT);
+    assert_fails(&queuebench(dir.path(), &COMPARE), 2, "cargo journeys compare pipeline");
 }
 
 #[test]
 fn users_need_a_pipeline() {
-    let dir = scene(VISIT);
+    let dir = with_profile(VISIT);
     let run =
         queuebench(dir.path(), &["compare", "queues", "--backends", "memory", "--profile", "quick.toml"]);
-    let said = text(&run.stderr);
-    assert_eq!((run.status.code(), said.contains("compare pipeline")), (Some(2), true), "{said}");
+    assert_fails(&run, 2, "compare pipeline");
 }

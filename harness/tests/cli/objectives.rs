@@ -1,20 +1,15 @@
 //! Gates on a new run, baselines, and the search for the highest rate.
 
-use super::{COMPARE, QUICK, queuebench, scene, text};
-
-fn record(dir: &std::path::Path) -> serde_json::Value {
-    let text = std::fs::read_to_string(dir.join("reports/runs/latest/result.json")).expect("a record");
-    serde_json::from_str(&text).expect("JSON")
-}
+use super::{COMPARE, QUICK, assert_exit, assert_fails, page, queuebench, record, text, with_profile};
 
 #[test]
 fn a_run_is_checked_against_its_gates_and_a_baseline() {
-    let dir = scene(QUICK);
+    let dir = with_profile(QUICK);
     let run = |extra: &[&str]| queuebench(dir.path(), &[&COMPARE[..], &["--trials", "1"], extra].concat());
     let kept = run(&["--gate", "*.delivery.lost == 0", "--gate", "memory.steady.response_p95_us < 1min"]);
     assert_eq!(kept.status.code(), Some(2), "minutes are no unit of a gate");
     let kept = run(&["--gate", "*.delivery.lost == 0", "--gate", "memory.steady.response_p95_us < 60s"]);
-    assert_eq!(kept.status.code(), Some(0), "{}", text(&kept.stderr));
+    assert_exit(&kept, 0);
     let first = record(dir.path());
     assert_eq!(first["verdicts"]["gate"], "passed");
     assert_eq!(first["gates"].as_array().expect("a list").len(), 2);
@@ -22,31 +17,26 @@ fn a_run_is_checked_against_its_gates_and_a_baseline() {
 
     let baseline = format!("reports/runs/{id}");
     let wanted = "memory.steady.throughput_per_s > 1000x baseline";
-    let broken = run(&["--baseline", &baseline, "--gate", wanted]);
-    assert_eq!(broken.status.code(), Some(3), "{}", text(&broken.stderr));
-    assert!(text(&broken.stderr).contains("✗"), "{}", text(&broken.stderr));
+    assert_fails(&run(&["--baseline", &baseline, "--gate", wanted]), 3, "✗");
     assert_eq!(record(dir.path())["verdicts"]["gate"], "failed");
-    let page = std::fs::read_to_string(dir.path().join("reports/runs/latest/index.html")).expect("a page");
-    assert!(page.contains("1000x baseline"), "the report shows the gate");
+    assert!(page(dir.path()).contains("1000x baseline"), "the report shows the gate");
 }
 
 /// The recipe for continuous integration, on a queue that needs no server.
 #[test]
 fn the_recipe_keeps_a_run_and_fails_on_a_slow_down() {
-    let dir = scene(QUICK);
+    let dir = with_profile(QUICK);
     let script = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/ci/slow-down.sh");
     let job = || {
-        let run = std::process::Command::new(&script)
+        std::process::Command::new(&script)
             .args(["kept", "--backends", "memory", "--profile", "quick.toml"])
             .current_dir(dir.path())
             .env("QUEUEBENCH", super::PROGRAM)
             .env_remove("QUEUEBENCH_REQUIRE")
             .output()
-            .expect("there is a shell");
-        (run.status.code(), text(&run.stderr))
+            .expect("there is a shell")
     };
-    let (code, said) = job();
-    assert_eq!(code, Some(0), "{said}");
+    assert_exit(&job(), 0);
     let machines = std::fs::read_dir(dir.path().join("kept")).expect("a run was kept");
     let kept = machines.flatten().next().expect("for this machine").path().join("result.json");
     // Last week everything was a thousand times as fast.
@@ -58,30 +48,26 @@ fn the_recipe_keeps_a_run_and_fails_on_a_slow_down() {
             phase["response_us"]["p95"] = (p95 / 1_000.0).into();
         }
     }
-    std::fs::write(&kept, record.to_string()).expect("it takes it");
-    let (code, said) = job();
-    assert_eq!((code, said.contains("✗ *.*.response_p95_us")), (Some(3), true), "{said}");
+    std::fs::write(&kept, record.to_string()).expect("the file is written");
+    assert_fails(&job(), 3, "✗ *.*.response_p95_us");
     // A baseline with a different load is not comparable.
     record["profile"]["workload"]["payload"] = "1KiB".into();
-    std::fs::write(&kept, record.to_string()).expect("it takes it");
-    let (code, said) = job();
-    assert_eq!((code, said.contains("its load is another one")), (Some(2), true), "{said}");
+    std::fs::write(&kept, record.to_string()).expect("the file is written");
+    assert_fails(&job(), 2, "its load is another one");
 }
 
 #[test]
 fn a_gate_that_could_never_match_is_refused_before_the_load() {
-    let dir = scene(QUICK);
+    let dir = with_profile(QUICK);
     for (gate, wants) in [
         ("kafka.steady.response_p95_us < 1s", "there are the subjects memory"),
         ("memory.stedy.response_p95_us < 1s", "the phases steady, burst"),
         ("memory.steady.response_p95_us < 2x baseline", "--baseline"),
         ("memory.steady", "column"),
     ] {
-        let run = queuebench(dir.path(), &[&COMPARE[..], &["--gate", gate]].concat());
-        assert_eq!(run.status.code(), Some(2), "{gate}: {}", text(&run.stderr));
-        assert!(text(&run.stderr).contains(wants), "{gate}: {}", text(&run.stderr));
+        assert_fails(&queuebench(dir.path(), &[&COMPARE[..], &["--gate", gate]].concat()), 2, wants);
     }
-    assert!(!dir.path().join("reports").exists(), "nothing was begun");
+    assert!(!dir.path().join("reports").exists(), "no run was started");
 }
 
 const CAPACITY: [&str; 12] = [
@@ -101,7 +87,7 @@ const CAPACITY: [&str; 12] = [
 
 #[test]
 fn the_command_of_a_search_keeps_trials_auto() {
-    let dir = scene(QUICK);
+    let dir = with_profile(QUICK);
     let words = CAPACITY.map(|word| if word == "1" { "auto" } else { word });
     let search = queuebench(dir.path(), &[&words[..], &["response_p99_us < 1ns", "--limit", "1s"]].concat());
     let record = std::fs::read_to_string(dir.path().join("reports/runs/latest/result.json"));
@@ -110,9 +96,9 @@ fn the_command_of_a_search_keeps_trials_auto() {
 
 #[test]
 fn an_objective_that_holds_at_no_rate_is_3_and_a_wrong_one_2() {
-    let dir = scene(QUICK);
+    let dir = with_profile(QUICK);
     let none = queuebench(dir.path(), &[&CAPACITY[..], &["response_p99_us < 1ns", "--limit", "4s"]].concat());
-    assert_eq!(none.status.code(), Some(3), "{}", text(&none.stderr));
+    assert_exit(&none, 3);
     assert!(
         text(&none.stdout).contains("memory holds response p99 < 1ns at no rate that was tried"),
         "{}",
@@ -121,8 +107,6 @@ fn an_objective_that_holds_at_no_rate_is_3_and_a_wrong_one_2() {
     for (slo, wants) in
         [("response_p98_us < 1s", "response_p95_us"), ("response_p99_us < 5 parsecs", "no unit")]
     {
-        let wrong = queuebench(dir.path(), &[&CAPACITY[..], &[slo]].concat());
-        assert_eq!(wrong.status.code(), Some(2), "{}", text(&wrong.stderr));
-        assert!(text(&wrong.stderr).contains(wants), "{}", text(&wrong.stderr));
+        assert_fails(&queuebench(dir.path(), &[&CAPACITY[..], &[slo]].concat()), 2, wants);
     }
 }

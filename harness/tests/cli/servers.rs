@@ -3,14 +3,16 @@
 
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use queuebench_testcontainers::{Server, StartOptions, Via};
 use serde_json::Value;
 
-use super::{PROGRAM, finish, queuebench, scene, shards_of, signal, start, text, wait_until};
+use super::{
+    PROGRAM, assert_exit, assert_fails, command, finish, page, queuebench, record, shards_of, signal, start,
+    text, wait_until, with_profile,
+};
 
 /// Whether a NATS server can be started as a child process, or built for it.
 pub(super) fn nats_is_available() -> bool {
@@ -29,11 +31,6 @@ fn is_available(server: &str) -> bool {
     !closed
 }
 
-pub(super) fn record(dir: &Path) -> Value {
-    let text = std::fs::read_to_string(dir.join("reports/runs/latest/result.json")).expect("a record");
-    serde_json::from_str(&text).expect("JSON")
-}
-
 const OVER_NATS: [&str; 8] =
     ["compare", "queues", "--backends", "nats", "--via", "native", "--profile", "quick.toml"];
 
@@ -42,7 +39,7 @@ fn a_server_killed_paused_and_restarted_under_load_loses_nothing() {
     if !nats_is_available() {
         return;
     }
-    let dir = scene(
+    let dir = with_profile(
         r#"
 name = "faults"
 trials = 1
@@ -75,7 +72,7 @@ target = "kafka"
     let run = queuebench(dir.path(), &OVER_NATS);
     // Messages that a broken connection left unacknowledged are redelivered after later ones of their key. That is
     // counted, but violates no guarantee.
-    assert!(run.status.success(), "{}", text(&run.stderr));
+    assert_exit(&run, 0);
     let record = record(dir.path());
     let trial = &record["subjects"][0]["trials"][0];
     let delivery = &trial["delivery"];
@@ -87,8 +84,8 @@ target = "kafka"
     assert_eq!(delivery["attempted"], 5_000, "the load went on");
     assert!(delivery["acknowledged"].as_u64().expect("a count") > 4_000, "{delivery}");
     let faults = trial["faults"].as_array().expect("a list");
-    let told: Vec<_> = faults.iter().map(|f| (f["kind"].as_str(), f["target"].as_str())).collect();
-    assert_eq!(told, [(Some("kill"), Some("nats")), (Some("pause"), Some("nats"))]);
+    let applied: Vec<_> = faults.iter().map(|f| (f["kind"].as_str(), f["target"].as_str())).collect();
+    assert_eq!(applied, [(Some("kill"), Some("nats")), (Some("pause"), Some("nats"))]);
     for (fault, [from, least]) in faults.iter().zip([[1.0, 0.5], [3.0, 0.3]]) {
         let at = |key: &str| fault[key].as_f64().expect("seconds");
         assert!(at("start_s") >= from && at("end_s") - at("start_s") >= least, "{fault}");
@@ -97,9 +94,8 @@ target = "kafka"
     assert!(trial["phases"][0]["response_us"]["max"].as_f64().expect("µs") > 500_000.0);
     let left_out =
         record["warnings"].as_array().expect("a list").iter().any(|w| w["code"] == "fault-not-applied");
-    assert!(left_out, "a fault of a server that is not there is told");
-    let page = std::fs::read_to_string(dir.path().join("reports/runs/latest/index.html")).expect("a page");
-    assert!(page.contains("kill of nats"), "the picture has the band and the words");
+    assert!(left_out, "a fault aimed at a server outside the run gives a warning");
+    assert!(page(dir.path()).contains("kill of nats"), "the chart marks and names the fault");
 }
 
 #[test]
@@ -107,7 +103,7 @@ fn a_trial_that_fails_does_not_wait_for_the_faults_that_were_to_come() {
     if !nats_is_available() {
         return;
     }
-    let dir = scene(
+    let dir = with_profile(
         r#"
 name = "cut-short"
 trials = 1
@@ -129,13 +125,7 @@ kind = "restart"
     for shard in shards_of(pid) {
         signal(shard, rustix::process::Signal::KILL);
     }
-    let run = finish(run, Duration::from_secs(300));
-    let said = text(&run.stderr);
-    assert_eq!(
-        (run.status.code(), said.contains("its process ended with signal: 9")),
-        (Some(1), true),
-        "{said}"
-    );
+    assert_fails(&finish(run, Duration::from_secs(300)), 1, "its process ended with signal: 9");
 }
 
 #[test]
@@ -143,7 +133,7 @@ fn topics_are_streams_of_their_own_and_every_one_is_proven() {
     if !nats_is_available() {
         return;
     }
-    let dir = scene(
+    let dir = with_profile(
         r#"
 name = "topics"
 trials = 1
@@ -161,8 +151,7 @@ rate = "900/s"
 duration = "1s"
 "#,
     );
-    let run = queuebench(dir.path(), &OVER_NATS);
-    assert_eq!(run.status.code(), Some(0), "{}", text(&run.stderr));
+    assert_exit(&queuebench(dir.path(), &OVER_NATS), 0);
     let record = record(dir.path());
     let delivery = &record["subjects"][0]["trials"][0]["delivery"];
     assert_eq!(delivery["acknowledged"], 900, "{delivery}");
@@ -175,10 +164,10 @@ duration = "1s"
 
 #[test]
 fn what_can_be_started_is_listed_as_text_and_as_json() {
-    let dir = scene("");
+    let dir = with_profile("");
     let table = queuebench(dir.path(), &["backends"]);
-    assert_eq!(table.status.code(), Some(0), "{}", text(&table.stderr));
-    let said = text(&table.stdout);
+    assert_exit(&table, 0);
+    let output = text(&table.stdout);
     for word in [
         "memory",
         "embedded",
@@ -191,7 +180,7 @@ fn what_can_be_started_is_listed_as_text_and_as_json() {
         "external",
         "composite",
     ] {
-        assert!(said.contains(word), "{word}: {said}");
+        assert!(output.contains(word), "{word}: {output}");
     }
     let closed = Command::new(PROGRAM)
         .args(["backends", "--json"])
@@ -212,7 +201,7 @@ fn what_can_be_started_is_listed_as_text_and_as_json() {
 
 #[test]
 fn missing_servers_are_built_side_by_side_and_a_failed_build_is_not_repeated() {
-    let dir = scene(super::QUICK);
+    let dir = with_profile(super::QUICK);
     let root = dir.path().display();
     // Each tool fails once it has seen the other one at work, or after 20 s.
     for (tool, other) in [("go", "micromamba"), ("micromamba", "go")] {
@@ -238,27 +227,24 @@ fn missing_servers_are_built_side_by_side_and_a_failed_build_is_not_repeated() {
 
 #[test]
 fn up_runs_a_server_until_a_signal_and_then_removes_it() {
-    let dir = scene("");
+    let dir = with_profile("");
     let alone = queuebench(dir.path(), &["up", "memory"]);
-    assert_eq!(alone.status.code(), Some(0));
+    assert_exit(&alone, 0);
     assert!(text(&alone.stdout).contains("needs no server"));
     if !nats_is_available() {
         return;
     }
     let mut run = start(dir.path(), &["up", "nats", "--via", "native"]);
     let mut lines = BufReader::new(run.stdout.take().expect("piped")).lines();
-    let said = lines.next().expect("an address").expect("text");
-    let address = said.strip_prefix("nats ").expect("the server's name first").to_owned();
+    let line = lines.next().expect("an address").expect("text");
+    let address = line.strip_prefix("nats ").expect("the server's name first").to_owned();
     let listening = || std::net::TcpStream::connect(&address).is_ok();
     assert!(listening(), "{address} answers");
     // A second server on the same port fails and reports the conflict.
     let port = address.rsplit(':').next().expect("a port");
-    let clash = queuebench(dir.path(), &["up", "nats", "--via", "native", "--port", port]);
-    assert_eq!(clash.status.code(), Some(5), "{}", text(&clash.stderr));
-    assert!(text(&clash.stderr).contains(port), "{}", text(&clash.stderr));
+    assert_fails(&queuebench(dir.path(), &["up", "nats", "--via", "native", "--port", port]), 5, port);
     signal(run.id(), rustix::process::Signal::INT);
-    let ended = finish(run, Duration::from_secs(60));
-    assert_eq!(ended.status.code(), Some(0), "{}", text(&ended.stderr));
+    assert_exit(&finish(run, Duration::from_secs(60)), 0);
     wait_until("nobody listens", || !listening());
 }
 
@@ -267,9 +253,8 @@ fn two_shards_load_one_server_and_join_without_loss() {
     if !nats_is_available() {
         return;
     }
-    let dir = scene(super::QUICK);
-    let run = queuebench(dir.path(), &[&OVER_NATS[..], &["--trials", "1", "--shards", "2"]].concat());
-    assert_eq!(run.status.code(), Some(0), "{}", text(&run.stderr));
+    let dir = with_profile(super::QUICK);
+    assert_exit(&queuebench(dir.path(), &[&OVER_NATS[..], &["--trials", "1", "--shards", "2"]].concat()), 0);
     let record = record(dir.path());
     let trial = &record["subjects"][0]["trials"][0];
     let delivery = &trial["delivery"];
@@ -282,36 +267,31 @@ fn two_shards_load_one_server_and_join_without_loss() {
 
 #[test]
 fn uncoordinated_shards_load_one_server_side_by_side() {
-    let dir = scene(super::QUICK);
+    let dir = with_profile(super::QUICK);
     let plan = |address: &[&str]| {
         let arguments = [&["plan", "nats", "--profile", "quick.toml"][..], address].concat();
-        let mut program = Command::new(PROGRAM);
-        program.args(arguments).current_dir(dir.path()).env_remove("NATS_URL").output().expect("it starts")
+        command(dir.path(), &arguments).env_remove("NATS_URL").output().expect("it starts")
     };
-    let nowhere = plan(&[]);
-    assert_eq!(nowhere.status.code(), Some(2));
-    assert!(text(&nowhere.stderr).contains("--at nats=ADDRESS"), "{}", text(&nowhere.stderr));
+    assert_fails(&plan(&[]), 2, "--at nats=ADDRESS");
     assert_eq!(plan(&["--at", "nats=127.0.0.1:1"]).status.code(), Some(5), "nobody listens there");
     if !nats_is_available() {
         return;
     }
     let mut server = start(dir.path(), &["up", "nats", "--via", "native"]);
     let mut lines = BufReader::new(server.stdout.take().expect("piped")).lines();
-    let said = lines.next().expect("an address").expect("text");
-    let spec = plan(&["--at", &said.replace(' ', "=")]);
-    assert_eq!(spec.status.code(), Some(0), "{}", text(&spec.stderr));
-    std::fs::write(dir.path().join("trial.json"), spec.stdout).expect("it takes a file");
+    let line = lines.next().expect("an address").expect("text");
+    let spec = plan(&["--at", &line.replace(' ', "=")]);
+    assert_exit(&spec, 0);
+    std::fs::write(dir.path().join("trial.json"), spec.stdout).expect("the file is written");
 
     let shard = |index| {
         let out = format!("shard-{index}");
         start(dir.path(), &["shard", "trial.json", "--index", index, "--of", "2", "--out", &out])
     };
     for running in [shard("0"), shard("1")] {
-        let ended = finish(running, Duration::from_secs(60));
-        assert_eq!(ended.status.code(), Some(0), "{}", text(&ended.stderr));
+        assert_exit(&finish(running, Duration::from_secs(60)), 0);
     }
-    let merged = queuebench(dir.path(), &["merge", "shard-0", "shard-1", "--out", "whole"]);
-    assert_eq!(merged.status.code(), Some(0), "{}", text(&merged.stderr));
+    assert_exit(&queuebench(dir.path(), &["merge", "shard-0", "shard-1", "--out", "whole"]), 0);
     let (whole, _) = queuebench::shard::read(&dir.path().join("whole")).expect("it was written");
     let delivery = &whole.record.trial.delivery;
     assert_eq!(whole.record.trial.phases[0].response_us.count, 300, "the plan was cut, not copied");
@@ -325,11 +305,11 @@ fn credentials_in_an_address_are_used_and_not_stored() {
     if !nats_is_available() {
         return;
     }
-    let dir = scene(super::QUICK);
+    let dir = with_profile(super::QUICK);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let options = StartOptions { via: Via::Native, ..StartOptions::default() };
     let found =
-        runtime.block_on(queuebench_testcontainers::start(Server::Nats, options)).expect("it is open");
+        runtime.block_on(queuebench_testcontainers::start(Server::Nats, options)).expect("the server starts");
     let program = found.facts().command[0].clone();
     runtime.block_on(found.stop(Duration::from_secs(20))).expect("it stops");
     let port =
@@ -353,18 +333,16 @@ fn credentials_in_an_address_are_used_and_not_stored() {
         .expect("it starts");
     // The pipeline run passes the address to another process, which reads the credentials from it.
     let runs = ["queues", "pipeline"].map(|compared| {
-        Command::new(PROGRAM)
-            .args(["compare", compared, "--backends", "nats", "--profile", "quick.toml", "--trials", "1"])
-            .args(["--require", "nats"])
-            .current_dir(dir.path())
+        command(dir.path(), &["compare", compared, "--backends", "nats", "--profile", "quick.toml"])
+            .args(["--trials", "1", "--require", "nats"])
             .env("NATS_URL", format!("nats://me:hunter%402@127.0.0.1:{port}"))
             .output()
             .expect("the program starts")
     });
-    server.kill().expect("it is ours");
+    server.kill().expect("the child is killed");
     server.wait().expect("it ends");
     for run in runs {
-        assert_eq!(run.status.code(), Some(0), "{}", text(&run.stderr));
+        assert_exit(&run, 0);
     }
     for password in ["hunter@2", "hunter%402"] {
         let found = super::files_with(&dir.path().join("reports"), password);
@@ -377,12 +355,11 @@ fn processes_that_a_server_forks_for_its_connections_count_as_its_cpu() {
     if !is_available("postgres") {
         return;
     }
-    let dir = scene(
+    let dir = with_profile(
         "name = 'forks'\ntrials = 1\nwarm_up = '0s'\n[subjects.postgres]\n[workload]\npayload = '128B'\n\
          [[phase]]\nname = 'fill'\nmodel = 'closed'\nin_flight = 500\nduration = '2s'\nconsumers = 'absent'",
     );
-    let run = queuebench(dir.path(), &["run", "quick.toml", "--via", "native"]);
-    assert!(run.status.success(), "{}", text(&run.stderr));
+    assert_exit(&queuebench(dir.path(), &["run", "quick.toml", "--via", "native"]), 0);
     let used = &record(dir.path())["subjects"][0]["trials"][0]["resources"];
     // An insert, an update and a delete take several times this on any machine. The parent alone shows next to nothing.
     assert!(used["cpu_us_per_message"].as_f64().unwrap() > 1.0, "{used}");

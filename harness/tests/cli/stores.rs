@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use super::{QUICK, queuebench, scene, text};
+use super::{QUICK, assert_exit, assert_fails, page, queuebench, record, text, with_profile};
 
 /// Every operation once over three nodes of our own store.
 const STORE: &str = r#"
@@ -48,13 +48,10 @@ operation = "range"
 
 #[test]
 fn a_run_over_our_store_is_judged_and_a_stale_read_or_a_lost_write_in_its_history_is_4() {
-    let dir = scene(STORE);
+    let dir = with_profile(STORE);
     let arguments = ["compare", "kv", "--backends", "kv", "--profile", "quick.toml", "--via", "native"];
-    let run = queuebench(dir.path(), &arguments);
-    assert_eq!(run.status.code(), Some(0), "{}{}", text(&run.stdout), text(&run.stderr));
-    let folder = dir.path().join("reports/runs/latest");
-    let record = std::fs::read_to_string(folder.join("result.json")).expect("the record is there");
-    let record: Value = serde_json::from_str(&record).expect("the record is JSON");
+    assert_exit(&queuebench(dir.path(), &arguments), 0);
+    let record = record(dir.path());
     assert_eq!(record["verdicts"]["consistency"], "linearizable", "{}", record["warnings"]);
     let subject = &record["subjects"][0];
     assert_eq!((&subject["durability"], &subject["provisioner"]), (&"power-loss".into(), &"native".into()));
@@ -62,17 +59,16 @@ fn a_run_over_our_store_is_judged_and_a_stale_read_or_a_lost_write_in_its_histor
         assert!(phase["response_us"]["count"].as_u64() > Some(10), "{phase}");
     }
 
-    let history = folder.join("histories/kv-0.jsonl");
+    let history = dir.path().join("reports/runs/latest/histories/kv-0.jsonl");
     let verify = |path: &Path| queuebench(dir.path(), &["verify", path.to_str().expect("a plain path")]);
-    let sound = verify(&history);
-    assert_eq!(sound.status.code(), Some(0), "{}", text(&sound.stdout));
+    assert_exit(&verify(&history), 0);
     let lines = std::fs::read_to_string(&history).expect("the history is there");
     let mut entries: Vec<Value> =
         lines.lines().map(|line| serde_json::from_str(line).expect("a line is JSON")).collect();
     let planted = dir.path().join("planted.jsonl");
     let plant = |entries: &[Value]| {
         let lines: Vec<String> = entries.iter().map(ToString::to_string).collect();
-        std::fs::write(&planted, lines.join("\n")).expect("it takes a file");
+        std::fs::write(&planted, lines.join("\n")).expect("the file is written");
     };
 
     // A range's pairs are reads of one process at one time.
@@ -90,7 +86,7 @@ fn a_run_over_our_store_is_judged_and_a_stale_read_or_a_lost_write_in_its_histor
     entries[last]["revision"] = first["revision"].clone();
     plant(&entries);
     let stale = verify(&planted);
-    assert_eq!(stale.status.code(), Some(4), "{}", text(&stale.stdout));
+    assert_exit(&stale, 4);
     assert!(text(&stale.stdout).contains("are missing at the end"), "{}", text(&stale.stdout));
 
     // An acknowledged write that no read ever returns.
@@ -103,8 +99,7 @@ fn a_run_over_our_store_is_judged_and_a_stale_read_or_a_lost_write_in_its_histor
     (lost["start"], lost["end"]) = (at.into(), (at + 1).into());
     entries.push(lost);
     plant(&entries);
-    let lost = verify(&planted);
-    assert_eq!(lost.status.code(), Some(4), "{}", text(&lost.stdout));
+    assert_exit(&verify(&planted), 4);
 
     // A check that runs out of budget is reported as undecided.
     let planted = planted.to_str().expect("a plain path");
@@ -119,26 +114,22 @@ fn a_run_over_our_store_is_judged_and_a_stale_read_or_a_lost_write_in_its_histor
         );
         [write, read]
     });
-    std::fs::write(planted, contested.collect::<Vec<_>>().join("\n")).expect("it takes a file");
+    std::fs::write(planted, contested.collect::<Vec<_>>().join("\n")).expect("the file is written");
     let undecided = queuebench(dir.path(), &["verify", planted, "--steps", "1000"]);
-    assert_eq!(undecided.status.code(), Some(1), "{}", text(&undecided.stdout));
+    assert_exit(&undecided, 1);
     assert!(text(&undecided.stdout).starts_with("undecided: "), "{}", text(&undecided.stdout));
 
     // An invalid history is refused, with its line and field.
-    std::fs::write(planted, "{}\n").expect("it takes a file");
+    std::fs::write(planted, "{}\n").expect("the file is written");
     let refused = queuebench(dir.path(), &["verify", planted]);
-    assert_eq!(refused.status.code(), Some(2));
-    let said = text(&refused.stderr);
-    assert!(said.contains("line 1 is not a valid operation: missing field `process`"), "{said}");
+    assert_fails(&refused, 2, "line 1 is not a valid operation: missing field `process`");
 }
 
 #[test]
 fn queues_and_stores_are_not_compared_with_each_other() {
-    let dir = scene(QUICK);
-    let store = queuebench(dir.path(), &["compare", "queues", "--backends", "kv"]);
-    assert_eq!(store.status.code(), Some(2), "{}", text(&store.stderr));
-    let queue = queuebench(dir.path(), &["compare", "kv", "--backends", "memory"]);
-    assert_eq!(queue.status.code(), Some(2), "{}", text(&queue.stderr));
+    let dir = with_profile(QUICK);
+    assert_exit(&queuebench(dir.path(), &["compare", "queues", "--backends", "kv"]), 2);
+    assert_exit(&queuebench(dir.path(), &["compare", "kv", "--backends", "memory"]), 2);
 }
 
 /// A load under which the leader is cut off, then a follower is killed.
@@ -169,11 +160,9 @@ duration = "1s"
 
 /// Both stores stay linearizable under those faults, and the record and the page show it.
 fn holds_while_members_fail(via: &str) {
-    let dir = scene(BROKEN);
+    let dir = with_profile(BROKEN);
     let run = queuebench(dir.path(), &["compare", "kv", "--profile", "quick.toml", "--via", via]);
-    let folder = dir.path().join("reports/runs/latest");
-    let record = std::fs::read_to_string(folder.join("result.json")).expect("the record is there");
-    let record: Value = serde_json::from_str(&record).expect("the record is JSON");
+    let record = record(dir.path());
     let skipped = record["skipped"].as_array().expect("a list");
     for skipped in skipped {
         let subject = skipped["subject"].as_str().expect("a name");
@@ -182,7 +171,7 @@ fn holds_while_members_fail(via: &str) {
     if skipped.len() == 2 {
         return;
     }
-    assert_eq!(run.status.code(), Some(0), "{}{}", text(&run.stdout), text(&run.stderr));
+    assert_exit(&run, 0);
     assert_eq!(record["verdicts"]["consistency"], "linearizable", "{}", record["warnings"]);
     let subjects = record["subjects"].as_array().expect("a list");
     assert_eq!(subjects.len() + skipped.len(), 2);
@@ -190,8 +179,8 @@ fn holds_while_members_fail(via: &str) {
         assert_eq!(subject["provisioner"], via);
         let trial = &subject["trials"][0];
         let faults = trial["faults"].as_array().expect("a list");
-        let told: Vec<_> = faults.iter().map(|fault| fault["kind"].as_str().expect("a word")).collect();
-        assert_eq!(told, ["cut", "kill"], "what should break did break");
+        let kinds: Vec<_> = faults.iter().map(|fault| fault["kind"].as_str().expect("a word")).collect();
+        assert_eq!(kinds, ["cut", "kill"], "both faults were applied");
         assert!(faults[0]["target"].as_str().expect("a name").ends_with("(leader)"), "{faults:?}");
         assert!(faults[1]["target"].as_str().expect("a name").ends_with("(follower)"), "{faults:?}");
         // The leader's clients had to find the next one: they waited, or were refused until there was one.
@@ -200,10 +189,13 @@ fn holds_while_members_fail(via: &str) {
         assert!(refused || phase["response_us"]["max"].as_f64().expect("µs") > 100_000.0, "{phase}");
         assert_eq!(trial["delivery"]["lost"], 0);
     }
-    let page = std::fs::read_to_string(folder.join("index.html")).expect("the page is there");
-    assert!(page.contains("cut of kv node-"), "the picture has the band and the words");
+    let page = page(dir.path());
+    assert!(page.contains("cut of kv node-"), "the chart marks and names the fault");
     // A slash is escaped.
-    assert!(page.contains("operations&#x2f;s") && !page.contains("messages&#x2f;s"), "it speaks of a store");
+    assert!(
+        page.contains("operations&#x2f;s") && !page.contains("messages&#x2f;s"),
+        "it uses a store's units"
+    );
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Recorded traces through the whole program.
 
-use super::{queuebench, scene, text};
+use super::{assert_exit, assert_fails, queuebench, record, text, with_profile};
 
 /// Ten records over nine seconds; two keys, one of them twice as frequent.
 fn rows() -> impl Iterator<Item = (u32, &'static str)> {
@@ -46,13 +46,11 @@ fn csv_and_json_lines_replay_at_their_own_pace_scaled_and_looped() {
         ("flights.csv", format!("at,airport,note\n{csv}"), "csv", "rfc3339"),
         ("flights.jsonl", lines, "jsonl", "unix-s"),
     ] {
-        let dir = scene(&profile(name, format, time));
-        std::fs::write(dir.path().join(name), content).expect("it takes a file");
+        let dir = with_profile(&profile(name, format, time));
+        std::fs::write(dir.path().join(name), content).expect("the file is written");
         let run = queuebench(dir.path(), &["run", "quick.toml"]);
         assert_eq!(run.status.code(), Some(0), "{name}: {}", text(&run.stderr));
-        let record =
-            std::fs::read_to_string(dir.path().join("reports/runs/latest/result.json")).expect("one");
-        let record: serde_json::Value = serde_json::from_str(&record).expect("JSON");
+        let record = record(dir.path());
         let trial = &record["subjects"][0]["trials"][0];
         let count = |phase: usize| trial["phases"][phase]["response_us"]["count"].as_u64().expect("a count");
         assert_eq!(count(0), 10, "{name}: nine seconds at twenty times the pace, once");
@@ -64,43 +62,36 @@ fn csv_and_json_lines_replay_at_their_own_pace_scaled_and_looped() {
 
 #[test]
 fn a_check_reads_the_trace_of_a_profile_and_says_how() {
-    let dir = scene(&profile("flights.csv", "csv", "auto"));
+    let dir = with_profile(&profile("flights.csv", "csv", "auto"));
     let check = || queuebench(dir.path(), &["profiles", "check", "quick.toml"]);
-    let missing = check();
-    assert_eq!(missing.status.code(), Some(2), "{}", text(&missing.stdout));
+    assert_exit(&check(), 2);
     let rows: String = rows().map(|(n, key)| format!("01.05.2024 10:00:{n:02};{key}\r\n")).collect();
     std::fs::write(dir.path().join("flights.csv"), format!("Flights\r\n\r\nAt;Airport\r\n{rows};\r\n"))
-        .expect("it takes a file");
+        .expect("the file is written");
     let read = check();
-    assert_eq!(read.status.code(), Some(0), "{}", text(&read.stderr));
-    let said = text(&read.stdout);
+    assert_exit(&read, 0);
+    let output = text(&read.stdout);
     for part in
         ["semicolons, with its header in line 3", "10 messages from 2024-05-01T10:00:00Z to", "2 keys"]
     {
-        assert!(said.contains(part), "wanted {part:?}: {said}");
+        assert!(output.contains(part), "wanted {part:?}: {output}");
     }
 }
 
 #[test]
 fn a_trace_that_cannot_be_read_is_refused_with_its_line_before_anything_starts() {
-    let dir = scene(&profile("flights.csv", "csv", "rfc3339"));
+    let dir = with_profile(&profile("flights.csv", "csv", "rfc3339"));
     let run = || queuebench(dir.path(), &["run", "quick.toml"]);
-    let missing = run();
-    assert_eq!(missing.status.code(), Some(2));
-    assert!(text(&missing.stderr).contains("flights.csv"), "{}", text(&missing.stderr));
+    assert_fails(&run(), 2, "flights.csv");
     std::fs::write(dir.path().join("flights.csv"), "at,airport\n2026-01-01T00:00:00Z,lhr\nyesterday,jfk\n")
-        .expect("it takes a file");
-    let wrong = run();
-    assert_eq!(wrong.status.code(), Some(2));
-    assert!(text(&wrong.stderr).contains("line 3"), "{}", text(&wrong.stderr));
+        .expect("the file is written");
+    assert_fails(&run(), 2, "line 3");
     let payload = "payload = { kind = \"trace\" }";
     let file = profile("flights.csv", "csv", "rfc3339")
         .replace(payload, "payload = { kind = \"file\", path = \"b\" }");
-    std::fs::write(dir.path().join("quick.toml"), file).expect("it takes a file");
+    std::fs::write(dir.path().join("quick.toml"), file).expect("the file is written");
     std::fs::write(dir.path().join("flights.csv"), "at,airport\n2026-01-01T00:00:00Z,lhr\n").expect("a file");
-    std::fs::write(dir.path().join("b"), vec![0; 16 << 20]).expect("it takes a file");
-    let long = run();
-    assert_eq!(long.status.code(), Some(2));
-    assert!(text(&long.stderr).contains("more than 16MiB"), "{}", text(&long.stderr));
-    assert!(!dir.path().join("reports").exists(), "nothing was begun");
+    std::fs::write(dir.path().join("b"), vec![0; 16 << 20]).expect("the file is written");
+    assert_fails(&run(), 2, "more than 16MiB");
+    assert!(!dir.path().join("reports").exists(), "no run was started");
 }

@@ -1,4 +1,4 @@
-//! One trial over a liar, in this process.
+//! One trial over a faulty queue, in this process.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::liar::{Liar, Lie};
 
-/// The outcome, and how many lies were told.
+/// The outcome, and the number of injected faults.
 pub(crate) fn trial(lie: Lie, profile: &str) -> (TrialOutcome, u64) {
     let profile = Arc::new(Profile::parse(profile, "test").expect("the profile is right"));
     let spec = TrialSpec {

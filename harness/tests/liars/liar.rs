@@ -31,11 +31,11 @@ pub(crate) enum Lie {
     Reorder { every: u64 },
     /// Flips a bit.
     Corrupt { every: u64 },
-    /// Delivers a message of its own making beside the real one.
+    /// Delivers an extra message that nobody sent.
     Stray { every: u64 },
-    /// Refuses and delivers all the same.
+    /// Rejects a message but delivers it.
     Resurrect { every: u64 },
-    /// Acknowledges before it has anything: the last `held` messages never leave its memory.
+    /// Acknowledges before storing: the last `held` messages are never delivered.
     AcknowledgeEarly { held: usize },
     /// Forgets what it acknowledged in the last 200 ms before it is killed, half a second after its first message.
     ForgetBeforeKill,
@@ -45,11 +45,11 @@ pub(crate) enum Lie {
     ReorderAfterFailover { last: u64 },
     /// The new leader gives the positions of the `last` messages to new ones.
     RewriteAfterFailover { last: u64 },
-    /// Is still recovering when consumers come, and refuses their first `attempts`.
+    /// Is still recovering when consumers subscribe, and refuses their first `attempts`.
     RefuseConsumers { attempts: u64 },
     /// Reports that it is empty while it recovers, and delivers these messages only afterwards.
     HideWhileRecovering { every: u64 },
-    /// Answers nothing in the first part of every period.
+    /// Does not respond in the first part of every period.
     Stall { period: Duration, length: Duration },
 }
 
@@ -58,7 +58,7 @@ const FAILOVER: u64 = 10_000;
 /// The delay of a late duplicate: far longer than a poll of the counters takes.
 const LATE: Duration = Duration::from_millis(50);
 
-/// A queue over the null subject that promises what an honest broker promises.
+/// A queue over the null subject with a correct broker's guarantees.
 pub(crate) struct Liar {
     inner: Null,
     lie: Lie,
@@ -70,7 +70,7 @@ impl Liar {
         Self { inner: Null::default(), lie, told: Arc::default() }
     }
 
-    /// How many lies it has told.
+    /// The number of injected faults.
     pub(crate) fn told(&self) -> u64 {
         self.told.load(Ordering::SeqCst)
     }

@@ -5,7 +5,7 @@ use std::sync::PoisonError;
 
 use super::ALONE;
 
-/// How often a search that the machine disturbed is repeated at the most.
+/// The most attempts at a search that other load on the machine disturbs.
 const ATTEMPTS: usize = 8;
 
 const QUICK: &str = r#"
@@ -52,8 +52,7 @@ fn a_search_ends_with_a_rate_its_trials_and_a_picture() {
         command.args(SEARCH).current_dir(dir.path()).env_remove("QUEUEBENCH_REQUIRE");
         command.output().expect("the program starts")
     };
-    // Where other work takes the cores, even so low a rate is not carried in time: such a run proves nothing
-    // and is repeated, a few times at the most.
+    // A busy machine may not sustain even this low rate. Such a run proves nothing and is repeated.
     let mut runs = (0..ATTEMPTS).map(|_| search());
     let whole = |run: &Output| !text(&run.stderr).contains("were carried");
     let run = runs.find(whole).expect("the rate is carried in one of the runs");
