@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock, mpsc};
 use std::time::{Duration, Instant};
 
 use queuebench_system::message::Message;
-use queuebench_system::queue::kafka::{Kafka, KafkaConfig, KafkaDelivery, KafkaSubscriber};
+use queuebench_system::queue::kafka::{Kafka, KafkaConfig, KafkaDelivery, KafkaPublisher, KafkaSubscriber};
 use queuebench_system::queue::{
     Acknowledge, Completions, Delivery, Outcome, Publisher, Queue, SubscribeOptions, Subscriber, Token,
 };
@@ -19,21 +19,21 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 pub(crate) fn shared_broker() -> Option<&'static str> {
     static BROKER: OnceLock<Result<String, String>> = OnceLock::new();
     let started = BROKER.get_or_init(|| {
-        let (tell, told) = mpsc::channel();
+        let (sender, receiver) = mpsc::channel();
         // A native broker dies with the thread that started it, so that thread stays until the end.
         std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
             runtime.expect("a runtime starts").block_on(async move {
                 match start(Server::Kafka, StartOptions::from_env(Server::Kafka)).await {
                     Ok(running) => {
-                        tell.send(Ok(running.address().to_owned())).unwrap();
+                        sender.send(Ok(running.address().to_owned())).unwrap();
                         std::future::pending::<()>().await;
                     }
-                    Err(error) => tell.send(Err(error.to_string())).unwrap(),
+                    Err(error) => sender.send(Err(error.to_string())).unwrap(),
                 }
             });
         });
-        told.recv().unwrap()
+        receiver.recv().unwrap()
     });
     match started {
         Ok(address) => Some(address),
@@ -42,11 +42,6 @@ pub(crate) fn shared_broker() -> Option<&'static str> {
             None
         }
     }
-}
-
-/// A dedicated broker for fault injection.
-pub(crate) async fn own_broker() -> Option<Running> {
-    own_server(Server::Kafka).await
 }
 
 /// A dedicated server for fault injection. It is a native process where possible, because that is the quickest to
@@ -126,15 +121,36 @@ pub(crate) fn numbered(number: usize) -> Message {
         .with_key(format!("key-{}", number % 16))
 }
 
-/// Publishes `numbers` and waits until each is acknowledged.
-pub(crate) async fn publish_all(queue: &Kafka, numbers: std::ops::Range<usize>) {
+pub(crate) async fn open_publisher(queue: &Kafka) -> (KafkaPublisher, Arc<Outcomes>) {
     let outcomes = Outcomes::new();
-    let publisher = queue.publisher(outcomes.clone()).await.unwrap();
-    for number in numbers.clone() {
+    (queue.publisher(outcomes.clone()).await.unwrap(), outcomes)
+}
+
+/// Publishes `numbers`, each with its number as the token, without waiting for the outcomes.
+pub(crate) async fn send(publisher: &KafkaPublisher, numbers: impl IntoIterator<Item = usize>) {
+    for number in numbers {
         let _ = publisher.publish(numbered(number), Token(number as u64)).await.unwrap();
     }
+}
+
+/// Publishes `numbers` and waits until each is acknowledged.
+pub(crate) async fn publish_all(queue: &Kafka, numbers: std::ops::Range<usize>) {
+    let (publisher, outcomes) = open_publisher(queue).await;
+    send(&publisher, numbers.clone()).await;
     assert_eq!(publisher.flush(PATIENCE).await, 0);
     assert_eq!(outcomes.count(Outcome::Acknowledged), numbers.len());
+}
+
+pub(crate) async fn subscribe(queue: &Kafka) -> KafkaSubscriber {
+    queue.subscriber(options(queue.config())).await.unwrap()
+}
+
+/// Receives and acknowledges one message, and returns its number.
+pub(crate) async fn take(subscriber: &mut KafkaSubscriber) -> usize {
+    let delivery = receive(subscriber).await;
+    let number = number_of(&delivery);
+    delivery.ack().await.unwrap();
+    number
 }
 
 pub(crate) async fn receive(subscriber: &mut KafkaSubscriber) -> KafkaDelivery {

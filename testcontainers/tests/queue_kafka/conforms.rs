@@ -6,8 +6,9 @@ use std::time::Duration;
 use queuebench_system::queue::QueueError;
 use queuebench_system::queue::conformance::{self, Capabilities, Factory, Full, Requirements};
 use queuebench_system::queue::kafka::{Kafka, KafkaConfig, Transactions};
+use queuebench_testcontainers::Server;
 
-use super::common::own_broker;
+use super::common::own_server;
 
 struct Topics {
     brokers: String,
@@ -47,7 +48,7 @@ impl Factory for Topics {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kafka_conforms_across_a_restart_with_and_without_transactions() {
-    let Some(broker) = own_broker().await else { return };
+    let Some(broker) = own_server(Server::Kafka).await else { return };
     for transactional in [false, true] {
         let topics = Topics::new(broker.address(), transactional);
         let report = conformance::run_all_disturbed(&topics, async || {

@@ -11,8 +11,8 @@ use queuebench_system::queue::{
 };
 
 use super::common::{
-    Outcomes, PATIENCE, eventually, fresh, number_of, numbered, open, options, publish_all, receive,
-    shared_broker, stays_silent,
+    Outcomes, PATIENCE, eventually, fresh, number_of, numbered, open, open_publisher, options, publish_all,
+    receive, send, shared_broker, stays_silent, subscribe, take,
 };
 
 #[test]
@@ -47,10 +47,9 @@ async fn the_first_message_does_not_wait_for_the_producers_id() {
     let mut config = fresh(brokers, "first");
     config.linger_ms = 0;
     let queue = open(config).await;
-    let outcomes = Outcomes::new();
-    let publisher = queue.publisher(outcomes.clone()).await.unwrap();
+    let (publisher, _) = open_publisher(&queue).await;
     let started = Instant::now();
-    let _ = publisher.publish(numbered(0), Token(0)).await.unwrap();
+    send(&publisher, [0]).await;
     assert_eq!(publisher.flush(PATIENCE).await, 0);
     assert!(started.elapsed() < Duration::from_millis(400), "{:?}", started.elapsed());
     queue.remove().await.unwrap();
@@ -63,7 +62,7 @@ async fn only_uncommitted_messages_are_redelivered_after_a_restart() {
     config.partitions = 1;
     let queue = open(config.clone()).await;
     publish_all(&queue, 0..10).await;
-    let mut first = queue.subscriber(options(queue.config())).await.unwrap();
+    let mut first = subscribe(&queue).await;
     let mut held = Vec::new();
     for number in 0..10 {
         let delivery = receive(&mut first).await;
@@ -77,11 +76,9 @@ async fn only_uncommitted_messages_are_redelivered_after_a_restart() {
     );
     drop(held);
     let again = open(config).await;
-    let mut second = again.subscriber(options(again.config())).await.unwrap();
+    let mut second = subscribe(&again).await;
     for number in 4..10 {
-        let delivery = receive(&mut second).await;
-        assert_eq!(number_of(&delivery), number);
-        delivery.ack().await.unwrap();
+        assert_eq!(take(&mut second).await, number);
     }
     assert!(stays_silent(&mut second).await);
     queue.remove().await.unwrap();
@@ -92,7 +89,7 @@ async fn a_nacked_or_dropped_delivery_is_redelivered_with_its_count_after_its_de
     let Some(brokers) = shared_broker() else { return };
     let queue = open(fresh(brokers, "nack")).await;
     publish_all(&queue, 0..1).await;
-    let mut subscriber = queue.subscriber(options(queue.config())).await.unwrap();
+    let mut subscriber = subscribe(&queue).await;
     let delivery = receive(&mut subscriber).await;
     assert_eq!(delivery.attempt(), None, "Kafka does not know");
     drop(delivery);
@@ -146,7 +143,7 @@ async fn a_partition_that_moves_takes_its_unanswered_messages_along() {
     let Some(brokers) = shared_broker() else { return };
     let queue = open(fresh(brokers, "rebalance")).await;
     publish_all(&queue, 0..64).await;
-    let mut one = queue.subscriber(options(queue.config())).await.unwrap();
+    let mut one = subscribe(&queue).await;
     let mut held = Vec::new();
     let mut done = BTreeSet::new();
     for position in 0..64 {
@@ -158,11 +155,9 @@ async fn a_partition_that_moves_takes_its_unanswered_messages_along() {
             held.push(delivery);
         }
     }
-    let mut two = queue.subscriber(options(queue.config())).await.unwrap();
+    let mut two = subscribe(&queue).await;
     // Its share of the partitions, from the first message that was not processed in each.
-    let first = receive(&mut two).await;
-    let mut moved = BTreeSet::from([number_of(&first)]);
-    first.ack().await.unwrap();
+    let mut moved = BTreeSet::from([take(&mut two).await]);
     let (mut refused, mut taken) = (0, 0);
     for delivery in held {
         let number = number_of(&delivery);
@@ -180,9 +175,7 @@ async fn a_partition_that_moves_takes_its_unanswered_messages_along() {
     assert!(refused > 0, "no partition moved");
     assert!(taken > 0, "all partitions moved");
     while done.union(&moved).count() < 64 {
-        let delivery = receive(&mut two).await;
-        moved.insert(number_of(&delivery));
-        delivery.ack().await.unwrap();
+        moved.insert(take(&mut two).await);
     }
     queue.close(PATIENCE).await.unwrap();
     queue.remove().await.unwrap();
@@ -215,11 +208,8 @@ async fn a_publisher_dropped_with_messages_in_flight_still_sends_and_reports_the
     let mut config = fresh(brokers, "dropped");
     config.linger_ms = 200;
     let queue = open(config).await;
-    let outcomes = Outcomes::new();
-    let publisher = queue.publisher(outcomes.clone()).await.unwrap();
-    for number in 0..100 {
-        let _ = publisher.publish(numbered(number), Token(number as u64)).await.unwrap();
-    }
+    let (publisher, outcomes) = open_publisher(&queue).await;
+    send(&publisher, 0..100).await;
     assert_eq!(outcomes.len(), 0, "the batch still waits");
     drop(publisher);
     eventually("outcomes", async || outcomes.count(Outcome::Acknowledged), |count| *count == 100).await;
@@ -230,8 +220,7 @@ async fn a_publisher_dropped_with_messages_in_flight_still_sends_and_reports_the
 async fn closing_gives_every_accepted_message_an_outcome_and_refuses_the_rest() {
     let Some(brokers) = shared_broker() else { return };
     let queue = Arc::new(open(fresh(brokers, "closing")).await);
-    let outcomes = Outcomes::new();
-    let publisher = queue.publisher(outcomes.clone()).await.unwrap();
+    let (publisher, outcomes) = open_publisher(&queue).await;
     let publishing = tokio::spawn(async move {
         let mut accepted = 0;
         loop {
@@ -259,8 +248,7 @@ async fn what_the_topic_refuses_is_rejected_and_the_others_go_on() {
     // The broker takes nothing without a key for a compacted topic.
     config.topic_settings.insert("cleanup.policy".to_owned(), "compact".to_owned());
     let queue = open(config).await;
-    let outcomes = Outcomes::new();
-    let publisher = queue.publisher(outcomes.clone()).await.unwrap();
+    let (publisher, outcomes) = open_publisher(&queue).await;
     for (token, key) in [(0, "k"), (1, ""), (2, "k")] {
         let _ = publisher.publish(Message::new("payload").with_key(key), Token(token)).await.unwrap();
         assert_eq!(publisher.flush(PATIENCE).await, 0);
@@ -275,7 +263,7 @@ async fn what_the_topic_refuses_is_rejected_and_the_others_go_on() {
 async fn headers_that_kafka_cannot_carry_are_refused_by_name() {
     let Some(brokers) = shared_broker() else { return };
     let queue = open(fresh(brokers, "headers")).await;
-    let publisher = queue.publisher(Outcomes::new()).await.unwrap();
+    let (publisher, _) = open_publisher(&queue).await;
     let mut message = numbered(0);
     message.headers.push((b"message_id"[..].into(), b"other"[..].into()));
     let error = publisher.publish(message, Token(0)).await.unwrap_err();

@@ -3,48 +3,42 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use queuebench_system::queue::{Delivery, Outcome, Publisher, Queue, Token, UnknownReason};
+use queuebench_system::queue::{Delivery, Outcome, Publisher, Queue, UnknownReason};
+use queuebench_testcontainers::Server;
 
 use super::common::{
-    Outcomes, PATIENCE, eventually, fresh, number_of, numbered, open, options, options_as, own_broker,
-    receive,
+    PATIENCE, eventually, fresh, number_of, open, open_publisher, options_as, own_server, receive, send,
+    subscribe,
 };
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_that_restarts_or_freezes_loses_nothing_that_was_acknowledged() {
-    let Some(broker) = own_broker().await else { return };
+    let Some(broker) = own_server(Server::Kafka).await else { return };
     let mut config = fresh(broker.address(), "faults");
     config.delivery_timeout_ms = 60_000;
     // After a restart a consumer can get nothing until its former session has timed out.
     config.session_timeout_ms = 6_000;
     let queue = open(config.clone()).await;
-    let outcomes = Outcomes::new();
-    let publisher = queue.publisher(outcomes.clone()).await.unwrap();
-    let mut subscriber = queue.subscriber(options(queue.config())).await.unwrap();
+    let (publisher, outcomes) = open_publisher(&queue).await;
+    let mut subscriber = subscribe(&queue).await;
 
     // Restarted twice (by SIGKILL, then gracefully) and frozen once while messages go out.
     let mut sent = 0;
     for fault in 0..3 {
-        for _ in 0..500 {
-            let _ = publisher.publish(numbered(sent), Token(sent as u64)).await.unwrap();
-            sent += 1;
-        }
+        send(&publisher, sent..sent + 500).await;
+        sent += 500;
         match fault {
             0 => {
                 broker.kill().await.unwrap();
-                for _ in 0..200 {
-                    let _ = publisher.publish(numbered(sent), Token(sent as u64)).await.unwrap();
-                    sent += 1;
-                }
+                send(&publisher, sent..sent + 200).await;
+                sent += 200;
                 broker.restart().await.unwrap();
             }
             1 => broker.restart().await.unwrap(),
             _ => {
                 broker.pause().await.unwrap();
-                for _ in 0..200 {
-                    let _ = publisher.publish(numbered(sent), Token(sent as u64)).await.unwrap();
-                    sent += 1;
-                }
+                send(&publisher, sent..sent + 200).await;
+                sent += 200;
                 assert!(publisher.flush(Duration::from_millis(300)).await > 0, "a frozen broker answered");
                 broker.resume().await.unwrap();
             }
@@ -75,26 +69,19 @@ async fn a_broker_that_restarts_or_freezes_loses_nothing_that_was_acknowledged()
     config.delivery_timeout_ms = 1_500;
     config.request_timeout_ms = 1_000;
     let impatient = open(config).await;
-    let outcomes = Outcomes::new();
-    let publisher = impatient.publisher(outcomes.clone()).await.unwrap();
-    let _ = publisher.publish(numbered(0), Token(0)).await.unwrap();
+    let (publisher, outcomes) = open_publisher(&impatient).await;
+    send(&publisher, [0]).await;
     assert_eq!(publisher.flush(PATIENCE).await, 0);
     broker.pause().await.unwrap();
-    let _ = publisher.publish(numbered(1), Token(1)).await.unwrap();
+    send(&publisher, [1]).await;
     eventually("an outcome", async || outcomes.len(), |count| *count == 2).await;
     broker.resume().await.unwrap();
     assert_eq!(outcomes.of(1), Some(Outcome::Unknown(UnknownReason::TimedOut)));
 
     // Closing while the broker is gone ends at its deadline and leaves no message without an outcome.
-    let (outcomes, publisher) = {
-        let outcomes = Outcomes::new();
-        let publisher = queue.publisher(outcomes.clone()).await.unwrap();
-        (outcomes, publisher)
-    };
+    let (publisher, outcomes) = open_publisher(&queue).await;
     broker.kill().await.unwrap();
-    for number in 0..10 {
-        let _ = publisher.publish(numbered(number), Token(number as u64)).await.unwrap();
-    }
+    send(&publisher, 0..10).await;
     let error = queue.close(Duration::from_secs(1)).await.unwrap_err().to_string();
     assert!(error.contains("10 messages unanswered"), "{error}");
     eventually("outcomes after close", async || outcomes.len(), |count| *count == 10).await;

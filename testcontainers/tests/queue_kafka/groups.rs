@@ -4,13 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
-use queuebench_system::queue::{Delivery, Queue};
+use queuebench_system::queue::Queue;
 use rdkafka::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 
-use super::common::{
-    PATIENCE, eventually, fresh, number_of, open, options, publish_all, receive, shared_broker,
-};
+use super::common::{PATIENCE, eventually, fresh, open, options, publish_all, shared_broker, take};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_subscriber_joins_a_group_that_uses_round_robin_assignment() {
@@ -60,9 +58,7 @@ async fn the_newer_group_protocol_serves_too() {
     let mut subscriber = queue.subscriber(options(&config)).await.unwrap();
     let mut received = BTreeSet::new();
     while received.len() < 100 {
-        let delivery = receive(&mut subscriber).await;
-        received.insert(number_of(&delivery));
-        delivery.ack().await.unwrap();
+        received.insert(take(&mut subscriber).await);
     }
     queue.close(PATIENCE).await.unwrap();
     queue.remove().await.unwrap();

@@ -5,7 +5,6 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use queuebench_system::queue::kafka::{Kafka, KafkaConfig, Sasl, SaslMechanism, Secret, Tls};
-use queuebench_system::queue::{Delivery, Queue};
 use queuebench_testcontainers::{
     Credentials, External, Port, Provisioner, Running, Server, StartOptions, Via, require, start,
 };
@@ -14,7 +13,7 @@ use tempfile::TempDir;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use super::common::{PATIENCE, eventually, fresh, number_of, open, options, publish_all, receive};
+use super::common::{PATIENCE, eventually, fresh, open, publish_all, subscribe, take};
 
 const USER: &str = "bench";
 const PASSWORD: &str = "r1ght";
@@ -157,12 +156,10 @@ async fn messages_go_through_tls_after_a_login_and_what_is_wrong_is_named() {
         eventually("log in", refusal, Option::is_none).await;
         let queue = open(config).await;
         publish_all(&queue, 0..20).await;
-        let mut subscriber = queue.subscriber(options(queue.config())).await.unwrap();
+        let mut subscriber = subscribe(&queue).await;
         let mut received = Vec::new();
         for _ in 0..20 {
-            let delivery = receive(&mut subscriber).await;
-            received.push(number_of(&delivery));
-            delivery.ack().await.unwrap();
+            received.push(take(&mut subscriber).await);
         }
         received.sort_unstable();
         assert_eq!(received, (0..20).collect::<Vec<_>>());

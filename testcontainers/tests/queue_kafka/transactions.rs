@@ -9,8 +9,8 @@ use queuebench_system::queue::{
 };
 
 use super::common::{
-    Outcomes, PATIENCE, eventually, fresh, number_of, numbered, open, options, options_as, receive,
-    shared_broker, stays_silent,
+    PATIENCE, eventually, fresh, numbered, open, open_publisher, options_as, receive, send, shared_broker,
+    stays_silent, subscribe, take,
 };
 
 fn transactional(brokers: &str, name: &str) -> KafkaConfig {
@@ -26,16 +26,13 @@ async fn messages_become_visible_with_their_group_and_only_then_are_acknowledged
     config.transactions.as_mut().unwrap().interval_ms = 20_000;
     let queue = open(config.clone()).await;
     assert_eq!(queue.promise().delivery, DeliveryPromise::ExactlyOnce);
-    let mut reader = queue.subscriber(options(queue.config())).await.unwrap();
+    let mut reader = subscribe(&queue).await;
     config.transactions = None;
     let dirty = open(config).await;
     let mut dirty_reader = dirty.subscriber(options_as("dirty", dirty.config())).await.unwrap();
 
-    let outcomes = Outcomes::new();
-    let publisher = queue.publisher(outcomes.clone()).await.unwrap();
-    for number in 0..50 {
-        let _ = publisher.publish(numbered(number), Token(number as u64)).await.unwrap();
-    }
+    let (publisher, outcomes) = open_publisher(&queue).await;
+    send(&publisher, 0..50).await;
     // They are in the log already, as a reader of uncommitted data sees.
     for _ in 0..50 {
         receive(&mut dirty_reader).await.ack().await.unwrap();
@@ -46,9 +43,7 @@ async fn messages_become_visible_with_their_group_and_only_then_are_acknowledged
     assert_eq!(outcomes.count(Outcome::Acknowledged), 50);
     let mut seen = BTreeSet::new();
     for _ in 0..50 {
-        let delivery = receive(&mut reader).await;
-        assert!(seen.insert(number_of(&delivery)));
-        delivery.ack().await.unwrap();
+        assert!(seen.insert(take(&mut reader).await));
     }
     dirty.close(PATIENCE).await.unwrap();
     queue.close(PATIENCE).await.unwrap();
@@ -62,13 +57,13 @@ async fn messages_behind_an_open_transaction_count_as_waiting() {
     config.transactions.as_mut().unwrap().interval_ms = 20_000;
     let queue = open(config.clone()).await;
     let plain = open(KafkaConfig { transactions: None, ..config }).await;
-    let mut dirty_reader = plain.subscriber(options(plain.config())).await.unwrap();
-    let undecided = queue.publisher(Outcomes::new()).await.unwrap();
-    let _ = undecided.publish(numbered(0), Token(0)).await.unwrap();
+    let mut dirty_reader = subscribe(&plain).await;
+    let (undecided, _) = open_publisher(&queue).await;
+    send(&undecided, [0]).await;
     receive(&mut dirty_reader).await.ack().await.unwrap();
 
-    let publisher = plain.publisher(Outcomes::new()).await.unwrap();
-    let _ = publisher.publish(numbered(1), Token(1)).await.unwrap();
+    let (publisher, _) = open_publisher(&plain).await;
+    send(&publisher, [1]).await;
     assert_eq!(publisher.flush(PATIENCE).await, 0);
     assert_eq!(queue.depth().await.unwrap().ready, Some(2));
     plain.close(PATIENCE).await.unwrap();
@@ -82,19 +77,14 @@ async fn groups_end_by_number_and_by_age_and_many_follow_each_other() {
     let mut config = transactional(brokers, "groups");
     config.transactions.as_mut().unwrap().max_messages = 100;
     let queue = open(config).await;
-    let outcomes = Outcomes::new();
-    let publisher = queue.publisher(outcomes.clone()).await.unwrap();
-    for number in 0..1_050 {
-        let _ = publisher.publish(numbered(number), Token(number as u64)).await.unwrap();
-    }
+    let (publisher, outcomes) = open_publisher(&queue).await;
+    send(&publisher, 0..1_050).await;
     // Nobody flushes: the last half-full group ends by its age.
     eventually("outcomes", async || outcomes.count(Outcome::Acknowledged), |count| *count == 1_050).await;
-    let mut reader = queue.subscriber(options(queue.config())).await.unwrap();
+    let mut reader = subscribe(&queue).await;
     let mut seen = BTreeSet::new();
     while seen.len() < 1_050 {
-        let delivery = receive(&mut reader).await;
-        assert!(seen.insert(number_of(&delivery)), "twice");
-        delivery.ack().await.unwrap();
+        assert!(seen.insert(take(&mut reader).await), "twice");
     }
     queue.close(PATIENCE).await.unwrap();
     queue.remove().await.unwrap();
@@ -109,26 +99,21 @@ async fn an_aborted_group_is_rejected_and_never_seen() {
     config.topic_settings.insert("cleanup.policy".to_owned(), "compact".to_owned());
     config.partitions = 1;
     let queue = open(config).await;
-    let mut reader = queue.subscriber(options(queue.config())).await.unwrap();
-    let outcomes = Outcomes::new();
-    let publisher = queue.publisher(outcomes.clone()).await.unwrap();
-    for number in 0..10 {
-        let _ = publisher.publish(numbered(number), Token(number as u64)).await.unwrap();
-    }
+    let mut reader = subscribe(&queue).await;
+    let (publisher, outcomes) = open_publisher(&queue).await;
+    send(&publisher, 0..10).await;
     let _ = publisher.publish(numbered(10).with_key(""), Token(10)).await.unwrap();
     assert_eq!(publisher.flush(PATIENCE).await, 0);
     assert_eq!(outcomes.count(Outcome::Rejected(RejectReason::NotSent)), 11);
     // The refused batch leaves a gap in the partition's sequence numbers, which may cost one more group.
     for number in [11, 12] {
-        let _ = publisher.publish(numbered(number), Token(number as u64)).await.unwrap();
+        send(&publisher, [number]).await;
         assert_eq!(publisher.flush(PATIENCE).await, 0);
     }
     let first = if outcomes.of(11) == Some(Outcome::Rejected(RejectReason::NotSent)) { 12 } else { 11 };
     for number in first..=12 {
         assert_eq!(outcomes.of(number as u64), Some(Outcome::Acknowledged));
-        let delivery = receive(&mut reader).await;
-        assert_eq!(number_of(&delivery), number, "something of an aborted group was seen");
-        delivery.ack().await.unwrap();
+        assert_eq!(take(&mut reader).await, number, "something of an aborted group was seen");
     }
     assert!(stays_silent(&mut reader).await);
     queue.close(PATIENCE).await.unwrap();
@@ -140,17 +125,15 @@ async fn a_second_producer_of_the_same_name_fences_the_first() {
     let Some(brokers) = shared_broker() else { return };
     let config = transactional(brokers, "fenced");
     let old = open(config.clone()).await;
-    let old_outcomes = Outcomes::new();
-    let old_publisher = old.publisher(old_outcomes.clone()).await.unwrap();
-    let _ = old_publisher.publish(numbered(0), Token(0)).await.unwrap();
+    let (old_publisher, old_outcomes) = open_publisher(&old).await;
+    send(&old_publisher, [0]).await;
     assert_eq!(old_publisher.flush(PATIENCE).await, 0);
     let new = open(config).await;
-    let new_outcomes = Outcomes::new();
-    let new_publisher = new.publisher(new_outcomes.clone()).await.unwrap();
-    let _ = new_publisher.publish(numbered(1), Token(1)).await.unwrap();
+    let (new_publisher, new_outcomes) = open_publisher(&new).await;
+    send(&new_publisher, [1]).await;
     assert_eq!(new_publisher.flush(PATIENCE).await, 0);
     assert_eq!(new_outcomes.of(1), Some(Outcome::Acknowledged));
-    let _ = old_publisher.publish(numbered(2), Token(2)).await.unwrap();
+    send(&old_publisher, [2]).await;
     assert_eq!(old_publisher.flush(PATIENCE).await, 0);
     assert!(
         matches!(old_outcomes.of(2), Some(Outcome::Unknown(_) | Outcome::Rejected(_))),
@@ -159,12 +142,10 @@ async fn a_second_producer_of_the_same_name_fences_the_first() {
     );
     let error = old_publisher.publish(numbered(3), Token(3)).await.unwrap_err();
     assert!(matches!(error, PublishError::Client { .. }), "{error}");
-    let mut reader = new.subscriber(options(new.config())).await.unwrap();
+    let mut reader = subscribe(&new).await;
     let mut seen = BTreeSet::new();
     for _ in 0..2 {
-        let delivery = receive(&mut reader).await;
-        seen.insert(number_of(&delivery));
-        delivery.ack().await.unwrap();
+        seen.insert(take(&mut reader).await);
     }
     assert_eq!(seen, BTreeSet::from([0, 1]));
     assert!(stays_silent(&mut reader).await);

@@ -1,4 +1,4 @@
-//! What the tests of every backend do.
+//! Helpers shared by the tests of every backend.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use queuebench_queue::client::{Client, QueueSpec};
 use queuebench_queue::conformance::{self, Capabilities, Factory, Requirements};
-use queuebench_queue::{Credentials, Durability, QueueError};
+use queuebench_queue::{Acknowledge, Credentials, Durability, QueueError, SubscribeOptions};
 use queuebench_testcontainers::{Running, StartOptions, Via, start};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
@@ -34,10 +34,14 @@ pub(crate) async fn open<C: Client>(address: &str, settings: &Value) -> Result<C
     C::connect(serde_json::from_value(config).unwrap()).await
 }
 
+pub(crate) fn options(prefetch: usize) -> SubscribeOptions {
+    SubscribeOptions { group: "g".to_owned(), prefetch, acknowledge: Acknowledge::Explicit }
+}
+
 pub(crate) struct Queues<C> {
     address: String,
     settings: Value,
-    pub(crate) can: Capabilities,
+    pub(crate) capabilities: Capabilities,
     client: std::marker::PhantomData<C>,
 }
 
@@ -46,7 +50,7 @@ impl<C: Client> Queues<C> {
         Self {
             address: address.to_owned(),
             settings,
-            can: Capabilities::plain(PATIENCE),
+            capabilities: Capabilities::plain(PATIENCE),
             client: Default::default(),
         }
     }
@@ -65,7 +69,7 @@ impl<C: Client> Factory for Queues<C> {
     type Queue = C;
 
     fn capabilities(&self) -> Capabilities {
-        self.can
+        self.capabilities
     }
 
     async fn open(&self, _: Requirements) -> Result<C, QueueError> {
@@ -73,7 +77,7 @@ impl<C: Client> Factory for Queues<C> {
     }
 }
 
-/// Carries 1 MiB through a proxy that ends TLS, and refuses that proxy without its certificate. A client that
+/// Sends 1 MiB through a TLS-terminating proxy, and checks that an untrusted certificate is refused. A client that
 /// `asks_first` gets PostgreSQL's positive reply to its `SSLRequest`.
 pub(crate) async fn speaks_tls<C: Client>(server: &Running, asks_first: bool) {
     let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();

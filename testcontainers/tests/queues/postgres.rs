@@ -4,12 +4,10 @@ use std::time::Duration;
 
 use queuebench_queue::message::Message;
 use queuebench_queue::postgres::Postgres;
-use queuebench_queue::{
-    Acknowledge, Delivery, Durability, Outcome, Producer, Queue, QueueError, SubscribeOptions, Subscriber,
-};
+use queuebench_queue::{Delivery, Durability, Outcome, Producer, Queue, QueueError, Subscriber};
 use serde_json::json;
 
-use crate::common::{PATIENCE, Queues, open, server, speaks_tls};
+use crate::common::{PATIENCE, Queues, open, options, server, speaks_tls};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn postgres_conforms_and_keeps_what_it_acknowledged_when_it_is_killed() {
@@ -19,7 +17,7 @@ async fn postgres_conforms_and_keeps_what_it_acknowledged_when_it_is_killed() {
         let storage = open::<Postgres>(server.address(), &settings).await.unwrap().storage().await;
         assert!(storage.unwrap().unwrap().bytes >= partitions * 8_192, "each partition has an index");
         let mut tables = Queues::<Postgres>::new(server.address(), settings);
-        tables.can.groups = false;
+        tables.capabilities.groups = false;
         tables.conform(&server).await;
     }
     speaks_tls::<Postgres>(&server, true).await;
@@ -52,9 +50,7 @@ async fn a_consumer_that_began_on_an_empty_table_does_not_scan_all_of_it() {
     const COUNT: i64 = 100;
     let Some(server) = server("postgres", Durability::ProcessCrash).await else { return };
     let queue = open::<Postgres>(server.address(), &json!({})).await.unwrap();
-    let options =
-        SubscribeOptions { group: "g".to_owned(), prefetch: 500, acknowledge: Acknowledge::Explicit };
-    let mut subscriber = queue.subscriber(options).await.unwrap();
+    let mut subscriber = queue.subscriber(options(500)).await.unwrap();
     let producer = Producer::open(&queue, 1).await.unwrap();
     for _ in 0..COUNT {
         assert_eq!(producer.publish(Message::new("x")).await.unwrap().await, Outcome::Acknowledged);

@@ -13,7 +13,8 @@ async fn quorum_queues_and_streams_conform_and_keep_what_they_confirmed() {
     for kind in ["quorum", "stream"] {
         let mut queues =
             Queues::<Rabbitmq>::new(server.address(), json!({ "kind": kind, "max_payload_bytes": 1 << 20 }));
-        (queues.can.depth, queues.can.max_payload_bytes) = (kind == "quorum", Some(1 << 20));
+        queues.capabilities.depth = kind == "quorum";
+        queues.capabilities.max_payload_bytes = Some(1 << 20);
         queues.conform(&server).await;
     }
     speaks_tls::<Rabbitmq>(&server, false).await;

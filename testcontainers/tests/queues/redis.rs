@@ -4,15 +4,13 @@ use std::time::Duration;
 
 use queuebench_queue::message::Message;
 use queuebench_queue::redis::Redis;
-use queuebench_queue::{
-    Acknowledge, Delivery, Durability, Outcome, Producer, Queue, QueueError, SubscribeOptions, Subscriber,
-};
+use queuebench_queue::{Delivery, Durability, Outcome, Producer, Queue, QueueError, Subscriber};
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::common::{PATIENCE, Queues, open, server, speaks_tls};
+use crate::common::{PATIENCE, Queues, open, options, server, speaks_tls};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn redis_conforms_and_keeps_what_it_acknowledged_when_it_is_killed() {
@@ -34,8 +32,7 @@ async fn command(address: &str, line: &str) -> String {
 async fn clients_wait_while_a_restarted_server_loads_its_data() {
     let Some(server) = server("redis", Durability::ProcessCrash).await else { return };
     let queue = open::<Redis>(server.address(), &json!({ "answer_timeout_ms": 30_000 })).await.unwrap();
-    let options = SubscribeOptions { group: "g".to_owned(), prefetch: 1, acknowledge: Acknowledge::Explicit };
-    let mut subscriber = queue.subscriber(options).await.unwrap();
+    let mut subscriber = queue.subscriber(options(1)).await.unwrap();
     let producer = Producer::open(&queue, 1).await.unwrap();
     // The server replays these writes for about a second, which spans several attempts of each client.
     assert_eq!(command(server.address(), "CONFIG SET auto-aof-rewrite-percentage 0").await, "+OK\r\n");
@@ -89,23 +86,21 @@ async fn what_all_groups_have_processed_does_not_fill_the_server() {
     const COUNT: usize = 2_000;
     let Some(server) = server("redis", Durability::ProcessCrash).await else { return };
     let queue = open::<Redis>(server.address(), &json!({ "stream": "trimmed" })).await.unwrap();
-    let options =
-        SubscribeOptions { group: "g".to_owned(), prefetch: 500, acknowledge: Acknowledge::Explicit };
-    let mut subscriber = queue.subscriber(options).await.unwrap();
+    let mut subscriber = queue.subscriber(options(500)).await.unwrap();
     let producer = Producer::open(&queue, COUNT).await.unwrap();
     let mut sent = Vec::new();
     for number in 0..COUNT {
         sent.push(producer.publish(Message::new(number.to_string())).await.unwrap());
     }
-    for told in sent {
-        assert_eq!(told.await, Outcome::Acknowledged);
+    for outcome in sent {
+        assert_eq!(outcome.await, Outcome::Acknowledged);
     }
     for number in 0..COUNT {
         let delivery = subscriber.recv().await.unwrap();
         assert_eq!(delivery.message().payload, number.to_string());
         delivery.ack().await.unwrap();
     }
-    // A queue without a group of its own tells the length of the stream.
+    // A queue without a group of its own reports the length of the stream.
     let onlooker =
         open::<Redis>(server.address(), &json!({ "stream": "trimmed", "trim": false })).await.unwrap();
     let trimmed = async {

@@ -96,7 +96,8 @@ async fn agree(cluster: &Cluster, members: &[usize]) {
     .await;
 }
 
-/// Everything that can happen to a member, with a store that has to keep what it acknowledged.
+/// Applies every fault to a member and checks that the store keeps what it acknowledged. Needs a multi-thread runtime:
+/// the links between child processes are tasks of this process, and curl blocks its thread.
 async fn keeps_its_data(backend: Server, via: Via) {
     let label = format!("keeps-{backend}");
     let arguments = match backend {
@@ -165,37 +166,31 @@ async fn keeps_its_data(backend: Server, via: Via) {
     }
 }
 
-// The links of child processes are tasks of this process, which must not wait for curl.
 #[tokio::test(flavor = "multi_thread")]
 async fn our_store_as_child_processes_keeps_its_data_whatever_happens_to_a_member() {
     keeps_its_data(Server::Kv, Via::Native).await;
 }
 
-// The links of child processes are tasks of this process, which must not wait for curl.
 #[tokio::test(flavor = "multi_thread")]
 async fn our_store_in_containers_keeps_its_data_whatever_happens_to_a_member() {
     keeps_its_data(Server::Kv, Via::Docker).await;
 }
 
-// The links of child processes are tasks of this process, which must not wait for curl.
 #[tokio::test(flavor = "multi_thread")]
 async fn etcd_as_child_processes_keeps_its_data_whatever_happens_to_a_member() {
     keeps_its_data(Server::Etcd, Via::Native).await;
 }
 
-// The links of child processes are tasks of this process, which must not wait for curl.
 #[tokio::test(flavor = "multi_thread")]
 async fn etcd_in_containers_keeps_its_data_whatever_happens_to_a_member() {
     keeps_its_data(Server::Etcd, Via::Docker).await;
 }
 
-// The links of child processes are tasks of this process, which must not wait for curl.
 #[tokio::test(flavor = "multi_thread")]
 async fn our_coordination_library_as_child_processes_keeps_its_data_whatever_happens_to_a_member() {
     keeps_its_data(Server::Cluster, Via::Native).await;
 }
 
-// The links of child processes are tasks of this process, which must not wait for curl.
 #[tokio::test(flavor = "multi_thread")]
 async fn our_coordination_library_in_containers_keeps_its_data_whatever_happens_to_a_member() {
     keeps_its_data(Server::Cluster, Via::Docker).await;

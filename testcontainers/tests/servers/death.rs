@@ -41,8 +41,8 @@ async fn hold(server: &Running) {
     std::future::pending::<()>().await;
 }
 
-fn options(via: Via, program: Option<PathBuf>, label: &str) -> StartOptions {
-    StartOptions { program, run_label: label.to_owned(), ..common::options(via) }
+fn options(via: Via, label: &str) -> StartOptions {
+    StartOptions { run_label: label.to_owned(), ..common::options(via) }
 }
 
 #[test]
@@ -50,9 +50,8 @@ fn a_native_server_dies_with_a_killed_parent_and_its_files_are_swept() {
     const NAME: &str = "death::a_native_server_dies_with_a_killed_parent_and_its_files_are_swept";
     let runtime = tokio::runtime::Runtime::new().unwrap();
     if common::is_again(NAME) {
-        let program = std::env::var_os("PROGRAM").map(PathBuf::from);
         return runtime.block_on(async {
-            let server = common::open(Server::Nats, options(Via::Native, program, "killed")).await.unwrap();
+            let server = common::open(Server::Nats, options(Via::Native, "killed")).await.unwrap();
             hold(&server).await;
         });
     }
@@ -75,7 +74,7 @@ fn a_native_server_dies_with_a_killed_parent_and_its_files_are_swept() {
             })
             .await;
         }
-        assert!(directory.exists(), "somebody else has swept");
+        assert!(directory.exists(), "another process swept the directory");
         let swept = sweep(&cache.path().join("queuebench")).await;
         assert!(swept.iter().any(|what| what.contains("killed")), "{swept:?}");
         assert!(!directory.exists());
@@ -91,8 +90,7 @@ fn a_container_of_a_killed_parent_is_swept() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     if common::is_again(NAME) {
         return runtime.block_on(async {
-            let label = std::env::var("LABEL").unwrap_or_else(|_| "killed-container".to_owned());
-            let server = common::open(Server::Nats, options(Via::Docker, None, &label)).await.unwrap();
+            let server = common::open(Server::Nats, options(Via::Docker, "killed-container")).await.unwrap();
             hold(&server).await;
         });
     }
