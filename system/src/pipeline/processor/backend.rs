@@ -23,18 +23,24 @@ mod memory;
 #[cfg(feature = "nats")]
 mod nats;
 
-/// Derives the settings of one kind of queue without connecting.
-type Configure = fn(&ProcessorConfig) -> Result<Queues, ConfigError>;
+/// What the processor knows about one kind of queue.
+#[derive(Clone, Copy)]
+struct Kind {
+    /// Derives the settings without connecting.
+    queues: fn(&ProcessorConfig) -> Result<Queues, ConfigError>,
+    /// The subject or topic of the messages.
+    destination: Option<fn(&ProcessorConfig) -> String>,
+}
 
 /// Every kind of queue that a processor runs over; `None` where this build lacks its client.
-const KINDS: &[(&str, Option<Configure>)] = &[
-    ("memory", Some(memory::queues)),
+const KINDS: &[(&str, Option<Kind>)] = &[
+    ("memory", Some(memory::KIND)),
     #[cfg(feature = "nats")]
-    ("nats", Some(nats::queues)),
+    ("nats", Some(nats::KIND)),
     #[cfg(not(feature = "nats"))]
     ("nats", None),
     #[cfg(feature = "kafka")]
-    ("kafka", Some(kafka::queues)),
+    ("kafka", Some(kafka::KIND)),
     #[cfg(not(feature = "kafka"))]
     ("kafka", None),
 ];
@@ -43,9 +49,6 @@ const KINDS: &[(&str, Option<Configure>)] = &[
 const DEAD_IN_FLIGHT: usize = 256;
 /// How long a queue may take to close when another one could not be opened.
 const CLOSE: Duration = Duration::from_secs(5);
-
-/// The stream name of existing deployments. It has special subject and dead-letter names.
-const DEFAULT_STREAM: &str = "DIPLOM_STREAM";
 
 /// What this build can open.
 static QUEUE_TYPES: LazyLock<String> = LazyLock::new(|| with_kinds(" or composite"));
@@ -106,7 +109,7 @@ fn queues(config: &ProcessorConfig) -> Result<Queues, ConfigError> {
     let wrong = |name, value: &str, wanted| Err(ConfigError::Value { name, value: value.to_owned(), wanted });
     if config.queue_type != "composite" {
         return match kind(&config.queue_type) {
-            Some(configure) => configure(config),
+            Some(kind) => (kind.queues)(config),
             None => wrong("QUEUE_TYPE", &config.queue_type, QUEUE_TYPES.as_str()),
         };
     }
@@ -117,10 +120,10 @@ fn queues(config: &ProcessorConfig) -> Result<Queues, ConfigError> {
     };
     let (mut children, mut dead_letters) = (Vec::new(), Vec::new());
     for provider in config.composite_providers.split(',').map(str::trim) {
-        let Some(configure) = kind(provider) else {
+        let Some(kind) = kind(provider) else {
             return wrong("COMPOSITE_PROVIDERS", &config.composite_providers, PROVIDERS.as_str());
         };
-        let child = configure(config)?;
+        let child = (kind.queues)(config)?;
         children.push(child.messages);
         // A provider that is listed twice gets one dead-letter queue.
         if let Some(dead) = child.dead_letters
@@ -139,13 +142,13 @@ fn queues(config: &ProcessorConfig) -> Result<Queues, ConfigError> {
     Ok(Queues { messages, dead_letters: together(dead_letters) })
 }
 
-/// The NATS subject for messages in `stream`.
-pub(super) fn subject(stream: &str) -> String {
-    if stream == DEFAULT_STREAM { "diplom.messages".to_owned() } else { format!("{stream}.messages") }
+/// The destination that traces show for messages from `backend`. A queue without subjects or topics shows its kind.
+pub(super) fn destination(config: &ProcessorConfig, backend: &str) -> String {
+    kind(backend).and_then(|kind| kind.destination).map_or_else(|| backend.to_owned(), |name| name(config))
 }
 
 /// The kind of this name, if this build has it.
-fn kind(name: &str) -> Option<Configure> {
+fn kind(name: &str) -> Option<Kind> {
     KINDS.iter().find(|(known, _)| *known == name)?.1
 }
 
@@ -251,7 +254,7 @@ mod tests {
     fn no_client_retries_after_the_caller_got_a_failure() {
         let config = ProcessorConfig::default();
         for name in ["nats", "kafka"] {
-            let queue = kind(name).unwrap()(&config).unwrap().messages;
+            let queue = (kind(name).unwrap().queues)(&config).unwrap().messages;
             queue.validate().unwrap();
             let sends_for = match &queue {
                 QueueConfig::Nats(nats) => nats.retry_for_ms,

@@ -11,7 +11,7 @@ use tokio::sync::{Mutex, Semaphore};
 use tokio::time::Instant;
 
 use super::Parts;
-use super::backend::subject;
+use super::backend::destination;
 use super::dead_letters::DeadLetters;
 use super::processing::{Processing, ResultSink};
 use crate::config::ProcessorConfig;
@@ -109,7 +109,7 @@ impl Pool {
         let shared = Arc::new(Shared {
             queue: Arc::clone(queue),
             processing: parts.processing,
-            source: source(config, queue.backend()),
+            source: Source { system: queue.backend(), destination: destination(config, queue.backend()) },
             results: parts.results,
             subscriber: Mutex::new(queue.subscriber(options.clone()).await?),
             options,
@@ -139,16 +139,6 @@ impl Pool {
     pub(super) async fn stop(&self, deadline: Instant) {
         self.lifecycle.finish(deadline).await;
     }
-}
-
-/// Where the messages come from, for their traces.
-fn source(config: &ProcessorConfig, backend: &'static str) -> Source {
-    let destination = match backend {
-        "nats" => subject(&config.nats_stream),
-        "kafka" => config.kafka_topic.clone(),
-        other => other.to_owned(),
-    };
-    Source { system: backend, destination }
 }
 
 async fn work<Q: Queue, P: Processing>(shared: Arc<Shared<Q, P>>) {

@@ -3,10 +3,12 @@
 use queuebench_queue::QueueConfig;
 use queuebench_queue::kafka::{Compression, KafkaConfig, Sasl, SaslMechanism, Secret, Tls};
 
-use super::Queues;
+use super::{Kind, Queues};
 use crate::config::{ConfigError, KafkaAccess, ProcessorConfig};
 
-pub(super) fn queues(config: &ProcessorConfig) -> Result<Queues, ConfigError> {
+pub(super) const KIND: Kind = Kind { queues, destination: Some(|config| config.kafka_topic.clone()) };
+
+fn queues(config: &ProcessorConfig) -> Result<Queues, ConfigError> {
     let (login, encryption) = config.kafka_access.wanted()?;
     let messages = KafkaConfig {
         partitions: config.kafka_partitions,

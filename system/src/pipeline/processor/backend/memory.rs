@@ -2,10 +2,12 @@
 
 use queuebench_queue::{MemoryConfig, QueueConfig};
 
-use super::Queues;
+use super::{Kind, Queues};
 use crate::config::{ConfigError, ProcessorConfig};
 
-pub(super) fn queues(config: &ProcessorConfig) -> Result<Queues, ConfigError> {
+pub(super) const KIND: Kind = Kind { queues, destination: None };
+
+fn queues(config: &ProcessorConfig) -> Result<Queues, ConfigError> {
     let capacity = usize::try_from(config.queue_size).unwrap_or(usize::MAX);
     let messages = QueueConfig::Memory(MemoryConfig { capacity, ..MemoryConfig::default() });
     Ok(Queues { messages, dead_letters: None })

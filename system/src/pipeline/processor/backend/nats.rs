@@ -3,10 +3,20 @@
 use queuebench_queue::QueueConfig;
 use queuebench_queue::nats::{NatsConfig, NatsRetention, take_login};
 
-use super::{DEFAULT_STREAM, Queues, subject};
+use super::{Kind, Queues};
 use crate::config::{ConfigError, ProcessorConfig};
 
-pub(super) fn queues(config: &ProcessorConfig) -> Result<Queues, ConfigError> {
+pub(super) const KIND: Kind = Kind { queues, destination: Some(|config| subject(&config.nats_stream)) };
+
+/// The stream name of existing deployments. It has special subject and dead-letter names.
+const DEFAULT_STREAM: &str = "DIPLOM_STREAM";
+
+/// The NATS subject for messages in `stream`.
+fn subject(stream: &str) -> String {
+    if stream == DEFAULT_STREAM { "diplom.messages".to_owned() } else { format!("{stream}.messages") }
+}
+
+fn queues(config: &ProcessorConfig) -> Result<Queues, ConfigError> {
     let (servers, auth) = take_login(&config.nats_url);
     let messages = NatsConfig {
         servers,
