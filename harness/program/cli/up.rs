@@ -43,12 +43,9 @@ impl Up {
             )
             .into());
         }
-        let members = match self.subject {
-            Backend::Kv => Some(Server::Kv),
-            Backend::Etcd => Some(Server::Etcd),
-            Backend::Cluster => Some(Server::Cluster),
-            _ => None,
-        };
+        let members = Server::ALL
+            .into_iter()
+            .find(|server| server.has_members() && server.name() == self.subject.name());
         if members.is_none() && self.nodes.is_some() {
             return Err(Usage(format!(
                 "{} has no members: --nodes applies to stores and clusters",

@@ -16,10 +16,8 @@ const REQUEST_OVERHEAD_BYTES: usize = 1024;
 /// server sets it. `is_given` says whether a server was given by address.
 pub fn longest_message(backend: Backend, config: &Value, is_given: impl Fn(Server) -> bool) -> Option<usize> {
     let of_ours = |server, limit| (!is_given(server)).then_some(limit);
-    match backend {
-        Backend::Kv => return of_ours(Server::Kv, REQUEST_BYTES_MAX - REQUEST_OVERHEAD_BYTES),
-        Backend::Etcd => return of_ours(Server::Etcd, REQUEST_BYTES_MAX - REQUEST_OVERHEAD_BYTES),
-        _ => {}
+    if backend.is_store() {
+        return of_ours(*backend.servers().first()?, REQUEST_BYTES_MAX - REQUEST_OVERHEAD_BYTES);
     }
     match SubjectConfig::deserialize(config).ok()? {
         SubjectConfig::Pipeline(_) => Some(PipelinePublisher::MAX_PAYLOAD_BYTES),
