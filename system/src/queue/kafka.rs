@@ -86,24 +86,26 @@ impl Kafka {
     /// # Errors
     /// [`QueueError::Setting`] before connecting, [`QueueError::Unreachable`] with librdkafka's last errors,
     /// [`QueueError::Clash`] naming every setting of an existing topic that differs.
-    pub async fn open(config: KafkaConfig) -> Result<Self, QueueError> {
-        config.validate()?;
-        config.client.expect_tuned(BACKEND)?;
-        let counters = Arc::new(Counters::default());
-        let status = Arc::new(ClientStatus::new(Arc::clone(&counters)));
-        let settings = config.clone();
-        let admin = blocking::run("open", move || Admin::open(settings, status)).await??;
-        tracing::info!(topic = config.topic, created = admin.created(), "topic open");
-        Ok(Self(Arc::new(Inner {
-            config,
-            admin,
-            counters,
-            publishers: Arc::default(),
-            opened: AtomicUsize::new(0),
-            subscribers: Mutex::default(),
-            groups: Mutex::default(),
-            closed: AtomicBool::new(false),
-        })))
+    pub fn open(config: KafkaConfig) -> impl Future<Output = Result<Self, QueueError>> + Send {
+        crate::compiled_here(async move {
+            config.validate()?;
+            config.client.expect_tuned(BACKEND)?;
+            let counters = Arc::new(Counters::default());
+            let status = Arc::new(ClientStatus::new(Arc::clone(&counters)));
+            let settings = config.clone();
+            let admin = blocking::run("open", move || Admin::open(settings, status)).await??;
+            tracing::info!(topic = config.topic, created = admin.created(), "topic open");
+            Ok(Self(Arc::new(Inner {
+                config,
+                admin,
+                counters,
+                publishers: Arc::default(),
+                opened: AtomicUsize::new(0),
+                subscribers: Mutex::default(),
+                groups: Mutex::default(),
+                closed: AtomicBool::new(false),
+            })))
+        })
     }
 
     /// The settings it was opened with.

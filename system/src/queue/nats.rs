@@ -123,27 +123,30 @@ impl Nats {
     /// # Errors
     /// [`QueueError::Setting`] for an invalid setting, [`QueueError::Unreachable`] when no server answers in time,
     /// [`QueueError::Clash`] when the stream exists with other settings, else [`QueueError::Failed`].
-    pub async fn open(mut config: NatsConfig) -> Result<Self, QueueError> {
-        config.validate()?;
-        config.client.expect_tuned(BACKEND)?;
-        let client = connect::connect(&config, "queuebench-control", 64, Arc::new(|_: &Event| ())).await?;
-        settings::check_durability(&config).await?;
-        let js = jetstream::new(client);
-        let stream_created = stream::ensure_stream(&js, &mut config).await?;
-        Ok(Self {
-            inner: Arc::new(Inner {
-                config: Arc::new(config),
-                counters: Arc::default(),
-                js,
-                stream_created,
-                publishing: tokio::sync::Mutex::default(),
-                next_connection: AtomicUsize::new(0),
-                consuming: tokio::sync::Mutex::default(),
-                groups: Mutex::default(),
-                stop: CancellationToken::new(),
-                closed: CancellationToken::new(),
-                tasks: TaskTracker::new(),
-            }),
+    pub fn open(mut config: NatsConfig) -> impl Future<Output = Result<Self, QueueError>> + Send {
+        compiled_here(async move {
+            config.validate()?;
+            config.client.expect_tuned(BACKEND)?;
+            let client =
+                connect::connect(&config, "queuebench-control", 64, Arc::new(|_: &Event| ())).await?;
+            settings::check_durability(&config).await?;
+            let js = jetstream::new(client);
+            let stream_created = stream::ensure_stream(&js, &mut config).await?;
+            Ok(Self {
+                inner: Arc::new(Inner {
+                    config: Arc::new(config),
+                    counters: Arc::default(),
+                    js,
+                    stream_created,
+                    publishing: tokio::sync::Mutex::default(),
+                    next_connection: AtomicUsize::new(0),
+                    consuming: tokio::sync::Mutex::default(),
+                    groups: Mutex::default(),
+                    stop: CancellationToken::new(),
+                    closed: CancellationToken::new(),
+                    tasks: TaskTracker::new(),
+                }),
+            })
         })
     }
 }

@@ -55,31 +55,36 @@ impl ConnectionError {
 }
 
 /// Connects, and retries until the connect timeout. Each `NOTIFY` signals `wakeup`.
-pub(super) async fn open(config: &PostgresConfig, wakeup: Option<Arc<Notify>>) -> Result<Client, QueueError> {
-    let deadline = Instant::now() + config.connect_timeout();
-    loop {
-        let left = deadline.saturating_duration_since(Instant::now());
-        let failure = match timeout(left, connect(config, wakeup.clone())).await {
-            Ok(Ok(client)) => return Ok(client),
-            Ok(Err(failure)) => failure,
-            Err(_) => ConnectionError::TimedOut(left),
-        };
-        if failure.is_login() {
-            return Err(failed("the server refused the log-in"));
+pub(super) fn open(
+    config: &PostgresConfig,
+    wakeup: Option<Arc<Notify>>,
+) -> impl Future<Output = Result<Client, QueueError>> + Send {
+    crate::compiled_here(async move {
+        let deadline = Instant::now() + config.connect_timeout();
+        loop {
+            let left = deadline.saturating_duration_since(Instant::now());
+            let failure = match timeout(left, connect(config, wakeup.clone())).await {
+                Ok(Ok(client)) => return Ok(client),
+                Ok(Err(failure)) => failure,
+                Err(_) => ConnectionError::TimedOut(left),
+            };
+            if failure.is_login() {
+                return Err(failed("the server refused the log-in"));
+            }
+            if !failure.is_transient() {
+                return Err(failed(&failure.to_string()));
+            }
+            if Instant::now() + PAUSE >= deadline {
+                return Err(QueueError::Unreachable {
+                    backend: BACKEND,
+                    address: config.address.clone(),
+                    waited: config.connect_timeout(),
+                    reason: failure.to_string(),
+                });
+            }
+            sleep(PAUSE).await;
         }
-        if !failure.is_transient() {
-            return Err(failed(&failure.to_string()));
-        }
-        if Instant::now() + PAUSE >= deadline {
-            return Err(QueueError::Unreachable {
-                backend: BACKEND,
-                address: config.address.clone(),
-                waited: config.connect_timeout(),
-                reason: failure.to_string(),
-            });
-        }
-        sleep(PAUSE).await;
-    }
+    })
 }
 
 /// Connects once. A task that ends with the client reads the server's asynchronous messages.

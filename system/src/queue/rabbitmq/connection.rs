@@ -58,36 +58,40 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Connects, and tries again until the connect timeout.
-    pub(super) async fn open(config: &RabbitmqConfig) -> Result<Self, QueueError> {
-        let waited = Duration::from_millis(config.connect_timeout_ms);
-        let mut reason = "no answer".to_owned();
-        let attempts = async {
-            loop {
-                match Self::connect(config).await {
-                    Err(ConnectionError::Closed(ACCESS_REFUSED, _)) => {
-                        return Err(ConnectionError::Closed(
-                            ACCESS_REFUSED,
-                            "the server refused the log-in".to_owned(),
-                        ));
+    pub(super) fn open(config: &RabbitmqConfig) -> impl Future<Output = Result<Self, QueueError>> + Send {
+        crate::compiled_here(async move {
+            let waited = Duration::from_millis(config.connect_timeout_ms);
+            let mut reason = "no answer".to_owned();
+            let attempts = async {
+                loop {
+                    match Self::connect(config).await {
+                        Err(ConnectionError::Closed(ACCESS_REFUSED, _)) => {
+                            return Err(ConnectionError::Closed(
+                                ACCESS_REFUSED,
+                                "the server refused the log-in".to_owned(),
+                            ));
+                        }
+                        Err(ConnectionError::Closed(code, text)) if code != NOT_ALLOWED => reason = text,
+                        Err(ConnectionError::Broken(error))
+                            if error.kind() != io::ErrorKind::InvalidInput =>
+                        {
+                            reason = error.to_string()
+                        }
+                        ended => return ended,
                     }
-                    Err(ConnectionError::Closed(code, text)) if code != NOT_ALLOWED => reason = text,
-                    Err(ConnectionError::Broken(error)) if error.kind() != io::ErrorKind::InvalidInput => {
-                        reason = error.to_string()
-                    }
-                    ended => return ended,
+                    sleep(PAUSE).await;
                 }
-                sleep(PAUSE).await;
+            };
+            match timeout(waited, Box::pin(attempts)).await {
+                Ok(ended) => Ok(ended?),
+                Err(_) => Err(QueueError::Unreachable {
+                    backend: BACKEND,
+                    address: config.address.clone(),
+                    waited,
+                    reason,
+                }),
             }
-        };
-        match timeout(waited, Box::pin(attempts)).await {
-            Ok(ended) => Ok(ended?),
-            Err(_) => Err(QueueError::Unreachable {
-                backend: BACKEND,
-                address: config.address.clone(),
-                waited,
-                reason,
-            }),
-        }
+        })
     }
 
     /// Tries each node once. A frozen node takes only its share of the connect timeout.

@@ -75,34 +75,38 @@ impl std::fmt::Debug for Connection {
 
 impl Connection {
     /// Connects, and retries until the connect timeout.
-    pub(super) async fn open(config: &RedisConfig) -> Result<Self, QueueError> {
-        let deadline = Instant::now() + config.connect_timeout();
-        loop {
-            let left = deadline.saturating_duration_since(Instant::now());
-            let reason = match timeout(left, Self::connect(config)).await {
-                Ok(Ok(connection)) => return Ok(connection),
-                Ok(Err(ConnectionError::Refused(reason))) => {
-                    return Err(failed(&match reason.split(' ').next() {
-                        Some("WRONGPASS" | "NOAUTH") => "the server refused the log-in".to_owned(),
-                        _ => reason,
-                    }));
+    pub(super) fn open(config: &RedisConfig) -> impl Future<Output = Result<Self, QueueError>> + Send {
+        crate::compiled_here(async move {
+            let deadline = Instant::now() + config.connect_timeout();
+            loop {
+                let left = deadline.saturating_duration_since(Instant::now());
+                let reason = match timeout(left, Self::connect(config)).await {
+                    Ok(Ok(connection)) => return Ok(connection),
+                    Ok(Err(ConnectionError::Refused(reason))) => {
+                        return Err(failed(&match reason.split(' ').next() {
+                            Some("WRONGPASS" | "NOAUTH") => "the server refused the log-in".to_owned(),
+                            _ => reason,
+                        }));
+                    }
+                    Ok(Err(ConnectionError::Broken(error)))
+                        if error.kind() == io::ErrorKind::InvalidInput =>
+                    {
+                        return Err(failed(&error.to_string()));
+                    }
+                    Ok(Err(error)) => error.to_string(),
+                    Err(_) => "no answer".to_owned(),
+                };
+                if Instant::now() + PAUSE >= deadline {
+                    return Err(QueueError::Unreachable {
+                        backend: BACKEND,
+                        address: config.address.clone(),
+                        waited: config.connect_timeout(),
+                        reason,
+                    });
                 }
-                Ok(Err(ConnectionError::Broken(error))) if error.kind() == io::ErrorKind::InvalidInput => {
-                    return Err(failed(&error.to_string()));
-                }
-                Ok(Err(error)) => error.to_string(),
-                Err(_) => "no answer".to_owned(),
-            };
-            if Instant::now() + PAUSE >= deadline {
-                return Err(QueueError::Unreachable {
-                    backend: BACKEND,
-                    address: config.address.clone(),
-                    waited: config.connect_timeout(),
-                    reason,
-                });
+                sleep(PAUSE).await;
             }
-            sleep(PAUSE).await;
-        }
+        })
     }
 
     /// Makes one attempt to connect and log in, within the answer timeout. Fails while the server is not ready.
