@@ -7,7 +7,7 @@
 
 use std::time::Instant;
 
-use super::{Bench, BoxError, Row, children_cpu_s, output_of, profile, tool};
+use super::{Bench, BoxError, Row, children_user_and_system_s, output_of, profile, tool};
 
 /// The time in all ids that the Redis tool adds, so that they are known beforehand.
 const EPOCH_MS: u64 = 1_800_000_000_000;
@@ -23,7 +23,7 @@ impl Bench {
         size: usize,
         theirs: fn(&Self, usize, u32) -> Times,
     ) -> Result<(), BoxError> {
-        let [mut publish, mut drain, mut cpu, mut floor] = [(); 4].map(|()| Row::default());
+        let [mut publish, mut drain, mut cpu, mut floor, mut kernel] = [(); 5].map(|()| Row::default());
         // Single messages would weigh on our CPU a message, and the tools send none.
         let load =
             profile(size, BATCH, "absent", "", &format!("[subjects.{system}]")).replace("\"2s\"", "\"10ms\"");
@@ -37,12 +37,16 @@ impl Bench {
             let ours = self.ours(system, &load)?;
             // A longer backlog drains more slowly, so the tool gets as long a one as we had.
             let messages = ours.messages.next_multiple_of(BATCH);
-            let before_s = children_cpu_s()?;
+            let before_s = children_user_and_system_s()?;
             let [published, drained] =
                 theirs(self, size, messages)?.map(|seconds| f64::from(messages) / seconds);
             publish.push(ours.publish_per_s, published);
             drain.push(ours.drain_per_s, drained);
-            let tool_ns = (children_cpu_s()? - before_s) * 1e9 / f64::from(messages);
+            let after_s = children_user_and_system_s()?;
+            let [user_ns, kernel_ns] =
+                [0, 1].map(|at| (after_s[at] - before_s[at]) * 1e9 / f64::from(messages));
+            let tool_ns = user_ns + kernel_ns;
+            kernel.push(harness_us * 1e3 + kernel_ns, tool_ns);
             cpu.push(ours.cpu_us_per_message * 1e3, tool_ns);
             floor.push(harness_us * 1e3, tool_ns);
         }
@@ -50,6 +54,7 @@ impl Bench {
         drain.print("drain, /s");
         cpu.print("client CPU for both, ns a message");
         floor.print("the same with the null subject");
+        kernel.print("that plus the tool's kernel time");
         Ok(())
     }
 

@@ -169,9 +169,14 @@ fn output_of(command: &mut Command) -> Result<String, BoxError> {
 }
 
 /// User and system time of the programs that have ended: fields 16 and 17, in hundredths of a second.
-fn children_cpu_s() -> Result<f64, BoxError> {
+fn children_user_and_system_s() -> Result<[f64; 2], BoxError> {
     let stat = std::fs::read_to_string("/proc/self/stat")?;
-    stat.split(' ').skip(15).take(2).map(|ticks| Ok(ticks.parse::<f64>()? / 100.0)).sum()
+    let seconds = |field: usize| stat.split(' ').nth(field - 1).unwrap_or_default().parse::<f64>();
+    Ok([seconds(16)? / 100.0, seconds(17)? / 100.0])
+}
+
+fn children_cpu_s() -> Result<f64, BoxError> {
+    Ok(children_user_and_system_s()?.iter().sum())
 }
 
 impl Row {
