@@ -4,7 +4,7 @@
 //! Members know each other from the start, so all ports are chosen before any member runs, and no member is ready
 //! before a majority is. In containers they talk over their own network, and clients connect through a second network
 //! or through ports published on loopback. As child processes they talk over loopback, through proxies in this process
-//! if their links must be cuttable (`native/links.rs`).
+//! if their links must be cuttable (`faults/links.rs`).
 
 use std::sync::Arc;
 use std::time::Duration;
