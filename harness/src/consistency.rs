@@ -112,16 +112,16 @@ pub fn judge(entries: &[Entry], steps_max: u64) -> Judgement {
             Some(false) => {
                 verdict = Verdict::Violated;
                 let proof = proof::minimal_subset(&ops);
-                let told: Vec<String> =
+                let steps_shown: Vec<String> =
                     proof.iter().take(PROOF_SHOWN_MAX).map(|&place| who[place].to_string()).collect();
-                let more = match proof.len() - told.len() {
+                let more = match proof.len() - steps_shown.len() {
                     0 => String::new(),
                     more => format!("; and {more} more"),
                 };
                 findings.push(format!(
                     "key {key}: its {} operations have no legal order, nor does this subset: {}{more}",
                     ops.len(),
-                    told.join("; ")
+                    steps_shown.join("; ")
                 ));
             }
             None => {

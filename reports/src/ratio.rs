@@ -41,11 +41,11 @@ impl Ratio {
     pub(crate) fn amount(self, share: Share) -> Amount {
         let [low, high] = self.ci95;
         let narrow = low > 0.0 && high / low <= WIDE_INTERVAL;
-        let said = |value, prefix: &str, round| match number(value, share, TIMES, round) {
+        let phrase = |value, prefix: &str, round| match number(value, share, TIMES, round) {
             (number, true) => Amount::Times(format!("{prefix}{number} times")),
             (number, false) => Amount::Percent(format!("{prefix}{number} %")),
         };
-        if narrow { said(self.median, "", f64::round) } else { said(low, "at least ", f64::floor) }
+        if narrow { phrase(self.median, "", f64::round) } else { phrase(low, "at least ", f64::floor) }
     }
 }
 
@@ -117,7 +117,7 @@ mod tests {
 
     use super::*;
 
-    fn said(low: f64, median: f64, high: f64) -> String {
+    fn phrase(low: f64, median: f64, high: f64) -> String {
         match (Ratio { median, ci95: [low, high] }).amount(Share::Less) {
             Amount::Times(text) | Amount::Percent(text) => text,
         }
@@ -125,20 +125,20 @@ mod tests {
 
     #[test]
     fn a_ratio_reads_as_a_person_says_it() {
-        assert_eq!(said(6.6, 6.9, 7.2), "7 times");
-        assert_eq!(said(3.9, 4.0, 4.1), "4 times");
-        assert_eq!(said(1.88, 1.91, 1.95), "1.9 times");
-        assert_eq!(said(120.0, 124.0, 130.0), "120 times");
-        assert_eq!(said(12_000.0, 12_400.0, 13_000.0), "12,000 times");
-        assert_eq!(said(1.2, 1.25, 1.3), "20 %");
+        assert_eq!(phrase(6.6, 6.9, 7.2), "7 times");
+        assert_eq!(phrase(3.9, 4.0, 4.1), "4 times");
+        assert_eq!(phrase(1.88, 1.91, 1.95), "1.9 times");
+        assert_eq!(phrase(120.0, 124.0, 130.0), "120 times");
+        assert_eq!(phrase(12_000.0, 12_400.0, 13_000.0), "12,000 times");
+        assert_eq!(phrase(1.2, 1.25, 1.3), "20 %");
     }
 
     #[test]
     fn a_wide_interval_is_stated_as_its_certain_bound() {
-        assert_eq!(said(12.9, 40.0, 81.0), "at least 12 times");
-        assert_eq!(said(6.7, 20.0, 81.0), "at least 6 times");
-        assert_eq!(said(1.96, 3.0, 4.0), "at least 1.9 times");
-        assert_eq!(said(1.12, 2.0, 4.0), "at least 10 %");
+        assert_eq!(phrase(12.9, 40.0, 81.0), "at least 12 times");
+        assert_eq!(phrase(6.7, 20.0, 81.0), "at least 6 times");
+        assert_eq!(phrase(1.96, 3.0, 4.0), "at least 1.9 times");
+        assert_eq!(phrase(1.12, 2.0, 4.0), "at least 10 %");
     }
 
     #[test]
@@ -170,7 +170,7 @@ mod tests {
         /// The wording of a wide interval never claims more than its lower bound.
         #[test]
         fn nothing_is_claimed_beyond_the_interval(low in 1.06_f64..500.0, spread in 1.6_f64..100.0) {
-            let text = said(low, low * spread.sqrt(), low * spread);
+            let text = phrase(low, low * spread.sqrt(), low * spread);
             let number = text.strip_prefix("at least ").unwrap();
             let claimed = match number.strip_suffix(" %") {
                 Some(percent) => 1.0 / (1.0 - percent.parse::<f64>().unwrap() / 100.0),

@@ -14,10 +14,10 @@ pub fn summary(run: &Run, report: Option<&Path>) -> String {
 
 /// The summary for a terminal of `width` columns.
 pub fn summary_within(run: &Run, report: Option<&Path>, width: usize) -> String {
-    let said = answer(run);
+    let answer = answer(run);
     let mut out = String::new();
-    push_wrapped(&mut out, width, "", &said.headline);
-    for detail in &said.details {
+    push_wrapped(&mut out, width, "", &answer.headline);
+    for detail in &answer.details {
         push_wrapped(&mut out, width, "  ", detail);
     }
     out.push('\n');

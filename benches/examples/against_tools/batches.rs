@@ -86,8 +86,8 @@ impl Bench {
 
     pub(super) fn rabbitmq(&self, size: usize, messages: u32) -> Times {
         let words = format!("amqp://{} {messages} {size} {BATCH}", self.address);
-        let said = output_of(tool("goamqp").args(words.split(' ')))?;
-        let (published, drained) = said.trim().split_once(' ').ok_or("goamqp printed no times")?;
+        let printed = output_of(tool("goamqp").args(words.split(' ')))?;
+        let (published, drained) = printed.trim().split_once(' ').ok_or("goamqp printed no times")?;
         Ok([published.parse()?, drained.parse()?])
     }
 

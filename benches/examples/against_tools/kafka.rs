@@ -45,23 +45,25 @@ impl Bench {
     }
 
     fn kafka_publish(&self, topic: &str, size: usize, count: u64, batch: u32) -> Result<f64, BoxError> {
-        let said = kafka_tool(&format!(
+        let printed = kafka_tool(&format!(
             "ProducerPerformance --topic {topic} --num-records {count} --record-size {size} --throughput -1 \
              --producer-props bootstrap.servers={} acks=all linger.ms=5 batch.size={batch}",
             self.address
         ))?;
         // "3000000 records sent, 919399.3 records/sec (…), …" is its last line.
-        let last = said.lines().rev().find(|line| line.contains("records sent")).ok_or("no result line")?;
+        let last =
+            printed.lines().rev().find(|line| line.contains("records sent")).ok_or("no result line")?;
         Ok(last.split(", ").nth(1).and_then(|part| part.split(' ').next()).ok_or("no rate")?.parse()?)
     }
 
     fn kafka_consume(&self, topic: &str, count: u64) -> Result<f64, BoxError> {
-        let said = kafka_tool(&format!(
+        let printed = kafka_tool(&format!(
             "ConsumerPerformance --bootstrap-server {} --topic {topic} --messages {count} --group {topic}-tool --hide-header",
             self.address
         ))?;
         // start, end, MB, MB/s, messages, messages/s, rebalance ms, fetch ms, fetch MB/s, fetch messages/s
-        let line = said.lines().rev().find(|line| line.split(", ").count() >= 10).ok_or("no result line")?;
+        let line =
+            printed.lines().rev().find(|line| line.split(", ").count() >= 10).ok_or("no result line")?;
         Ok(line.split(", ").nth(9).ok_or("no rate")?.parse()?)
     }
 }

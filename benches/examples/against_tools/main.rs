@@ -162,8 +162,8 @@ fn output_of(command: &mut Command) -> Result<String, BoxError> {
     let output = command.output().map_err(|error| format!("{}: {error}", command.get_program().display()))?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     if !output.status.success() {
-        let said = text(&output.stdout) + &text(&output.stderr);
-        return Err(format!("{command:?}: {}\n{said}", output.status).into());
+        let printed = text(&output.stdout) + &text(&output.stderr);
+        return Err(format!("{command:?}: {}\n{printed}", output.status).into());
     }
     Ok(text(&output.stdout) + &text(&output.stderr))
 }

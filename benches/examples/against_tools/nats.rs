@@ -98,13 +98,13 @@ fn nats_profile(size: usize, message_ids: &str) -> String {
 }
 
 /// The first "123,456 msgs/sec" of the tool.
-fn nats_rate(said: &str) -> Result<f64, BoxError> {
-    let before = said.split(" msgs/sec").next().and_then(|head| head.rsplit(' ').next());
+fn nats_rate(printed: &str) -> Result<f64, BoxError> {
+    let before = printed.split(" msgs/sec").next().and_then(|head| head.rsplit(' ').next());
     Ok(before.ok_or("no rate")?.replace(',', "").parse()?)
 }
 
 /// "P90: 152.10us": the tool prints no p95, so p90 is compared.
-fn nats_p90_us(said: &str) -> Result<f64, BoxError> {
-    let after = said.split("P90: ").nth(1).and_then(|tail| tail.split("us").next());
+fn nats_p90_us(printed: &str) -> Result<f64, BoxError> {
+    let after = printed.split("P90: ").nth(1).and_then(|tail| tail.split("us").next());
     Ok(after.ok_or("no P90")?.replace(',', "").parse()?)
 }

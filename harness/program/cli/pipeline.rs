@@ -33,7 +33,7 @@ pub(super) fn compare(
     shape: &PipelineOptions,
     options: RunOptions,
 ) -> anyhow::Result<Exit> {
-    let (name, said) = match shape.soak {
+    let (name, flags) = match shape.soak {
         Some(minutes) => (SOAK, format!(" --soak {minutes}")),
         None => (profile, format!(" --profile {}", quoted(profile))),
     };
@@ -63,7 +63,7 @@ pub(super) fn compare(
         }
     }
     let list: Vec<_> = backends.iter().map(|backend| backend.name()).collect();
-    let mut command = format!("compare pipeline --backends {}{said}", list.join(","));
+    let mut command = format!("compare pipeline --backends {}{flags}", list.join(","));
     if !shape.processors.is_empty() {
         let counts: Vec<_> = shape.processors.iter().map(u16::to_string).collect();
         command.push_str(&format!(" --processors {}", counts.join(",")));

@@ -65,11 +65,11 @@ mod tests {
     #[test]
     fn only_a_remote_server_gets_a_notice_of_its_load() {
         let profile = Profile::load("smoke", |_| ()).unwrap();
-        let said = |address: &str| warning(Server::Nats, &External::at(address), &profile);
-        assert_eq!(said("nats://127.0.0.1:4222"), None);
-        let said = said("nats://broker.example:4222").unwrap();
+        let text = |address: &str| warning(Server::Nats, &External::at(address), &profile);
+        assert_eq!(text("nats://127.0.0.1:4222"), None);
+        let text = text("nats://broker.example:4222").unwrap();
         for part in ["NATS_URL names broker.example:4222", "trials", " for ", "--at nats="] {
-            assert!(said.contains(part), "{said}");
+            assert!(text.contains(part), "{text}");
         }
     }
 }

@@ -43,7 +43,7 @@ pub(crate) fn clusternode(args: ClusterArgs) -> ExitCode {
 }
 
 /// Builds the server `name` and replaces this process with it. Returns only if that fails.
-#[expect(clippy::print_stderr, reason = "the program's last words")]
+#[expect(clippy::print_stderr, reason = "the error that ends the program")]
 fn exec(name: &str, arguments: Vec<OsString>) -> ExitCode {
     let built = build(&[name]).and_then(|()| Ok(std::env::current_exe()?.with_file_name(name)));
     let error = built.map_or_else(|error| error, |path| Command::new(path).args(arguments).exec().into());

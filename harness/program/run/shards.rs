@@ -101,8 +101,8 @@ pub(super) async fn run_shards(
     let mut order_tick = tokio::time::interval(ORDER_INTERVAL);
     while running > 0 {
         tokio::select! {
-            Some((index, said)) = events.recv() => {
-                let Some(event) = said else {
+            Some((index, event)) = events.recv() => {
+                let Some(event) = event else {
                     running -= 1;
                     if running == 1
                         && let Some(order) = last_order.take()

@@ -120,7 +120,7 @@ mod tests {
                 let _ = ordinary.send_blocking(0);
             }
         });
-        let (tell, told) = mpsc::channel();
+        let (sender, receiver) = mpsc::channel();
         std::thread::spawn(move || {
             share_one_processor();
             let _precedence = RealtimePriority::new(Pacing::Sleep);
@@ -130,9 +130,10 @@ mod tests {
                 let _ = paced.send_blocking(1);
                 began.elapsed()
             };
-            tell.send((0..3_000).map(|_| send()).max()).unwrap();
+            sender.send((0..3_000).map(|_| send()).max()).unwrap();
         });
-        let longest = told.recv_timeout(Duration::from_secs(30)).expect("no message waits for ever").unwrap();
+        let longest =
+            receiver.recv_timeout(Duration::from_secs(30)).expect("no message waits for ever").unwrap();
         done.store(true, Ordering::Relaxed);
         assert!(longest < Duration::from_millis(500), "a message took {longest:?}");
     }

@@ -143,8 +143,8 @@ impl ClusterWorker {
                     let mut left = self.left.borrow_mut();
                     left.wrong += 1;
                     left.example.get_or_insert_with(|| {
-                        let said = String::from_utf8_lossy(&body[..body.len().min(200)]).into_owned();
-                        format!("{} is in {}, and {said} was answered", key.path, key.partition)
+                        let text = String::from_utf8_lossy(&body[..body.len().min(200)]).into_owned();
+                        format!("{} is in {}, and {text} was answered", key.path, key.partition)
                     });
                 } else if location.is_some_and(|location| location.primary.is_none()) {
                     // The primary was removed, and the partition has no new one yet.

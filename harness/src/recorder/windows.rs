@@ -183,8 +183,8 @@ mod tests {
         assert_eq!(recent.load(Ordering::Relaxed), 0, "the window is not over");
         for failed_at in [150, 250] {
             windows.fail(failed_at);
-            let told = recent.load(Ordering::Relaxed);
-            assert!((95_000_000..=96_000_000).contains(&told), "{told}");
+            let recent_ns = recent.load(Ordering::Relaxed);
+            assert!((95_000_000..=96_000_000).contains(&recent_ns), "{recent_ns}");
         }
     }
 }

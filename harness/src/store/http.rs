@@ -209,10 +209,11 @@ fn read(
     headers: &http::HeaderMap,
     body: &Bytes,
 ) -> Result<StoreResponse, StoreError> {
-    let said = || format!("{status}: {}", String::from_utf8_lossy(&body[..body.len().min(200)]));
+    let describe = || format!("{status}: {}", String::from_utf8_lossy(&body[..body.len().min(200)]));
     match (status, request) {
         (StatusCode::OK, Request::Put { .. } | Request::Cas { .. }) => {
-            let written: Written = serde_json::from_slice(body).map_err(|_| StoreError::Unknown(said()))?;
+            let written: Written =
+                serde_json::from_slice(body).map_err(|_| StoreError::Unknown(describe()))?;
             Ok(StoreResponse::Written(written.revision))
         }
         (StatusCode::OK, Request::Get { .. }) => {
@@ -221,7 +222,7 @@ fn read(
             Ok(StoreResponse::Read(Some(ReadValue { value: decode(body), revision })))
         }
         (StatusCode::OK, Request::Range { .. }) => {
-            let page: Page<'_> = serde_json::from_slice(body).map_err(|_| StoreError::Refused(said()))?;
+            let page: Page<'_> = serde_json::from_slice(body).map_err(|_| StoreError::Refused(describe()))?;
             Ok(StoreResponse::Ranged(
                 page.kvs.iter().map(|pair| (pair.key.clone().into_owned(), pair.seen())).collect(),
             ))
@@ -229,7 +230,7 @@ fn read(
         (StatusCode::NOT_FOUND, Request::Get { .. }) => Ok(StoreResponse::Read(None)),
         (StatusCode::PRECONDITION_FAILED, Request::Cas { .. }) => Ok(StoreResponse::Conflict),
         (StatusCode::TEMPORARY_REDIRECT, _) => Err(StoreError::Elsewhere),
-        (StatusCode::GATEWAY_TIMEOUT, request) if request.is_write() => Err(StoreError::Unknown(said())),
-        _ => Err(StoreError::Refused(said())),
+        (StatusCode::GATEWAY_TIMEOUT, request) if request.is_write() => Err(StoreError::Unknown(describe())),
+        _ => Err(StoreError::Refused(describe())),
     }
 }

@@ -71,8 +71,9 @@ impl QueueTrial<'_> {
 
     fn over(self, topics: &[Arc<dyn Topic>]) -> PassResult {
         let emit = self.emit;
-        let mut tell = |event: Event| emit(&event);
-        let outcome = trial::run_erased(topics, &self.plan, &self.spec, self.stop, self.orders, &mut tell);
+        let mut on_event = |event: Event| emit(&event);
+        let outcome =
+            trial::run_erased(topics, &self.plan, &self.spec, self.stop, self.orders, &mut on_event);
         let settings = crate::runtime::block_on(self.runtime, async {
             // The settings of all topics are the same but for their names.
             let settings = tokio::time::timeout(CLOSE_DEADLINE, topics[0].effective_settings()).await;

@@ -12,7 +12,7 @@ pub(super) fn summary(run: &Run) -> Result<String, ExportError> {
     // Parsed from the record's own encoding, so that keys and spellings cannot drift from it. `to_value` would compile
     // every record type for one more serializer.
     let mut summary: Map<String, Value> = serde_json::from_str(&serde_json::to_string(run)?)?;
-    let said = answer(run);
+    let answer = answer(run);
     if let Some(Value::Array(subjects)) = summary.get_mut("subjects") {
         for (value, subject) in subjects.iter_mut().zip(&run.subjects) {
             let Value::Object(fields) = value else { continue };
@@ -39,6 +39,6 @@ pub(super) fn summary(run: &Run) -> Result<String, ExportError> {
             fields.insert("delivery".to_owned(), delivery);
         }
     }
-    summary.insert("answer".to_owned(), json!({ "headline": said.headline, "details": said.details }));
+    summary.insert("answer".to_owned(), json!({ "headline": answer.headline, "details": answer.details }));
     Ok(serde_json::to_string_pretty(&summary)? + "\n")
 }

@@ -5,13 +5,13 @@ use std::fmt::Write as _;
 use crate::{answer::answer, record::Run, summary_table::SummaryTable};
 
 pub(super) fn summary(run: &Run) -> String {
-    let said = answer(run);
+    let answer = answer(run);
     let mut out = String::new();
     let compared =
         if run.compared.is_empty() { String::new() } else { format!("compare {} · ", run.compared) };
-    let _ = writeln!(out, "# {}\n", escape(&said.headline));
-    if !said.details.is_empty() {
-        let _ = writeln!(out, "{}\n", escape(&said.details.join(" ")));
+    let _ = writeln!(out, "# {}\n", escape(&answer.headline));
+    if !answer.details.is_empty() {
+        let _ = writeln!(out, "{}\n", escape(&answer.details.join(" ")));
     }
     let _ = writeln!(
         out,

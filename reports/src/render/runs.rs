@@ -164,7 +164,7 @@ fn headline(letter: &str, compared: &[RunComparison]) -> String {
         }
         named
     };
-    let said = [(ComparisonVerdict::Worse, "worse"), (ComparisonVerdict::Better, "better")]
+    let sentences = [(ComparisonVerdict::Worse, "worse"), (ComparisonVerdict::Better, "better")]
         .into_iter()
         .filter_map(|(verdict, word)| {
             let found = of(verdict);
@@ -176,10 +176,10 @@ fn headline(letter: &str, compared: &[RunComparison]) -> String {
             (!found.is_empty()).then(|| format!("{letter} is {word} in {}{more}.", and(&shown)))
         })
         .collect::<Vec<_>>();
-    if said.is_empty() {
+    if sentences.is_empty() {
         format!("No difference between A and {letter} could be shown.")
     } else {
-        said.join(" ")
+        sentences.join(" ")
     }
 }
 

@@ -66,10 +66,10 @@ impl Replicas for Nats {
     fn leader<'a>(&'a self, replicas: &'a [Running], queue: &'a str) -> LocalBoxFuture<'a, Option<usize>> {
         Box::pin(async move {
             for (index, replica) in replicas.iter().enumerate() {
-                let Ok(said) = monitor(replica, "/jsz?streams=true&stream-leader-only=true").await else {
+                let Ok(info) = monitor(replica, "/jsz?streams=true&stream-leader-only=true").await else {
                     continue;
                 };
-                let accounts = said["account_details"].as_array().into_iter().flatten();
+                let accounts = info["account_details"].as_array().into_iter().flatten();
                 let mut streams =
                     accounts.filter_map(|account| account["stream_detail"].as_array()).flatten();
                 if streams.any(|stream| stream["name"] == queue && stream["cluster"]["leader"].is_string()) {

@@ -193,10 +193,10 @@ fn config(layout: &Layout) -> String {
 /// Ready when the server answers a client and reports the configured name.
 async fn attempt(target: &Target<'_>) -> Result<Ready, NotReady> {
     let config = PostgresConfig { connect_timeout_ms: 1_500, ..target.settings::<Queue>()? };
-    let said = inspect(&config).await?;
-    target.check_identity(said.get("cluster_name").map_or("", String::as_str))?;
+    let info = inspect(&config).await?;
+    target.check_identity(info.get("cluster_name").map_or("", String::as_str))?;
     Ok(Ready {
-        version: said.get("server_version").and_then(|version| version.split(' ').next()).map(str::to_owned),
+        version: info.get("server_version").and_then(|version| version.split(' ').next()).map(str::to_owned),
     })
 }
 

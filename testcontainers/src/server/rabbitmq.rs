@@ -119,10 +119,10 @@ impl Recipe for Rabbitmq {
 
     fn until_ready<'a>(&self, target: &'a Target<'a>, limit: Duration) -> Readiness<'a> {
         Box::pin(repeat(limit, async move || {
-            let mut said =
+            let mut info =
                 inspect(&RabbitmqConfig { connect_timeout_ms: 1_500, ..target.settings::<Queue>()? }).await?;
-            target.check_identity(&said.remove("cluster_name").unwrap_or_default())?;
-            Ok(Ready { version: said.remove("version") })
+            target.check_identity(&info.remove("cluster_name").unwrap_or_default())?;
+            Ok(Ready { version: info.remove("version") })
         }))
     }
 

@@ -108,14 +108,14 @@ fn config(layout: &Layout) -> String {
 /// Ready when the server answers a client and has the configured process title.
 async fn attempt(target: &Target<'_>) -> Result<Ready, NotReady> {
     let config = RedisConfig { connect_timeout_ms: 1_500, ..target.settings::<Queue>()? };
-    let said = inspect(config).await?;
-    let title = said.get("proc-title-template").map_or("", String::as_str);
+    let info = inspect(config).await?;
+    let title = info.get("proc-title-template").map_or("", String::as_str);
     if let Some(identity) = target.identity
         && !title.ends_with(identity)
     {
         return Err(format!("another server answers, `{title}`").into());
     }
-    let version = said.get("valkey_version").or_else(|| said.get("redis_version"));
+    let version = info.get("valkey_version").or_else(|| info.get("redis_version"));
     Ok(Ready { version: version.cloned() })
 }
 

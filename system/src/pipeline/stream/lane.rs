@@ -115,7 +115,7 @@ impl Lane {
         let mut buffer = BytesMut::with_capacity(16 * 1024);
         let mut sweep = tokio::time::interval(SWEEP);
         sweep.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut heard = Instant::now();
+        let mut last_reply = Instant::now();
         loop {
             tokio::select! {
                 read = reader.read_buf(&mut buffer) => {
@@ -127,12 +127,12 @@ impl Lane {
                     {
                         self.answered(answer);
                     }
-                    heard = Instant::now();
+                    last_reply = Instant::now();
                 }
                 _ = sweep.tick() => {
                     let now = Instant::now();
                     let expired = self.pending.lock().expire(now);
-                    let silent = !expired.is_empty() && now - heard >= self.timeout;
+                    let silent = !expired.is_empty() && now - last_reply >= self.timeout;
                     for reply in expired {
                         reply(Err(LaneError::TimedOut));
                     }

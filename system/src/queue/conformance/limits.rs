@@ -131,8 +131,11 @@ pub async fn payload_limit<F: Factory>(factory: &F) -> CaseResult {
         let Some(limit) = limit else { return Ok(()) };
         let above = Message::new(vec![7; limit + 1]).with_id("above").with_key("one key");
         match within(patience, "publishing above the limit", producer.publish(above)).await? {
-            Err(PublishError::TooLarge { size, limit: said }) => {
-                ensure!(size > limit && said < size, "the error says {size} bytes over a limit of {said}");
+            Err(PublishError::TooLarge { size, limit: reported }) => {
+                ensure!(
+                    size > limit && reported < size,
+                    "the error says {size} bytes over a limit of {reported}"
+                );
             }
             Err(error) => fail!("one byte above the limit of {limit} should be too large, but: {error}"),
             Ok(pending) => match within(patience, "the outcome above the limit", pending).await? {

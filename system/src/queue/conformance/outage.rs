@@ -81,7 +81,8 @@ async fn publish_until_acknowledged<P: Publisher>(
     let end = tokio::time::Instant::now() + patience;
     loop {
         let what = format!("publishing message {number} across the restart");
-        let said = match within(patience, &what, producer.publish(numbered("outage", number))).await? {
+        let outcome_text = match within(patience, &what, producer.publish(numbered("outage", number))).await?
+        {
             Ok(pending) => match within(patience, &what, pending).await? {
                 Outcome::Acknowledged => return Ok(()),
                 other => format!("{other:?}"),
@@ -89,7 +90,7 @@ async fn publish_until_acknowledged<P: Publisher>(
             Err(PublishError::Closed) => fail!("{what}: the queue closed itself"),
             Err(error) => error.to_string(),
         };
-        ensure!(tokio::time::Instant::now() < end, "{what}: still {said} after {patience:?}");
+        ensure!(tokio::time::Instant::now() < end, "{what}: still {outcome_text} after {patience:?}");
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
 }
