@@ -26,7 +26,10 @@ use crate::plan::{Plan, Shard};
 use crate::profile::{MessageIds, Profile};
 use crate::store::{self, StoreConfig, StoreResult};
 use crate::subject::{QueueTrial, SubjectConfig, SubjectRequest, custom};
-use crate::trial::{ShardRecord, TrialOutcome, TrialSpec};
+use crate::trial::{TrialOutcome, TrialSpec};
+
+#[doc(inline)]
+pub use queuebench_harness::shard_result::ShardResult;
 
 /// All that a shard needs to know.
 #[derive(Debug, Serialize, Deserialize)]
@@ -83,31 +86,6 @@ impl ShardSpec {
             embedded: request.backend.is_embedded(),
         }
     }
-}
-
-/// The result that a shard writes as `trial.json`.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct ShardResult {
-    /// Which part of the plan.
-    pub shard: Shard,
-    /// The id that every message of the trial carries.
-    pub trial_id: u64,
-    /// The subject's name.
-    pub subject: String,
-    /// What the queue promises; `None` for a subject that is operated on.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub promise: Option<queue::Promise>,
-    /// What the history of a store proves.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub store: Option<StoreResult>,
-    /// The number of consumer groups; each must receive every message.
-    pub groups: u16,
-    /// The record and the ledger.
-    pub record: ShardRecord,
-    /// What the queue says its acknowledgements survive.
-    pub durability: Durability,
-    /// Settings quoted from the server.
-    pub server_settings: BTreeMap<String, String>,
 }
 
 /// The file name of a shard's record and ledger.
@@ -259,7 +237,7 @@ pub fn write(out: &Path, result: &ShardResult, histograms: &Histograms) -> anyho
     let log = histograms.to_hlog(jiff::Timestamp::now())?;
     replace(&out.join(HISTOGRAMS_FILE), log.as_bytes())?;
     // Written last: if this file exists, the others do.
-    replace(&out.join(RECORD_FILE), &serde_json::to_vec(result)?)
+    replace(&out.join(RECORD_FILE), &result.to_json()?)
 }
 
 fn replace(path: &Path, content: &[u8]) -> anyhow::Result<()> {
@@ -276,7 +254,7 @@ fn replace(path: &Path, content: &[u8]) -> anyhow::Result<()> {
 pub fn read(folder: &Path) -> anyhow::Result<(ShardResult, Histograms)> {
     let path = folder.join(RECORD_FILE);
     let text = std::fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    let result = serde_json::from_slice(&text).with_context(|| format!("{} is malformed", path.display()))?;
+    let result = ShardResult::from_json(&text).with_context(|| format!("{} is malformed", path.display()))?;
     let path = folder.join(HISTOGRAMS_FILE);
     let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
     let histograms =

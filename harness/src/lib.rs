@@ -16,6 +16,8 @@ pub mod plan;
 pub mod profile;
 pub mod recorder;
 mod runtime;
+#[doc(hidden)]
+pub mod shard_result;
 pub mod store;
 pub mod subject;
 #[doc(hidden)]

@@ -89,14 +89,10 @@ impl SeqSet {
 
     /// All sequences, ascending.
     pub fn iter(&self) -> impl Iterator<Item = u64> {
-        self.blocks.iter().zip(0_u64..).flat_map(|(block, index)| {
-            (0..WORDS).flat_map(move |word| {
-                let bits = block.word(word);
-                (0..64_u64)
-                    .filter(move |bit| bits >> bit & 1 == 1)
-                    .map(move |bit| index * BITS + word as u64 * 64 + bit)
-            })
-        })
+        self.blocks
+            .iter()
+            .zip(0_u64..)
+            .flat_map(|(block, index)| block.iter().map(move |bit| index * BITS + bit))
     }
 }
 
@@ -148,6 +144,14 @@ impl Block {
         }
     }
 
+    /// The set bits, ascending.
+    fn iter(&self) -> impl Iterator<Item = u64> {
+        (0..WORDS).flat_map(move |word| {
+            let bits = self.word(word);
+            (0..64_u64).filter(move |bit| bits >> bit & 1 == 1).map(move |bit| word as u64 * 64 + bit)
+        })
+    }
+
     fn len(&self) -> u64 {
         match self {
             Self::Empty => 0,
@@ -187,7 +191,15 @@ impl Block {
 
 impl Serialize for SeqSet {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut treemap: RoaringTreemap = self.iter().collect();
+        let mut treemap = RoaringTreemap::new();
+        for (block, index) in self.blocks.iter().zip(0_u64..) {
+            let first = index * BITS;
+            match block {
+                Block::Empty => {}
+                Block::Full => _ = treemap.insert_range(first..first + BITS),
+                Block::Some { .. } => treemap.extend(block.iter().map(|bit| first + bit)),
+            }
+        }
         treemap.optimize();
         let mut bytes = Vec::new();
         treemap.serialize_into(&mut bytes).map_err(serde::ser::Error::custom)?;
@@ -238,6 +250,13 @@ mod tests {
         assert!(matches!(set.blocks[0], Block::Full));
         assert_eq!(set.len(), BITS * 2 + 3);
         assert!(set.contains(BITS) && !set.contains(BITS * 2 + 3));
+    }
+
+    #[test]
+    fn full_empty_and_partial_blocks_round_trip_through_a_file() {
+        let sequences = || (5..BITS * 2).chain([BITS * 3 + 1]);
+        let text = serde_json::to_string(&sequences().collect::<SeqSet>()).unwrap();
+        assert!(serde_json::from_str::<SeqSet>(&text).unwrap().iter().eq(sequences()));
     }
 
     #[test]
