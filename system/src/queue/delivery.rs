@@ -124,17 +124,28 @@ impl<I: Name> DeliveryContext<I> {
         .collect()
     }
 
-    /// Tracks `entries` and queues them for the subscriber.
-    pub(crate) fn hand_over(&self, mut entries: Vec<Entry<I>>) {
-        if !entries.is_empty() {
-            self.arrived(&mut entries);
-            self.push(entries);
+    /// Tracks `entries` and queues them for the subscriber, and returns their number.
+    pub(crate) fn hand_over(&self, entries: impl IntoIterator<Item = Entry<I>>) -> usize {
+        let mut returned = self.returned.lock();
+        let before = returned.len();
+        returned.extend(entries);
+        self.arrived(returned.range_mut(before..));
+        let count = returned.len() - before;
+        drop(returned);
+        if count > 0 {
+            self.announce();
         }
+        count
     }
 
     /// Queues `entries` for the subscriber without tracking them, for servers that need no progress reports.
     pub(crate) fn push(&self, entries: impl IntoIterator<Item = Entry<I>>) {
         self.returned.lock().extend(entries);
+        self.announce();
+    }
+
+    /// Wakes the subscriber for new entries, or releases them if it has ended.
+    fn announce(&self) {
         self.changed.notify_one();
         if self.is_over.load(Ordering::Acquire) {
             self.end(std::iter::empty());

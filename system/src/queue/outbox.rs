@@ -139,7 +139,12 @@ impl Outbox {
     pub(crate) fn take(&self, most: usize, into: &mut Vec<(Message, Token)>) {
         let mut waiting = self.waiting.lock();
         let count = most.min(waiting.messages.len());
-        into.extend(waiting.messages.drain(..count));
+        if into.is_empty() && count == waiting.messages.len() {
+            // The buffers change places, and no message is copied.
+            *into = std::mem::replace(&mut waiting.messages, std::mem::take(into).into()).into();
+        } else {
+            into.extend(waiting.messages.drain(..count));
+        }
     }
 
     /// Waits until a message is queued or the outbox is closed. Only one task may wait.

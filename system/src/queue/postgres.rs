@@ -25,13 +25,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::Notify;
-use tokio::time::timeout;
 
 mod client;
 mod config;
 mod connection;
 mod consumer;
+mod control;
+mod low_water;
+mod protocol;
 mod publisher;
 mod sql;
 
@@ -47,9 +48,12 @@ use crate::{
     Storage, SubscribeOptions, compiled_here,
 };
 use consumer::Consumer;
+use control::Control;
 use publisher::Sender;
 
 const BACKEND: &str = "postgres";
+const DUPLICATE_TABLE: &str = "42P07";
+const UNIQUE_VIOLATION: &str = "23505";
 
 /// Server settings that determine durability and vacuuming.
 const EVIDENCE: [&str; 8] = [
@@ -68,15 +72,10 @@ const EVIDENCE: [&str; 8] = [
 /// # Errors
 /// As [`Postgres::open`].
 pub async fn inspect(config: &PostgresConfig) -> Result<BTreeMap<String, String>, QueueError> {
-    let client = connection::open(config, None).await?;
-    let mut info = BTreeMap::new();
-    for name in ["server_version", "cluster_name"] {
-        let row = client.query_one(&format!("SHOW {name}"), &[]).await;
-        info.insert(name.to_owned(), row.map_err(|error| failed(&error.to_string()))?.get(0));
-    }
-    let standbys = "SELECT count(*)::text FROM pg_stat_replication WHERE state = 'streaming'";
-    let row = client.query_one(standbys, &[]).await.map_err(|error| failed(&error.to_string()))?;
-    info.insert("standbys".to_owned(), row.get(0));
+    let control = Control::default();
+    let mut info = control.settings(config, &["server_version", "cluster_name"]).await?;
+    let standbys = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'";
+    info.insert("standbys".to_owned(), control.query(config, standbys).await?.concat());
     Ok(info)
 }
 
@@ -89,8 +88,7 @@ pub type PostgresDelivery = TrackedDelivery<i64>;
 #[derive(Debug)]
 pub struct Postgres {
     config: Arc<PostgresConfig>,
-    /// The connection for administrative queries. It is reopened after a failure.
-    control: Box<tokio::sync::Mutex<tokio_postgres::Client>>,
+    control: Box<Control>,
     /// Whether this queue created the table.
     created: bool,
     group: Mutex<Option<String>>,
@@ -105,65 +103,42 @@ impl Postgres {
     /// [`QueueError::Unreachable`] when it does not answer in time, else [`QueueError::Failed`].
     pub async fn open(config: PostgresConfig) -> Result<Self, QueueError> {
         config.validate()?;
-        let control = connection::open(&config, None).await?;
-        let to_error =
-            |error: tokio_postgres::Error| failed(&connection::ConnectionError::from(error).to_string());
+        let control = Box::<Control>::default();
         if config.durability == Durability::PowerLoss {
-            let fsync: String = control.query_one("SHOW fsync", &[]).await.map_err(to_error)?.get(0);
+            let fsync = control.query(&config, "SHOW fsync").await?.concat();
             if fsync != "on" {
                 let reason = format!("power-loss needs `fsync = on`; the server has `fsync = {fsync}`");
                 return Err(config::setting("durability", &reason));
             }
         }
-        if config.durability == Durability::NodeLoss {
-            let standbys: String =
-                control.query_one("SHOW synchronous_standby_names", &[]).await.map_err(to_error)?.get(0);
-            if standbys.is_empty() {
-                return Err(config::setting(
-                    "durability",
-                    "node-loss needs `synchronous_standby_names` on the server",
-                ));
-            }
+        if config.durability == Durability::NodeLoss
+            && control.query(&config, "SHOW synchronous_standby_names").await?.concat().is_empty()
+        {
+            return Err(config::setting(
+                "durability",
+                "node-loss needs `synchronous_standby_names` on the server",
+            ));
         }
-        let created = match control.batch_execute(&sql::create(&config)).await {
-            Ok(()) => true,
-            Err(error) if error.code() == Some(&tokio_postgres::error::SqlState::DUPLICATE_TABLE) => false,
+        let created = match control.try_query(&config, &sql::create(&config)).await? {
+            Ok(_) => true,
             // Two clients that create the table concurrently can conflict in the catalogue.
-            Err(error) if error.code() == Some(&tokio_postgres::error::SqlState::UNIQUE_VIOLATION) => false,
-            Err(error) => return Err(to_error(error)),
+            Err(error) if error.has_code(&[DUPLICATE_TABLE, UNIQUE_VIOLATION]) => false,
+            Err(error) => return Err(failed(&error.to_string())),
         };
         Ok(Self {
             config: Arc::new(config),
-            control: Box::new(tokio::sync::Mutex::new(control)),
+            control,
             created,
-
             group: Mutex::default(),
             connections: Connections::new(BACKEND),
         })
     }
 
-    /// Locks the administrative connection, and reopens it if it is closed.
-    async fn control(&self) -> Result<tokio::sync::MutexGuard<'_, tokio_postgres::Client>, QueueError> {
-        let mut control = self.control.lock().await;
-        if control.is_closed() {
-            *control = connection::open(&self.config, None).await?;
-        }
-        Ok(control)
-    }
-
-    /// Waits for a response, up to the answer timeout.
-    async fn with_timeout<T>(
-        &self,
-        answer: impl Future<Output = Result<T, tokio_postgres::Error>>,
-    ) -> Result<T, QueueError> {
-        match timeout(self.config.answer_timeout(), answer).await {
-            Ok(answer) => {
-                answer.map_err(|error| failed(&connection::ConnectionError::from(error).to_string()))
-            }
-            Err(_) => {
-                Err(failed(&connection::ConnectionError::TimedOut(self.config.answer_timeout()).to_string()))
-            }
-        }
+    /// Runs a query whose answer is two counts.
+    async fn counts(&self, sql: &str) -> Result<[u64; 2], QueueError> {
+        let fields = self.control.query(&self.config, sql).await?;
+        let counts: Vec<u64> = fields.iter().filter_map(|field| field.parse().ok()).collect();
+        counts.try_into().map_err(|_| failed(&format!("want two counts, got {fields:?}")))
     }
 }
 
@@ -190,13 +165,13 @@ impl Queue for Postgres {
     ) -> impl Future<Output = Result<OutboxPublisher, QueueError>> + Send {
         compiled_here(async move {
             self.connections.check_open()?;
-            let client = connection::open(&self.config, None).await?;
+            let connection = connection::open(&self.config).await?;
             let config = Arc::clone(&self.config);
             self.connections.publisher(
                 config.max_in_flight,
                 config::LONGEST_PAYLOAD,
                 completions,
-                |outbox, stop| Sender { config, outbox, stop }.run(client),
+                |outbox, stop| Sender { config, outbox, stop }.run(connection),
             )
         })
     }
@@ -219,8 +194,7 @@ impl Queue for Postgres {
                     return Err(config::setting("group", &reason));
                 }
             }
-            let wakeup = Arc::new(Notify::new());
-            let client = connection::open(&self.config, Some(Arc::clone(&wakeup))).await?;
+            let connection = connection::open(&self.config).await?;
             let (context, answers) =
                 DeliveryContext::new(BACKEND, true, Arc::clone(&self.connections.counters));
             let consumer = Consumer {
@@ -229,21 +203,17 @@ impl Queue for Postgres {
                 answers,
                 prefetch,
                 acks_on_receipt: acknowledge == Acknowledge::OnReceive,
-                wakeup,
                 closed: self.connections.closed.clone(),
                 stop: self.connections.stop.clone(),
             };
-            self.connections.tasks.spawn(consumer.run(client));
+            self.connections.tasks.spawn(consumer.run(connection));
             Ok(PrefetchSubscriber { context, closed: self.connections.closed.clone(), is_shared: false })
         })
     }
 
     async fn depth(&self) -> Result<Depth, QueueError> {
-        let query = sql::depth(&self.config.table);
-        let control = self.control().await?;
-        let row = self.with_timeout(control.query_one(&query, &[])).await?;
-        let (all, taken): (i64, i64) = (row.get(0), row.get(1));
-        Ok(Depth { ready: u64::try_from(all - taken).ok(), unacknowledged: u64::try_from(taken).ok() })
+        let [all, taken] = self.counts(&sql::depth(&self.config.table)).await?;
+        Ok(Depth { ready: all.checked_sub(taken), unacknowledged: Some(taken) })
     }
 
     fn statistics(&self) -> Statistics {
@@ -251,22 +221,12 @@ impl Queue for Postgres {
     }
 
     async fn effective_settings(&self) -> Result<BTreeMap<String, String>, QueueError> {
-        let control = self.control().await?;
-        let mut evidence = BTreeMap::new();
-        for name in EVIDENCE {
-            let query = format!("SHOW {name}");
-            let row = self.with_timeout(control.query_one(&query, &[])).await?;
-            evidence.insert(name.to_owned(), row.get(0));
-        }
-        Ok(evidence)
+        self.control.settings(&self.config, &EVIDENCE).await
     }
 
     async fn storage(&self) -> Result<Option<Storage>, QueueError> {
-        let control = self.control().await?;
-        let row =
-            self.with_timeout(control.query_one(sql::STORAGE, &[&sql::name(&self.config.table)])).await?;
-        let column = |index: usize| row.get::<_, i64>(index).unsigned_abs();
-        Ok(Some(Storage { bytes: column(0), dead_rows: column(1) }))
+        let [bytes, dead_rows] = self.counts(&sql::storage(&self.config.table)).await?;
+        Ok(Some(Storage { bytes, dead_rows }))
     }
 
     async fn close(&self, deadline: Duration) -> Result<(), QueueError> {
@@ -278,8 +238,7 @@ impl Queue for Postgres {
             return Ok(());
         }
         let query = format!("DROP TABLE IF EXISTS {}", sql::name(&self.config.table));
-        let control = self.control().await?;
-        self.with_timeout(control.batch_execute(&query)).await
+        self.control.query(&self.config, &query).await.map(drop)
     }
 }
 

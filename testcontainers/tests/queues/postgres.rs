@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use queuebench_queue::message::Message;
 use queuebench_queue::postgres::Postgres;
-use queuebench_queue::{Delivery, Durability, Outcome, Producer, Queue, QueueError, Subscriber};
+use queuebench_queue::{
+    Delivery, Durability, Outcome, Producer, Queue, QueueError, RejectReason, Subscriber,
+};
+use queuebench_testcontainers::Running;
 use serde_json::json;
 
 use crate::common::{PATIENCE, Queues, open, options, server, speaks_tls};
@@ -58,9 +61,7 @@ async fn a_consumer_that_began_on_an_empty_table_does_not_scan_all_of_it() {
     }
     queue.close(PATIENCE).await.unwrap();
 
-    let url = format!("postgres://postgres@{}/postgres", server.address());
-    let (client, connection) = tokio_postgres::connect(&url, tokio_postgres::NoTls).await.unwrap();
-    tokio::spawn(connection);
+    let client = administrator(&server).await;
     let counted = async {
         loop {
             let scans = "SELECT seq_scan FROM pg_stat_user_tables WHERE n_tup_del = $1";
@@ -72,4 +73,68 @@ async fn a_consumer_that_began_on_an_empty_table_does_not_scan_all_of_it() {
     };
     let scans = tokio::time::timeout(PATIENCE, counted).await.expect("the server counts the deletes");
     assert!(scans < 10, "{scans} scans");
+}
+
+#[tokio::test]
+async fn every_kind_of_password_logs_in_and_a_wrong_one_does_not() {
+    let Some(server) = server("postgres", Durability::ProcessCrash).await else { return };
+    let client = administrator(&server).await;
+    let file: String = client.query_one("SHOW hba_file", &[]).await.unwrap().get(0);
+    let users =
+        [("plain", "password", "md5"), ("old", "md5", "md5"), ("new", "scram-sha-256", "scram-sha-256")];
+    for (user, _, hash) in users {
+        let create =
+            format!("SET password_encryption = '{hash}'; CREATE USER \"{user}\" SUPERUSER PASSWORD 'pä ss'");
+        client.batch_execute(&create).await.unwrap();
+    }
+    let rules = users.map(|(user, method, _)| format!("('host all {user} all {method}')")).join(",");
+    client
+        .batch_execute(&format!("COPY (VALUES {rules}) TO '{file}'; SELECT pg_reload_conf()"))
+        .await
+        .unwrap();
+    let log_in = async |user: &str, password: Option<&str>| {
+        let opened = open::<Postgres>(server.address(), &json!({ "user": user, "password": password })).await;
+        opened.map(drop).map_err(|error| error.to_string())
+    };
+    let reloaded = async { while log_in("postgres", None).await.is_ok() {} };
+    tokio::time::timeout(PATIENCE, reloaded).await.expect("the server reads its new rules");
+
+    for (user, ..) in users {
+        assert_eq!(log_in(user, Some("pä ss")).await, Ok(()), "{user}");
+        for wrong in [Some("pass"), None] {
+            let refused = log_in(user, wrong).await.unwrap_err();
+            assert!(refused.contains("refused the log-in"), "{user}: {refused}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_refused_statement_and_a_closed_connection_cost_no_later_message() {
+    let Some(server) = server("postgres", Durability::ProcessCrash).await else { return };
+    let queue = open::<Postgres>(server.address(), &json!({ "table": "t" })).await.unwrap();
+    let producer = Producer::open(&queue, 1).await.unwrap();
+    let publish = async |message| producer.publish(message).await.unwrap().await;
+    // A text field cannot hold a zero byte.
+    assert_eq!(publish(Message::new("x").with_id("\0")).await, Outcome::Rejected(RejectReason::Refused));
+    assert_eq!(publish(Message::new("first").with_id("ü").with_key("k")).await, Outcome::Acknowledged);
+
+    let client = administrator(&server).await;
+    let close =
+        "SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE application_name = 'queuebench'";
+    client.batch_execute(close).await.unwrap();
+    assert_eq!(queue.depth().await.unwrap().ready, Some(1));
+    assert_eq!(publish(Message::new("second")).await, Outcome::Acknowledged);
+
+    let rows = client.query("SELECT id, key, payload FROM t ORDER BY seq", &[]).await.unwrap();
+    let rows: Vec<(&str, &[u8], &[u8])> =
+        rows.iter().map(|row| (row.get(0), row.get(1), row.get(2))).collect();
+    assert_eq!(rows, [("ü", &b"k"[..], &b"first"[..]), ("", b"", b"second")]);
+}
+
+/// A client that is not ours.
+async fn administrator(server: &Running) -> tokio_postgres::Client {
+    let url = format!("postgres://postgres@{}/postgres", server.address());
+    let (client, connection) = tokio_postgres::connect(&url, tokio_postgres::NoTls).await.unwrap();
+    tokio::spawn(connection);
+    client
 }

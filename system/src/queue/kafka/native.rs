@@ -1,4 +1,4 @@
-//! The few calls into librdkafka that its safe wrapper lacks. All unsafe code of this crate is here.
+//! The few calls into librdkafka that its safe wrapper lacks. All unsafe code of this backend is here.
 //!
 //! - [`TopicHandle::produce`]: the wrapper allocates a C string for the topic name per message and one per
 //!   header, and looks the topic up each time; a handle does neither.

@@ -1,74 +1,52 @@
 //! Opens an authenticated connection.
 
-use std::sync::Arc;
+use std::io;
 use std::time::Duration;
 
-use futures_util::{StreamExt as _, stream};
-use tokio::sync::Notify;
+use postgres_protocol::authentication::md5_hash;
+use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
+use postgres_protocol::message::frontend;
 use tokio::time::{Instant, sleep, timeout};
-use tokio_postgres::error::SqlState;
-use tokio_postgres::{AsyncMessage, Client, Config, NoTls};
 
+use super::low_water::LowWaterMark;
+use super::protocol::{Connection, ConnectionError, malformed};
 use super::{BACKEND, PostgresConfig, failed};
 use crate::wire::{self, Stream};
 use crate::{Durability, QueueError};
 
 /// The pause between two attempts to connect.
 const PAUSE: Duration = Duration::from_millis(100);
+/// The `SSLRequest` message, which asks the server for TLS before the startup message.
+const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
 
-/// What went wrong with a connection.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum ConnectionError {
-    /// Connecting failed, or the connection broke.
-    #[error("{0}")]
-    Io(#[from] std::io::Error),
-    /// An error from the server or the client library.
-    #[error("{}", error_message(.0))]
-    Postgres(#[from] tokio_postgres::Error),
-    /// No answer in time.
-    #[error("no answer within {0:?}")]
-    TimedOut(Duration),
-}
-
-/// The server's message, if there is one. The client library's `Display` omits it.
-fn error_message(error: &tokio_postgres::Error) -> String {
-    error.as_db_error().map_or_else(|| error.to_string(), |error| error.message().to_owned())
-}
+const INVALID_AUTHORIZATION: &str = "28000";
+const INVALID_PASSWORD: &str = "28P01";
+/// The server is starting or stopping.
+const CANNOT_CONNECT_NOW: &str = "57P03";
 
 impl ConnectionError {
-    /// Whether authentication failed.
-    fn is_login(&self) -> bool {
-        let Self::Postgres(error) = self else { return false };
-        let codes = [SqlState::INVALID_PASSWORD, SqlState::INVALID_AUTHORIZATION_SPECIFICATION];
-        error.code().is_some_and(|code| codes.contains(code))
-            || error.to_string().contains("password missing")
-    }
-
     /// Whether a retry may succeed.
     fn is_transient(&self) -> bool {
         match self {
-            Self::Io(error) => error.kind() != std::io::ErrorKind::InvalidInput,
-            Self::Postgres(error) => error.code().is_none_or(|code| *code == SqlState::CANNOT_CONNECT_NOW),
+            Self::Io(error) => error.kind() != io::ErrorKind::InvalidInput,
+            Self::Server { .. } => self.has_code(&[CANNOT_CONNECT_NOW]),
             Self::TimedOut(_) => true,
         }
     }
 }
 
-/// Connects, and retries until the connect timeout. Each `NOTIFY` signals `wakeup`.
-pub(super) fn open(
-    config: &PostgresConfig,
-    wakeup: Option<Arc<Notify>>,
-) -> impl Future<Output = Result<Client, QueueError>> + Send {
+/// Connects, and retries until the connect timeout.
+pub(super) fn open(config: &PostgresConfig) -> impl Future<Output = Result<Connection, QueueError>> + Send {
     crate::compiled_here(async move {
         let deadline = Instant::now() + config.connect_timeout();
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
-            let failure = match timeout(left, connect(config, wakeup.clone())).await {
-                Ok(Ok(client)) => return Ok(client),
+            let failure = match timeout(left, connect(config)).await {
+                Ok(Ok(connection)) => return Ok(connection),
                 Ok(Err(failure)) => failure,
                 Err(_) => ConnectionError::TimedOut(left),
             };
-            if failure.is_login() {
+            if failure.has_code(&[INVALID_PASSWORD, INVALID_AUTHORIZATION]) {
                 return Err(failed("the server refused the log-in"));
             }
             if !failure.is_transient() {
@@ -87,49 +65,81 @@ pub(super) fn open(
     })
 }
 
-/// Connects once. A task that ends with the client reads the server's asynchronous messages.
-pub(super) async fn connect(
-    config: &PostgresConfig,
-    wakeup: Option<Arc<Notify>>,
-) -> Result<Client, ConnectionError> {
+/// Connects once.
+pub(super) async fn connect(config: &PostgresConfig) -> Result<Connection, ConnectionError> {
     let stream = wire::connect(&config.address).await?;
+    let low_water = LowWaterMark::of(&stream);
     let stream: Box<dyn Stream> = match &config.tls {
         Some(tls) => tls.secure_after(stream, &config.address, &SSL_REQUEST, b'S').await?,
         None => Box::new(stream),
     };
-    let mut settings = Config::new();
-    settings.user(&config.user).dbname(&config.database).application_name("queuebench");
-    // The stream is already encrypted if TLS is configured.
-    settings.ssl_mode(tokio_postgres::config::SslMode::Disable);
-    if let Some(password) = &config.password {
-        settings.password(password.reveal());
-    }
-    let (client, mut connection) = settings.connect_raw(stream, NoTls).await?;
-    tokio::spawn(async move {
-        let mut messages = stream::poll_fn(move |cx| connection.poll_message(cx));
-        while let Some(message) = messages.next().await {
-            match message {
-                Ok(AsyncMessage::Notification(_)) => {
-                    if let Some(wakeup) = &wakeup {
-                        wakeup.notify_one();
-                    }
-                }
-                Ok(_) => {}
-                Err(error) => {
-                    tracing::debug!(%error, "connection broke");
-                    break;
-                }
-            }
-        }
-        // Wake a consumer that waits for a notification, so that it notices the closed connection.
-        if let Some(wakeup) = &wakeup {
-            wakeup.notify_one();
-        }
-    });
+    let mut connection = Connection::new(stream, low_water);
+    let parameters = [
+        ("user", config.user.as_str()),
+        ("database", &config.database),
+        ("application_name", "queuebench"),
+        ("client_encoding", "UTF8"),
+    ];
+    frontend::startup_message(parameters, &mut connection.output)?;
+    log_in(&mut connection, config).await?;
+    connection.response().await?;
     let commit = if config.durability == Durability::Volatile { "off" } else { "on" };
-    client.batch_execute(&format!("SET synchronous_commit = {commit}")).await?;
-    Ok(client)
+    connection.query(&format!("SET synchronous_commit = {commit}")).await?;
+    Ok(connection)
 }
 
-/// The `SSLRequest` message, which asks the server for TLS before the startup message.
-const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
+/// Answers the server's authentication requests until it accepts the user.
+async fn log_in(connection: &mut Connection, config: &PostgresConfig) -> Result<(), ConnectionError> {
+    const ACCEPTED: u32 = 0;
+    const CLEAR_TEXT: u32 = 3;
+    const MD5: u32 = 5;
+    const SASL: u32 = 10;
+    const SASL_CONTINUE: u32 = 11;
+    const SASL_FINAL: u32 = 12;
+
+    let password = || match &config.password {
+        Some(password) => Ok(password.reveal().as_bytes()),
+        None => {
+            Err(ConnectionError::Server { code: INVALID_PASSWORD.into(), message: "password missing".into() })
+        }
+    };
+    // While this is `Some`, the server has yet to prove that it knows the password.
+    let mut scram: Option<ScramSha256> = None;
+    loop {
+        let (tag, body) = connection.message().await?;
+        let (request, data) = match (tag, body.split_first_chunk()) {
+            (b'R', Some((request, data))) => (u32::from_be_bytes(*request), data),
+            (b'E', _) => return Err(ConnectionError::of_server(&body)),
+            _ => return Err(malformed().into()),
+        };
+        let output = &mut connection.output;
+        match (request, &mut scram) {
+            (ACCEPTED, None) => return Ok(()),
+            (CLEAR_TEXT, None) => frontend::password_message(password()?, output)?,
+            (MD5, None) => {
+                let salt = data.try_into().map_err(|_| malformed())?;
+                frontend::password_message(
+                    md5_hash(config.user.as_bytes(), password()?, salt).as_bytes(),
+                    output,
+                )?;
+            }
+            (SASL, None) if data.split(|byte| *byte == 0).any(|name| name == SCRAM_SHA_256.as_bytes()) => {
+                let scram = scram.insert(ScramSha256::new(password()?, ChannelBinding::unsupported()));
+                frontend::sasl_initial_response(SCRAM_SHA_256, scram.message(), output)?;
+            }
+            (SASL_CONTINUE, Some(scram)) => {
+                scram.update(data)?;
+                frontend::sasl_response(scram.message(), output)?;
+            }
+            (SASL_FINAL, Some(begun)) => {
+                begun.finish(data)?;
+                scram = None;
+            }
+            (_, Some(_)) => return Err(malformed().into()),
+            (_, None) => {
+                let reason = "the server asks for a log-in other than scram-sha-256, md5, password or cert";
+                return Err(io::Error::new(io::ErrorKind::InvalidInput, reason).into());
+            }
+        }
+    }
+}

@@ -1,22 +1,28 @@
 //! A subscriber's background task. It claims messages, renews the leases of those in progress, and acknowledges
 //! processed ones.
 
+use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
-use tokio_postgres::{Client, Row, Statement};
 use tokio_util::sync::CancellationToken;
 
-use super::connection::{self, ConnectionError};
-use super::{PostgresConfig, sql};
+use super::protocol::{BIGINT, Connection, ConnectionError, Row, Rows, malformed};
+use super::{PostgresConfig, connection, sql};
 use crate::delivery::{DeliveryContext, Disposition, Entry};
 use crate::message::{Message, MessageId};
 
 /// The longest interval between two polls for expired leases, which cause no notification.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// After this many full batches in a row, the consumer drains a backlog and expects the next batch to be full too.
+const BACKLOG_BATCHES: u8 = 3;
+
+/// The names of the prepared statements.
+const TAKE: &str = "take";
+const HOLD: &str = "hold";
+const ACKNOWLEDGE: &str = "acknowledge";
 
 pub(super) struct Consumer {
     pub(super) config: Arc<PostgresConfig>,
@@ -25,26 +31,17 @@ pub(super) struct Consumer {
     pub(super) prefetch: usize,
     /// Whether messages are acknowledged on receipt.
     pub(super) acks_on_receipt: bool,
-    /// Notified when messages are inserted.
-    pub(super) wakeup: Arc<Notify>,
     pub(super) closed: CancellationToken,
     pub(super) stop: CancellationToken,
 }
 
-/// The prepared statements of a connection.
-struct Statements {
-    take: Statement,
-    hold: Statement,
-    acknowledge: Statement,
-}
-
 impl Consumer {
-    pub(super) async fn run(mut self, client: Client) {
+    pub(super) async fn run(mut self, connection: Connection) {
         let mut unsent = Vec::new();
-        let mut next = Some(client);
+        let mut next = Some(connection);
         loop {
-            if let Some(client) = next.take() {
-                match self.serve(&client, &mut unsent).await {
+            if let Some(connection) = next.take() {
+                match self.serve(connection, &mut unsent).await {
                     Ok(()) => return,
                     Err(error) => tracing::debug!(%error, "receiving connection broke"),
                 }
@@ -53,8 +50,7 @@ impl Consumer {
                 return;
             }
             sleep(MAX_CHECK_INTERVAL / 10).await;
-            let connecting = connection::connect(&self.config, Some(Arc::clone(&self.wakeup)));
-            next = timeout(self.config.answer_timeout(), connecting).await.ok().and_then(Result::ok);
+            next = self.in_time(connection::connect(&self.config)).await.ok();
         }
     }
 
@@ -62,38 +58,31 @@ impl Consumer {
     /// acknowledgements are sent. After an error, those that were not sent remain in `unsent`.
     async fn serve(
         &mut self,
-        client: &Client,
+        mut connection: Connection,
         unsent: &mut Vec<Disposition<i64>>,
     ) -> Result<(), ConnectionError> {
-        let table = &self.config.table;
-        client.batch_execute(sql::INDEX_SCANS_ONLY).await?;
-        client.batch_execute(&sql::listen(table)).await?;
-        let take =
-            if self.acks_on_receipt { sql::take_and_acknowledge(&self.config) } else { sql::take(table) };
-        let statements = Statements {
-            take: client.prepare(&take).await?,
-            hold: client.prepare(&sql::hold(table)).await?,
-            acknowledge: client.prepare(&sql::acknowledge(&self.config)).await?,
-        };
+        self.in_time(self.prepare(&mut connection)).await?;
         let ack_wait = Duration::from_millis(self.config.ack_wait_ms);
         let mut check = interval((ack_wait / 4).clamp(Duration::from_millis(10), MAX_CHECK_INTERVAL));
         check.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut may_be_more, mut is_over, mut is_ending) = (true, false, false);
+        let most = self.config.batch_messages;
+        let mut full_batches = 0;
         while !is_over {
+            if connection.take_response()?.is_some() {
+                return Err(malformed().into());
+            }
+            may_be_more |= std::mem::take(&mut connection.is_notified);
             let context = self.context.upgrade().filter(|_| !self.closed.is_cancelled());
-            let room = context
-                .as_ref()
-                .map_or(0, |context| context.room(self.prefetch))
-                .min(self.config.batch_messages);
-            drop(context);
-            let most = self.config.batch_messages;
+            let room = context.as_ref().map_or(0, |context| context.room(self.prefetch)).min(most);
             if unsent.is_empty() && (room == 0 || !may_be_more) {
+                drop(context);
                 tokio::select! {
                     count = self.answers.recv_many(unsent, most) => is_over = count == 0,
-                    () = self.wakeup.notified() => may_be_more = true,
+                    exchanged = connection.exchange() => exchanged?,
                     _ = check.tick() => {
                         may_be_more = true;
-                        self.renew_leases(client, &statements).await?;
+                        self.renew_leases(&mut connection).await?;
                     }
                     () = self.stop.cancelled(), if !is_ending => {
                         self.answers.close();
@@ -107,71 +96,80 @@ impl Consumer {
             {
                 unsent.push(answer);
             }
-            let limit = self.config.answer_timeout();
-            let both = async {
-                tokio::try_join!(
-                    self.send_answers(client, &statements, unsent),
-                    self.take(client, &statements, room)
-                )
+            // Answers and the claim share one round trip and one commit.
+            may_be_more |= self.answer(&mut connection, unsent);
+            if room > 0 {
+                connection.execute(TAKE, 2, |parameters| {
+                    parameters.bigint(i64::try_from(room).unwrap_or(i64::MAX));
+                    parameters.bigint(self.lease_ms());
+                });
+            }
+            connection.commit();
+            let rows = if full_batches >= BACKLOG_BATCHES && room == most {
+                self.in_time(connection.long_response()).await?
+            } else {
+                self.in_time(connection.response()).await?
             };
-            let ((), taken) = timeout(limit, both).await.map_err(|_| ConnectionError::TimedOut(limit))??;
             unsent.clear();
-            may_be_more = room > 0 && taken == room || may_be_more && room == 0;
-        }
-        Ok(())
-    }
-
-    async fn take(
-        &self,
-        client: &Client,
-        statements: &Statements,
-        room: usize,
-    ) -> Result<usize, ConnectionError> {
-        let Some(context) = self.context.upgrade().filter(|_| room > 0) else { return Ok(0) };
-        let (count, wait) = (i64::try_from(room).unwrap_or(i64::MAX), self.lease_ms());
-        let rows = client.query(&statements.take, &[&count, &wait]).await?;
-        let mut buffer = BytesMut::with_capacity(rows.iter().map(Row::raw_size_bytes).sum());
-        let mut entries: Vec<_> = rows.iter().map(|row| entry(row, &mut buffer)).collect::<Result<_, _>>()?;
-        // The server returns them in the order in which it found them.
-        entries.sort_unstable_by_key(|entry| entry.id);
-        context.hand_over(entries);
-        Ok(rows.len())
-    }
-
-    async fn send_answers(
-        &self,
-        client: &Client,
-        statements: &Statements,
-        unsent: &[Disposition<i64>],
-    ) -> Result<(), ConnectionError> {
-        let (mut done, mut given_up) = (Vec::new(), Vec::new());
-        for answer in unsent {
-            match answer {
-                Disposition::Done(id) => done.push(*id),
-                Disposition::GivenUp(id) => given_up.push(*id),
+            if let Some(context) = context.filter(|_| room > 0) {
+                may_be_more = hand_over(&context, &rows, room)? == room;
+                full_batches = if may_be_more && room == most { full_batches.saturating_add(1) } else { 0 };
             }
         }
-        if !done.is_empty() && !self.acks_on_receipt {
-            client.execute(&statements.acknowledge, &[&done]).await?;
-        }
-        if !given_up.is_empty() {
-            client.execute(&statements.hold, &[&given_up, &0_i64]).await?;
-            self.wakeup.notify_one();
+        Ok(())
+    }
+
+    async fn prepare(&self, connection: &mut Connection) -> Result<(), ConnectionError> {
+        let table = &self.config.table;
+        connection.query(&format!("{}; {}", sql::INDEX_SCANS_ONLY, sql::listen(table))).await?;
+        let take =
+            if self.acks_on_receipt { sql::take_and_acknowledge(&self.config) } else { sql::take(table) };
+        for (name, sql) in
+            [(TAKE, take), (HOLD, sql::hold(table)), (ACKNOWLEDGE, sql::acknowledge(&self.config))]
+        {
+            connection.prepare(name, &sql).await?;
         }
         Ok(())
+    }
+
+    /// Queues the statements for `answers`. Returns whether a message is released.
+    fn answer(&self, connection: &mut Connection, answers: &[Disposition<i64>]) -> bool {
+        let ids = |is_done: bool| {
+            answers.iter().filter_map(move |answer| match *answer {
+                Disposition::Done(id) => is_done.then_some(id),
+                Disposition::GivenUp(id) => (!is_done).then_some(id),
+            })
+        };
+        if !self.acks_on_receipt && ids(true).next().is_some() {
+            connection.execute(ACKNOWLEDGE, 1, |parameters| {
+                parameters.array(BIGINT, ids(true).map(i64::to_be_bytes))
+            });
+        }
+        let releases = ids(false).next().is_some();
+        if releases {
+            hold(connection, ids(false), 0);
+        }
+        releases
     }
 
     /// Renews the leases of messages that are still in progress.
-    async fn renew_leases(&self, client: &Client, statements: &Statements) -> Result<(), ConnectionError> {
-        let in_progress = self
-            .context
-            .upgrade()
-            .filter(|_| !self.acks_on_receipt)
-            .map_or(Vec::new(), |context| context.in_progress());
+    async fn renew_leases(&self, connection: &mut Connection) -> Result<(), ConnectionError> {
+        let context = self.context.upgrade().filter(|_| !self.acks_on_receipt);
+        let in_progress = context.map_or(Vec::new(), |context| context.in_progress());
         if !in_progress.is_empty() {
-            client.execute(&statements.hold, &[&in_progress, &self.lease_ms()]).await?;
+            hold(connection, in_progress.into_iter(), self.lease_ms());
+            connection.commit();
+            self.in_time(connection.response()).await?;
         }
         Ok(())
+    }
+
+    async fn in_time<T>(
+        &self,
+        answer: impl Future<Output = Result<T, ConnectionError>>,
+    ) -> Result<T, ConnectionError> {
+        let limit = self.config.answer_timeout();
+        timeout(limit, answer).await.map_err(|_| ConnectionError::TimedOut(limit))?
     }
 
     fn lease_ms(&self) -> i64 {
@@ -179,19 +177,34 @@ impl Consumer {
     }
 }
 
-/// Keys and payloads of a batch share `buffer`, which saves two allocations a message.
-fn entry(row: &Row, buffer: &mut BytesMut) -> Result<Entry<i64>, tokio_postgres::Error> {
-    let mut bytes = |column: usize| {
-        row.try_get::<_, &[u8]>(column).map(|field| {
-            buffer.extend_from_slice(field);
-            if field.is_empty() { Bytes::new() } else { buffer.split().freeze() }
-        })
-    };
+fn hold(connection: &mut Connection, ids: impl Iterator<Item = i64>, lease_ms: i64) {
+    connection.execute(HOLD, 2, |parameters| {
+        parameters.array(BIGINT, ids.map(i64::to_be_bytes));
+        parameters.bigint(lease_ms);
+    });
+}
+
+/// Passes the claimed rows to the subscriber, oldest first, and returns their number.
+fn hand_over(context: &DeliveryContext<i64>, rows: &Rows, expected: usize) -> io::Result<usize> {
+    let mut claimed = Vec::with_capacity(expected);
+    for mut row in rows.iter() {
+        claimed.push((i64::from_be_bytes(row.fixed()?), row));
+    }
+    // The server returns them in the order in which it found them.
+    claimed.sort_unstable_by_key(|(id, _)| *id);
+    let count = claimed.len();
+    let handed_over = context.hand_over(claimed.into_iter().map_while(|(id, row)| entry(id, row).ok()));
+    if handed_over == count { Ok(count) } else { Err(malformed()) }
+}
+
+#[inline]
+fn entry(id: i64, mut row: Row<'_>) -> io::Result<Entry<i64>> {
+    let attempts = i32::from_be_bytes(row.fixed()?);
     let message = Message {
-        key: bytes(2)?,
-        id: MessageId::from(row.try_get::<_, &str>(3)?),
-        headers: sql::unpack(row.try_get(4)?),
-        payload: bytes(5)?,
+        key: row.bytes()?,
+        id: MessageId::from_utf8(row.bytes()?).map_err(|_| malformed())?,
+        headers: sql::unpack(row.bytes()?),
+        payload: row.bytes()?,
     };
-    Ok(Entry::new(row.try_get(0)?, message, u32::try_from(row.try_get::<_, i32>(1)?).ok()))
+    Ok(Entry::new(id, message, u32::try_from(attempts).ok()))
 }

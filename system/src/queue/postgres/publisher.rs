@@ -1,19 +1,22 @@
 //! The publisher: one statement, and so one commit, inserts each batch of queued messages.
 
+use std::collections::VecDeque;
+use std::pin::pin;
 use std::sync::Arc;
 
-use futures_util::StreamExt as _;
-use futures_util::stream::FuturesOrdered;
-use tokio::time::timeout;
-use tokio_postgres::error::{DbError, Severity};
-use tokio_postgres::{Client, Statement};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::connection::{self, ConnectionError};
-use super::{PostgresConfig, sql};
+use super::protocol::{BYTEA, Connection, ConnectionError, TEXT};
+use super::{PostgresConfig, connection, sql};
 use crate::message::Message;
 use crate::outbox::Outbox;
 use crate::{Outcome, RejectReason, Token, UnknownReason};
+
+const INSERT: &str = "insert";
+const DISK_FULL: &str = "53100";
+/// A statement ends with the message that brings its payloads to this size. The server refuses one of 1 GB.
+const STATEMENT_BYTES: usize = 64 * 1024 * 1024;
 
 /// The task of one publishing connection. It ends when the outbox is closed and every accepted message has an outcome,
 /// or when `stop` is cancelled and the statements in flight have finished.
@@ -23,94 +26,127 @@ pub(super) struct Sender {
     pub(super) stop: CancellationToken,
 }
 
+/// The statements that wait for their response.
+#[derive(Default)]
+struct InFlight {
+    /// Each statement's number of messages, and its deadline.
+    statements: VecDeque<(usize, Instant)>,
+    tokens: VecDeque<Token>,
+}
+
 impl Sender {
-    pub(super) async fn run(self, client: Client) {
-        let mut next = Some(client);
-        while let Some(client) = next.take() {
-            if let Err(error) = self.serve(client).await {
+    pub(super) async fn run(self, connection: Connection) {
+        let mut next = Some(connection);
+        while let Some(connection) = next.take() {
+            let mut in_flight = InFlight::default();
+            if let Err(error) = self.serve(connection, &mut in_flight).await {
                 tracing::debug!(%error, "publishing connection broke");
-                next = self
-                    .outbox
-                    .reconnect(&self.stop, self.config.answer_timeout(), || {
-                        connection::connect(&self.config, None)
-                    })
-                    .await;
+                let reason = match error {
+                    ConnectionError::TimedOut(_) => UnknownReason::TimedOut,
+                    _ => UnknownReason::Disconnected,
+                };
+                self.outbox
+                    .settle(in_flight.tokens.into_iter().map(|token| (token, Outcome::Unknown(reason))));
+                let connect = || connection::connect(&self.config);
+                next = self.outbox.reconnect(&self.stop, self.config.answer_timeout(), connect).await;
             }
         }
     }
 
-    async fn serve(&self, client: Client) -> Result<(), ConnectionError> {
-        let insert = client.prepare(&sql::insert(&self.config.table)).await?;
+    async fn serve(
+        &self,
+        mut connection: Connection,
+        in_flight: &mut InFlight,
+    ) -> Result<(), ConnectionError> {
         let (most, limit) = (self.config.batch_messages, self.config.answer_timeout());
-        let (client, insert) = (&client, &insert);
-        let mut in_flight = FuturesOrdered::new();
-        let mut ended = Ok(());
+        let late = || ConnectionError::TimedOut(limit);
+        timeout(limit, connection.prepare(INSERT, &sql::insert(&self.config.table)))
+            .await
+            .map_err(|_| late())??;
+        let mut taken = Vec::new();
+        // One timer for all statements: setting a new one wakes the runtime with a system call.
+        let mut timer = pin!(sleep(limit));
         loop {
+            while let Some(response) = connection.take_response()? {
+                let (count, _) = in_flight.statements.pop_front().ok_or_else(super::protocol::malformed)?;
+                let outcome = response.map_or_else(|error| rejected(&error), |_| Outcome::Acknowledged);
+                self.outbox.settle(in_flight.tokens.drain(..count).map(|token| (token, outcome)));
+            }
+            let deadline = in_flight.statements.front().map(|(_, deadline)| *deadline);
+            let may_send =
+                in_flight.statements.len() < 2 && !self.stop.is_cancelled() && !self.outbox.is_drained();
+            if deadline.is_none() && !may_send {
+                return Ok(());
+            }
             // A second statement keeps the server busy while we handle the first one's answer. It is worth its commit
             // only when it is large.
-            let least = if in_flight.is_empty() { 1 } else { most.div_ceil(4) };
-            let may_send = in_flight.len() < 2
-                && ended.is_ok()
-                && !self.stop.is_cancelled()
-                && !self.outbox.is_drained();
+            let least = if deadline.is_none() { 1 } else { most.div_ceil(2) };
             tokio::select! {
-                // A statement is sent at its first poll, which must come before the next one is made.
                 biased;
-                Some((taken, inserted)) = in_flight.next() => ended = ended.and(self.settle(taken, inserted)),
+                // Also while idle, so that a closed connection is replaced before a message is sent on it.
+                exchanged = connection.exchange() => exchanged?,
                 () = self.stop.cancelled(), if may_send => {}
                 () = self.outbox.has_at_least(least), if may_send => {
-                    let mut taken = Vec::new();
                     self.outbox.take(most, &mut taken);
-                    if !taken.is_empty() {
-                        in_flight.push_back(async move {
-                            let inserted = timeout(limit, self.insert(client, insert, &taken)).await;
-                            (taken, inserted.ok())
-                        });
-                    }
+                    insert(&mut connection, &taken, in_flight, Instant::now() + limit);
+                    taken.clear();
                 }
-                else => return ended,
+                () = &mut timer, if deadline.is_some() => match deadline {
+                    Some(deadline) if deadline > Instant::now() => timer.as_mut().reset(deadline),
+                    _ => return Err(late()),
+                },
             }
         }
     }
+}
 
-    /// Reports the outcome of one statement; `inserted` is `None` after a timeout. Fails if the connection is unusable.
-    fn settle(
-        &self,
-        taken: Vec<(Message, Token)>,
-        inserted: Option<Result<(), tokio_postgres::Error>>,
-    ) -> Result<(), ConnectionError> {
-        let (outcome, ended) = match inserted {
-            Some(Ok(())) => (Outcome::Acknowledged, Ok(())),
-            // An ordinary error rolls back. A fatal one may come after the commit was written.
-            Some(Err(error))
-                if error.as_db_error().and_then(DbError::parsed_severity) == Some(Severity::Error) =>
-            {
-                tracing::debug!(%error, "messages were refused");
-                let is_full = error.code() == Some(&tokio_postgres::error::SqlState::DISK_FULL);
-                let reason = if is_full { RejectReason::Full } else { RejectReason::Refused };
-                (Outcome::Rejected(reason), Ok(()))
-            }
-            Some(Err(error)) => (Outcome::Unknown(UnknownReason::Disconnected), Err(error.into())),
-            None => (
-                Outcome::Unknown(UnknownReason::TimedOut),
-                Err(ConnectionError::TimedOut(self.config.answer_timeout())),
-            ),
-        };
-        self.outbox.settle(taken.into_iter().map(|(_, token)| (token, outcome)));
-        ended
+fn rejected(error: &ConnectionError) -> Outcome {
+    tracing::debug!(%error, "messages were refused");
+    Outcome::Rejected(if error.has_code(&[DISK_FULL]) { RejectReason::Full } else { RejectReason::Refused })
+}
+
+/// Queues the statements that insert `messages`: one, unless they are very large.
+fn insert(
+    connection: &mut Connection,
+    messages: &[(Message, Token)],
+    in_flight: &mut InFlight,
+    deadline: Instant,
+) {
+    let mut bytes = 0;
+    let ends_statement = |(message, _): &(Message, Token)| {
+        bytes += message.payload.len();
+        let is_full = bytes >= STATEMENT_BYTES;
+        if is_full {
+            bytes = 0;
+        }
+        is_full
+    };
+    for batch in messages.split_inclusive(ends_statement) {
+        let all = || batch.iter().map(|(message, _)| message);
+        connection.execute(INSERT, 4, |parameters| {
+            parameters.array(BYTEA, all().map(|message| &message.payload));
+            parameters.array(BYTEA, all().map(|message| &message.key));
+            parameters.array(TEXT, all().map(|message| message.id.as_bytes()));
+            parameters.array(BYTEA, all().map(|message| sql::pack(&message.headers)));
+        });
+        connection.commit();
+        in_flight.statements.push_back((batch.len(), deadline));
+        in_flight.tokens.extend(batch.iter().map(|(_, token)| *token));
     }
+}
 
-    async fn insert(
-        &self,
-        client: &Client,
-        statement: &Statement,
-        messages: &[(Message, Token)],
-    ) -> Result<(), tokio_postgres::Error> {
-        let all = messages.iter().map(|(message, _)| message);
-        let payloads: Vec<&[u8]> = all.clone().map(|message| &*message.payload).collect();
-        let keys: Vec<&[u8]> = all.clone().map(|message| &*message.key).collect();
-        let ids: Vec<&str> = all.clone().map(|message| message.id.as_str()).collect();
-        let headers: Vec<Vec<u8>> = all.map(|message| sql::pack(&message.headers)).collect();
-        client.execute(statement, &[&payloads, &keys, &ids, &headers]).await.map(drop)
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn very_large_messages_are_split_among_statements() {
+        let large = Message::new(vec![0; STATEMENT_BYTES / 2]);
+        let messages = [Message::new("x"), large.clone(), large, Message::new("y")].map(|it| (it, Token(0)));
+        let mut connection = Connection::new(Box::new(tokio::io::duplex(1).0), None);
+        let mut in_flight = InFlight::default();
+        insert(&mut connection, &messages, &mut in_flight, Instant::now());
+        assert_eq!(in_flight.statements.iter().map(|(count, _)| *count).collect::<Vec<_>>(), [3, 1]);
+        assert_eq!(in_flight.tokens.len(), 4);
     }
 }

@@ -1,6 +1,7 @@
 //! The table and the statements.
 
 use bytes::{Buf as _, Bytes};
+use postgres_protocol::escape::escape_literal;
 
 use super::{PostgresAck, PostgresConfig};
 use crate::message::Headers;
@@ -44,10 +45,14 @@ fn finish(config: &PostgresConfig) -> String {
     }
 }
 
-/// Bytes and dead rows of the table named in `$1`, with its partitions.
-pub(super) const STORAGE: &str = "SELECT coalesce(sum(pg_total_relation_size(relid)), 0)::bigint, \
-    coalesce(sum(n_dead_tup), 0)::bigint FROM pg_stat_user_tables \
-    WHERE coalesce(pg_partition_root(relid), relid) = to_regclass($1)";
+/// Bytes and dead rows of the table, with its partitions.
+pub(super) fn storage(table: &str) -> String {
+    format!(
+        "SELECT coalesce(sum(pg_total_relation_size(relid)), 0)::bigint, coalesce(sum(n_dead_tup), 0)::bigint \
+         FROM pg_stat_user_tables WHERE coalesce(pg_partition_root(relid), relid) = to_regclass({})",
+        escape_literal(&name(table))
+    )
+}
 
 /// Inserts one row for each message and notifies waiting consumers.
 pub(super) fn insert(table: &str) -> String {
@@ -115,6 +120,7 @@ pub(super) fn depth(table: &str) -> String {
 }
 
 /// Encodes headers in one field, as length-prefixed names and values.
+#[inline]
 pub(super) fn pack(headers: &Headers) -> Vec<u8> {
     let mut packed = Vec::new();
     for word in headers.iter().flat_map(|(name, value)| [name, value]) {
@@ -125,8 +131,11 @@ pub(super) fn pack(headers: &Headers) -> Vec<u8> {
 }
 
 /// Decodes the output of [`pack`]. Stops at the first malformed header.
-pub(super) fn unpack(packed: &[u8]) -> Headers {
-    let mut rest = Bytes::copy_from_slice(packed);
+#[inline]
+pub(super) fn unpack(mut rest: Bytes) -> Headers {
+    if rest.is_empty() {
+        return Headers::new();
+    }
     let mut word = || {
         let length = usize::try_from(rest.try_get_u32().ok()?).ok()?;
         (length <= rest.len()).then(|| rest.split_to(length))
@@ -145,8 +154,8 @@ mod tests {
     #[test]
     fn headers_come_out_as_they_went_in() {
         let headers: Headers = vec![("a".into(), "".into()), ("".into(), "ü".into())];
-        assert_eq!(unpack(&pack(&headers)), headers);
-        assert_eq!(unpack(b"\0\0\0\x09x"), Headers::new());
-        assert_eq!(unpack(b""), Headers::new());
+        assert_eq!(unpack(pack(&headers).into()), headers);
+        assert_eq!(unpack("\0\0\0\x09x".into()), Headers::new());
+        assert_eq!(unpack(Bytes::new()), Headers::new());
     }
 }

@@ -1,0 +1,60 @@
+//! The connection for administrative queries.
+
+use std::collections::BTreeMap;
+
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+
+use super::protocol::{Connection, ConnectionError};
+use super::{PostgresConfig, connection, failed};
+use crate::QueueError;
+
+/// The fields of a query's first row, as text.
+type Fields = Vec<String>;
+
+/// Connects at the first query, and again after one that failed or was cancelled.
+#[derive(Debug, Default)]
+pub(super) struct Control(Mutex<Option<Connection>>);
+
+impl Control {
+    /// Runs a query within the answer timeout. The outer error says that no connection could be opened.
+    pub(super) fn try_query<'a>(
+        &'a self,
+        config: &'a PostgresConfig,
+        sql: &'a str,
+    ) -> BoxFuture<'a, Result<Result<Fields, ConnectionError>, QueueError>> {
+        Box::pin(async move {
+            let mut kept = self.0.lock().await;
+            // A server that stops says so on an idle connection, or closes it.
+            let idle = kept.take().and_then(|mut it| it.exchange().now_or_never().is_none().then_some(it));
+            let mut connection = match idle {
+                Some(connection) => connection,
+                None => connection::open(config).await?,
+            };
+            let limit = config.answer_timeout();
+            let answer =
+                timeout(limit, connection.query(sql)).await.unwrap_or(Err(ConnectionError::TimedOut(limit)));
+            *kept = answer.is_ok().then_some(connection);
+            Ok(answer)
+        })
+    }
+
+    pub(super) async fn query(&self, config: &PostgresConfig, sql: &str) -> Result<Fields, QueueError> {
+        self.try_query(config, sql).await?.map_err(|error| failed(&error.to_string()))
+    }
+
+    /// The server's values of these settings.
+    pub(super) async fn settings(
+        &self,
+        config: &PostgresConfig,
+        names: &[&str],
+    ) -> Result<BTreeMap<String, String>, QueueError> {
+        let mut settings = BTreeMap::new();
+        for &name in names {
+            settings.insert(name.to_owned(), self.query(config, &format!("SHOW {name}")).await?.concat());
+        }
+        Ok(settings)
+    }
+}
