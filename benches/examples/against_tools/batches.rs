@@ -7,7 +7,9 @@
 
 use std::time::Instant;
 
-use super::{Bench, BoxError, Row, children_user_and_system_s, output_of, profile, tool};
+use queuebench::queue::client::Client;
+
+use super::{Bench, BoxError, Row, children_cpu_s, library, output_of, own_cpu_s, profile, tool};
 
 /// The time in all ids that the Redis tool adds, so that they are known beforehand.
 const EPOCH_MS: u64 = 1_800_000_000_000;
@@ -17,44 +19,39 @@ const BATCH: u32 = 500;
 type Times = Result<[f64; 2], BoxError>;
 
 impl Bench {
-    pub(super) fn beside(
+    pub(super) fn beside<C: Client>(
         &self,
-        system: &str,
         size: usize,
         theirs: fn(&Self, usize, u32) -> Times,
     ) -> Result<(), BoxError> {
-        let [mut publish, mut drain, mut cpu, mut floor, mut kernel] = [(); 5].map(|()| Row::default());
+        let [mut publish, mut drain, mut cpu, mut client] = [(); 4].map(|()| Row::default());
         // Single messages would weigh on our CPU a message, and the tools send none.
-        let load =
-            profile(size, BATCH, "absent", "", &format!("[subjects.{system}]")).replace("\"2s\"", "\"10ms\"");
-        // The null subject has no client and no server, so no backend can cost less.
-        let null = format!(
-            "name = 'null'\ntrials = 1\n[workload]\npayload = '{size}B'\nkeys = {{ kind = 'none' }}\n\
-             [[phase]]\nname = 'closed'\nmodel = 'closed'\nin_flight = {BATCH}\nduration = '1s'\n[subjects.null]"
-        );
+        let load = profile(size, BATCH, "absent", "", &format!("[subjects.{}]", C::NAME))
+            .replace("\"2s\"", "\"10ms\"");
         for _ in 0..self.rounds {
-            let harness_us = self.trial("null", &null)?.resources.harness.cpu_us_per_message;
-            let ours = self.ours(system, &load)?;
+            let ours = self.ours(C::NAME, &load)?;
             // A longer backlog drains more slowly, so the tool gets as long a one as we had.
             let messages = ours.messages.next_multiple_of(BATCH);
-            let before_s = children_user_and_system_s()?;
+            let ns_a_message = |seconds: f64| seconds * 1e9 / f64::from(messages);
+            let before_s = children_cpu_s()?;
             let [published, drained] =
                 theirs(self, size, messages)?.map(|seconds| f64::from(messages) / seconds);
+            let tool_ns = ns_a_message(children_cpu_s()? - before_s);
             publish.push(ours.publish_per_s, published);
             drain.push(ours.drain_per_s, drained);
-            let after_s = children_user_and_system_s()?;
-            let [user_ns, kernel_ns] =
-                [0, 1].map(|at| (after_s[at] - before_s[at]) * 1e9 / f64::from(messages));
-            let tool_ns = user_ns + kernel_ns;
-            kernel.push(harness_us * 1e3 + kernel_ns, tool_ns);
             cpu.push(ours.cpu_us_per_message * 1e3, tool_ns);
-            floor.push(harness_us * 1e3, tool_ns);
+            let before_s = own_cpu_s()?;
+            library::publish_and_drain::<C>(
+                &self.address,
+                size,
+                [messages / BATCH, BATCH].map(|it| it as usize),
+            )?;
+            client.push(ns_a_message(own_cpu_s()? - before_s), tool_ns);
         }
         publish.print("publish, /s");
         drain.print("drain, /s");
-        cpu.print("client CPU for both, ns a message");
-        floor.print("the same with the null subject");
-        kernel.print("that plus the tool's kernel time");
+        cpu.print("CPU for both, ns a message");
+        client.print("the same without the harness");
         Ok(())
     }
 

@@ -15,10 +15,14 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use queuebench::queue::postgres::Postgres;
+use queuebench::queue::rabbitmq::Rabbitmq;
+use queuebench::queue::redis::Redis;
 use queuebench_reports::record::{Run, Trial};
 
 mod batches;
 mod kafka;
+mod library;
 mod nats;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -36,9 +40,9 @@ fn main() -> Result<(), BoxError> {
         "nats" => bench.nats(size),
         "nats-live" => bench.nats_live(size),
         "kafka" => bench.kafka(size),
-        "redis" => bench.beside(&case, size, Bench::redis),
-        "postgres" => bench.beside(&case, size, Bench::postgres),
-        "rabbitmq" => bench.beside(&case, size, Bench::rabbitmq),
+        "redis" => bench.beside::<Redis>(size, Bench::redis),
+        "postgres" => bench.beside::<Postgres>(size, Bench::postgres),
+        "rabbitmq" => bench.beside::<Rabbitmq>(size, Bench::rabbitmq),
         _ => Err(usage.into()),
     };
     std::fs::remove_dir_all(&bench.scratch)?;
@@ -168,15 +172,20 @@ fn output_of(command: &mut Command) -> Result<String, BoxError> {
     Ok(text(&output.stdout) + &text(&output.stderr))
 }
 
-/// User and system time of the programs that have ended: fields 16 and 17, in hundredths of a second.
-fn children_user_and_system_s() -> Result<[f64; 2], BoxError> {
+/// The user and system time that `/proc/self/stat` gives from the field `first` on, in hundredths of a second.
+fn cpu_s(first: usize) -> Result<f64, BoxError> {
     let stat = std::fs::read_to_string("/proc/self/stat")?;
-    let seconds = |field: usize| stat.split(' ').nth(field - 1).unwrap_or_default().parse::<f64>();
-    Ok([seconds(16)? / 100.0, seconds(17)? / 100.0])
+    let ticks = |field: usize| stat.split(' ').nth(field - 1).unwrap_or_default().parse::<f64>();
+    Ok((ticks(first)? + ticks(first + 1)?) / 100.0)
 }
 
+fn own_cpu_s() -> Result<f64, BoxError> {
+    cpu_s(14)
+}
+
+/// The CPU time of the programs that have ended.
 fn children_cpu_s() -> Result<f64, BoxError> {
-    Ok(children_user_and_system_s()?.iter().sum())
+    cpu_s(16)
 }
 
 impl Row {
