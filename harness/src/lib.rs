@@ -2,6 +2,7 @@
 //! command line.
 //!
 //! This crate holds the measured path and is optimised; `queuebench` is not, which halves the time to build both.
+//! Functions that parse profiles and settings are `#[inline]`: their caller then compiles the parsers, unoptimised.
 //! Items marked `#[doc(hidden)]` are public only for that crate, and may change.
 
 pub mod clock;

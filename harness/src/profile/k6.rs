@@ -61,6 +61,7 @@ const WITHOUT_EFFECT: [&str; 36] = [
 const MESSAGE: Size = Size(256);
 
 /// Reads the options in the file `path`.
+#[inline]
 pub(super) fn import(text: &str, path: &str) -> Result<Import, ProfileError> {
     let document = Document::parse(text, path, JSON)?;
     let read = profile(&document.root(), path);

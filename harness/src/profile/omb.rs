@@ -47,6 +47,7 @@ const FORK_KEYS: [&str; 5] = [
 const KEY_COUNT: u32 = 10_000;
 
 /// Reads the workload in the file `path` and locates its payload file.
+#[inline]
 pub(super) fn import(text: &str, path: &str) -> Result<Import, ProfileError> {
     let document = Document::parse(text, path, "YAML")?;
     let read = profile(&document.root(), path);

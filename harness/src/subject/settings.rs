@@ -58,6 +58,7 @@ const MONITORING_PLACEHOLDER: &str = "http://127.0.0.1:8222";
 ///
 /// # Errors
 /// When an override is unknown or invalid.
+#[inline]
 pub fn configure(
     request: &SubjectRequest,
     profile: &Profile,
@@ -72,6 +73,7 @@ pub fn configure(
 
 /// [`configure`] for any servers.
 #[doc(hidden)]
+#[inline]
 pub fn configure_at(
     request: &SubjectRequest,
     profile: &Profile,
@@ -152,6 +154,7 @@ fn queue(backend: Backend, endpoints: &Endpoints<'_>, spec: QueueSpec<'_>) -> Op
 }
 
 /// The pipeline's settings. The addresses of its services are filled in when they run.
+#[inline]
 fn pipeline(request: &SubjectRequest, profile: &Profile, queue: Backend) -> Result<Value, SettingsError> {
     let source = Source { request, profile };
     let refuse = |reason: String| source.refuse(reason);
@@ -173,6 +176,7 @@ fn pipeline(request: &SubjectRequest, profile: &Profile, queue: Backend) -> Resu
 }
 
 /// The settings of a store, as JSON that [`StoreConfig`] reads, under the key `store`.
+#[inline]
 fn configure_store(
     request: &SubjectRequest,
     profile: &Profile,
@@ -204,6 +208,7 @@ fn configure_store(
 
 /// The settings of a cluster, as JSON that [`ClusterConfig`] reads, under the key `cluster`. The nodes' addresses are
 /// filled in when they run.
+#[inline]
 fn configure_cluster(
     request: &SubjectRequest,
     profile: &Profile,

@@ -139,51 +139,61 @@ impl Queue for Kafka {
         }
     }
 
-    async fn publisher(&self, completions: Arc<dyn Completions>) -> Result<KafkaPublisher, QueueError> {
-        self.check_open()?;
-        let inner = Arc::clone(&self.0);
-        let core = blocking::run("publisher", move || {
-            let number = inner.opened.fetch_add(1, SeqCst);
-            Core::open(&inner.config, number, &completions, &inner.counters)
+    fn publisher(
+        &self,
+        completions: Arc<dyn Completions>,
+    ) -> impl Future<Output = Result<KafkaPublisher, QueueError>> + Send {
+        crate::compiled_here(async move {
+            self.check_open()?;
+            let inner = Arc::clone(&self.0);
+            let core = blocking::run("publisher", move || {
+                let number = inner.opened.fetch_add(1, SeqCst);
+                Core::open(&inner.config, number, &completions, &inner.counters)
+            })
+            .await??;
+            let publisher = KafkaPublisher::new(core, Arc::clone(&self.0.publishers));
+            // If the queue was closed meanwhile, dropping the publisher drains it.
+            self.check_open()?;
+            Ok(publisher)
         })
-        .await??;
-        let publisher = KafkaPublisher::new(core, Arc::clone(&self.0.publishers));
-        // If the queue was closed meanwhile, dropping the publisher drains it.
-        self.check_open()?;
-        Ok(publisher)
     }
 
-    async fn subscriber(&self, options: SubscribeOptions) -> Result<KafkaSubscriber, QueueError> {
-        self.check_open()?;
-        let wrong = |setting, reason: &str| {
-            Err(QueueError::Setting { backend: BACKEND, setting, reason: reason.to_owned() })
-        };
-        if options.group.is_empty() {
-            return wrong("group", "want a name");
-        }
-        if options.prefetch == 0 {
-            return wrong("prefetch", "want 1 or more");
-        }
-        let inner = &self.0;
-        let shared = Arc::new(Membership::new(
-            inner.config.topic.clone(),
-            options.group.clone(),
-            options.prefetch,
-            options.acknowledge == Acknowledge::OnReceive,
-            inner.config.transactions.is_some(),
-            Arc::clone(&inner.counters),
-        ));
-        // Create the subscriber before waiting, so that cancelling the wait drops it and stops the thread.
-        let subscriber = KafkaSubscriber::new(Arc::clone(&shared));
-        let (joined, result) = oneshot::channel();
-        poller::start(&inner.config, Arc::clone(&shared), joined)?;
-        inner.remember(shared);
-        inner.groups.lock().insert(options.group);
-        self.check_open()?;
-        match result.await {
-            Ok(result) => result.map(|()| subscriber),
-            Err(_) => Err(QueueError::Closed(BACKEND)),
-        }
+    fn subscriber(
+        &self,
+        options: SubscribeOptions,
+    ) -> impl Future<Output = Result<KafkaSubscriber, QueueError>> + Send {
+        crate::compiled_here(async move {
+            self.check_open()?;
+            let wrong = |setting, reason: &str| {
+                Err(QueueError::Setting { backend: BACKEND, setting, reason: reason.to_owned() })
+            };
+            if options.group.is_empty() {
+                return wrong("group", "want a name");
+            }
+            if options.prefetch == 0 {
+                return wrong("prefetch", "want 1 or more");
+            }
+            let inner = &self.0;
+            let shared = Arc::new(Membership::new(
+                inner.config.topic.clone(),
+                options.group.clone(),
+                options.prefetch,
+                options.acknowledge == Acknowledge::OnReceive,
+                inner.config.transactions.is_some(),
+                Arc::clone(&inner.counters),
+            ));
+            // Create the subscriber before waiting, so that cancelling the wait drops it and stops the thread.
+            let subscriber = KafkaSubscriber::new(Arc::clone(&shared));
+            let (joined, result) = oneshot::channel();
+            poller::start(&inner.config, Arc::clone(&shared), joined)?;
+            inner.remember(shared);
+            inner.groups.lock().insert(options.group);
+            self.check_open()?;
+            match result.await {
+                Ok(result) => result.map(|()| subscriber),
+                Err(_) => Err(QueueError::Closed(BACKEND)),
+            }
+        })
     }
 
     /// The consumer lag on the broker: log end offsets minus committed offsets. With several groups this is the largest

@@ -378,33 +378,35 @@ impl Queue for Nats {
         compiled_here(async move { settings::effective(&self.inner.js, &self.inner.config).await })
     }
 
-    async fn close(&self, deadline: Duration) -> Result<(), QueueError> {
-        let inner = &self.inner;
-        let until = Instant::now() + deadline;
-        inner.closed.cancel();
-        let publishing: Vec<_> = inner.publishing.lock().await.clone();
-        for connection in &publishing {
-            connection.close_intake();
-        }
-        let open = || inner.counters.in_flight() + inner.counters.in_hand();
-        while open() > 0 && Instant::now() < until {
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-        let outstanding = open();
-        for connection in &publishing {
-            connection.stop(Duration::from_secs(1)).await;
-        }
-        inner.tasks.close();
-        let left = until.saturating_duration_since(Instant::now()).max(Duration::from_millis(500));
-        drop(tokio::time::timeout(left, inner.tasks.wait()).await);
-        for consuming in inner.consuming.lock().await.drain(..) {
-            drop(tokio::time::timeout(left, consuming.client.flush()).await);
-        }
-        if outstanding == 0 {
-            Ok(())
-        } else {
-            Err(QueueError::CloseDeadline { backend: BACKEND, outstanding })
-        }
+    fn close(&self, deadline: Duration) -> impl Future<Output = Result<(), QueueError>> + Send {
+        compiled_here(async move {
+            let inner = &self.inner;
+            let until = Instant::now() + deadline;
+            inner.closed.cancel();
+            let publishing: Vec<_> = inner.publishing.lock().await.clone();
+            for connection in &publishing {
+                connection.close_intake();
+            }
+            let open = || inner.counters.in_flight() + inner.counters.in_hand();
+            while open() > 0 && Instant::now() < until {
+                tokio::time::sleep(Duration::from_millis(2)).await;
+            }
+            let outstanding = open();
+            for connection in &publishing {
+                connection.stop(Duration::from_secs(1)).await;
+            }
+            inner.tasks.close();
+            let left = until.saturating_duration_since(Instant::now()).max(Duration::from_millis(500));
+            drop(tokio::time::timeout(left, inner.tasks.wait()).await);
+            for consuming in inner.consuming.lock().await.drain(..) {
+                drop(tokio::time::timeout(left, consuming.client.flush()).await);
+            }
+            if outstanding == 0 {
+                Ok(())
+            } else {
+                Err(QueueError::CloseDeadline { backend: BACKEND, outstanding })
+            }
+        })
     }
 
     fn remove(&self) -> impl Future<Output = Result<(), QueueError>> + Send {

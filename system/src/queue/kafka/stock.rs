@@ -56,8 +56,10 @@ impl Driver for StockKafka {
         Promise { ordered_per_key: false, ..self.0.promise() }
     }
 
-    async fn producer(&self) -> DriverResult<Self::Producer> {
-        Ok((self.0.config().admin().create()?, self.0.config().topic.clone()))
+    fn producer(&self) -> impl Future<Output = DriverResult<Self::Producer>> + Send {
+        crate::compiled_here(
+            async move { Ok((self.0.config().admin().create()?, self.0.config().topic.clone())) },
+        )
     }
 
     async fn send(
@@ -90,17 +92,23 @@ impl Driver for StockKafka {
         })
     }
 
-    async fn consumer(&self, options: &SubscribeOptions) -> DriverResult<Self::Consumer> {
-        let config = self.0.config();
-        let consumer: StreamConsumer = config
-            .admin()
-            .set("group.id", &options.group)
-            .set("auto.offset.reset", "earliest")
-            .set("enable.auto.offset.store", "false")
-            .create()?;
-        consumer.subscribe(&[&config.topic])?;
-        self.0.0.groups.lock().insert(options.group.clone());
-        Ok(Arc::new((consumer, config.topic.clone())))
+    fn consumer(
+        &self,
+        options: &SubscribeOptions,
+    ) -> impl Future<Output = DriverResult<Self::Consumer>> + Send {
+        let group = options.group.clone();
+        crate::compiled_here(async move {
+            let config = self.0.config();
+            let consumer: StreamConsumer = config
+                .admin()
+                .set("group.id", &group)
+                .set("auto.offset.reset", "earliest")
+                .set("enable.auto.offset.store", "false")
+                .create()?;
+            consumer.subscribe(&[&config.topic])?;
+            self.0.0.groups.lock().insert(group);
+            Ok(Arc::new((consumer, config.topic.clone())))
+        })
     }
 
     async fn receive(consumer: &mut Self::Consumer) -> DriverResult<Received<Self::Receipt>> {

@@ -27,11 +27,13 @@ const SUBSCRIPTION_CAPACITY: usize = 65_536;
 pub struct StockNats(Nats);
 
 impl StockNats {
-    async fn connect(&self) -> Result<Context, QueueError> {
-        let ignore = Arc::new(|_: &Event| ());
-        connect::connect(&self.0.inner.config, "queuebench-stock", SUBSCRIPTION_CAPACITY, ignore)
-            .await
-            .map(jetstream::new)
+    fn connect(&self) -> impl Future<Output = Result<Context, QueueError>> + Send {
+        crate::compiled_here(async move {
+            let ignore = Arc::new(|_: &Event| ());
+            connect::connect(&self.0.inner.config, "queuebench-stock", SUBSCRIPTION_CAPACITY, ignore)
+                .await
+                .map(jetstream::new)
+        })
     }
 }
 
@@ -88,15 +90,21 @@ impl Driver for StockNats {
         })
     }
 
-    async fn consumer(&self, options: &SubscribeOptions) -> DriverResult<pull::Stream> {
-        let inner = &self.0.inner;
-        let group = inner.config.consumer.as_ref().unwrap_or(&options.group);
-        let (created, _) =
-            stream::ensure_consumer(&inner.js, &inner.config, group, Acknowledge::Explicit).await?;
-        inner.groups.lock().entry(group.clone()).or_default().created |= created;
-        let consumer: PullConsumer =
-            self.connect().await?.get_consumer_from_stream(group, &inner.config.stream).await?;
-        Ok(consumer.messages().await?)
+    fn consumer(
+        &self,
+        options: &SubscribeOptions,
+    ) -> impl Future<Output = DriverResult<pull::Stream>> + Send {
+        let group = options.group.clone();
+        crate::compiled_here(async move {
+            let inner = &self.0.inner;
+            let group = inner.config.consumer.as_ref().unwrap_or(&group);
+            let (created, _) =
+                stream::ensure_consumer(&inner.js, &inner.config, group, Acknowledge::Explicit).await?;
+            inner.groups.lock().entry(group.clone()).or_default().created |= created;
+            let consumer: PullConsumer =
+                self.connect().await?.get_consumer_from_stream(group, &inner.config.stream).await?;
+            Ok(consumer.messages().await?)
+        })
     }
 
     async fn receive(messages: &mut pull::Stream) -> DriverResult<Received<Acker>> {
