@@ -32,6 +32,7 @@ mod gates;
 mod growth;
 mod nemesis;
 mod nodes;
+mod preparation;
 mod process;
 mod rounds;
 mod sampler;
@@ -203,12 +204,14 @@ impl ActiveRun {
         servers.sweep(ui).await;
         let wanted = self.spec.subjects.clone();
         servers.settle(&wanted).await;
-        servers.prepare(&wanted, ui, stop).await;
-        let mut ticks = CpuTicks::now();
-        if matches!(self.spec.task, Task::Rounds)
+        // Before any server is built or started, while the machine is idle.
+        self.calibrate(ui, stop).await;
+        let is_one_at_a_time = matches!(self.spec.task, Task::Rounds)
             && self.spec.profile.trials == 1
-            && self.spec.profile.breaks_disks()
-        {
+            && self.spec.profile.breaks_disks();
+        self.prepare(if is_one_at_a_time { &[] } else { &wanted }, servers, ui, stop).await;
+        let mut ticks = CpuTicks::now();
+        if is_one_at_a_time {
             self.one_at_a_time(&wanted, servers, ui, stop).await?;
         } else {
             let requests = self.start_subjects(&wanted, servers, ui, stop).await?;
@@ -216,7 +219,6 @@ impl ActiveRun {
             if !self.missing.is_empty() || requests.is_empty() || stop.is_cancelled() {
                 return Ok(());
             }
-            self.calibrate(ui, stop).await;
             // Restart the count: minutes of building servers would dilute the stolen share.
             ticks = CpuTicks::now();
             for (at, request) in requests.iter().enumerate() {

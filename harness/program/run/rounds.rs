@@ -99,7 +99,6 @@ impl ActiveRun {
         ui: &Ui,
         stop: &CancellationToken,
     ) -> anyhow::Result<()> {
-        self.calibrate(ui, stop).await;
         for (position, one) in wanted.chunks(1).enumerate() {
             if stop.is_cancelled() || !self.missing.is_empty() {
                 break;

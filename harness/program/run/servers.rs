@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use queuebench_queue::Durability;
 use queuebench_reports::record::Provisioner;
 use queuebench_testcontainers as containers;
@@ -33,7 +32,7 @@ pub(super) struct Servers {
 }
 
 /// One server, or why it could not be started.
-struct Entry {
+pub(super) struct Entry {
     backend: containers::Server,
     deployment: Deployment,
     server: Result<Started, String>,
@@ -77,7 +76,7 @@ impl Servers {
 
     /// Removes the leftovers of killed runs, so that they do not disturb this one.
     pub(super) async fn sweep(&self, ui: &Ui) {
-        let cache = self.options(containers::Server::Nats).cache_dir;
+        let cache = containers::StartOptions::default().cache_dir;
         for what in containers::sweep(&cache).await {
             ui.say(&format!("left behind by a killed run: {what}"));
         }
@@ -114,8 +113,13 @@ impl Servers {
         if self.via == containers::Via::Docker { self.via } else { containers::Via::Native }
     }
 
-    /// Builds or pulls the missing servers of all `requests` side by side. A server that fails here is not tried again.
-    pub(super) async fn prepare(&mut self, requests: &[SubjectRequest], ui: &Ui, stop: &CancellationToken) {
+    /// One future for each kind of server that `requests` need, which builds or pulls it if it is missing. A single
+    /// kind needs none: its start does the same.
+    pub(super) fn builds(
+        &self,
+        requests: &[SubjectRequest],
+        ui: &Ui,
+    ) -> Vec<impl Future<Output = Result<containers::Server, Box<Entry>>> + use<>> {
         let mut wanted: Vec<(containers::Server, Deployment)> = Vec::new();
         for request in requests {
             for &backend in request.backend.servers() {
@@ -125,17 +129,32 @@ impl Servers {
             }
         }
         if wanted.len() < 2 {
-            return;
+            wanted.clear();
         }
-        let prepare = async |(backend, deployment): (containers::Server, Deployment)| {
+        let build = |(backend, deployment): (containers::Server, Deployment)| {
             let ui = ui.clone();
             let progress = containers::Progress::new(move |text| ui.say(text));
             let options = containers::StartOptions { progress, ..self.options_for(backend, &deployment, "") };
-            let error = containers::prepare(backend, &options).await.err()?;
-            Some(Entry { backend, deployment, server: Err(error.to_string()) })
+            async move {
+                match containers::prepare(backend, &options).await {
+                    Ok(()) => Ok(backend),
+                    Err(error) => {
+                        Err(Box::new(Entry { backend, deployment, server: Err(error.to_string()) }))
+                    }
+                }
+            }
         };
-        let failed = stop.run_until_cancelled(join_all(wanted.into_iter().map(prepare))).await;
-        self.running.extend(failed.into_iter().flatten().flatten());
+        wanted.into_iter().map(build).collect()
+    }
+
+    /// Records the builds that failed, so that they are not tried again.
+    pub(super) fn record_failures(&mut self, failures: impl Iterator<Item = Box<Entry>>) {
+        self.running.extend(failures.map(|entry| *entry));
+    }
+
+    /// Lets the servers that did not start be tried again.
+    pub(super) fn forget_failures(&mut self) {
+        self.running.retain(|entry| entry.server.is_ok());
     }
 
     /// Starts the servers that `request` needs and that are not running yet.

@@ -49,6 +49,13 @@ impl SteadyStateDetector {
     }
 }
 
+/// How a warm-up ended.
+pub(super) struct WarmUp {
+    passes: u32,
+    took_s: f64,
+    is_settled: bool,
+}
+
 impl ActiveRun {
     /// Warms up the subject at index `at` of the record, if it keeps its servers between trials.
     pub(super) async fn warm_up(
@@ -59,43 +66,17 @@ impl ActiveRun {
         ui: &Ui,
         stop: &CancellationToken,
     ) {
-        let limit = self.spec.profile.warm_up_limit();
-        if limit.is_zero() || request.backend.servers().is_empty() || stop.is_cancelled() {
+        let Some(WarmUp { passes, took_s, is_settled }) =
+            self.warm_up_passes(request, "warm", stop, servers, ui, stop).await
+        else {
             return;
-        }
-        let Some(profile) = &warm_up_profile(&self.spec.profile) else { return };
-        let bar = ui.work(format!("{}, warming up", request.name), limit);
-        let begun = Instant::now();
-        let mut settling = SteadyStateDetector::default();
-        let mut passes = 0;
-        while !settling.is_settled() && (passes == 0 || begun.elapsed() < limit) && !stop.is_cancelled() {
-            let pass = TrialParams { label: format!("warm-{passes}"), index: 0, position: 0, profile };
-            match self.pass(request, &pass, servers, &bar, stop).await {
-                Ok(finished) => {
-                    let mut trial = finished.result.record.trial;
-                    finished.usage.fill(&mut trial, finished.result.record.started_ns);
-                    settling.record(figures(&trial));
-                }
-                Err(failure) => {
-                    // The trials will hit the same failure and report it.
-                    bar.fail(&format!("{failure:#}"));
-                    return;
-                }
-            }
-            let history = format!("histories/{}-warm-{passes}.jsonl", request.plain_name());
-            // Only stores write a history, and that of a warm-up pass is not needed.
-            let _ = std::fs::remove_file(self.folder.path().join(history));
-            passes += 1;
-        }
-        let took_s = begun.elapsed().as_secs_f64();
-        let state = if settling.is_settled() { "settled" } else { "not settled" };
-        bar.end(&format!("{state} after {took_s:.0} s of load"));
+        };
         let subject = &mut self.record.subjects[at];
         let took = (took_s * 10.0).round() / 10.0;
         subject.settings.insert("harness.warm_up_s".to_owned(), took.into());
-        subject.settings.insert("harness.warm_up_settled".to_owned(), settling.is_settled().into());
+        subject.settings.insert("harness.warm_up_settled".to_owned(), is_settled.into());
         // A short test runs too few passes to show whether the subject has settled.
-        if !settling.is_settled() && passes >= STABLE_PASSES && !stop.is_cancelled() {
+        if !is_settled && passes >= STABLE_PASSES && !stop.is_cancelled() {
             self.record.warnings.push(Warning {
                 code: "not-warm".to_owned(),
                 subject: Some(request.name.clone()),
@@ -106,6 +87,51 @@ impl ActiveRun {
                 ),
             });
         }
+    }
+
+    /// Runs passes until the subject has settled, the limit is reached or `enough` is cancelled. `None` if the subject
+    /// needs no warm-up, or a pass failed.
+    pub(super) async fn warm_up_passes(
+        &self,
+        request: &SubjectRequest,
+        label: &str,
+        enough: &CancellationToken,
+        servers: &Servers,
+        ui: &Ui,
+        stop: &CancellationToken,
+    ) -> Option<WarmUp> {
+        let limit = self.spec.profile.warm_up_limit();
+        if limit.is_zero() || request.backend.servers().is_empty() || stop.is_cancelled() {
+            return None;
+        }
+        let profile = &warm_up_profile(&self.spec.profile)?;
+        let bar = ui.work(format!("{}, warming up", request.name), limit);
+        let begun = Instant::now();
+        let mut settling = SteadyStateDetector::default();
+        let mut passes = 0;
+        while !settling.is_settled() && (passes == 0 || begun.elapsed() < limit) && !enough.is_cancelled() {
+            let pass = TrialParams { label: format!("{label}-{passes}"), index: 0, position: 0, profile };
+            match self.pass(request, &pass, servers, &bar, stop).await {
+                Ok(finished) => {
+                    let mut trial = finished.result.record.trial;
+                    finished.usage.fill(&mut trial, finished.result.record.started_ns);
+                    settling.record(figures(&trial));
+                }
+                Err(failure) => {
+                    // The trials will hit the same failure and report it.
+                    bar.fail(&format!("{failure:#}"));
+                    return None;
+                }
+            }
+            let history = format!("histories/{}-{label}-{passes}.jsonl", request.plain_name());
+            // Only stores write a history, and that of a warm-up pass is not needed.
+            let _ = std::fs::remove_file(self.folder.path().join(history));
+            passes += 1;
+        }
+        let took_s = begun.elapsed().as_secs_f64();
+        let state = if settling.is_settled() { "settled" } else { "not settled" };
+        bar.end(&format!("{state} after {took_s:.0} s of load"));
+        Some(WarmUp { passes, took_s, is_settled: settling.is_settled() })
     }
 }
 

@@ -20,6 +20,11 @@ pub(super) fn nats_is_available() -> bool {
 }
 
 fn is_available(server: &str) -> bool {
+    native_way(server).is_some()
+}
+
+/// What `backends --json` says about starting this server as a child process, unless that way is closed.
+fn native_way(server: &str) -> Option<Value> {
     let survey = Command::new(PROGRAM).args(["backends", "--json"]).output().expect("the program starts");
     let ways: Value = serde_json::from_slice(&survey.stdout).expect("nothing but JSON");
     let native = |way: &&Value| way["backend"] == server && way["provisioner"] == "native";
@@ -28,11 +33,44 @@ fn is_available(server: &str) -> bool {
     if closed {
         queuebench_testcontainers::require::skip(&[server, "native"], &way["reason"]);
     }
-    !closed
+    (!closed).then(|| way.clone())
 }
 
 const OVER_NATS: [&str; 8] =
     ["compare", "queues", "--backends", "nats", "--via", "native", "--profile", "quick.toml"];
+
+#[test]
+fn a_server_that_is_there_warms_up_while_another_is_installed() {
+    if !nats_is_available() {
+        return;
+    }
+    let dir = with_profile(&format!("warm_up = '1s'{}", super::QUICK));
+    // This run builds the server if the cache lacks it.
+    assert_exit(&queuebench(dir.path(), &[&OVER_NATS[..], &["--trials", "1"]].concat()), 0);
+    let nats = native_way("nats").expect("it has run");
+    std::os::unix::fs::symlink(nats["what"].as_str().expect("a path"), dir.path().join("nats-server"))
+        .expect("the link is made");
+    // An installer that fails, but not before NATS has carried load.
+    let installer = dir.path().join("micromamba");
+    let script = "#!/bin/sh\nPATH=/usr/bin:/bin\nfor _ in $(seq 600); do\n\
+        grep -qs 'nats, warming up.*of load' \"${0%/*}\"/reports/runs/*.partial/log.txt && echo 'nats came first' && break\n\
+        sleep 0.1\ndone\nexit 1\n";
+    std::fs::write(&installer, script).expect("the file is written");
+    std::fs::set_permissions(&installer, std::fs::Permissions::from_mode(0o755)).expect("the file is ours");
+
+    let run =
+        command(dir.path(), &["compare", "queues", "--backends", "redis,nats", "--profile", "quick.toml"])
+            .args(["--via", "native", "--trials", "1"])
+            .env("PATH", dir.path())
+            .env("XDG_CACHE_HOME", dir.path().join("cache"))
+            .output()
+            .expect("the program starts");
+    assert_exit(&run, 0);
+    let record = record(dir.path());
+    let reason = record["skipped"][0]["reason"].as_str().expect("redis is skipped");
+    assert!(reason.contains("nats came first"), "{reason}");
+    assert_eq!(record["subjects"][0]["trials"].as_array().map(Vec::len), Some(1));
+}
 
 #[test]
 fn a_server_killed_paused_and_restarted_under_load_loses_nothing() {
