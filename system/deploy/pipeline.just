@@ -110,7 +110,7 @@ lint:
     cargo clippy --workspace --all-targets -- -D warnings
 
 fmt:
-    cargo fmt --all
+    .ci/format
 
 # Find unused dependencies (needs cargo-machete).
 tidy:

@@ -48,7 +48,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Lists the client of every backend that has a server. A new backend needs a module below and a line here.
+/// Lists the client of every backend that has a server. A new backend needs one line here.
 macro_rules! with_clients {
     ($then:ident) => {
         $then! {
@@ -60,6 +60,15 @@ macro_rules! with_clients {
         }
     };
 }
+
+/// Declares the clients' modules. `cargo fmt` does not follow a macro, so `.ci/format` names every file.
+macro_rules! modules {
+    ($(#[cfg($gate:meta)] $variant:ident(crate::$module:ident::$client:ident),)+) => {
+        $(#[cfg($gate)] pub mod $module;)+
+    };
+}
+
+with_clients!(modules);
 
 pub mod address;
 pub mod any;
@@ -75,20 +84,11 @@ mod counters;
 mod delivery;
 pub mod driver;
 mod error;
-#[cfg(feature = "kafka")]
-pub mod kafka;
 pub mod memory;
 pub mod message;
-#[cfg(feature = "nats")]
-pub mod nats;
 mod outbox;
 mod outcome;
-#[cfg(feature = "postgres")]
-pub mod postgres;
 pub mod producer;
-pub mod rabbitmq;
-#[cfg(feature = "redis")]
-pub mod redis;
 mod secret;
 mod slot_pool;
 mod statistics;

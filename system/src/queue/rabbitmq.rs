@@ -13,7 +13,6 @@
 //! stream, so a group's consumers share a stream's messages within one process only.
 //!
 //! Bounds: `max_in_flight` for each publisher, `prefetch` for each subscriber, a timeout for every response.
-#![cfg(feature = "rabbitmq")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
