@@ -61,10 +61,14 @@ fuzz TARGET SECONDS="3600":
 
 # Everything a push must pass, without writing to the tree.
 verify:
-    cargo fmt --all --check
+    .ci/format --check
     cargo clippy --workspace --all-targets --locked -- -D warnings
     RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
     INSTA_UPDATE=no PROPTEST_DISABLE_FAILURE_PERSISTENCE=true cargo test --workspace --locked
+
+# All of `.ci/run`, then the cluster examples, the loss of each broker's leader in containers, and the k6 scenarios.
+verify-long:
+    .ci/run --long
 
 # Package every crate, and run the main job from the packages.
 packages:
@@ -72,7 +76,7 @@ packages:
 
 # Apply automatic fixes.
 fix:
-    cargo fmt --all
+    .ci/format
     cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 
 # Regenerate a run's report: `just report reports/runs/latest`.
