@@ -122,29 +122,32 @@ async fn leadership_is_not_handed_to_a_member_that_is_gone() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_that_all_moved_find_each_other_when_one_is_told() {
     let mut cluster = Cluster::start(3, &[]).await;
-    cluster.write(Method::PUT, "/kv/k", "before").await;
     for index in 0..3 {
         cluster.stop(index).await;
+        if index == 0 {
+            // The first member now lacks an entry and cannot win an election. The last one can.
+            cluster.write(Method::PUT, "/kv/k", "before").await;
+        }
         cluster.move_to(index, free_port());
     }
     cluster.spawn_all();
     cluster
-        .until("the first says what is missing", async |cluster| {
-            let ready = cluster.get(0, "/readyz").await.ok()?;
+        .until("the last says what is missing", async |cluster| {
+            let ready = cluster.get(2, "/readyz").await.ok()?;
             assert_ne!(ready.status, StatusCode::OK);
             std::str::from_utf8(&ready.body).unwrap().contains("POST /raft/members").then_some(())
         })
         .await;
-    for moved in [1, 2, 0] {
+    for moved in [0, 1, 2] {
         cluster
-            .until("the first takes the new address", async |cluster| {
-                let (status, _) = add(cluster, 0, moved).await;
+            .until("the last takes the new address", async |cluster| {
+                let (status, _) = add(cluster, 2, moved).await;
                 (status == StatusCode::OK).then_some(())
             })
             .await;
     }
     cluster.write(Method::PUT, "/kv/k", "after").await;
-    let members = cluster.json(0, "/raft/members").await.unwrap();
+    let members = cluster.json(2, "/raft/members").await.unwrap();
     for member in members["members"].as_array().unwrap() {
         assert!(cluster.members.iter().any(|known| member["url"] == *known.url), "{members}");
     }
