@@ -53,7 +53,7 @@ fn a_server_that_is_there_warms_up_while_another_is_installed() {
     // An installer that fails, but not before NATS has carried load.
     let installer = dir.path().join("micromamba");
     let script = "#!/bin/sh\nPATH=/usr/bin:/bin\nfor _ in $(seq 600); do\n\
-        grep -qs 'nats, warming up.*of load' \"${0%/*}\"/reports/runs/*.partial/log.txt && echo 'nats came first' && break\n\
+        grep -qs 'nats, warming up.*of load' \"${0%/*}\"/reports/runs/.*.partial/log.txt && echo 'nats came first' && break\n\
         sleep 0.1\ndone\nexit 1\n";
     std::fs::write(&installer, script).expect("the file is written");
     std::fs::set_permissions(&installer, std::fs::Permissions::from_mode(0o755)).expect("the file is ours");
