@@ -110,8 +110,11 @@ impl Connection {
     }
 
     /// Makes one attempt to connect and log in, within the answer timeout. Fails while the server is not ready.
-    pub(super) async fn connect(config: &RedisConfig) -> Result<Self, ConnectionError> {
-        within(config.answer_timeout(), Self::handshake(config)).await
+    pub(super) fn connect(
+        config: &RedisConfig,
+    ) -> impl Future<Output = Result<Self, ConnectionError>> + Send {
+        // The TLS handshake is large, and would be part of every future that receives a message.
+        crate::compiled_here(within(config.answer_timeout(), Self::handshake(config)))
     }
 
     async fn handshake(config: &RedisConfig) -> Result<Self, ConnectionError> {

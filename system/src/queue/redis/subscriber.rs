@@ -180,3 +180,18 @@ impl Drop for RedisSubscriber {
 fn broken(reason: &str) -> SubscribeError {
     SubscribeError::Client { backend: BACKEND, reason: reason.to_owned() }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The future of `AnySubscriber::recv` is as large as the largest backend's, and callers move it for each message.
+    #[test]
+    fn the_future_that_receives_is_small() {
+        fn size<A, F>(_: impl Fn(A) -> F) -> usize {
+            size_of::<F>()
+        }
+        let bytes = size(RedisSubscriber::recv);
+        assert!(bytes <= 1_500, "{bytes} bytes");
+    }
+}
