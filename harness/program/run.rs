@@ -204,11 +204,15 @@ impl ActiveRun {
         servers.sweep(ui).await;
         let wanted = self.spec.subjects.clone();
         servers.settle(&wanted).await;
-        // Before any server is built or started, while the machine is idle.
-        self.calibrate(ui, stop).await;
         let is_one_at_a_time = matches!(self.spec.task, Task::Rounds)
             && self.spec.profile.trials == 1
             && self.spec.profile.breaks_disks();
+        // The machine is idle now. But servers are busy for a second or two after their start, so without a warm-up
+        // the calibration comes between their start and their first trial.
+        let calibrates_first = is_one_at_a_time || !self.spec.profile.warm_up_limit().is_zero();
+        if calibrates_first {
+            self.calibrate(ui, stop).await;
+        }
         self.prepare(if is_one_at_a_time { &[] } else { &wanted }, servers, ui, stop).await;
         let mut ticks = CpuTicks::now();
         if is_one_at_a_time {
@@ -218,6 +222,9 @@ impl ActiveRun {
             self.save()?;
             if !self.missing.is_empty() || requests.is_empty() || stop.is_cancelled() {
                 return Ok(());
+            }
+            if !calibrates_first {
+                self.calibrate(ui, stop).await;
             }
             // Restart the count: minutes of building servers would dilute the stolen share.
             ticks = CpuTicks::now();
