@@ -151,8 +151,11 @@ macro_rules! family {
             async fn recv(&mut self) -> Result<$delivery, SubscribeError> {
                 match self {
                     $($(#[cfg($gate)])? Self::$variant(inner, taken) => {
-                        let next = if taken.is_empty() { inner.recv().await? } else { taken.remove(0) };
-                        Ok($delivery::$variant(next))
+                        // Two returns, because joining the branches in a variable copies the delivery several times.
+                        if !taken.is_empty() {
+                            return Ok($delivery::$variant(taken.remove(0)));
+                        }
+                        inner.recv().await.map($delivery::$variant)
                     }),+
                 }
             }
