@@ -81,7 +81,7 @@ impl Bench {
         std::fs::write(&file, profile)?;
         let out = self.scratch.join("runs");
         let mut run = Command::new(beside("queuebench")?);
-        run.arg("run").args((system != "null").then(|| format!("--at={system}={}", self.address)));
+        run.arg("run").arg(format!("--at={system}={}", self.address));
         output_of(run.arg(&file).arg("--out").arg(&out))?;
         let trial = trial(&out)?;
         std::fs::remove_dir_all(&out)?;
