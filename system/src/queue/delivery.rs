@@ -5,19 +5,24 @@
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
+use std::slice;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, Ordering, Ordering::Relaxed};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use slab::Slab;
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use crate::counters::Counters;
 use crate::message::Message;
 use crate::{AckError, Delivery, SubscribeError, Subscriber};
+
+mod unacknowledged;
+
+use unacknowledged::Unacknowledged;
+pub(crate) use unacknowledged::{Disposition, Dispositions};
 
 /// The server's id of a message.
 pub trait Name: Copy + Debug + Send + Sync + 'static {}
@@ -31,7 +36,7 @@ pub(crate) struct Entry<I> {
     pub(crate) message: Message,
     /// The delivery attempt, counted from 1; `None` if the server does not report it.
     pub(crate) attempt: Option<u32>,
-    /// Its key in [`DeliveryContext::held`], while it is tracked there.
+    /// Its key in [`Unacknowledged::held`], while it is tracked there.
     key: Option<u32>,
 }
 
@@ -39,15 +44,12 @@ impl<I> Entry<I> {
     pub(crate) fn new(id: I, message: Message, attempt: Option<u32>) -> Self {
         Self { id, message, attempt, key: None }
     }
-}
 
-/// An acknowledgement or release that the subscriber's task sends to the server.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Disposition<I> {
-    /// Processed.
-    Done(I),
-    /// Released for redelivery to the group.
-    GivenUp(I),
+    fn forget(&self, unacknowledged: &mut Unacknowledged<I>) {
+        if let Some(key) = self.key {
+            unacknowledged.held.remove(key as usize);
+        }
+    }
 }
 
 /// State shared by a subscriber and its deliveries.
@@ -55,21 +57,13 @@ pub(crate) enum Disposition<I> {
 pub(crate) struct DeliveryContext<I> {
     pub(crate) backend: &'static str,
     pub(crate) counters: Arc<Counters>,
-    pub(crate) answers: mpsc::UnboundedSender<Disposition<I>>,
     /// Whether the server waits for acknowledgements.
     pub(crate) needs_acks: bool,
-    /// Unacknowledged messages, each with the round in which it arrived or was last reported as in progress.
-    held: Mutex<Slab<(I, u32)>>,
-    /// The current round: the number of calls to `in_progress`.
-    pub(crate) round: AtomicU32,
+    unacknowledged: Arc<Mutex<Unacknowledged<I>>>,
     /// Messages that the subscriber did not request itself: prefetched, claimed or nacked ones.
     pub(crate) returned: Mutex<VecDeque<Entry<I>>>,
-    /// Notified when a message is added to `returned`, or `count` falls below `wake_at`.
+    /// Notified when a message is added to `returned`, or when there is room again after `room_or_wake`.
     pub(crate) changed: Notify,
-    /// The number of deliveries that consumers hold.
-    pub(crate) count: AtomicUsize,
-    /// The prefetch of a subscriber that requests messages itself, and so waits for room; otherwise 0.
-    pub(crate) wake_at: AtomicUsize,
     /// Whether the subscriber has ended.
     pub(crate) is_over: AtomicBool,
     pub(crate) runtime: Handle,
@@ -81,19 +75,15 @@ impl<I: Name> DeliveryContext<I> {
         backend: &'static str,
         needs_acks: bool,
         counters: Arc<Counters>,
-    ) -> (Arc<Self>, mpsc::UnboundedReceiver<Disposition<I>>) {
-        let (answers, receiver) = mpsc::unbounded_channel();
+    ) -> (Arc<Self>, Dispositions<I>) {
+        let receiver = Dispositions::new();
         let context = Self {
             backend,
             counters,
-            answers,
             needs_acks,
-            held: Mutex::default(),
-            round: AtomicU32::new(0),
+            unacknowledged: Arc::clone(&receiver.0),
             returned: Mutex::default(),
             changed: Notify::new(),
-            count: AtomicUsize::new(0),
-            wake_at: AtomicUsize::new(0),
             is_over: AtomicBool::new(false),
             runtime: Handle::current(),
         };
@@ -103,10 +93,9 @@ impl<I: Name> DeliveryContext<I> {
     /// Tracks received messages until they are acknowledged or released.
     pub(crate) fn arrived<'a>(&self, entries: impl IntoIterator<Item = &'a mut Entry<I>>) {
         if self.needs_acks {
-            let round = self.round.load(Relaxed);
-            let mut held = self.held.lock();
+            let Unacknowledged { held, round, .. } = &mut *self.unacknowledged.lock();
             for entry in entries {
-                entry.key = u32::try_from(held.insert((entry.id, round))).ok();
+                entry.key = u32::try_from(held.insert((entry.id, *round))).ok();
             }
         }
     }
@@ -114,9 +103,11 @@ impl<I: Name> DeliveryContext<I> {
     /// Starts a new round and returns the unacknowledged messages that arrived before the previous call. The caller
     /// reports them to the server as in progress.
     pub(crate) fn in_progress(&self) -> Vec<I> {
-        let round = self.round.fetch_add(1, Relaxed);
-        let mut held = self.held.lock();
-        let old = held.iter_mut().map(|(_, message)| message).filter(|(_, seen)| *seen < round);
+        let mut unacknowledged = self.unacknowledged.lock();
+        let round = unacknowledged.round;
+        unacknowledged.round += 1;
+        let old =
+            unacknowledged.held.iter_mut().map(|(_, message)| message).filter(|(_, seen)| *seen < round);
         old.map(|(id, seen)| {
             *seen = round;
             *id
@@ -124,18 +115,18 @@ impl<I: Name> DeliveryContext<I> {
         .collect()
     }
 
-    /// Tracks `entries` and queues them for the subscriber, and returns their number.
-    pub(crate) fn hand_over(&self, entries: impl IntoIterator<Item = Entry<I>>) -> usize {
+    /// Tracks the entries that `append` adds to the subscriber's queue, and wakes the subscriber.
+    pub(crate) fn hand_over<T>(&self, append: impl FnOnce(&mut VecDeque<Entry<I>>) -> T) -> T {
         let mut returned = self.returned.lock();
         let before = returned.len();
-        returned.extend(entries);
+        let result = append(&mut returned);
         self.arrived(returned.range_mut(before..));
-        let count = returned.len() - before;
+        let has_grown = returned.len() > before;
         drop(returned);
-        if count > 0 {
+        if has_grown {
             self.announce();
         }
-        count
+        result
     }
 
     /// Queues `entries` for the subscriber without tracking them, for servers that need no progress reports.
@@ -154,9 +145,16 @@ impl<I: Name> DeliveryContext<I> {
 
     /// How many more messages fit, if at most `most` may be queued or held by consumers.
     pub(crate) fn room(&self, most: usize) -> usize {
-        // Read `returned` first: a message is added to `count` before it leaves that list.
+        // Read `returned` first: a message counts as delivered before it leaves that list.
         let returned = self.returned.lock().len();
-        most.saturating_sub(self.count.load(Ordering::Acquire) + returned)
+        most.saturating_sub(self.unacknowledged.lock().delivered + returned)
+    }
+
+    /// How many more deliveries consumers may hold, of at most `most`. If none, `changed` tells when they may again.
+    pub(crate) fn room_or_wake(&self, most: usize) -> usize {
+        let mut unacknowledged = self.unacknowledged.lock();
+        unacknowledged.wake_at = most;
+        most.saturating_sub(unacknowledged.delivered)
     }
 
     /// Ends the subscriber and releases its buffered messages to other consumers.
@@ -181,23 +179,18 @@ impl<I: Name> DeliveryContext<I> {
             let again = from.iter().take(count).filter(|entry| entry.attempt != Some(1)).count();
             self.counters.delivered.fetch_add(count as u64, Relaxed);
             self.counters.redelivered.fetch_add(again as u64, Relaxed);
-            self.count.fetch_add(count, Ordering::AcqRel);
+            self.unacknowledged.lock().delivered += count;
             let delivery = |entry| TrackedDelivery { entry, is_settled: false, context: Arc::clone(self) };
             from.drain(..count).map(delivery).for_each(sink);
         }
         count
     }
 
-    fn forget(&self, entry: &Entry<I>) {
-        if let Some(key) = entry.key {
-            self.held.lock().remove(key as usize);
-        }
-    }
-
     fn give_up(&self, entry: &Entry<I>) {
-        self.forget(entry);
+        let mut unacknowledged = self.unacknowledged.lock();
+        entry.forget(&mut unacknowledged);
         // The task lives as long as the queue. After that, the server redelivers the message by itself.
-        let _ = self.answers.send(Disposition::GivenUp(entry.id));
+        unacknowledged.send(Disposition::GivenUp(entry.id));
     }
 
     /// Requeues a message for this subscriber, or releases it to the group if the subscriber has ended.
@@ -211,6 +204,13 @@ impl<I: Name> DeliveryContext<I> {
     }
 }
 
+impl<I> Drop for DeliveryContext<I> {
+    /// The subscriber and all its deliveries are gone, so its task may end.
+    fn drop(&mut self) {
+        self.unacknowledged.lock().close();
+    }
+}
+
 /// A delivered message. If it is dropped without an ack or nack, it is redelivered at once.
 #[derive(Debug)]
 pub struct TrackedDelivery<I: Name> {
@@ -221,20 +221,33 @@ pub struct TrackedDelivery<I: Name> {
 }
 
 impl<I: Name> TrackedDelivery<I> {
-    /// Updates the counters, and wakes a subscriber that waits for room.
-    fn settle(&mut self, is_processed: bool) {
-        self.is_settled = true;
-        let context = &self.context;
+    /// Settles deliveries of one subscriber: updates the counters, acknowledges processed messages, and wakes the
+    /// subscriber if it waits for room. Returns how many acknowledgements can no longer be sent.
+    fn settle(deliveries: &mut [Self], is_processed: bool) -> usize {
+        deliveries.iter_mut().for_each(|delivery| delivery.is_settled = true);
+        let Some(Self { context, .. }) = deliveries.first() else { return 0 };
         let counter = if is_processed { &context.counters.acked } else { &context.counters.nacked };
-        counter.fetch_add(1, Relaxed);
-        if context.count.fetch_sub(1, Ordering::SeqCst) == context.wake_at.load(Ordering::SeqCst) {
+        counter.fetch_add(deliveries.len() as u64, Relaxed);
+        let mut unacknowledged = context.unacknowledged.lock();
+        let before = unacknowledged.delivered;
+        unacknowledged.delivered -= deliveries.len();
+        if (unacknowledged.delivered + 1..=before).contains(&unacknowledged.wake_at) {
             context.changed.notify_one();
         }
+        let mut failed = 0;
+        if is_processed {
+            for Self { entry, .. } in &*deliveries {
+                entry.forget(&mut unacknowledged);
+                failed +=
+                    usize::from(context.needs_acks && !unacknowledged.send(Disposition::Done(entry.id)));
+            }
+        }
+        failed
     }
 
     /// Settles the delivery as not processed, and returns its entry for redelivery.
     fn release(&mut self) -> Entry<I> {
-        self.settle(false);
+        Self::settle(slice::from_mut(self), false);
         Entry { message: std::mem::take(&mut self.entry.message), ..self.entry }
     }
 }
@@ -258,12 +271,17 @@ impl<I: Name> Delivery for TrackedDelivery<I> {
     }
 
     async fn ack(mut self) -> Result<(), AckError> {
-        self.context.forget(&self.entry);
-        self.settle(true);
-        if self.context.needs_acks && self.context.answers.send(Disposition::Done(self.entry.id)).is_err() {
+        if Self::settle(slice::from_mut(&mut self), true) > 0 {
             return Err(AckError { backend: self.context.backend, reason: "the queue is closed".to_owned() });
         }
         Ok(())
+    }
+
+    async fn ack_all(deliveries: &mut Vec<Self>) -> usize {
+        let by_subscriber = deliveries.chunk_by_mut(|a, b| Arc::ptr_eq(&a.context, &b.context));
+        let failed = by_subscriber.map(|deliveries| Self::settle(deliveries, true)).sum();
+        deliveries.clear();
+        failed
     }
 
     async fn nack(mut self, delay: Duration) -> Result<(), AckError> {
@@ -340,3 +358,6 @@ impl<I: Name> Drop for PrefetchSubscriber<I> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -258,6 +258,22 @@ pub trait Delivery: Send + 'static {
     /// Marks the message as processed, so that the backend does not redeliver it.
     fn ack(self) -> impl Future<Output = Result<(), AckError>> + Send;
 
+    /// Acknowledges all `deliveries` in order, and leaves the list empty. Returns how many acknowledgements failed. For
+    /// some backends this costs less than an [`ack`](Self::ack) for each. If the call is cancelled, clear the list: it
+    /// may still hold deliveries, acknowledged or not.
+    fn ack_all(deliveries: &mut Vec<Self>) -> impl Future<Output = usize> + Send
+    where
+        Self: Sized,
+    {
+        async {
+            let mut failed = 0;
+            for delivery in deliveries.drain(..) {
+                failed += usize::from(delivery.ack().await.is_err());
+            }
+            failed
+        }
+    }
+
     /// Asks the backend to redeliver the message, after `delay` if the backend supports delays.
     fn nack(self, delay: Duration) -> impl Future<Output = Result<(), AckError>> + Send;
 }

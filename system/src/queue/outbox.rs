@@ -5,12 +5,12 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -30,7 +30,6 @@ pub(crate) struct Outbox {
     waiting: Mutex<Waiting>,
     /// Notified when enough messages are queued, or the outbox is closed.
     arrived: Notify,
-    outstanding: AtomicUsize,
     /// Notified when every message has an outcome.
     idle: Notify,
     /// Drives the timeout of a flush.
@@ -41,6 +40,8 @@ pub(crate) struct Outbox {
 #[derive(Default)]
 struct Waiting {
     messages: VecDeque<(Message, Token)>,
+    /// Accepted messages without an outcome, whether queued or taken.
+    outstanding: usize,
     is_closed: bool,
     /// How many messages the connection's task waits for.
     wanted: usize,
@@ -60,7 +61,6 @@ impl Outbox {
             room: Semaphore::new(most.clamp(1, Semaphore::MAX_PERMITS)),
             waiting: Mutex::default(),
             arrived: Notify::new(),
-            outstanding: AtomicUsize::new(0),
             idle: Notify::new(),
             runtime: Handle::current(),
             longest_payload,
@@ -70,10 +70,7 @@ impl Outbox {
     /// Waits for a free slot, then takes as many messages from the front of `batch` as fit.
     pub(crate) async fn put(&self, batch: &mut VecDeque<(Message, Token)>) -> Result<usize, PublishError> {
         let Some((first, _)) = batch.front() else { return Ok(0) };
-        if let Err(error) = self.check(first) {
-            self.counters.refused.fetch_add(1, Ordering::Relaxed);
-            return Err(error);
-        }
+        self.check(first).map_err(|error| self.refuse(error))?;
         let Ok(permit) = self.room.acquire().await else { return Err(self.closed()) };
         let mut waiting = self.waiting.lock();
         if waiting.is_closed {
@@ -89,7 +86,7 @@ impl Outbox {
             permit = next.and_then(|_| self.room.try_acquire().ok());
         }
         self.counters.accepted.fetch_add(count as u64, Ordering::Relaxed);
-        self.outstanding.fetch_add(count, Ordering::AcqRel);
+        waiting.outstanding += count;
         let is_enough = (before + 1..=before + count).contains(&waiting.wanted);
         drop(waiting);
         if is_enough {
@@ -98,24 +95,21 @@ impl Outbox {
         Ok(count)
     }
 
-    /// Waits for a free slot, then queues one message.
-    pub(crate) async fn put_one(&self, message: Message, token: Token) -> Result<(), PublishError> {
-        let checked = self.check(&message);
-        if let Err(error) = checked {
-            self.counters.refused.fetch_add(1, Ordering::Relaxed);
-            return Err(error);
-        }
-        let permit = match self.room.try_acquire() {
-            Ok(permit) => permit,
-            Err(_) => self.room.acquire().await.map_err(|_| self.closed())?,
-        };
+    /// Queues one message in the slot of `permit`.
+    #[inline]
+    fn put_one(
+        &self,
+        message: Message,
+        token: Token,
+        permit: SemaphorePermit<'_>,
+    ) -> Result<(), PublishError> {
         let mut waiting = self.waiting.lock();
         if waiting.is_closed {
             return Err(self.closed());
         }
         permit.forget();
         self.counters.accepted.fetch_add(1, Ordering::Relaxed);
-        self.outstanding.fetch_add(1, Ordering::AcqRel);
+        waiting.outstanding += 1;
         waiting.messages.push_back((message, token));
         let is_enough = waiting.messages.len() == waiting.wanted;
         drop(waiting);
@@ -125,14 +119,19 @@ impl Outbox {
         Ok(())
     }
 
+    #[inline]
     fn check(&self, message: &Message) -> Result<(), PublishError> {
         let (size, limit) = (message.payload.len(), self.longest_payload);
         if size > limit { Err(PublishError::TooLarge { size, limit }) } else { Ok(()) }
     }
 
-    fn closed(&self) -> PublishError {
+    fn refuse(&self, error: PublishError) -> PublishError {
         self.counters.refused.fetch_add(1, Ordering::Relaxed);
-        PublishError::Closed
+        error
+    }
+
+    fn closed(&self) -> PublishError {
+        self.refuse(PublishError::Closed)
     }
 
     /// Moves up to `most` queued messages to `into`.
@@ -145,6 +144,13 @@ impl Outbox {
         } else {
             into.extend(waiting.messages.drain(..count));
         }
+    }
+
+    /// Whether `count` messages are queued or the outbox is closed.
+    #[cfg(feature = "redis")]
+    pub(crate) fn has(&self, count: usize) -> bool {
+        let waiting = self.waiting.lock();
+        waiting.is_closed || waiting.messages.len() >= count
     }
 
     /// Waits until a message is queued or the outbox is closed. Only one task may wait.
@@ -174,17 +180,23 @@ impl Outbox {
 
     /// Reports the outcomes of messages that were taken, and frees their slots.
     pub(crate) fn settle(&self, outcomes: impl IntoIterator<Item = (Token, Outcome)>) {
-        let mut count = 0;
+        let (mut count, mut acknowledged) = (0, 0);
         let mut outcomes = outcomes.into_iter().inspect(|(_, outcome)| {
-            self.counters.settle(*outcome);
+            match outcome {
+                Outcome::Acknowledged => acknowledged += 1,
+                failed => self.counters.settle(*failed),
+            }
             count += 1;
         });
         self.completions.complete_all(&mut outcomes);
         if count == 0 {
             return;
         }
+        self.counters.acknowledged.fetch_add(acknowledged, Ordering::Relaxed);
         self.room.add_permits(count);
-        if self.outstanding.fetch_sub(count, Ordering::AcqRel) == count {
+        let mut waiting = self.waiting.lock();
+        waiting.outstanding -= count;
+        if waiting.outstanding == 0 {
             self.idle.notify_waiters();
         }
     }
@@ -235,7 +247,7 @@ impl Outbox {
         tokio::pin!(sleep);
         loop {
             let idle = self.idle.notified();
-            let outstanding = self.outstanding.load(Ordering::Acquire);
+            let outstanding = self.waiting.lock().outstanding;
             if outstanding == 0 {
                 return 0;
             }
@@ -249,7 +261,7 @@ impl Outbox {
 
 impl fmt::Debug for Outbox {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Outbox").field("outstanding", &self.outstanding).finish_non_exhaustive()
+        f.debug_struct("Outbox").finish_non_exhaustive()
     }
 }
 
@@ -265,7 +277,14 @@ impl OutboxPublisher {
 
 impl Publisher for OutboxPublisher {
     async fn publish(&self, message: Message, token: Token) -> Result<Submitted, PublishError> {
-        self.0.0.put_one(message, token).await?;
+        // All waiting happens here, because each further `async fn` would copy the message.
+        let outbox = &*self.0.0;
+        outbox.check(&message).map_err(|error| outbox.refuse(error))?;
+        let permit = match outbox.room.try_acquire() {
+            Ok(permit) => permit,
+            Err(_) => outbox.room.acquire().await.map_err(|_| outbox.closed())?,
+        };
+        outbox.put_one(message, token, permit)?;
         Ok(Submitted::Pending)
     }
 

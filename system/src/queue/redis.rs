@@ -30,6 +30,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
 mod acknowledger;
+mod backlog;
 mod client;
 mod config;
 mod connection;

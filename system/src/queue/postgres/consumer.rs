@@ -5,13 +5,12 @@ use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::protocol::{BIGINT, Connection, ConnectionError, Row, Rows, malformed};
+use super::protocol::{BIGINT, Connection, ConnectionError, Rows, malformed};
 use super::{PostgresConfig, connection, sql};
-use crate::delivery::{DeliveryContext, Disposition, Entry};
+use crate::delivery::{DeliveryContext, Disposition, Dispositions, Entry};
 use crate::message::{Message, MessageId};
 
 /// The longest interval between two polls for expired leases, which cause no notification.
@@ -27,7 +26,7 @@ const ACKNOWLEDGE: &str = "acknowledge";
 pub(super) struct Consumer {
     pub(super) config: Arc<PostgresConfig>,
     pub(super) context: Weak<DeliveryContext<i64>>,
-    pub(super) answers: mpsc::UnboundedReceiver<Disposition<i64>>,
+    pub(super) answers: Dispositions<i64>,
     pub(super) prefetch: usize,
     /// Whether messages are acknowledged on receipt.
     pub(super) acks_on_receipt: bool,
@@ -91,11 +90,7 @@ impl Consumer {
                 }
                 continue;
             }
-            while unsent.len() < most
-                && let Ok(answer) = self.answers.try_recv()
-            {
-                unsent.push(answer);
-            }
+            self.answers.take(unsent, most.saturating_sub(unsent.len()));
             // Answers and the claim share one round trip and one commit.
             may_be_more |= self.answer(&mut connection, unsent);
             if room > 0 {
@@ -112,7 +107,7 @@ impl Consumer {
             };
             unsent.clear();
             if let Some(context) = context.filter(|_| room > 0) {
-                may_be_more = hand_over(&context, &rows, room)? == room;
+                may_be_more = hand_over(&context, &rows)? == room;
                 full_batches = if may_be_more && room == most { full_batches.saturating_add(1) } else { 0 };
             }
         }
@@ -185,26 +180,29 @@ fn hold(connection: &mut Connection, ids: impl Iterator<Item = i64>, lease_ms: i
 }
 
 /// Passes the claimed rows to the subscriber, oldest first, and returns their number.
-fn hand_over(context: &DeliveryContext<i64>, rows: &Rows, expected: usize) -> io::Result<usize> {
-    let mut claimed = Vec::with_capacity(expected);
-    for mut row in rows.iter() {
-        claimed.push((i64::from_be_bytes(row.fixed()?), row));
-    }
-    // The server returns them in the order in which it found them.
-    claimed.sort_unstable_by_key(|(id, _)| *id);
-    let count = claimed.len();
-    let handed_over = context.hand_over(claimed.into_iter().map_while(|(id, row)| entry(id, row).ok()));
-    if handed_over == count { Ok(count) } else { Err(malformed()) }
-}
-
-#[inline]
-fn entry(id: i64, mut row: Row<'_>) -> io::Result<Entry<i64>> {
-    let attempts = i32::from_be_bytes(row.fixed()?);
-    let message = Message {
-        key: row.bytes()?,
-        id: MessageId::from_utf8(row.bytes()?).map_err(|_| malformed())?,
-        headers: sql::unpack(row.bytes()?),
-        payload: row.bytes()?,
-    };
-    Ok(Entry::new(id, message, u32::try_from(attempts).ok()))
+fn hand_over(context: &DeliveryContext<i64>, rows: &Rows) -> io::Result<usize> {
+    context.hand_over(|entries| {
+        let first = entries.len();
+        for mut row in rows.iter() {
+            let id = i64::from_be_bytes(row.fixed()?);
+            let attempts = i32::from_be_bytes(row.fixed()?);
+            let (key, message_id, headers, payload) =
+                (row.field()?, row.field()?, row.field()?, row.field()?);
+            let message = Message {
+                id: match message_id {
+                    [] => MessageId::default(),
+                    text => MessageId::from_utf8(rows.share(text)).map_err(|_| malformed())?,
+                },
+                headers: if headers.is_empty() { Vec::new() } else { sql::unpack(rows.share(headers)) },
+                key: rows.share(key),
+                payload: rows.share(payload),
+            };
+            entries.push_back(Entry::new(id, message, u32::try_from(attempts).ok()));
+        }
+        // The server returns them in the order in which it found them, which is nearly always this one.
+        if !entries.range(first..).is_sorted_by_key(|entry| entry.id) {
+            entries.make_contiguous()[first..].sort_unstable_by_key(|entry| entry.id);
+        }
+        Ok(entries.len() - first)
+    })
 }

@@ -297,6 +297,12 @@ impl Parameters<'_> {
 pub(super) struct Rows(Bytes);
 
 impl Rows {
+    /// A field of one of these rows, without a copy.
+    #[inline]
+    pub(super) fn share(&self, field: &[u8]) -> Bytes {
+        if field.is_empty() { Bytes::new() } else { self.0.slice_ref(field) }
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = Row<'_>> {
         let mut rest = &self.0[..];
         std::iter::from_fn(move || {
@@ -305,7 +311,7 @@ impl Rows {
                 rest = &rest[length..];
                 if tag == b'D' {
                     // The fields follow their count.
-                    return Some(Row { response: &self.0, fields: body.get(2..).unwrap_or_default() });
+                    return Some(Row { fields: body.get(2..).unwrap_or_default() });
                 }
             }
         })
@@ -314,7 +320,6 @@ impl Rows {
 
 /// Reads the fields of a row, in order.
 pub(super) struct Row<'a> {
-    response: &'a Bytes,
     fields: &'a [u8],
 }
 
@@ -329,14 +334,8 @@ impl<'a> Row<'a> {
         Ok(field)
     }
 
-    /// The next field, which shares the response's buffer.
-    #[inline]
-    pub(super) fn bytes(&mut self) -> io::Result<Bytes> {
-        let field = self.field()?;
-        Ok(if field.is_empty() { Bytes::new() } else { self.response.slice_ref(field) })
-    }
-
     /// The next field, which must have `N` bytes.
+    #[inline]
     pub(super) fn fixed<const N: usize>(&mut self) -> io::Result<[u8; N]> {
         self.field()?.try_into().map_err(|_| malformed())
     }
@@ -370,7 +369,7 @@ mod tests {
         let mut connection = answered(sent.map(Vec::as_slice).concat());
 
         let rows = connection.response().await.unwrap();
-        let fields = |mut row: Row<'_>| [(); 3].map(|()| row.bytes().unwrap());
+        let fields = |mut row: Row<'_>| [(); 3].map(|()| rows.share(row.field().unwrap()));
         assert_eq!(rows.iter().map(fields).collect::<Vec<_>>(), [["ab", "", "c"]; 2]);
         assert!(connection.is_notified);
         assert!(connection.response().await.err().unwrap().has_code(&["53100"]));

@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use bytes::Buf as _;
-use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -13,7 +12,7 @@ use super::connection::{Connection, ConnectionError, PAUSE};
 use super::content::Incoming;
 use super::frame::{self, Frame};
 use super::{RabbitmqConfig, RabbitmqKind};
-use crate::delivery::{DeliveryContext, Disposition, Entry};
+use crate::delivery::{DeliveryContext, Disposition, Dispositions, Entry};
 
 const CONSUMER_TAG: &str = "qb";
 /// The maximum number of acks and nacks sent together.
@@ -29,7 +28,7 @@ pub(super) struct Consumer {
     /// For delivery at most once.
     pub(super) drops_redelivered: bool,
     pub(super) context: Weak<DeliveryContext<u64>>,
-    pub(super) answers: mpsc::UnboundedReceiver<Disposition<u64>>,
+    pub(super) answers: Dispositions<u64>,
     pub(super) unacknowledged: Arc<AtomicU64>,
     pub(super) stop: CancellationToken,
     /// The stream offset at which to resume after a reconnect.

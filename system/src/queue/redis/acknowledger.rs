@@ -8,14 +8,13 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::connection::{Connection, ConnectionError, within};
 use super::entry::{self, EntryId};
 use super::{RedisConfig, resp};
-use crate::delivery::{DeliveryContext, Disposition};
+use crate::delivery::{DeliveryContext, Disposition, Dispositions};
 
 /// The maximum number of messages in one command.
 const BATCH: usize = 1_000;
@@ -29,7 +28,7 @@ pub(super) struct Acknowledger {
     pub(super) group: String,
     pub(super) consumer: String,
     pub(super) context: Weak<DeliveryContext<EntryId>>,
-    pub(super) answers: mpsc::UnboundedReceiver<Disposition<EntryId>>,
+    pub(super) answers: Dispositions<EntryId>,
     pub(super) prefetch: usize,
     pub(super) stop: CancellationToken,
 }
@@ -140,12 +139,9 @@ impl Acknowledger {
         };
         reply.list()?;
         reply.skip()?;
-        let mut taken = Vec::new();
-        for _ in 0..reply.list()? {
-            taken.extend(entry::read(&mut reply, None)?);
-        }
-        context.hand_over(taken);
-        Ok(())
+        let count = reply.list()?;
+        Ok(context
+            .hand_over(|entries| (0..count).try_for_each(|_| entry::read(&mut reply, None, entries)))?)
     }
 
     /// Assigns these messages to this consumer and resets their idle time, unless `options` sets one.
@@ -170,7 +166,7 @@ impl Acknowledger {
         let output = &mut connection.output;
         resp::begin(output, prefix.len() + consumer.len() + ids.len() + options.len());
         prefix.iter().chain(consumer).for_each(|word| resp::word(output, word));
-        ids.iter().for_each(|id| id.write(output));
+        EntryId::write_all(ids, output);
         options.iter().for_each(|word| resp::word(output, word));
         match connection.answer().await {
             // The stream or the group was deleted, so there is nothing left to acknowledge or claim.

@@ -1,5 +1,7 @@
 //! The encoding of a message as a stream entry.
 
+use std::collections::VecDeque;
+
 use bytes::BytesMut;
 
 use super::resp::{self, Malformed, Reply};
@@ -17,13 +19,20 @@ impl EntryId {
         Some(Self(resp::decimal(&text[..dash])?, resp::decimal(&text[dash + 1..])?))
     }
 
-    /// Appends the id as a command argument.
-    pub(super) fn write(self, into: &mut BytesMut) {
-        let (mut time, mut number) = (itoa::Buffer::new(), itoa::Buffer::new());
-        let (time, number) = (time.format(self.0), number.format(self.1));
-        resp::begin_word(into, time.len() + 1 + number.len());
-        for part in [time, "-", number, "\r\n"] {
-            into.extend_from_slice(part.as_bytes());
+    /// Appends the ids as command arguments.
+    pub(super) fn write_all(ids: &[Self], into: &mut BytesMut) {
+        // Many entries share a millisecond.
+        for ids in ids.chunk_by(|a, b| a.0 == b.0) {
+            let (mut time, mut number) = (itoa::Buffer::new(), itoa::Buffer::new());
+            let time = time.format(ids[0].0).as_bytes();
+            for id in ids {
+                let number = number.format(id.1).as_bytes();
+                resp::begin_word(into, time.len() + 1 + number.len());
+                into.extend_from_slice(time);
+                into.extend_from_slice(b"-");
+                into.extend_from_slice(number);
+                into.extend_from_slice(b"\r\n");
+            }
         }
     }
 }
@@ -34,14 +43,18 @@ impl std::fmt::Display for EntryId {
     }
 }
 
-/// The next entry of a reply; `None` for one that was deleted while it was pending.
+/// Appends the next entry of a reply to `into`, unless it was deleted while it was pending.
 #[inline]
-pub(super) fn read(reply: &mut Reply, attempt: Option<u32>) -> Result<Option<Entry<EntryId>>, Malformed> {
+pub(super) fn read(
+    reply: &mut Reply,
+    attempt: Option<u32>,
+    into: &mut VecDeque<Entry<EntryId>>,
+) -> Result<(), Malformed> {
     reply.list()?;
     let id = EntryId::read(reply.word()?).ok_or(Malformed)?;
     let words = reply.list()?;
     if words == 0 {
-        return Ok(None);
+        return Ok(());
     }
     let mut message = Message::default();
     for _ in 0..words / 2 {
@@ -56,5 +69,6 @@ pub(super) fn read(reply: &mut Reply, attempt: Option<u32>) -> Result<Option<Ent
             }
         }
     }
-    Ok(Some(Entry::new(id, message, attempt)))
+    into.push_back(Entry::new(id, message, attempt));
+    Ok(())
 }

@@ -11,6 +11,7 @@ use tokio::time::{Instant, interval};
 use tokio_util::sync::CancellationToken;
 
 use super::RedisConfig;
+use super::backlog::Backlog;
 use super::connection::Connection;
 use super::resp;
 use crate::message::Message;
@@ -65,11 +66,19 @@ impl Sender {
         let prefix = prefix(&self.config.stream);
         let mut check = interval(CHECK);
         let mut waiting_since = Instant::now();
+        let mut backlog = Backlog::default();
+        // While many messages are unanswered, further ones wait until there are half as many. Without a backlog at the
+        // server, any reply ends that wait too.
+        let least = |pending: usize| if pending < BUSY { 1 } else { (pending / 2).min(BATCH) };
         loop {
-            if output.is_empty() {
+            if output.is_empty() && (!backlog.is_present() || self.outbox.has(least(pending.len()))) {
                 self.outbox.take(BATCH, &mut taken);
-                if pending.is_empty() && !taken.is_empty() {
-                    waiting_since = Instant::now();
+                if !taken.is_empty() {
+                    let now = Instant::now();
+                    backlog.written(pending.len(), now);
+                    if pending.is_empty() {
+                        waiting_since = now;
+                    }
                 }
                 for (message, token) in taken.drain(..) {
                     add(&mut output, &prefix, &message);
@@ -80,9 +89,6 @@ impl Sender {
                 return Ok(());
             }
             input.reserve(16 * 1024);
-            // A busy server gains nothing from a small write, and each costs both sides a system call. Any reply ends
-            // this wait too.
-            let least = if pending.len() < BUSY { 1 } else { (pending.len() / 2).min(BATCH) };
             tokio::select! {
                 biased;
                 read = reader.read_buf(&mut input) => {
@@ -91,6 +97,7 @@ impl Sender {
                     }
                     waiting_since = Instant::now();
                     settle(&mut input, pending, &mut outcomes)?;
+                    backlog.answered(outcomes.len(), waiting_since);
                     self.outbox.settle(outcomes.drain(..));
                 }
                 written = writer.write_buf(&mut output), if !output.is_empty() => {
@@ -99,7 +106,7 @@ impl Sender {
                         writer.flush().await?;
                     }
                 }
-                () = self.outbox.has_at_least(least), if output.is_empty() && !self.outbox.is_drained() => {}
+                () = self.outbox.has_at_least(least(pending.len())), if output.is_empty() && !self.outbox.is_drained() => {}
                 _ = check.tick() => {
                     if !pending.is_empty() && waiting_since.elapsed() > self.config.answer_timeout() {
                         return Err(io::ErrorKind::TimedOut.into());
@@ -117,8 +124,11 @@ fn settle(
     outcomes: &mut Vec<(Token, Outcome)>,
 ) -> io::Result<()> {
     let malformed = |error| io::Error::new(io::ErrorKind::InvalidData, error);
-    while let Some(length) = resp::whole(input).map_err(malformed)? {
-        let outcome = match &input[..length] {
+    let mut rest = &input[..];
+    while let Some(length) = resp::whole(rest).map_err(malformed)? {
+        let reply;
+        (reply, rest) = rest.split_at(length);
+        let outcome = match reply {
             [b'-', b'O', b'O', b'M', ..] => Outcome::Rejected(RejectReason::Full),
             [b'-', words @ ..] => {
                 tracing::debug!(refusal = %String::from_utf8_lossy(words).trim_end(), "a message was refused");
@@ -126,10 +136,10 @@ fn settle(
             }
             _ => Outcome::Acknowledged,
         };
-        input.advance(length);
         let token = pending.pop_front().ok_or_else(|| malformed(resp::Malformed))?;
         outcomes.push((token, outcome));
     }
+    input.advance(input.len() - rest.len());
     Ok(())
 }
 

@@ -14,11 +14,13 @@ pub(super) fn command(into: &mut BytesMut, words: &[&[u8]]) {
 }
 
 /// Appends the header of a command of `words` words. [`word`] appends each of them.
+#[inline]
 pub(super) fn begin(into: &mut BytesMut, words: usize) {
     length(into, b'*', words);
 }
 
 /// Appends the header of a bulk string of `bytes` bytes. The caller appends the bytes and the CRLF.
+#[inline]
 pub(super) fn begin_word(into: &mut BytesMut, bytes: usize) {
     length(into, b'$', bytes);
 }
@@ -33,9 +35,11 @@ pub(super) fn word(into: &mut BytesMut, word: &[u8]) {
 #[inline]
 fn length(into: &mut BytesMut, kind: u8, length: usize) {
     // Most words are short, and copies of a fixed size need no call.
-    match u8::try_from(length) {
-        Ok(ones @ ..10) => into.extend_from_slice(&[kind, b'0' + ones, b'\r', b'\n']),
-        Ok(both @ ..100) => into.extend_from_slice(&[kind, b'0' + both / 10, b'0' + both % 10, b'\r', b'\n']),
+    let digit = |worth: usize| b"0123456789"[length / worth % 10];
+    match length {
+        ..10 => into.extend_from_slice(&[kind, digit(1), b'\r', b'\n']),
+        10..100 => into.extend_from_slice(&[kind, digit(10), digit(1), b'\r', b'\n']),
+        100..1_000 => into.extend_from_slice(&[kind, digit(100), digit(10), digit(1), b'\r', b'\n']),
         _ => {
             into.extend_from_slice(&[kind]);
             into.extend_from_slice(itoa::Buffer::new().format(length).as_bytes());
@@ -135,10 +139,12 @@ fn number(text: &[u8]) -> Result<i64, Malformed> {
 /// `str::parse` needs a check for UTF-8 first, which costs more than the parsing.
 #[inline]
 pub(super) fn decimal(digits: &[u8]) -> Option<u64> {
+    let digit = |byte: &u8| char::from(*byte).to_digit(10).map(u64::from);
     digits.first()?;
-    digits.iter().try_fold(0_u64, |sum, digit| {
-        sum.checked_mul(10)?.checked_add(char::from(*digit).to_digit(10)?.into())
-    })
+    // Nineteen digits cannot overflow, and the check takes longer than the multiplication.
+    let (safe, rest) = digits.split_at(digits.len().min(19));
+    let sum = safe.iter().try_fold(0, |sum, byte| Some(sum * 10 + digit(byte)?))?;
+    rest.iter().try_fold(sum, |sum: u64, byte| sum.checked_mul(10)?.checked_add(digit(byte)?))
 }
 
 /// One item of a reply.
@@ -193,6 +199,11 @@ impl Reply {
             self.at = next;
             return Ok(count);
         }
+        self.long_list()
+    }
+
+    #[cold]
+    fn long_list(&mut self) -> Result<usize, Malformed> {
         match self.next()? {
             Item::List(count) => Ok(count),
             Item::Nothing => Ok(0),
@@ -206,6 +217,11 @@ impl Reply {
             self.at = next + length + 2;
             return Ok(self.frame.slice(next..next + length));
         }
+        self.long_text()
+    }
+
+    #[inline(never)]
+    fn long_text(&mut self) -> Result<Bytes, Malformed> {
         if let Item::Text(text) = self.next()? { Ok(text) } else { Err(Malformed) }
     }
 
@@ -216,6 +232,11 @@ impl Reply {
             self.at = next + length + 2;
             return Ok(&self.frame[next..next + length]);
         }
+        self.long_word()
+    }
+
+    #[cold]
+    fn long_word(&mut self) -> Result<&[u8], Malformed> {
         let Some((b'$', length, next)) = line(&self.frame, self.at)? else { return Err(Malformed) };
         let end = next + usize::try_from(number(length)?).map_err(|_| Malformed)?;
         self.at = end + 2;

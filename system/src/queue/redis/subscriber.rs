@@ -84,8 +84,7 @@ impl RedisSubscriber {
         }
         let Some(connection) = &mut self.connection else { return Ok(()) };
         if !self.has_request {
-            context.wake_at.store(self.prefetch, Ordering::SeqCst);
-            let room = self.prefetch.saturating_sub(context.count.load(Ordering::SeqCst)).min(BATCH);
+            let room = context.room_or_wake(self.prefetch).min(BATCH);
             if room == 0 {
                 tokio::select! {
                     () = self.closed.cancelled() => {}
@@ -141,7 +140,7 @@ impl RedisSubscriber {
             reply.list()?;
             reply.skip()?;
             for _ in 0..reply.list()? {
-                self.fetched.extend(entry::read(&mut reply, Some(1))?);
+                entry::read(&mut reply, Some(1), &mut self.fetched)?;
             }
         }
         self.context.arrived(&mut self.fetched);
