@@ -39,6 +39,13 @@ impl SlotPool {
         self.permits.add_permits(1);
     }
 
+    #[cfg(feature = "nats")]
+    pub(crate) fn release_all(&self, slots: impl ExactSizeIterator<Item = u32>) {
+        let count = slots.len();
+        self.free.lock().extend(slots);
+        self.permits.add_permits(count);
+    }
+
     pub(crate) fn available(&self) -> usize {
         self.permits.available_permits()
     }

@@ -1,5 +1,6 @@
 //! A delivered message and its ack or nack.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering, Ordering::Relaxed};
 use std::time::Duration;
@@ -16,7 +17,8 @@ use crate::counters::Counters;
 use crate::message::Message;
 use crate::{AckError, Delivery, Position};
 
-const ACK: Bytes = Bytes::from_static(b"+ACK");
+/// The server takes an empty message for `+ACK`, and has nothing to copy.
+const ACK: Bytes = Bytes::new();
 const NAK: Bytes = Bytes::from_static(b"-NAK");
 
 /// State that the deliveries of one subscriber share.
@@ -173,6 +175,18 @@ impl Delivery for NatsDelivery {
         Ok(())
     }
 
+    async fn ack_all(deliveries: &mut Vec<Self>) -> usize {
+        let mut failed = 0;
+        // In place, because a future that owns a delivery is large and is copied.
+        for delivery in deliveries.iter_mut().filter(|delivery| delivery.open) {
+            let is_sent = delivery.answer(ACK).await.is_ok();
+            delivery.settle(is_sent);
+            failed += usize::from(!is_sent);
+        }
+        deliveries.clear();
+        failed
+    }
+
     async fn nack(mut self, delay: Duration) -> Result<(), AckError> {
         if !self.open {
             return Err(AckError { backend: BACKEND, reason: "it was acknowledged on receipt".to_owned() });
@@ -218,24 +232,29 @@ impl AckMetadata {
     /// Reads `$JS.ACK.<stream>.<consumer>.<delivered>.<sequence>.…` (9 words), or the form with domain and
     /// account hash before the stream (11 words or more).
     fn read(reply: &str) -> Option<Self> {
-        let mut words = reply.split('.').skip(Self::first_word(reply)?);
-        Some(Self { delivered: words.next()?.parse().ok()?, sequence: words.next()?.parse().ok()? })
+        let (delivered, sequence) = Self::words(reply)?;
+        Some(Self { delivered: reply[delivered].parse().ok()?, sequence: reply[sequence].parse().ok()? })
     }
 
-    fn first_word(reply: &str) -> Option<usize> {
-        // This runs for every message, and counting dots is faster than splitting.
-        match reply.bytes().filter(|byte| *byte == b'.').count() {
-            8 => Some(4),
-            10.. => Some(6),
-            _ => None,
+    /// Where the delivery count and the sequence stand. This runs for every message, so it passes over the subject once.
+    fn words(reply: &str) -> Option<(Range<usize>, Range<usize>)> {
+        let (mut dots, mut count) = ([0; 10], 0);
+        for (dot, at) in dots.iter_mut().zip((0..reply.len()).filter(|at| reply.as_bytes()[*at] == b'.')) {
+            *dot = at;
+            count += 1;
         }
+        let first = match count {
+            8 => 3,
+            10 => 5,
+            _ => return None,
+        };
+        Some((dots[first] + 1..dots[first + 1], dots[first + 1] + 1..dots[first + 2]))
     }
 
     /// The subject before and after the sequence.
     pub(super) fn around_sequence(reply: &str) -> Option<(String, String)> {
-        let mut dots = reply.match_indices('.').map(|(at, _)| at).skip(Self::first_word(reply)?);
-        let (before, after) = (dots.next()?, dots.next()?);
-        Some((reply[..=before].to_owned(), reply[after..].to_owned()))
+        let (_, sequence) = Self::words(reply)?;
+        Some((reply[..sequence.start].to_owned(), reply[sequence.end..].to_owned()))
     }
 }
 
@@ -253,6 +272,8 @@ mod tests {
             metadata(4, 19)
         );
         assert_eq!(AckMetadata::read("_INBOX.x.y"), None);
+        let around = AckMetadata::around_sequence("$JS.ACK.S.C.3.17.18.169.5");
+        assert_eq!(around, Some(("$JS.ACK.S.C.3.".to_owned(), ".18.169.5".to_owned())));
     }
 
     #[test]

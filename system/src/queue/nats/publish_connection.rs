@@ -26,9 +26,10 @@ use super::{NatsConfig, headers};
 use crate::connections::boxed_task;
 use crate::counters::Counters;
 use crate::message::Message;
-use crate::{Outcome, PublishError, QueueError, RejectReason, Token, UnknownReason};
+use crate::{Outcome, PublishError, QueueError, RejectReason, Submitted, Token, UnknownReason};
 
 mod session;
+mod stored;
 mod supervisor;
 #[cfg(test)]
 mod tests;
@@ -55,7 +56,7 @@ pub(super) struct PublishConnection {
     task: Mutex<Option<JoinHandle<()>>>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum State {
     /// Messages are handed to this session at once.
     Up(Arc<Session>),
@@ -113,7 +114,7 @@ impl PublishConnection {
         message: Message,
         token: Token,
         owner: &Arc<Owner>,
-    ) -> Result<(), PublishError> {
+    ) -> Result<Submitted, PublishError> {
         let refuse = |error| {
             self.counters.refused.fetch_add(1, Relaxed);
             Err(error)
@@ -130,74 +131,76 @@ impl PublishConnection {
             return refuse(PublishError::TooLarge { size, limit });
         }
         let Some(slot) = self.slots.reserve().await else { return refuse(PublishError::Closed) };
-        if self.hand_over(slot, message, token, owner).await { Ok(()) } else { refuse(PublishError::Closed) }
-    }
-
-    /// Fills a reserved slot, and sends at once if a session is up. Returns false if the connection has ended: the
-    /// message is then not accepted, and the slot is freed.
-    async fn hand_over(&self, slot: u32, message: Message, token: Token, owner: &Arc<Owner>) -> bool {
-        let payload = message.payload.clone();
-        let header_map = headers::build(&message);
-        let tick = self.tick.load(Relaxed);
+        let (payload, header_map) = (message.payload.clone(), headers::build(&message));
         let order = self.slots.next_order();
-        let mut entry = Entry {
-            order,
-            token,
-            owner: Arc::clone(owner),
-            message,
-            session: 0,
-            tries: 0,
-            maybe_stored: false,
-            accepted_tick: tick,
-            sent_tick: tick,
-        };
-        // Store the entry under the lock, so that a session change sees all of it or none, and so that shutdown misses
-        // no entry.
-        let session = {
-            let state = self.state.read();
-            let session = match &*state {
-                State::Up(session) => Some(session),
-                State::Down => None,
-                State::Ended => {
-                    self.slots.pool.release(slot);
-                    return false;
-                }
-            };
-            self.counters.accepted.fetch_add(1, Relaxed);
-            owner.accept();
-            if let Some(session) = session {
-                entry.session = session.number;
-                entry.tries = 1;
-                entry.maybe_stored = true;
-            }
-            self.slots.put(slot, entry);
-            let Some(session) = session else { return true };
-            Arc::clone(session)
+        let session = match self.accept(slot, order, message, token, owner) {
+            State::Up(session) => session,
+            State::Down => return Ok(Submitted::Pending),
+            State::Ended => return refuse(PublishError::Closed),
         };
         let mut guard =
             WithdrawOnCancel { connection: self, slot, order, session: session.number, done: false };
         let sent = session.send(slot as usize, payload, header_map).await;
         guard.done = true;
-        let ours = |entry: &Entry| entry.order == order && entry.session == session.number;
-        match sent {
-            Ok(()) => {}
-            // The server's limit dropped across a reconnect while the message waited for its slot.
-            Err(error) if is_oversize(error.kind()) => {
-                if let Some(entry) = self.slots.take_if(slot as usize, ours) {
-                    self.settle(slot as usize, &entry, Outcome::Rejected(RejectReason::TooLarge));
-                }
-            }
-            // The session broke before the message was sent. The next session sends it.
-            Err(_) => {
-                self.slots.with(slot as usize, |entry| {
-                    if ours(entry) {
-                        entry.session = 0;
-                        entry.maybe_stored = false;
-                    }
-                });
-            }
+        if let Err(error) = sent {
+            self.not_sent(
+                slot as usize,
+                |entry| entry.order == order && entry.session == session.number,
+                error.kind(),
+            );
         }
-        true
+        Ok(Submitted::Pending)
+    }
+
+    /// Fills a reserved slot, and returns the state in which it did so. If the connection has ended, the message is not
+    /// accepted, and the slot is freed.
+    #[inline]
+    fn accept(&self, slot: u32, order: u64, message: Message, token: Token, owner: &Arc<Owner>) -> State {
+        // Store the entry under the lock, so that a session change sees all of it or none, and so that shutdown misses
+        // no entry.
+        let state = self.state.read();
+        let session = match &*state {
+            State::Up(session) => Some(session.number),
+            State::Down => None,
+            State::Ended => {
+                self.slots.pool.release(slot);
+                return State::Ended;
+            }
+        };
+        self.counters.accepted.fetch_add(1, Relaxed);
+        owner.accept();
+        let tick = self.tick.load(Relaxed);
+        let entry = Entry {
+            order,
+            token,
+            owner: Arc::clone(owner),
+            message,
+            session: session.unwrap_or(0),
+            tries: session.is_some().into(),
+            maybe_stored: session.is_some(),
+            accepted_tick: tick,
+            sent_tick: tick,
+        };
+        self.slots.put(slot, entry);
+        state.clone()
+    }
+
+    /// Handles a message that its session did not take, if `ours` says that it is still in its slot.
+    fn not_sent(&self, slot: usize, ours: impl Fn(&Entry) -> bool, error: PublishErrorKind) {
+        if is_oversize(error) {
+            // The server's limit dropped across a reconnect while the message waited for its slot.
+            if let Some(entry) = self.slots.take_if(slot, ours) {
+                self.settle(slot, &entry, Outcome::Rejected(RejectReason::TooLarge));
+            }
+        } else {
+            // The session broke before the message was sent. The next session sends it.
+            self.slots.with(slot, |entry| {
+                if ours(entry) {
+                    entry.session = 0;
+                    entry.maybe_stored = false;
+                }
+            });
+        }
     }
 
     /// Stops accepting messages. Messages in flight continue.
@@ -285,7 +288,7 @@ impl Drop for WithdrawOnCancel<'_> {
         let ours = |entry: &Entry| entry.order == self.order && entry.session == self.session;
         if let Some(entry) = self.connection.slots.take_if(self.slot as usize, ours) {
             self.connection.counters.accepted.fetch_sub(1, Relaxed);
-            entry.owner.withdraw();
+            entry.owner.withdraw(1);
             self.connection.slots.pool.release(self.slot);
         }
     }

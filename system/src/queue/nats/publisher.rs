@@ -37,16 +37,19 @@ impl NatsPublisher {
 }
 
 impl Publisher for NatsPublisher {
-    async fn publish(&self, message: Message, token: Token) -> Result<Submitted, PublishError> {
-        self.connection.publish(message, token, &self.owner).await?;
-        Ok(Submitted::Pending)
+    fn publish(
+        &self,
+        message: Message,
+        token: Token,
+    ) -> impl Future<Output = Result<Submitted, PublishError>> + Send {
+        self.connection.publish(message, token, &self.owner)
     }
 
     async fn publish_batch(&self, batch: &mut VecDeque<(Message, Token)>) -> Result<usize, PublishError> {
         let mut accepted = 0;
         while let Some((message, token)) = batch.front() {
             match self.connection.publish(message.clone(), *token, &self.owner).await {
-                Ok(()) => batch.pop_front(),
+                Ok(_) => batch.pop_front(),
                 Err(error) if accepted == 0 => return Err(error),
                 Err(_) => break,
             };
@@ -92,16 +95,23 @@ impl Owner {
         self.outstanding.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Undoes `accept`: the caller cancelled before the session took the message.
-    pub(super) fn withdraw(&self) {
-        if self.outstanding.fetch_sub(1, Ordering::AcqRel) == 1 {
+    /// Undoes `accept` for `count` messages: they have their outcome, or the caller cancelled before the session took
+    /// them.
+    pub(super) fn withdraw(&self, count: u64) {
+        if self.outstanding.fetch_sub(count, Ordering::AcqRel) == count {
             self.idle.notify_waiters();
         }
     }
 
     pub(super) fn complete(&self, token: Token, outcome: Outcome) {
         self.completions.complete(token, outcome);
-        self.withdraw();
+        self.withdraw(1);
+    }
+
+    pub(super) fn acknowledge_all(&self, tokens: impl ExactSizeIterator<Item = Token>) {
+        let count = tokens.len() as u64;
+        self.completions.complete_all(&mut tokens.map(|token| (token, Outcome::Acknowledged)));
+        self.withdraw(count);
     }
 }
 

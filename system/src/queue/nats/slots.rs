@@ -76,6 +76,7 @@ impl Slots {
         self.order.fetch_add(1, Ordering::Relaxed)
     }
 
+    #[inline]
     pub(super) fn put(&self, slot: u32, entry: Entry) {
         *self.slots[slot as usize].lock() = Some(entry);
     }

@@ -9,6 +9,7 @@ use futures_util::{FutureExt, StreamExt};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::session::Session;
+use super::stored::Stored;
 use super::{PublishConnection, State, final_outcome, is_oversize};
 use crate::nats::headers;
 use crate::nats::response::PublishResponse;
@@ -60,6 +61,7 @@ async fn serve(
 ) -> End {
     let (stopped, broken) = (connection.stop.cancelled(), session.broken.cancelled());
     tokio::pin!(stopped, broken);
+    let mut stored = Stored::default();
     loop {
         let message = tokio::select! {
             biased;
@@ -75,11 +77,12 @@ async fn serve(
             message = acks.next() => message,
         };
         let Some(message) = message else { return End::Broken(UnknownReason::Disconnected) };
-        let mut available = connection.on_answer(session, &message);
+        let mut available = connection.on_answer(session, &message, &mut stored);
         for _ in 1..ACK_BATCH {
             let Some(Some(message)) = acks.next().now_or_never() else { break };
-            available &= connection.on_answer(session, &message);
+            available &= connection.on_answer(session, &message, &mut stored);
         }
+        stored.report(connection);
         if !available {
             return End::Broken(UnknownReason::Disconnected);
         }
@@ -123,15 +126,17 @@ async fn reopen(
 
 impl PublishConnection {
     /// Handles one response. Returns false if the stream is unavailable.
-    fn on_answer(&self, session: &Session, message: &Message) -> bool {
+    fn on_answer(&self, session: &Session, message: &Message, stored: &mut Stored) -> bool {
         let Some(slot) = session.slot_of(&message.subject) else { return true };
         match PublishResponse::read(&message.payload, message.status) {
-            PublishResponse::Stored => self.acknowledged(slot),
+            PublishResponse::Stored => stored.add(self, slot),
             PublishResponse::Duplicate => {
                 self.counters.deduplicated.fetch_add(1, Relaxed);
-                self.acknowledged(slot);
+                stored.add(self, slot);
             }
             PublishResponse::Rejected(reason) => {
+                // Outcomes keep the order of the responses.
+                stored.report(self);
                 if let Some(entry) = self.slots.take(slot) {
                     self.settle(slot, &entry, refusal(&entry, reason));
                 }
@@ -145,12 +150,6 @@ impl PublishConnection {
             }
         }
         true
-    }
-
-    fn acknowledged(&self, slot: usize) {
-        if let Some(entry) = self.slots.take(slot) {
-            self.settle(slot, &entry, Outcome::Acknowledged);
-        }
     }
 
     /// Handles timed-out messages, and returns true if the session should be dropped. Messages that cannot be resent

@@ -33,7 +33,7 @@ async fn a_message_is_not_accepted_after_the_connection_ends() {
     let owner = Arc::new(Owner::new(Arc::new(NoOutcomeExpected)));
     let slot = connection.slots.reserve().await.unwrap();
     drop(SettleOnDrop(Arc::clone(&connection)));
-    assert!(!connection.hand_over(slot, Message::new("late"), Token(1), &owner).await);
+    assert!(matches!(connection.accept(slot, 1, Message::new("late"), Token(1), &owner), State::Ended));
     assert_eq!((owner.outstanding(), connection.counters.in_flight()), (0, 0));
     assert!(connection.slots.select(|_| true).is_empty());
 }
