@@ -254,7 +254,7 @@ fn replace(path: &Path, content: &[u8]) -> anyhow::Result<()> {
 pub fn read(folder: &Path) -> anyhow::Result<(ShardResult, Histograms)> {
     let path = folder.join(RECORD_FILE);
     let text = std::fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    let result = ShardResult::from_json(&text).with_context(|| format!("{} is malformed", path.display()))?;
+    let result = serde_json::from_slice(&text).with_context(|| format!("{} is malformed", path.display()))?;
     let path = folder.join(HISTOGRAMS_FILE);
     let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
     let histograms =

@@ -35,18 +35,12 @@ pub struct ShardResult {
     pub server_settings: BTreeMap<String, String>,
 }
 
-// A ledger grows with the number of messages. These functions are neither generic nor inlined, so its serializers
-// are compiled with this crate's optimisation and not with the caller's.
 impl ShardResult {
+    /// A ledger grows with the number of messages. This function is neither generic nor inlined, so its serializers are
+    /// compiled with this crate's optimisation and not with the caller's.
     #[doc(hidden)]
     #[inline(never)]
     pub fn to_json(&self) -> serde_json::Result<Vec<u8>> {
         serde_json::to_vec(self)
-    }
-
-    #[doc(hidden)]
-    #[inline(never)]
-    pub fn from_json(json: &[u8]) -> serde_json::Result<Self> {
-        serde_json::from_slice(json)
     }
 }

@@ -117,8 +117,10 @@ impl Block {
         match self {
             Self::Full => false,
             Self::Empty => {
-                *self = Self::Some { words: Box::new([0; WORDS]), len: 0 };
-                self.insert(bit)
+                let mut words = Box::new([0; WORDS]);
+                words[bit / 64] = 1 << (bit % 64);
+                *self = Self::Some { words, len: 1 };
+                true
             }
             Self::Some { words, len } => {
                 let word = &mut words[bit / 64];
@@ -209,14 +211,19 @@ impl Serialize for SeqSet {
 
 impl<'de> Deserialize<'de> for SeqSet {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        use serde::de::Error as _;
-        let text = String::deserialize(deserializer)?;
-        let bytes =
-            unhex(&text).ok_or_else(|| D::Error::custom("a sequence set is pairs of hexadecimal digits"))?;
-        let treemap = RoaringTreemap::deserialize_from(&bytes[..])
-            .map_err(|e| D::Error::custom(format!("not a roaring bitmap: {e}")))?;
+        Self::from_hex(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
+    }
+}
+
+impl SeqSet {
+    /// Not generic, so that the unoptimised runner calls optimised code.
+    #[inline(never)]
+    fn from_hex(text: &str) -> Result<Self, String> {
+        let bytes = unhex(text).ok_or("a sequence set is pairs of hexadecimal digits")?;
+        let treemap =
+            RoaringTreemap::deserialize_from(&bytes[..]).map_err(|e| format!("not a roaring bitmap: {e}"))?;
         if treemap.max().is_some_and(|max| max > MAX_SEQUENCE) {
-            return Err(D::Error::custom(format!("a sequence is at most {MAX_SEQUENCE}")));
+            return Err(format!("a sequence is at most {MAX_SEQUENCE}"));
         }
         Ok(treemap.into_iter().collect())
     }
