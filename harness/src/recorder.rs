@@ -55,6 +55,14 @@ impl SendRecorder {
         self.last_sent[phase] = now;
         self.windows.count(now, lag);
     }
+
+    /// `count` messages of `phase` went out without lag, the last of them at `now`.
+    pub(crate) fn send_on_time(&mut self, phase: usize, now: Nanos, count: u64) {
+        self.schedule_lag[phase].saturating_record_n(1, count);
+        self.sent[phase] += count;
+        self.last_sent[phase] = now;
+        self.windows.count_n(now, 0, count);
+    }
 }
 
 /// What is recorded as acknowledgements arrive.
@@ -89,9 +97,15 @@ impl AckRecorder {
 
     /// A message of `phase` is acknowledged at `now`.
     pub fn acknowledge(&mut self, phase: usize, due: Nanos, sent: Nanos, now: Nanos) {
+        self.service[phase].saturating_record(now.saturating_sub(sent).max(1));
+        self.respond(phase, due, now);
+    }
+
+    /// The same without the service time.
+    #[inline]
+    pub(crate) fn respond(&mut self, phase: usize, due: Nanos, now: Nanos) {
         let response = now.saturating_sub(due);
         self.response[phase].saturating_record(response.max(1));
-        self.service[phase].saturating_record(now.saturating_sub(sent).max(1));
         self.last_acknowledged[phase] = now;
         self.windows.count(now, response);
     }
@@ -119,6 +133,7 @@ impl ReceiveRecorder {
     }
 
     /// A message of `phase` is received at `now`.
+    #[inline]
     pub fn receive(&mut self, phase: usize, due: Nanos, now: Nanos) {
         let end_to_end = now.saturating_sub(due);
         if let Some(histogram) = self.end_to_end.get_mut(phase) {

@@ -75,6 +75,7 @@ impl Bodies {
     }
 
     /// The body of the shard's slot `n`.
+    #[inline]
     pub fn body(&self, n: u64) -> Cow<'_, [u8]> {
         let n = self.slot(n);
         match &self.form {
@@ -111,8 +112,11 @@ impl Bodies {
     }
 }
 
+#[inline]
 fn place(n: u64, of: usize) -> usize {
-    usize::try_from(n % of as u64).expect("an index into memory")
+    // A pool's length is a power of two unless it comes from a file, and a division takes tens of cycles.
+    let place = if of.is_power_of_two() { n & (of as u64 - 1) } else { n % of as u64 };
+    usize::try_from(place).expect("an index into memory")
 }
 
 fn random(len: usize, random_ratio: f64, seed: u64) -> Bytes {

@@ -92,9 +92,15 @@ impl Windows {
     }
 
     /// Records a latency at `now`. One thread's times must not go backwards.
+    #[inline]
     pub fn count(&mut self, now: Nanos, latency_ns: u64) {
+        self.count_n(now, latency_ns, 1);
+    }
+
+    #[inline]
+    pub(super) fn count_n(&mut self, now: Nanos, latency_ns: u64, times: u64) {
         self.turn(now);
-        self.live.saturating_record(latency_ns.max(1));
+        self.live.saturating_record_n(latency_ns.max(1), times);
     }
 
     /// Records a failure at `now`.
@@ -109,10 +115,15 @@ impl Windows {
         Arc::clone(&self.recent_p95_ns)
     }
 
+    #[inline]
     fn turn(&mut self, now: Nanos) {
-        if now < self.until {
-            return;
+        if now >= self.until {
+            self.move_to(now);
         }
+    }
+
+    #[cold]
+    fn move_to(&mut self, now: Nanos) {
         let (index, until) = self.clock.at(now);
         self.until = until;
         if index > self.index {

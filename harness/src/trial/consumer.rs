@@ -195,7 +195,7 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Cons
             let now = clock::now();
             last_received.store(now, Ordering::Relaxed);
             let mut fresh = 0;
-            for delivery in batch.drain(..) {
+            for delivery in &batch {
                 match Envelope::open(&delivery.message().payload, trial.trial_id) {
                     Received::Whole(envelope) => {
                         let Envelope { producer, key, sequence, .. } = envelope;
@@ -210,8 +210,8 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Cons
                     Received::Corrupted => ledger.corrupted_one(),
                     Received::Stray => ledger.stray_one(),
                 }
-                failed_acks += u64::from(delivery.ack().await.is_err());
             }
+            failed_acks += Delivery::ack_all(&mut batch).await as u64;
             Progress::add(&received.done, fresh);
         }
     }

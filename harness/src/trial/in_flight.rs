@@ -9,12 +9,12 @@
 //! are kept exactly full.
 
 use std::future::poll_fn;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::task::Poll;
 
-use crossbeam_queue::ArrayQueue;
 use crossbeam_utils::CachePadded;
 use futures_util::task::AtomicWaker;
+use parking_lot::Mutex;
 
 use crate::clock::Nanos;
 
@@ -38,24 +38,28 @@ struct Slot {
 /// One producer's table.
 pub(super) struct InFlight {
     slots: Box<[Slot]>,
-    free: ArrayQueue<u32>,
+    /// A ring that holds the free slots from `head` to `tail`. Its length is a power of two, and it has room for every
+    /// slot. Either end moves once for a whole batch.
+    free: Box<[AtomicU32]>,
+    head: CachePadded<AtomicUsize>,
+    tail: CachePadded<AtomicUsize>,
+    /// Held while `tail` moves. Taking a slot needs no lock, so a pacing thread never waits for acknowledgements to be
+    /// recorded.
+    freeing: CachePadded<Mutex<()>>,
     /// The bound of the current phase.
     bound: AtomicU32,
-    taken: CachePadded<AtomicU32>,
     freed: AtomicWaker,
 }
 
 impl InFlight {
     pub(super) fn new(capacity: u32) -> Self {
-        let free = ArrayQueue::new(capacity as usize);
-        for slot in 0..capacity {
-            free.push(slot).expect("the queue has room for every slot");
-        }
         Self {
             slots: (0..capacity).map(|_| Slot::default()).collect(),
-            free,
+            free: (0..capacity.next_power_of_two()).map(AtomicU32::new).collect(),
+            head: CachePadded::default(),
+            tail: CachePadded::new(AtomicUsize::new(capacity as usize)),
+            freeing: CachePadded::default(),
             bound: AtomicU32::new(capacity),
-            taken: CachePadded::new(AtomicU32::new(0)),
             freed: AtomicWaker::new(),
         }
     }
@@ -66,19 +70,45 @@ impl InFlight {
     }
 
     /// The number of taken slots at or below which a waiting producer is woken.
-    fn wake_below(&self) -> u32 {
+    fn wake_below(&self) -> usize {
         let bound = self.bound.load(Ordering::Acquire);
-        bound - (bound / 16).max(1)
+        (bound - (bound / 16).max(1)) as usize
     }
 
-    /// Takes a slot if fewer than the bound are taken. Only one thread takes slots, so the check cannot race.
-    pub(super) fn try_take(&self) -> Option<u32> {
-        if self.taken.load(Ordering::Acquire) >= self.bound.load(Ordering::Relaxed) {
-            return None;
+    fn ring(&self, position: usize) -> &AtomicU32 {
+        &self.free[position & (self.free.len() - 1)]
+    }
+
+    /// Fills `into` with as many slots as the bound allows, and returns their number.
+    pub(super) fn try_take_many(&self, into: &mut [u32]) -> usize {
+        let spare = self.slots.len().saturating_sub(self.bound.load(Ordering::Relaxed) as usize);
+        let mut head = self.head.load(Ordering::Acquire);
+        loop {
+            let free = self.tail.load(Ordering::Acquire).wrapping_sub(head);
+            let count = free.saturating_sub(spare).min(into.len());
+            if count == 0 {
+                return 0;
+            }
+            for (offset, slot) in into[..count].iter_mut().enumerate() {
+                *slot = self.ring(head.wrapping_add(offset)).load(Ordering::Relaxed);
+            }
+            // Simulated users take slots from several threads.
+            match self.head.compare_exchange(
+                head,
+                head.wrapping_add(count),
+                Ordering::AcqRel,
+                Ordering::Acquire,
+            ) {
+                Ok(_) => return count,
+                Err(moved) => head = moved,
+            }
         }
-        let slot = self.free.pop()?;
-        self.taken.fetch_add(1, Ordering::AcqRel);
-        Some(slot)
+    }
+
+    /// Takes a slot if fewer than the bound are taken.
+    pub(super) fn try_take(&self) -> Option<u32> {
+        let mut slot = [0];
+        (self.try_take_many(&mut slot) == 1).then_some(slot[0])
     }
 
     /// Waits for a slot.
@@ -123,19 +153,25 @@ impl InFlight {
 
     /// Gives slots back, and wakes the producer at most once.
     pub(super) fn free_all(&self, slots: impl IntoIterator<Item = u32>) {
-        let mut count = 0;
+        let freeing = self.freeing.lock();
+        let mut tail = self.tail.load(Ordering::Relaxed);
         for slot in slots {
-            self.free.push(slot).expect("a slot is given back once");
-            count += 1;
+            self.ring(tail).store(slot, Ordering::Relaxed);
+            tail = tail.wrapping_add(1);
         }
-        if self.taken.fetch_sub(count, Ordering::AcqRel) - count <= self.wake_below() {
+        // An old `head` can only make the number too small, which costs a needless wake-up and loses none.
+        let free = tail.wrapping_sub(self.head.load(Ordering::Acquire));
+        self.tail.store(tail, Ordering::Release);
+        drop(freeing);
+        if self.slots.len().saturating_sub(free) <= self.wake_below() {
             self.freed.wake();
         }
     }
 
     /// How many are taken.
-    pub(super) fn taken(&self) -> u32 {
-        self.taken.load(Ordering::Acquire)
+    fn taken(&self) -> usize {
+        let head = self.head.load(Ordering::Acquire);
+        self.slots.len().saturating_sub(self.tail.load(Ordering::Acquire).wrapping_sub(head))
     }
 }
 
@@ -159,6 +195,35 @@ mod tests {
         table.free(first);
         assert_eq!(table.try_take(), Some(2));
         assert_eq!(table.taken(), 2);
+    }
+
+    #[test]
+    fn a_batch_stops_at_the_bound() {
+        let table = InFlight::new(6);
+        table.set_bound(5);
+        let mut slots = [0; 4];
+        assert_eq!((table.try_take_many(&mut slots), slots), (4, [0, 1, 2, 3]));
+        assert_eq!(table.try_take_many(&mut slots), 1);
+        table.free_all([3, 1, 0]);
+        assert_eq!((table.try_take_many(&mut slots), &slots[..3]), (3, &[5, 3, 1][..]));
+    }
+
+    #[test]
+    fn no_slot_is_taken_twice_by_threads_that_race() {
+        let table = InFlight::new(7);
+        let holders: Vec<_> = (0..7).map(|_| AtomicU32::new(0)).collect();
+        let work = || {
+            let mut slots = [0; 3];
+            for _ in 0..50_000 {
+                let count = table.try_take_many(&mut slots);
+                let holders = || slots[..count].iter().map(|slot| &holders[*slot as usize]);
+                assert!(holders().all(|holders| holders.fetch_add(1, Ordering::Relaxed) == 0));
+                holders().for_each(|holders| holders.store(0, Ordering::Relaxed));
+                table.free_all(slots[..count].iter().copied());
+            }
+        };
+        std::thread::scope(|scope| (0..4).for_each(|_| _ = scope.spawn(work)));
+        assert_eq!(table.taken(), 0);
     }
 
     #[test]

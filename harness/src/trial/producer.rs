@@ -61,7 +61,7 @@ pub(super) fn start(
 ) -> std::io::Result<ProducerHandle> {
     let phases = plan.phases.len();
     let recorder = AckRecorder::new(phases, Windows::new(spec.windows.clone()));
-    let settlement = Arc::new(Settlement::new(spec.capacity, recorder));
+    let settlement = Arc::new(Settlement::new(spec.capacity, &plan, recorder));
     let sent = Arc::new(Progress::default());
     let (orders, inbox) = mpsc::channel(1);
     let name = format!("producer-{}", spec.id);
@@ -130,12 +130,9 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ProducerTask) -> Result<Prod
             break;
         }
     }
-    // Late outcomes may still arrive through the client's reference to the settlement, so leave empty records there.
-    let mut records = settlement.records.lock();
-    let mut ledger = std::mem::take(&mut records.ledger);
+    let empty = AckRecorder::new(plan.phases.len(), Windows::new(spec.windows));
+    let (ack, mut ledger) = settlement.records.lock().finish(empty);
     ledger.set_attempted(sender.attempted());
-    let fresh = AckRecorder::new(plan.phases.len(), Windows::new(spec.windows));
-    let ack = std::mem::replace(&mut records.recorder, fresh);
     Ok(ProducerResult { id: spec.id, send: sender.recorder, ack, ledger })
 }
 
@@ -155,27 +152,28 @@ async fn closed_phase<P: Publisher>(
     });
     let mut slot = u64::from(spec.index);
     let mut since_pause = 0_u32;
-    // If a message's outcome is known at once, the next message reuses its in-flight slot.
-    let mut spare = None;
+    // In-flight slots are taken in batches. If a message's outcome is known at once, the next message reuses its slot.
+    let (mut places, mut spare) = ([0; BATCH_MAX as usize], 0);
     loop {
         // The sender reads the clock for every message already, so the loop checks it only for every 16th.
         if since_pause.is_multiple_of(16) && (clock::now() >= order.end || order.halt.is_triggered()) {
             break;
         }
-        let place = match spare.take().or_else(|| settlement.in_flight.try_take()) {
-            Some(place) => place,
-            None => {
-                since_pause = 0;
-                sender.pause();
-                tokio::select! {
-                    biased;
-                    place = settlement.in_flight.take() => place,
-                    () = &mut over => break,
-                }
+        if spare == 0 {
+            spare = settlement.in_flight.try_take_many(&mut places);
+        }
+        if spare == 0 {
+            since_pause = 0;
+            sender.pause();
+            tokio::select! {
+                biased;
+                place = settlement.in_flight.take() => (places[0], spare) = (place, 1),
+                () = &mut over => break,
             }
-        };
-        let due = ScheduledSend { phase: order.index, slot, at: None, place };
-        spare = sender.send(due).await.map_err(|e| publish_error(sender.id, &e))?;
+        }
+        let due = ScheduledSend { phase: order.index, slot, at: None, place: places[spare - 1] };
+        let unused = sender.send(due).await.map_err(|e| publish_error(sender.id, &e))?;
+        spare -= usize::from(unused.is_none());
         slot += u64::from(spec.of);
         since_pause += 1;
         if since_pause >= BATCH_MAX {
@@ -186,9 +184,7 @@ async fn closed_phase<P: Publisher>(
         }
     }
     sender.pause();
-    if let Some(place) = spare {
-        settlement.in_flight.free(place);
-    }
+    settlement.in_flight.free_all(places[..spare].iter().copied());
     Ok(())
 }
 

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use queuebench_queue::message::{Message, MessageId};
 use queuebench_queue::{Completions, Outcome, PublishError, Publisher, RejectReason, Submitted, Token};
 
-use super::blocks::{Blocks, Lengths, Piece};
+use super::blocks::Blocks;
 use super::in_flight::{InFlight, Sent};
 use crate::clock::{self, Nanos};
 use crate::envelope::{self, Envelope};
@@ -35,15 +35,41 @@ pub(super) struct Settlement {
 pub(super) struct Records {
     pub(super) recorder: AckRecorder,
     pub(super) ledger: ProducerLedger,
+    /// By phase. In a closed phase a message is due when it is sent, so only its response time is recorded, and copied
+    /// at the end.
+    is_closed: Vec<bool>,
+}
+
+impl Records {
+    #[inline]
+    fn acknowledge(&mut self, message: Sent, now: Nanos) {
+        let phase = usize::from(message.phase);
+        self.ledger.acknowledge(message.sequence);
+        if self.is_closed[phase] {
+            self.recorder.respond(phase, message.due, now);
+        } else {
+            self.recorder.acknowledge(phase, message.due, message.sent, now);
+        }
+    }
+
+    /// Takes all that was recorded. Late outcomes may still arrive, and go to `empty`.
+    pub(super) fn finish(&mut self, empty: AckRecorder) -> (AckRecorder, ProducerLedger) {
+        let mut recorder = std::mem::replace(&mut self.recorder, empty);
+        for (phase, _) in self.is_closed.iter().enumerate().filter(|(_, is_closed)| **is_closed) {
+            recorder.service[phase].clone_from(&recorder.response[phase]);
+        }
+        (recorder, std::mem::take(&mut self.ledger))
+    }
 }
 
 impl Settlement {
-    pub(super) fn new(capacity: u32, recorder: AckRecorder) -> Self {
+    pub(super) fn new(capacity: u32, plan: &Plan, recorder: AckRecorder) -> Self {
+        let is_closed = plan.phases.iter().map(|phase| phase.schedule.is_none()).collect();
         Self {
             in_flight: InFlight::new(capacity),
             progress: Progress::default(),
             recent_p95_ns: recorder.windows.recent_p95_ns(),
-            records: Mutex::new(Records { recorder, ledger: ProducerLedger::default() }),
+            records: Mutex::new(Records { recorder, ledger: ProducerLedger::default(), is_closed }),
         }
     }
 
@@ -57,12 +83,12 @@ impl Settlement {
         self.record(&mut self.records.lock(), message, outcome, now);
     }
 
+    #[inline]
     fn record(&self, records: &mut Records, message: Sent, outcome: Outcome, now: Nanos) {
         let phase = usize::from(message.phase);
         match outcome {
             Outcome::Acknowledged => {
-                records.ledger.acknowledge(message.sequence);
-                records.recorder.acknowledge(phase, message.due, message.sent, now);
+                records.acknowledge(message, now);
                 Progress::add(&self.progress.done, 1);
             }
             Outcome::Rejected(_) => {
@@ -82,8 +108,7 @@ impl Settlement {
         let mut records = self.records.lock();
         let count = known.len() as u64;
         for (message, now) in known.drain(..) {
-            records.ledger.acknowledge(message.sequence);
-            records.recorder.acknowledge(usize::from(message.phase), message.due, message.sent, now);
+            records.acknowledge(message, now);
         }
         Progress::add(&self.progress.done, count);
     }
@@ -120,12 +145,26 @@ pub(super) struct Sender<P> {
     trial_id: u64,
     message_ids: MessageIds,
     sequence: u64,
-    blocks: Blocks,
+    ids: Blocks,
+    keys: Blocks,
+    payloads: Blocks,
+    /// Sends of a closed phase that are not recorded yet. They have no lag, so they are recorded as one value.
+    on_time: OnTime,
     /// Messages of a closed phase that were acknowledged immediately and are not recorded yet. They are recorded in a
     /// batch, under one lock.
     known: Vec<(Sent, Nanos)>,
     /// When the last of these was acknowledged, which is when the next message is due.
     free_since: Option<Nanos>,
+}
+
+/// Sends that are further apart are recorded separately, so that a stall moves none into a later window.
+const ON_TIME_GAP_NS: Nanos = 100_000;
+
+#[derive(Default)]
+struct OnTime {
+    count: u32,
+    phase: u16,
+    last: Nanos,
 }
 
 /// The most messages that a closed phase sends before it yields, and so the largest batch of unrecorded
@@ -163,17 +202,27 @@ impl<P: Publisher> Sender<P> {
             trial_id: spec.trial_id,
             message_ids: spec.message_ids,
             sequence: 0,
-            blocks: Blocks::default(),
+            ids: Blocks::default(),
+            keys: Blocks::default(),
+            payloads: Blocks::default(),
+            on_time: OnTime::default(),
             known: Vec::with_capacity(BATCH_MAX as usize),
             free_since: None,
         }
     }
 
-    /// Records the buffered acknowledgements. Call it before doing anything but sending a closed phase's next message.
+    /// Records the buffered sends and acknowledgements. Call it before doing anything but sending a closed phase's next message.
     pub(super) fn pause(&mut self) {
         self.free_since = None;
+        self.record_on_time();
         if !self.known.is_empty() {
             self.settlement.settle_known(&mut self.known);
+        }
+    }
+
+    fn record_on_time(&mut self) {
+        if let OnTime { count: count @ 1.., phase, last } = std::mem::take(&mut self.on_time) {
+            self.recorder.send_on_time(usize::from(phase), last, count.into());
         }
     }
 
@@ -215,6 +264,7 @@ impl<P: Publisher> Sender<P> {
     }
 
     /// Builds one message, with the plan's body unless another is given, and records it as sent.
+    #[inline]
     pub(super) fn prepare(&mut self, due: &ScheduledSend, body: Option<&Bytes>) -> (Message, Sent) {
         let sequence = self.sequence;
         self.sequence += 1;
@@ -224,11 +274,20 @@ impl<P: Publisher> Sender<P> {
         let message = self.build(due, at, sequence, body);
         let sent = Sent { due: at, sent: now, sequence, phase: due.phase };
         self.settlement.in_flight.fill(due.place, sent);
-        self.recorder.send(usize::from(due.phase), at, now);
+        // A simulated user sends seldom, and nobody pauses for it.
+        if due.at.is_some() || body.is_some() {
+            self.recorder.send(usize::from(due.phase), at, now);
+        } else {
+            if now > self.on_time.last + ON_TIME_GAP_NS {
+                self.record_on_time();
+            }
+            self.on_time = OnTime { count: self.on_time.count + 1, phase: due.phase, last: now };
+        }
         Progress::add(&self.sent.done, 1);
         (message, sent)
     }
 
+    #[inline]
     fn build(&mut self, due: &ScheduledSend, at: Nanos, sequence: u64, body: Option<&Bytes>) -> Message {
         let phase = &self.plan.phases[usize::from(due.phase)];
         let planned;
@@ -240,27 +299,17 @@ impl<P: Publisher> Sender<P> {
         };
         let key = phase.keys.of_slot(due.slot);
         let key_name = self.plan.keys.get(key as usize).map_or(&[][..], |name| name);
-        let Piece { id: mut id_text, key: mut key_text, mut payload } = self.blocks.take(Lengths {
-            id: if self.message_ids == MessageIds::Unique { ID_LEN } else { 0 },
-            key: key_name.len(),
-            payload: envelope::LEN + body.len(),
-        });
+        let mut payload = self.payloads.take(envelope::LEN + body.len());
+        Envelope { trial_id: self.trial_id, sequence, due: at, key, producer: self.id, phase: due.phase }
+            .seal(body, &mut payload);
         let id = match self.message_ids {
             MessageIds::None => MessageId::default(),
             MessageIds::Unique => {
-                id_text.extend_from_slice(&message_id(self.trial_id, self.id, sequence));
-                MessageId::from_utf8(id_text.freeze()).expect("hexadecimal digits are UTF-8")
+                MessageId::from_utf8(self.ids.copy(&message_id(self.trial_id, self.id, sequence)))
+                    .expect("hexadecimal digits are UTF-8")
             }
         };
-        key_text.extend_from_slice(key_name);
-        Envelope { trial_id: self.trial_id, sequence, due: at, key, producer: self.id, phase: due.phase }
-            .seal(body, &mut payload);
-        Message {
-            id,
-            key: if key_name.is_empty() { Bytes::new() } else { key_text.freeze() },
-            payload: payload.freeze(),
-            headers: Vec::new(),
-        }
+        Message { id, key: self.keys.copy(key_name), payload: payload.freeze(), headers: Vec::new() }
     }
 }
 

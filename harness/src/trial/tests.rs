@@ -62,6 +62,9 @@ fn every_message_is_accounted_for_in_every_group() {
     assert_eq!(steady.response_us.count, 1_000, "every slot of the plan was sent");
     assert_eq!(steady.end_to_end_us.count, 2_000);
     assert_eq!(steady.response_us.count + burst.response_us.count, delivery.acknowledged);
+    assert_eq!(burst.service_us, burst.response_us, "in a closed phase a message is due when it is sent");
+    assert_eq!(burst.schedule_lag_us.count, burst.response_us.count);
+    assert_ne!(steady.service_us, steady.response_us);
     assert_eq!(steady.offered_per_s, Some(2_000.0));
     let windows = &outcome.trial.series.windows;
     assert_eq!(windows.iter().map(|w| w.sent).sum::<u64>(), delivery.attempted);

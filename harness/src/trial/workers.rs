@@ -220,8 +220,11 @@ impl WorkerPool {
         let live = ((live_per_s * 0.05) as u64).max(100);
         let begin = std::time::Instant::now();
         while self.outstanding() > live && !stop.is_cancelled() {
-            // Precise to half a percent. Waking more often would show in the CPU per message of a slow drain.
-            tokio::time::sleep(POLL_INTERVAL.max(begin.elapsed() / 200)).await;
+            // Waking often would show in the CPU per message of a slow drain, so the pauses are long while the end is
+            // far: a quarter of what is left at the rate so far. If that rate changes, the error is at most 5 %.
+            let parts = (self.received() - before) / (self.outstanding().saturating_sub(live) + 1);
+            let pause = begin.elapsed() / u32::try_from(4 * parts).unwrap_or(u32::MAX).max(20);
+            tokio::time::sleep(POLL_INTERVAL.max(pause)).await;
         }
         (self.received() - before, clock::now())
     }
