@@ -1,9 +1,9 @@
-//! Redis beside `redis-benchmark`, PostgreSQL beside `pgbench`, RabbitMQ beside its own Go client in `benches/go_amqp`
-//! (`go install` there): one connection, 500 messages at a time.
+//! Redis beside `redis-benchmark`, PostgreSQL beside `pgbench`, RabbitMQ beside PerfTest and beside its own Go client
+//! in `benches/go_amqp` (`go install` there): one connection, 500 messages at a time.
 //!
-//! The tools and `redis-cli` and `psql` must be on the path. They send one prepared payload again and again and look
-//! at no message. `redis-benchmark` cannot acknowledge what it reads, so `redis-cli --pipe` sends prepared
-//! `XACK`s after it.
+//! The tools and `redis-cli` and `psql` must be on the path, and `CLASSPATH` must name the jars of
+//! `com.rabbitmq:perf-test`. The tools send one prepared payload again and again and check no message.
+//! `redis-benchmark` cannot acknowledge what it reads, so `redis-cli --pipe` sends prepared `XACK`s after it.
 
 use std::time::Instant;
 
@@ -81,7 +81,30 @@ impl Bench {
         run("redis-cli", "DEL against").map(|_| times)
     }
 
+    /// PerfTest's own rates leave out the start of Java; its CPU time includes it.
     pub(super) fn rabbitmq(&self, size: usize, messages: u32) -> Times {
+        let seconds = |words: String, rate: &str| {
+            let shared = format!(
+                "com.rabbitmq.perf.PerfTest --uri amqp://{} --queue against --quorum-queue",
+                self.address
+            );
+            let printed = output_of(tool("java").args(format!("{shared} {words}").split(' ')))?;
+            let after = printed.split(rate).nth(1).and_then(|tail| tail.split_whitespace().next());
+            Ok::<_, BoxError>(f64::from(messages) / after.ok_or("PerfTest printed no rate")?.parse::<f64>()?)
+        };
+        Ok([
+            seconds(
+                format!("--consumers 0 --confirm {BATCH} --size {size} --pmessages {messages}"),
+                "sending rate avg:",
+            )?,
+            seconds(
+                format!("--producers 0 --qos 4096 --multi-ack-every {BATCH} --cmessages {messages}"),
+                "receiving rate avg:",
+            )?,
+        ])
+    }
+
+    pub(super) fn rabbitmq_go(&self, size: usize, messages: u32) -> Times {
         let words = format!("amqp://{} {messages} {size} {BATCH}", self.address);
         let printed = output_of(tool("goamqp").args(words.split(' ')))?;
         let (published, drained) = printed.trim().split_once(' ').ok_or("goamqp printed no times")?;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use queuebench::queue::client::{Client, QueueSpec};
 use queuebench::queue::message::Message;
 use queuebench::queue::{
-    Acknowledge, Delivery as _, Durability, Publisher as _, Queue, SubscribeOptions, Subscriber as _, Token,
+    Acknowledge, Delivery, Durability, Publisher as _, Queue, SubscribeOptions, Subscriber as _, Token,
 };
 use tokio::time::timeout;
 
@@ -56,8 +56,8 @@ async fn load(queue: &impl Queue, size: usize, batches: usize, batch: usize) -> 
     let (mut left, mut deliveries) = (batches * batch, Vec::new());
     while left > 0 {
         left = left.saturating_sub(subscriber.recv_batch(batch, &mut deliveries).await?);
-        for delivery in deliveries.drain(..) {
-            delivery.ack().await?;
+        if Delivery::ack_all(&mut deliveries).await > 0 {
+            return Err("an acknowledgement failed".into());
         }
     }
     Ok(())

@@ -6,9 +6,9 @@
 //! cargo run --release --example against_tools -- nats 127.0.0.1:4222 [ROUNDS] [BYTES]
 //! ```
 //!
-//! The cases are `nats`, `nats-live`, `kafka`, `redis`, `postgres` and `rabbitmq`; each module names the tools that it
-//! needs. Ours is a whole `queuebench run` with ledger and recorder, so every message is stamped, checksummed and
-//! accounted for. A round in which ours lost a message fails.
+//! The cases are `nats`, `nats-live`, `kafka`, `redis`, `postgres`, `rabbitmq` and `rabbitmq-go`; each module names
+//! the tools that it needs. Ours is a whole `queuebench run` with ledger and recorder, so every message is stamped,
+//! checksummed and accounted for. A round in which ours lost a message fails.
 
 #![expect(clippy::print_stdout, reason = "a measuring program prints its table")]
 
@@ -28,7 +28,7 @@ mod nats;
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 fn main() -> Result<(), BoxError> {
-    let usage = "want `nats|nats-live|kafka|redis|postgres|rabbitmq ADDRESS [ROUNDS] [BYTES]`";
+    let usage = "want `nats|nats-live|kafka|redis|postgres|rabbitmq|rabbitmq-go ADDRESS [ROUNDS] [BYTES]`";
     let mut arguments = std::env::args().skip(1);
     let case = arguments.next().ok_or(usage)?;
     let address = arguments.next().ok_or(usage)?;
@@ -43,6 +43,7 @@ fn main() -> Result<(), BoxError> {
         "redis" => bench.beside::<Redis>(size, Bench::redis),
         "postgres" => bench.beside::<Postgres>(size, Bench::postgres),
         "rabbitmq" => bench.beside::<Rabbitmq>(size, Bench::rabbitmq),
+        "rabbitmq-go" => bench.beside::<Rabbitmq>(size, Bench::rabbitmq_go),
         _ => Err(usage.into()),
     };
     std::fs::remove_dir_all(&bench.scratch)?;
