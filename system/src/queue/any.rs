@@ -131,8 +131,11 @@ macro_rules! family {
 
         impl Publisher for $publisher {
             #[inline]
-            async fn publish(&self, message: Message, token: Token) -> Result<Submitted, PublishError> {
-                match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.publish(message, token).await),+ }
+            #[allow(clippy::manual_async_fn, reason = "an `async fn` copies its arguments once more")]
+            fn publish(&self, message: Message, token: Token) -> impl Future<Output = Result<Submitted, PublishError>> + Send {
+                async move {
+                    match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.publish(message, token).await),+ }
+                }
             }
 
             async fn publish_batch(&self, batch: &mut VecDeque<(Message, Token)>) -> Result<usize, PublishError> {
@@ -204,8 +207,9 @@ macro_rules! family {
             }
 
             #[inline]
-            async fn ack(self) -> Result<(), AckError> {
-                match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.ack().await),+ }
+            #[allow(clippy::manual_async_fn, reason = "an `async fn` copies its arguments once more")]
+            fn ack(self) -> impl Future<Output = Result<(), AckError>> + Send {
+                async move { match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.ack().await),+ } }
             }
 
             async fn nack(self, delay: Duration) -> Result<(), AckError> {
