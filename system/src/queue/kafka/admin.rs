@@ -10,15 +10,14 @@ use parking_lot::Mutex;
 use rdkafka::admin::{
     AdminClient, AdminOptions, ConfigResource, NewTopic, ResourceSpecifier, TopicReplication,
 };
-use rdkafka::client::DefaultClientContext;
 use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
 use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext};
 use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::types::RDKafkaErrorCode;
-use rdkafka::{ClientContext, Offset, Statistics, TopicPartitionList};
+use rdkafka::{ClientContext, Offset, TopicPartitionList};
 
 use super::config::builtin_features;
-use super::stats::ClientStatus;
+use super::stats::{ClientStatus, NoStatistics};
 use super::{BACKEND, KafkaConfig};
 use crate::QueueError;
 
@@ -67,7 +66,7 @@ impl ClientContext for Probe {
         self.0.error(&error, reason);
     }
 
-    fn stats(&self, _: Statistics) {}
+    fn stats_raw(&self, _: &[u8]) {}
 }
 
 impl ConsumerContext for Probe {}
@@ -79,7 +78,7 @@ pub(super) struct Admin {
     status: Arc<ClientStatus>,
     created: bool,
     /// One client per group to read its committed offsets. These clients do not join the group.
-    readers: Mutex<HashMap<String, Arc<BaseConsumer>>>,
+    readers: Mutex<HashMap<String, Arc<BaseConsumer<NoStatistics>>>>,
 }
 
 impl std::fmt::Debug for Admin {
@@ -168,12 +167,12 @@ impl Admin {
     fn request<T>(
         &self,
         until: Instant,
-        send: impl AsyncFnOnce(&AdminClient<DefaultClientContext>, &AdminOptions) -> KafkaResult<T>,
+        send: impl AsyncFnOnce(&AdminClient<NoStatistics>, &AdminOptions) -> KafkaResult<T>,
     ) -> KafkaResult<T> {
         let mut config: ClientConfig = self.config.admin();
         // Nothing reads this client's log queue.
         config.set_log_level(RDKafkaLogLevel::Emerg);
-        let client: AdminClient<DefaultClientContext> = config.create()?;
+        let client: AdminClient<NoStatistics> = config.create_with_context(NoStatistics)?;
         let left = until.saturating_duration_since(Instant::now()).max(Duration::from_secs(1));
         let options = AdminOptions::new().request_timeout(Some(left)).operation_timeout(Some(left));
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -355,7 +354,7 @@ impl Admin {
         Ok(all)
     }
 
-    fn reader(&self, group: &str) -> Result<Arc<BaseConsumer>, QueueError> {
+    fn reader(&self, group: &str) -> Result<Arc<BaseConsumer<NoStatistics>>, QueueError> {
         let mut readers = self.readers.lock();
         if let Some(reader) = readers.get(group) {
             return Ok(Arc::clone(reader));
@@ -366,7 +365,7 @@ impl Admin {
             .set("group.id", group)
             .set("enable.auto.commit", "false")
             .set_log_level(RDKafkaLogLevel::Emerg);
-        let reader: BaseConsumer = config.create().map_err(|error| failed("client", &error))?;
+        let reader = config.create_with_context(NoStatistics).map_err(|error| failed("client", &error))?;
         let reader = Arc::new(reader);
         readers.insert(group.to_owned(), Arc::clone(&reader));
         Ok(reader)

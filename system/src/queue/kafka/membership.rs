@@ -15,7 +15,7 @@ use parking_lot::{Condvar, Mutex};
 use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext, Rebalance};
 use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::types::RDKafkaErrorCode;
-use rdkafka::{ClientContext, Offset, Statistics, TopicPartitionList};
+use rdkafka::{ClientContext, Offset, TopicPartitionList};
 
 use super::counters::Counters;
 use super::native::Route;
@@ -279,8 +279,8 @@ impl ClientContext for GroupEvents {
         self.0.status.error(&error, reason);
     }
 
-    fn stats(&self, report: Statistics) {
-        self.0.status.report(&report);
+    fn stats_raw(&self, json: &[u8]) {
+        self.0.status.report(json);
     }
 }
 

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use rdkafka::ClientContext;
 use rdkafka::error::KafkaError;
 use rdkafka::message::DeliveryResult;
 use rdkafka::producer::ProducerContext;
 use rdkafka::types::RDKafkaErrorCode;
-use rdkafka::{ClientContext, Statistics};
 
 use super::counters::Counters;
 use super::in_flight_limit::InFlightLimit;
@@ -42,8 +42,8 @@ impl ClientContext for Reports {
         self.status.error(&error, reason);
     }
 
-    fn stats(&self, report: Statistics) {
-        self.status.report(&report);
+    fn stats_raw(&self, json: &[u8]) {
+        self.status.report(json);
     }
 }
 

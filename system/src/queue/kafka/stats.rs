@@ -1,22 +1,59 @@
 //! Client state gathered from librdkafka's callbacks: recent errors, reconnects and readiness.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
-use rdkafka::Statistics;
+use rdkafka::ClientContext;
 use rdkafka::config::RDKafkaLogLevel;
+use rdkafka::consumer::ConsumerContext;
 use rdkafka::error::KafkaError;
+use serde::Deserialize;
 
 use super::counters::Counters;
 
 /// How often librdkafka reports statistics. The interval is short because start-up learns from the reports that the
-/// producer has its id and that the consumer has joined its group. A report costs about 50 µs.
+/// producer has its id and that the consumer has joined its group.
 pub(super) const INTERVAL_MS: u32 = 200;
 
 /// The number of recent warning and error lines to keep.
 const KEPT_ERRORS: usize = 4;
+
+/// rdkafka's default context, without its parser of statistics. Every crate that polls a client with the default
+/// compiles that parser again.
+#[derive(Debug)]
+pub struct NoStatistics;
+
+impl ClientContext for NoStatistics {
+    fn stats_raw(&self, _: &[u8]) {}
+}
+
+impl ConsumerContext for NoStatistics {}
+
+/// The fields that we read of a report, which has hundreds for each broker and partition.
+#[derive(Deserialize)]
+struct Report {
+    brokers: HashMap<String, Broker>,
+    eos: Option<Producer>,
+    cgrp: Option<Group>,
+}
+
+#[derive(Deserialize)]
+struct Broker {
+    nodeid: i32,
+    connects: Option<i64>,
+}
+
+#[derive(Deserialize)]
+struct Producer {
+    idemp_state: String,
+}
+
+#[derive(Deserialize)]
+struct Group {
+    join_state: String,
+}
 
 /// The recent errors and the readiness of one client.
 #[derive(Debug, Default)]
@@ -87,8 +124,12 @@ impl ClientStatus {
         self.refusal.get().copied()
     }
 
-    /// A periodic report.
-    pub(super) fn report(&self, report: &Statistics) {
+    /// A periodic report, as JSON.
+    pub(super) fn report(&self, json: &[u8]) {
+        let report: Report = match serde_json::from_slice(json) {
+            Ok(report) => report,
+            Err(error) => return tracing::warn!(%error, "cannot read the statistics of librdkafka"),
+        };
         // A first connection to a broker is no reconnect. Connections of librdkafka's bootstrap entry
         // (node -1) end when the real broker is known.
         let connects: i64 = report
@@ -116,5 +157,27 @@ impl ClientStatus {
     /// Whether the consumer has joined its group.
     pub(super) fn group_joined(&self) -> bool {
         self.group_joined.load(SeqCst)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_report_tells_readiness_and_counts_only_repeated_connections_to_real_brokers() {
+        let status = ClientStatus::default();
+        status.report(b"not JSON");
+        status.report(br#"{"brokers": {}, "eos": {"idemp_state": "RequestPID"}}"#);
+        assert!(!status.producer_ready() && !status.group_joined());
+
+        status.report(
+            br#"{"name": "unread", "eos": {"idemp_state": "Assigned"}, "cgrp": {"join_state": "steady"}, "brokers": {
+                "bootstrap": {"nodeid": -1, "connects": 9},
+                "one": {"nodeid": 1, "connects": 3, "rtt": {"p95": 1}},
+                "two": {"nodeid": 2}}}"#,
+        );
+        assert!(status.producer_ready() && status.group_joined());
+        assert_eq!(status.connects.load(SeqCst), 2);
     }
 }

@@ -13,6 +13,7 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{Header, Headers as _, OwnedHeaders};
 use rdkafka::producer::{FutureProducer, FutureRecord};
 
+use super::stats::NoStatistics;
 use super::{BACKEND, Kafka, KafkaConfig};
 use crate::client::{Client as _, ClientKind, QueueSpec};
 use crate::driver::{Driver, DriverResult, Received};
@@ -30,8 +31,8 @@ pub struct StockKafka(Kafka);
 impl Driver for StockKafka {
     const NAME: &'static str = BACKEND;
     type Config = KafkaConfig;
-    type Producer = (FutureProducer, String);
-    type Consumer = Arc<(StreamConsumer, String)>;
+    type Producer = (FutureProducer<NoStatistics>, String);
+    type Consumer = Arc<(StreamConsumer<NoStatistics>, String)>;
     /// The consumer, the partition and the offset.
     type Receipt = (Self::Consumer, i32, i64);
 
@@ -57,9 +58,9 @@ impl Driver for StockKafka {
     }
 
     fn producer(&self) -> impl Future<Output = DriverResult<Self::Producer>> + Send {
-        crate::compiled_here(
-            async move { Ok((self.0.config().admin().create()?, self.0.config().topic.clone())) },
-        )
+        crate::compiled_here(async move {
+            Ok((self.0.config().admin().create_with_context(NoStatistics)?, self.0.config().topic.clone()))
+        })
     }
 
     async fn send(
@@ -99,12 +100,12 @@ impl Driver for StockKafka {
         let group = options.group.clone();
         crate::compiled_here(async move {
             let config = self.0.config();
-            let consumer: StreamConsumer = config
+            let consumer: StreamConsumer<_> = config
                 .admin()
                 .set("group.id", &group)
                 .set("auto.offset.reset", "earliest")
                 .set("enable.auto.offset.store", "false")
-                .create()?;
+                .create_with_context(NoStatistics)?;
             consumer.subscribe(&[&config.topic])?;
             self.0.0.groups.lock().insert(group);
             Ok(Arc::new((consumer, config.topic.clone())))
