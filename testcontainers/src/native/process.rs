@@ -36,6 +36,8 @@ impl Process {
         let output = OpenOptions::new().create(true).append(true).open(log)?;
         let mut command = die_with_parent(invocation);
         command
+            // Cargo sets it for the compiler. A server that uses jemalloc would read it too.
+            .env_remove("MALLOC_CONF")
             .envs(invocation.env.iter().map(|(name, value)| (name, value)))
             .stdin(Stdio::null())
             .stdout(output.try_clone()?)
