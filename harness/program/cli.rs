@@ -32,9 +32,14 @@ mod servers;
 mod shard;
 mod signals;
 mod up;
+#[cfg(feature = "servers")]
 mod verify;
 
+#[cfg(not(feature = "servers"))]
+use own_servers::Unread as Verify;
 use servers::{DurabilityArg, ServerOptions};
+#[cfg(feature = "servers")]
+use verify::Verify;
 
 /// Compares message queues on this machine: starts the real systems, replays load, verifies delivery.
 #[derive(Debug, Parser)]
@@ -70,7 +75,7 @@ enum Command {
     /// Start one subject's servers and print the address, until Ctrl-C
     Up(up::Up),
     /// Check whether a store's recorded history is linearizable
-    Verify(verify::Verify),
+    Verify(Verify),
     /// List, print and check profiles
     #[command(subcommand)]
     Profiles(profiles::Profiles),
@@ -235,7 +240,10 @@ impl Cli {
                 compare::stores(&backends, &profile, options)
             }
             Command::Run { file, options } => compare::file(&file, options),
+            #[cfg(feature = "servers")]
             Command::Verify(verify) => verify.run(),
+            #[cfg(not(feature = "servers"))]
+            Command::Verify(verify) => Ok(exit_of_server(own_servers::hand_over(verify))),
             Command::Capacity(capacity) => capacity.run(),
             Command::Report(report) => report.run(),
             Command::Runs(runs) => runs.run(),
@@ -247,7 +255,7 @@ impl Cli {
             Command::Plan(plan) => plan.run(),
             Command::Shard(shard) => shard.run(),
             Command::Merge(merge) => merge.run(),
-            Command::Serve(service) => Ok(exit_of_server(service.run())),
+            Command::Serve(service) => Ok(exit_of_server(own_servers::serve(service))),
             Command::Kvnode(args) => Ok(exit_of_server(Node::Store(args).run())),
             Command::Clusternode(args) => Ok(exit_of_server(Node::Cluster(args).run())),
         };

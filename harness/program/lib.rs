@@ -41,8 +41,12 @@ mod victim;
 pub use harness::Harness;
 #[doc(inline)]
 pub use queuebench_harness::{
-    clock, cluster, consistency, envelope, event, ledger, operation, plan, profile, recorder, store, subject,
-    trial, units,
+    clock, envelope, event, ledger, operation, plan, profile, recorder, subject, trial, units,
 };
+#[cfg(not(feature = "servers"))]
+pub use queuebench_harness::{cluster, consistency, store};
 #[doc(no_inline)]
 pub use queuebench_queue as queue;
+#[cfg(feature = "servers")]
+#[doc(inline)]
+pub use queuebench_stores::{cluster, consistency, store};

@@ -1,20 +1,20 @@
 //! The running program: how it starts itself and our own servers.
 //!
-//! Our servers are subcommands of the program, or programs that cargo builds beside it. Either way a run measures the
-//! code that is checked out.
+//! Our servers are subcommands of the program. If it was built without them, cargo builds the full program beside it.
+//! Either way a run measures the code that is checked out.
 
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
+use std::sync::OnceLock;
 
-use anyhow::Context as _;
 use queuebench_testcontainers::{Server, StartOptions};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing_subscriber::EnvFilter;
 
 use crate::subject::Backend;
 
-/// The programs of a pipeline subject.
-const PIPELINE_SERVICES: [&str; 3] = ["api-gateway", "ingest", "processor"];
+/// The full program, once a program without our servers has built it.
+static FULL: OnceLock<PathBuf> = OnceLock::new();
 
 /// Sets up logging and the limit on open files, for every command that is not a server.
 pub(crate) fn prepare_process() {
@@ -34,14 +34,18 @@ pub(crate) fn prepare_process() {
     }
 }
 
-/// This program's path. A build may replace the file during a run; the kernel then still has the old one.
+/// The program that runs trials and our servers. A build may replace this program's file during a run; the kernel then
+/// still has the old one.
 pub(crate) fn path() -> std::io::Result<PathBuf> {
+    if let Some(full) = FULL.get() {
+        return Ok(full.clone());
+    }
     let path = std::env::current_exe()?;
     Ok(if path.exists() { path } else { format!("/proc/{}/exe", std::process::id()).into() })
 }
 
-/// The name of the program that `server` is, if it is one of our nodes.
-pub(crate) fn node_name(server: Server) -> Option<&'static str> {
+/// The subcommand that runs `server`, if it is one of our nodes.
+fn node_name(server: Server) -> Option<&'static str> {
     match server {
         Server::Kv => Some("kvnode"),
         Server::Cluster => Some("clusternode"),
@@ -49,37 +53,26 @@ pub(crate) fn node_name(server: Server) -> Option<&'static str> {
     }
 }
 
-/// Builds those of our servers that `backends` need, unless the program contains them.
-pub(crate) fn build_servers_for(backends: impl Iterator<Item = Backend>) -> anyhow::Result<()> {
-    let mut names = Vec::new();
-    for backend in backends {
-        match backend {
-            Backend::Kv => names.extend(node_name(Server::Kv)),
-            Backend::Cluster => names.extend(node_name(Server::Cluster)),
-            _ if backend.of_pipeline().is_some() => names.extend(PIPELINE_SERVICES),
-            _ => {}
-        }
+/// Builds the full program if one of `backends` needs it and this is not it.
+#[cfg(not(feature = "servers"))]
+pub(crate) fn build_servers_for(mut backends: impl Iterator<Item = Backend>) -> anyhow::Result<()> {
+    if FULL.get().is_none() && backends.any(|backend| backend.is_store() || backend.has_own_processes()) {
+        let _ = FULL.set(crate::own_servers::full_program()?);
     }
-    names.sort_unstable();
-    names.dedup();
-    if names.is_empty() { Ok(()) } else { crate::own_servers::build(&names) }
+    Ok(())
 }
 
-/// The program and the first arguments that start our server `name`.
-pub(crate) fn server_command(name: &str) -> anyhow::Result<(PathBuf, Vec<String>)> {
-    const NOT_FOUND: &str = "cannot find the current executable";
-    if !cfg!(feature = "servers") {
-        return Ok((std::env::current_exe().context(NOT_FOUND)?.with_file_name(name), Vec::new()));
-    }
-    let serve = PIPELINE_SERVICES.contains(&name).then_some("serve");
-    Ok((path().context(NOT_FOUND)?, serve.into_iter().chain([name]).map(str::to_owned).collect()))
+/// Does nothing: this is the full program.
+#[cfg(feature = "servers")]
+pub(crate) fn build_servers_for(_: impl Iterator<Item = Backend>) -> anyhow::Result<()> {
+    Ok(())
 }
 
 /// Makes `options` start our own build of `server`, if it is one of our nodes and no other program was given.
 pub(crate) fn with_own_program(server: Server, options: StartOptions) -> StartOptions {
-    match node_name(server).map(server_command) {
-        Some(Ok((program, program_args))) if options.program.is_none() => {
-            StartOptions { program: Some(program), program_args, ..options }
+    match (node_name(server), path()) {
+        (Some(name), Ok(program)) if options.program.is_none() => {
+            StartOptions { program: Some(program), program_args: vec![name.to_owned()], ..options }
         }
         // Without our own path, the provisioner searches for the program as usual.
         _ => options,

@@ -5,7 +5,6 @@
 //! an existing scheduler can start many, and [`merge`](crate::merge) joins their results. `queuebench plan` prints the
 //! specification for them.
 
-use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,14 +18,15 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::{self, ClusterConfig};
 use crate::event::{Event, Order};
 use crate::ledger::Ledger;
 use crate::plan::{Plan, Shard};
 use crate::profile::{MessageIds, Profile};
-use crate::store::{self, StoreConfig, StoreResult};
 use crate::subject::{QueueTrial, SubjectConfig, SubjectRequest, custom};
-use crate::trial::{TrialOutcome, TrialSpec};
+use crate::trial::TrialSpec;
+
+#[cfg(feature = "servers")]
+mod operated;
 
 #[doc(inline)]
 pub use queuebench_harness::shard_result::ShardResult;
@@ -123,14 +123,13 @@ pub fn run(
         message_ids: spec.message_ids,
         embedded: spec.embedded,
     };
-    if let Some(config) = spec.config.get("store") {
-        let config = serde_json::from_value(config.clone()).context("`config` does not describe a store")?;
-        return over_store(&config, &plan, &trial, out, stop);
-    }
-    if let Some(config) = spec.config.get("cluster") {
-        let config =
-            serde_json::from_value(config.clone()).context("`config` does not describe a cluster")?;
-        return over_cluster(&config, &plan, &trial, out, stop);
+    if ["store", "cluster"].into_iter().any(|kind| spec.config.get(kind).is_some()) {
+        #[cfg(feature = "servers")]
+        return operated::run(&spec.config, &plan, &trial, out, stop);
+        #[cfg(not(feature = "servers"))]
+        anyhow::bail!(
+            "a shard of a store or cluster needs the feature `servers`: use `cargo run --release -p queuebench`"
+        );
     }
     let runtime = QueueTrial::runtime()?;
     let workload = &trial.profile.workload;
@@ -171,53 +170,6 @@ pub(crate) fn recorded_durability(class: queue::Durability) -> Durability {
         queue::Durability::PowerLoss => Durability::PowerLoss,
         queue::Durability::NodeLoss => Durability::NodeLoss,
     }
-}
-
-/// A trial over a store. Its acknowledgements survive the loss of power: both stores flush before they
-/// answer.
-fn over_store(
-    config: &StoreConfig,
-    plan: &Arc<Plan>,
-    spec: &TrialSpec,
-    out: &Path,
-    stop: &CancellationToken,
-) -> anyhow::Result<()> {
-    let (outcome, store) = store::run(config, plan, spec, out, stop, &mut |event| emit(&event))?;
-    write_operated(outcome, spec, Some(store), out)
-}
-
-/// A trial over a cluster, whose log is flushed as a store's is.
-fn over_cluster(
-    config: &ClusterConfig,
-    plan: &Arc<Plan>,
-    spec: &TrialSpec,
-    out: &Path,
-    stop: &CancellationToken,
-) -> anyhow::Result<()> {
-    let outcome = cluster::run(config, plan, spec, stop, &mut |event| emit(&event))?;
-    write_operated(outcome, spec, None, out)
-}
-
-/// Writes the result of a trial over an operated subject.
-fn write_operated(
-    outcome: TrialOutcome,
-    spec: &TrialSpec,
-    store: Option<StoreResult>,
-    out: &Path,
-) -> anyhow::Result<()> {
-    let (record, histograms) = outcome.into_shard_record();
-    let result = ShardResult {
-        shard: spec.shard,
-        trial_id: spec.trial_id,
-        subject: spec.subject.clone(),
-        promise: None,
-        store,
-        groups: 0,
-        record,
-        durability: Durability::PowerLoss,
-        server_settings: BTreeMap::new(),
-    };
-    write(out, &result, &histograms)
 }
 
 /// Sends one event to the runner. Write errors are ignored: the parent-death signal reports a dead runner.

@@ -1,21 +1,9 @@
-//! A coordination cluster as a subject: clients look up keys and write small values over its HTTP API while nodes fail.
-//!
-//! Each lane is a client with a preferred node. It fails over to the next node when that one does not respond, as real
-//! clients do. Every lookup must return the partition that the key hashes to. After the load, every acknowledged value
-//! is read back from every node. The runner observes from outside how the nodes react to a failure ([`view`]).
+//! The settings of a coordination cluster as a subject, and the view of its nodes from outside. Its trials are in the
+//! crate `queuebench-stores`.
 
 use serde::{Deserialize, Serialize};
 
-mod check;
-mod client;
-mod subject;
-mod trial;
 pub mod view;
-
-#[cfg(test)]
-mod tests;
-
-pub use trial::run;
 
 /// The most nodes that a subject starts.
 const NODES_MAX: u16 = 9;

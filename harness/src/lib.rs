@@ -3,7 +3,7 @@
 //!
 //! This crate holds the measured path and is optimised; `queuebench` is not, which halves the time to build both.
 //! Functions that parse profiles and settings are `#[inline]`: their caller then compiles the parsers, unoptimised.
-//! Items marked `#[doc(hidden)]` are public only for that crate, and may change.
+//! Items marked `#[doc(hidden)]` are public only for that crate and `queuebench-stores`, and may change.
 
 pub mod clock;
 pub mod cluster;
@@ -11,12 +11,14 @@ pub mod consistency;
 pub mod envelope;
 pub mod event;
 pub mod ledger;
-mod line;
+#[doc(hidden)]
+pub mod line;
 pub mod operation;
 pub mod plan;
 pub mod profile;
 pub mod recorder;
-mod runtime;
+#[doc(hidden)]
+pub mod runtime;
 #[doc(hidden)]
 pub mod shard_result;
 pub mod store;

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 
 /// The sending half of a connection; it carries one request at a time.
-pub(crate) type Sender = SendRequest<Full<Bytes>>;
+pub type Sender = SendRequest<Full<Bytes>>;
 
 /// Connects to `target`. Requests make progress only while the connection is polled.
 async fn connect(target: &str) -> Result<(Sender, Connection<TokioIo<TcpStream>, Full<Bytes>>), String> {
@@ -30,7 +30,7 @@ async fn connect(target: &str) -> Result<(Sender, Connection<TokioIo<TcpStream>,
 }
 
 /// Opens a connection, and drives it on the caller's local task set.
-pub(crate) async fn open(target: &str) -> Result<Sender, String> {
+pub async fn open(target: &str) -> Result<Sender, String> {
     let (sender, connection) = connect(target).await?;
     // The task ends when the sender is dropped. The request in flight gets any connection error.
     tokio::task::spawn_local(connection);
@@ -38,7 +38,7 @@ pub(crate) async fn open(target: &str) -> Result<Sender, String> {
 }
 
 /// Sends one GET on a new connection; returns the status and the whole body.
-pub(crate) async fn ask(target: &str, path: &str, limit: Duration) -> Result<(StatusCode, Bytes), String> {
+pub async fn ask(target: &str, path: &str, limit: Duration) -> Result<(StatusCode, Bytes), String> {
     let failed = |error: &dyn Display| format!("{target}: {error}");
     let exchange = async {
         let (mut sender, connection) = connect(target).await?;

@@ -11,7 +11,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::task::LocalSet;
 
 /// A runtime that lives on the calling thread.
-pub(crate) fn on_this_thread() -> io::Result<Runtime> {
+pub fn on_this_thread() -> io::Result<Runtime> {
     Builder::new_current_thread().enable_all().build()
 }
 
@@ -28,8 +28,8 @@ pub(crate) fn block_on<T>(runtime: &Runtime, future: impl Future<Output = T>) ->
     output.expect("the future ran to its end")
 }
 
-/// As [`block_on`], for a future that spawns local tasks.
-pub(crate) fn block_on_local<T>(runtime: &Runtime, future: impl Future<Output = T>) -> T {
+/// As `block_on`, for a future that spawns local tasks.
+pub fn block_on_local<T>(runtime: &Runtime, future: impl Future<Output = T>) -> T {
     block_on(runtime, LocalSet::new().run_until(Box::pin(future)))
 }
 

@@ -1,24 +1,11 @@
-//! Key-value stores as subjects: our own over HTTP, etcd over gRPC, under the same load by the same program.
-//!
-//! A trial works on keys of its own, so that every register begins absent. Writes and linearizable reads go
-//! to the leader, as long as it is known, for both stores alike; serializable reads are spread over all
-//! members. Every operation is recorded; after the load every key that was written is read once more, the
-//! members' states are compared, and the history is judged ([`consistency`](crate::consistency)).
+//! The settings and results of key-value stores as subjects. Their trials are in the crate `queuebench-stores`.
 
 use serde::{Deserialize, Serialize};
 
-mod check;
-mod client;
-mod etcd;
-mod etcd_messages;
-mod http;
-mod ranges;
-mod recorder;
-mod response;
-mod subject;
-mod trial;
+use crate::consistency::Verdict;
 
-pub use trial::{HISTORY_FILE, StoreResult, run};
+/// The file name of a trial's history, which is written beside its record.
+pub const HISTORY_FILE: &str = "history.jsonl";
 
 /// Which interface a store speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -103,4 +90,17 @@ impl StoreOperation {
             format!("`{word}` is not a store operation; the operations are {}", known.join(", "))
         })
     }
+}
+
+/// The result of the consistency checks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoreResult {
+    /// The worst verdict of all checks.
+    pub consistency: Verdict,
+    /// Operations in the history.
+    pub operations: usize,
+    /// Keys in it.
+    pub keys: usize,
+    /// Why it is not `linearizable`.
+    pub findings: Vec<String>,
 }

@@ -12,7 +12,7 @@
 //! - [`stored`] and [`history`]: the runs of a folder, and a metric over all of them.
 //! - [`export`] and [`terminal`]: the same for other tools and for a terminal.
 //!
-//! This crate opens no socket, starts no process and depends on no other workspace member, so a stored run can be
+//! This crate opens no socket, starts no process and depends on no other part of queuebench, so a stored run can be
 //! rendered at any later time.
 
 #[cfg(test)]
@@ -23,7 +23,6 @@ pub mod export;
 mod figures;
 pub mod folder;
 pub mod gate;
-pub mod histograms;
 pub mod history;
 pub mod merge;
 mod palette;
@@ -31,12 +30,15 @@ mod ratio;
 pub mod record;
 pub mod render;
 mod scaling;
-mod sort;
 pub mod statistics;
 pub mod stored;
 mod summary_table;
 pub mod terminal;
 mod words;
+
+#[doc(inline)]
+pub use queuebench_numerics::histograms;
+use queuebench_numerics::sort;
 
 #[cfg(test)]
 #[path = "../tests/support/sample.rs"]

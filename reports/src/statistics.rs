@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use crate::record::{Interval, LoadVerdict, Phase, PhaseSummary, Run, Subject, Trial};
 use crate::words::distinct;
 
-mod bootstrap;
 mod changes;
 mod comparison;
 mod difference;
@@ -19,9 +18,9 @@ mod recovery;
 mod run_comparison;
 mod warning;
 
-pub(crate) use bootstrap::median;
 pub(crate) use changes::changes;
 pub(crate) use failover::{FailoverFigure, failover_median, failovers};
+pub(crate) use queuebench_numerics::bootstrap::{self, median};
 pub(crate) use recovery::{FaultRecovery, phase_of, recovery_after};
 
 pub(crate) use comparison::is_decided;

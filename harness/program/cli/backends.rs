@@ -24,10 +24,10 @@ impl Backends {
             let given = StartOptions::from_env(server);
             let is_ours = given.program.is_none();
             let mut options = with_own_program(server, given);
-            let is_unbuilt = is_ours && options.program.as_ref().is_some_and(|program| !program.exists());
+            let is_unbuilt = !cfg!(feature = "servers") && is_ours && options.program.is_some();
             if is_unbuilt {
-                // The survey needs a file. Ours will have the same requirements as this program.
-                options.program = crate::program::path().ok();
+                // The survey starts the program, and the node's subcommand would start a build.
+                options.program_args.clear();
             }
             ways.extend(runtime.block_on(survey(server, &options)).into_iter().map(|mut way| {
                 if let Availability::Available { version, .. } = &mut way.availability

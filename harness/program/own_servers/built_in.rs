@@ -8,12 +8,7 @@ pub(crate) use queuebench_system::cluster::program::{Args as ClusterArgs, run as
 pub(crate) use queuebench_system::kv::program::{Args as KvArgs, run as kvnode};
 use queuebench_system::pipeline::program::{self, Program};
 
-/// Does nothing: this program contains all servers.
-pub(crate) fn build(_names: &[&str]) -> anyhow::Result<()> {
-    Ok(())
-}
-
-#[derive(Debug, Args)]
+#[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct Serve {
     /// The service to run
     #[arg(value_enum)]
@@ -27,16 +22,14 @@ enum ServiceName {
     Processor,
 }
 
-impl Serve {
-    pub(crate) fn run(self) -> ExitCode {
-        let (name, shutdown_s, run): (_, _, fn(Program, std::iter::Once<OsString>) -> ExitCode) =
-            match self.service {
-                ServiceName::ApiGateway => ("api-gateway", 5, program::gateway_with),
-                ServiceName::Ingest => ("ingest", 5, program::ingest_with),
-                ServiceName::Processor => ("processor", 30, program::processor_with),
-            };
-        let about = "One service of the pipeline";
-        let program = Program { name, about, environment: "", shutdown_s };
-        run(program, std::iter::once(OsString::from(name)))
-    }
+pub(crate) fn serve(args: Serve) -> ExitCode {
+    let (name, shutdown_s, run): (_, _, fn(Program, std::iter::Once<OsString>) -> ExitCode) =
+        match args.service {
+            ServiceName::ApiGateway => ("api-gateway", 5, program::gateway_with),
+            ServiceName::Ingest => ("ingest", 5, program::ingest_with),
+            ServiceName::Processor => ("processor", 30, program::processor_with),
+        };
+    let about = "One service of the pipeline";
+    let program = Program { name, about, environment: "", shutdown_s };
+    run(program, std::iter::once(OsString::from(name)))
 }

@@ -1,7 +1,8 @@
-//! Our servers as separate programs, which cargo builds beside this one when a command first needs them.
+//! A program without our servers: cargo builds the full program beside it when a command first needs them.
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;
+use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
 use anyhow::{Context as _, bail};
@@ -10,58 +11,45 @@ use clap::Args;
 use crate::cargo;
 use crate::exit::Exit;
 
-/// The arguments of a server, passed on unread.
+/// The file name of the full program. It needs one of its own, because cargo gives both programs the same path.
+const FULL_NAME: &str = "queuebench-full";
+
+/// The arguments of a command that only the full program can read.
 #[derive(Debug, Args)]
 #[command(disable_help_flag = true)]
-pub struct ServerArgs {
+pub struct Unread {
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-    arguments: Vec<OsString>,
+    _arguments: Vec<OsString>,
 }
 
-pub(crate) type KvArgs = ServerArgs;
-pub(crate) type ClusterArgs = ServerArgs;
+pub(crate) type KvArgs = Unread;
+pub(crate) type ClusterArgs = Unread;
+pub(crate) type Serve = Unread;
+pub(crate) use {hand_over as clusternode, hand_over as kvnode, hand_over as serve};
 
-#[derive(Debug, Args)]
-pub(crate) struct Serve {
-    /// The service to run
-    #[arg(value_parser = ["api-gateway", "ingest", "processor"])]
-    service: String,
-}
-
-impl Serve {
-    pub(crate) fn run(self) -> ExitCode {
-        exec(&self.service, Vec::new())
-    }
-}
-
-pub(crate) fn kvnode(args: KvArgs) -> ExitCode {
-    exec("kvnode", args.arguments)
-}
-
-pub(crate) fn clusternode(args: ClusterArgs) -> ExitCode {
-    exec("clusternode", args.arguments)
-}
-
-/// Builds the server `name` and replaces this process with it. Returns only if that fails.
+/// Replaces this process with the full program, with the same command line. Returns only if that fails.
 #[expect(clippy::print_stderr, reason = "the error that ends the program")]
-fn exec(name: &str, arguments: Vec<OsString>) -> ExitCode {
-    let built = build(&[name]).and_then(|()| Ok(std::env::current_exe()?.with_file_name(name)));
-    let error = built.map_or_else(|error| error, |path| Command::new(path).args(arguments).exec().into());
-    eprintln!("error: {error:#}");
+pub(crate) fn hand_over<T>(_command: T) -> ExitCode {
+    let exec = |path| Command::new(path).args(std::env::args_os().skip(1)).exec().into();
+    eprintln!("error: {:#}", full_program().map_or_else(|error| error, exec));
     Exit::Failed.into()
 }
 
-/// Cargo shows its own progress, and returns at once if nothing has changed.
+/// Builds the full program and returns its path. Cargo shows its own progress, and returns at once if nothing has
+/// changed.
 #[expect(clippy::print_stderr, reason = "introduces cargo's output")]
-pub(crate) fn build(names: &[&str]) -> anyhow::Result<()> {
-    let list = names.join(", ");
+pub(crate) fn full_program() -> anyhow::Result<PathBuf> {
     let own = std::env::current_exe().context("cannot find the current executable")?;
-    let mut cargo = cargo::build_beside(&own, names)?;
-    if !names.iter().all(|name| own.with_file_name(name).exists()) {
-        eprintln!("building {list}; the first time takes about three minutes on two cores");
+    let mut cargo = cargo::build_full(&own)?;
+    let full = own.with_file_name(FULL_NAME);
+    if !full.exists() {
+        eprintln!(
+            "building our store, cluster and pipeline; the first time takes about four minutes on two cores"
+        );
     }
-    if !cargo.status().with_context(|| format!("cannot run cargo to build {list}"))?.success() {
-        bail!("cargo could not build {list}");
+    if !cargo.status().context("cannot run cargo to build our servers")?.success() {
+        bail!("cargo could not build our servers");
     }
-    Ok(())
+    cargo::link(&own, &full).with_context(|| format!("cannot create {}", full.display()))?;
+    Ok(full)
 }

@@ -155,7 +155,8 @@ async fn start(
     env: BTreeMap<String, String>,
     logs: &Path,
 ) -> anyhow::Result<Service> {
-    let (program, args) = crate::program::server_command(service)?;
+    let program = crate::program::path().context("cannot find the current executable")?;
+    let args = vec!["serve".to_owned(), service.to_owned()];
     let spec = ServiceSpec {
         name,
         program,

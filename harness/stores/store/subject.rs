@@ -6,17 +6,18 @@ use std::collections::HashMap;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
+use queuebench_harness::clock;
+use queuebench_harness::envelope;
+use queuebench_harness::operation::{Operate, Operation, OperationStatus, Worker};
+use queuebench_harness::plan::Plan;
+
 use super::StoreConfig;
 use super::StoreOperation;
 use super::client::{Client, Request};
 use super::ranges::Ranges;
 use super::recorder::{Record, Recorder};
 use super::response::{ReadValue, StoreError, StoreResponse, ValueId, encode};
-use crate::clock;
 use crate::consistency::history::{Completion, Kind};
-use crate::envelope;
-use crate::operation::{Operate, Operation, OperationStatus, Worker};
-use crate::plan::Plan;
 
 /// The number of keys on which compare-and-set operations contend.
 const HOT_KEYS: u32 = 8;

@@ -12,7 +12,7 @@ const RESAMPLES: usize = 2_000;
 const RANGE_ONLY_MAX: usize = 5;
 
 /// The median (the mean of the middle two for an even count); `None` if there are no values.
-pub(crate) fn median(values: &[f64]) -> Option<f64> {
+pub fn median(values: &[f64]) -> Option<f64> {
     let mut sorted = values.to_vec();
     (!sorted.is_empty()).then(|| median_in_place(&mut sorted))
 }
@@ -24,7 +24,7 @@ fn median_in_place(values: &mut [f64]) -> f64 {
 }
 
 /// The 95 % percentile-bootstrap interval of the median. `values` must not be empty.
-pub(super) fn interval95(values: &[f64], seed: u64) -> [f64; 2] {
+pub fn interval95(values: &[f64], seed: u64) -> [f64; 2] {
     if values.len() <= RANGE_ONLY_MAX {
         return values.iter().fold([f64::INFINITY, f64::NEG_INFINITY], |[low, high], value| {
             [low.min(*value), high.max(*value)]
@@ -44,7 +44,7 @@ pub(super) fn interval95(values: &[f64], seed: u64) -> [f64; 2] {
 }
 
 /// A seed for one interval, so that adding a subject changes no other's interval (FNV-1a over the parts).
-pub(super) fn seed_of(seed: u64, parts: &[&str]) -> u64 {
+pub fn seed_of(seed: u64, parts: &[&str]) -> u64 {
     let mut hash = 0xcbf2_9ce4_8422_2325_u64 ^ seed;
     for part in parts {
         for byte in part.bytes().chain([0xff]) {

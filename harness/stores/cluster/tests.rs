@@ -6,15 +6,15 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
+use queuebench_harness::event::Event;
+use queuebench_harness::plan::{Plan, Shard};
+use queuebench_harness::profile::{MessageIds, Profile};
+use queuebench_harness::trial::TrialSpec;
 use queuebench_reports::record::{Delivery, DeliveryVerdict};
 use queuebench_system::cluster::placement::partition_of;
 use tokio_util::sync::CancellationToken;
 
 use super::ClusterConfig;
-use crate::event::Event;
-use crate::plan::Plan;
-use crate::trial::TrialSpec;
-use crate::trial::tests::spec;
 
 const PROFILE: &str = r#"
 name = "liar"
@@ -129,7 +129,18 @@ fn trial(lies: &[Lie]) -> (Delivery, Vec<String>) {
         catch_up_ms: 300,
         ..ClusterConfig::default()
     };
-    let spec = TrialSpec { subject: "liar".to_owned(), trial_id: 1, ..spec(PROFILE) };
+    let spec = TrialSpec {
+        subject: "liar".to_owned(),
+        index: 0,
+        position: 0,
+        profile: Arc::new(Profile::parse(PROFILE, "test").expect("a profile")),
+        seed: 1,
+        shard: Shard::WHOLE,
+        first_topic: 0,
+        trial_id: 1,
+        message_ids: MessageIds::None,
+        embedded: true,
+    };
     let plan = Arc::new(Plan::new(&spec.profile, spec.seed, spec.shard).expect("a plan"));
     let mut warnings = Vec::new();
     let mut hear = |event| {

@@ -5,6 +5,8 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
+use queuebench_harness::clock;
+use queuebench_harness::envelope;
 use tokio::time::{Instant, sleep};
 
 use super::StoreConfig;
@@ -12,9 +14,7 @@ use super::client::{Client, Request};
 use super::recorder::{Record, Recorder};
 use super::response::{StoreError, StoreResponse, ValueId, encode};
 use super::subject::blank;
-use crate::clock;
 use crate::consistency::history::Kind;
-use crate::envelope;
 
 /// Concurrent requests.
 const LANES: u32 = 16;

@@ -7,13 +7,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::StatusCode;
 use md5::{Digest as _, Md5};
+use queuebench_harness::envelope;
+use queuebench_harness::operation::{Operate, Operation, OperationStatus, Worker};
+use queuebench_harness::plan::Plan;
 use serde::Deserialize;
 
 use super::client::{Call, Client, RequestError};
 use super::{ClusterConfig, ClusterOperation};
-use crate::envelope;
-use crate::operation::{Operate, Operation, OperationStatus, Worker};
-use crate::plan::Plan;
 
 /// A mixed phase has one write in this many operations.
 const MIXED_EVERY: u64 = 10;

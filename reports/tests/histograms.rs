@@ -1,9 +1,16 @@
-use hdrhistogram::serialization::{Serializer as _, V2Serializer, interval_log};
+//! Histograms: the interval log, its tags, and merging.
+
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use hdrhistogram::Histogram;
+use hdrhistogram::serialization::{Deserializer, Serializer as _, V2Serializer, interval_log};
+use jiff::Timestamp;
 use pretty_assertions::assert_eq;
 use proptest::prelude::*;
+use queuebench_reports::histograms::*;
 
-use super::*;
-use crate::sample;
+#[path = "support/sample.rs"]
+mod sample;
 
 fn base() -> Timestamp {
     "2023-11-14T22:13:20Z".parse().unwrap()

@@ -8,9 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
 use hyper::{Method, Request, StatusCode, header};
+use queuebench_harness::line::{Sender, open};
 use tokio::time::{Instant, timeout};
-
-use crate::line::{Sender, open};
 
 /// How long a node that did not respond is tried last.
 const BACKOFF: Duration = Duration::from_millis(500);

@@ -6,8 +6,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow};
+use queuebench_harness::event::Event;
+use queuebench_harness::operation;
+use queuebench_harness::plan::Plan;
+use queuebench_harness::runtime::{block_on_local, on_this_thread};
+use queuebench_harness::trial::{TrialOutcome, TrialSpec};
 use queuebench_reports::record::DeliveryVerdict;
-use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
 use super::client::Client;
@@ -15,32 +19,12 @@ use super::etcd::EtcdClient;
 use super::http::HttpClient;
 use super::recorder::Recorder;
 use super::subject::{Store, names};
-use super::{Api, StoreConfig, StoreOperation, check};
+use super::{Api, HISTORY_FILE, StoreConfig, StoreOperation, StoreResult, check};
 use crate::consistency::history::{self, Entry};
 use crate::consistency::{self, STEPS_MAX, Verdict};
-use crate::event::Event;
-use crate::operation;
-use crate::plan::Plan;
-use crate::runtime::{block_on_local, on_this_thread};
-use crate::trial::{TrialOutcome, TrialSpec};
 
-/// The file name of a trial's history, which is written beside its record.
-pub const HISTORY_FILE: &str = "history.jsonl";
 /// The most keys that are filled before the load. With more, none are filled and reads may find nothing.
 const FILL_MAX: usize = 100_000;
-
-/// The result of the consistency checks.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoreResult {
-    /// The worst verdict of all checks.
-    pub consistency: Verdict,
-    /// Operations in the history.
-    pub operations: usize,
-    /// Keys in it.
-    pub keys: usize,
-    /// Why it is not `linearizable`.
-    pub findings: Vec<String>,
-}
 
 /// Runs a trial; the history goes to `out`.
 ///

@@ -1,12 +1,12 @@
 //! A stable sort that is compiled once.
 //!
-//! The standard library compiles about 10 KB of sorting code for every element type and comparison. This crate sorts
-//! many short lists, so it sorts their indices through one function instead.
+//! The standard library compiles about 10 KB of sorting code for every element type and comparison. Reports sort
+//! many short lists, so they sort their indices through one function instead.
 
 use std::cmp::Ordering;
 
 /// Sorts like [`slice::sort_by`].
-pub(crate) fn sort_by<T>(items: &mut [T], compare: impl Fn(&T, &T) -> Ordering) {
+pub fn sort_by<T>(items: &mut [T], compare: impl Fn(&T, &T) -> Ordering) {
     // The item at `sources[at]` belongs at `at`.
     let mut sources = sorted_indices(items.len(), &|a, b| compare(&items[a], &items[b]));
     // Rotate each cycle of the permutation. A position that has its item becomes its own source.

@@ -12,13 +12,13 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use http_body_util::{BodyExt as _, Full};
 use hyper::{Method, Request as HttpRequest, StatusCode, header};
+use queuebench_harness::line::{Sender, ask, open};
 use serde::Deserialize;
 use tokio::time::timeout;
 
 use super::StoreConfig;
 use super::client::{Client, LEADER_QUERY_TIMEOUT, LeaderSearch, Request, retry_until_found};
 use super::response::{ReadValue, StoreError, StoreResponse, decode};
-use crate::line::{Sender, ask, open};
 
 /// One lane's open connections: to the leader and to its assigned member.
 #[derive(Default)]

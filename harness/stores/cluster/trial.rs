@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use queuebench_harness::event::Event;
+use queuebench_harness::operation;
+use queuebench_harness::plan::Plan;
+use queuebench_harness::runtime::{block_on_local, on_this_thread};
+use queuebench_harness::trial::{TrialOutcome, TrialSpec};
 use queuebench_reports::record::DeliveryVerdict;
 use tokio_util::sync::CancellationToken;
 
 use super::check::{KeysOnNode, held};
 use super::subject::{Cluster, Written};
 use super::{ClusterConfig, ClusterOperation};
-use crate::event::Event;
-use crate::operation;
-use crate::plan::Plan;
-use crate::runtime::{block_on_local, on_this_thread};
-use crate::trial::{TrialOutcome, TrialSpec};
 
 /// The most lost keys that a violation names.
 const NAMED_MAX: usize = 3;

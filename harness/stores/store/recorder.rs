@@ -1,8 +1,9 @@
 //! Records each worker's operations, compactly enough to keep them all in memory until the load is over.
 
+use queuebench_harness::clock::Nanos;
+
 use super::response::{FOREIGN, ReadValue, StoreError, StoreResponse, ValueId};
 use super::subject::blank;
-use crate::clock::Nanos;
 use crate::consistency::history::{Completion, Entry, Kind};
 
 /// The most operations that a worker records, at 72 bytes each. Beyond that the history is incomplete and proves

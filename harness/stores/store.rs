@@ -1,0 +1,21 @@
+//! Key-value stores as subjects: our own over HTTP, etcd over gRPC, under the same load by the same program.
+//!
+//! A trial works on keys of its own, so that every register begins absent. Writes and linearizable reads go
+//! to the leader, as long as it is known, for both stores alike; serializable reads are spread over all
+//! members. Every operation is recorded; after the load every key that was written is read once more, the
+//! members' states are compared, and the history is judged ([`consistency`](crate::consistency)).
+
+mod check;
+mod client;
+mod etcd;
+mod etcd_messages;
+mod http;
+mod ranges;
+mod recorder;
+mod response;
+mod subject;
+mod trial;
+
+#[doc(inline)]
+pub use queuebench_harness::store::*;
+pub use trial::run;

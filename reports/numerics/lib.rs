@@ -1,0 +1,7 @@
+//! Latency histograms, the bootstrap and sorting: the loops of `queuebench-reports`. Use that crate.
+//!
+//! This crate is optimised in every build. The rest of the reports is not, because it runs once and is slow to optimise.
+
+pub mod bootstrap;
+pub mod histograms;
+pub mod sort;
