@@ -53,12 +53,7 @@ impl Backup {
             return Ok(None);
         }
         self.at += length;
-        let file = self.file.file.clone();
-        let read = move || {
-            let mut part = vec![0; usize::try_from(length).map_err(io::Error::other)?];
-            file.read_at(&mut part, from).map(|()| Some(part.into()))
-        };
-        tokio::task::spawn_blocking(read).await.map_err(io::Error::other)?
+        Ok(Some(self.file.read_part(from, length).await?.into()))
     }
 }
 
@@ -105,10 +100,10 @@ pub async fn restore(backup: &Path, dir: &Path, name: &str, url: &str) -> Result
     let named = |path: &Path, error: io::Error| {
         StartError::Snapshot(io::Error::new(error.kind(), format!("{}: {error}", path.display())))
     };
-    let taken = |source: io::Error| IdentityError::Io { path: dir.into(), source };
+    let in_dir = |source: io::Error| IdentityError::Io { path: dir.into(), source };
     if dir.read_dir().is_ok_and(|mut files| files.next().is_some()) {
         let source = io::Error::new(io::ErrorKind::AlreadyExists, "the directory is not empty");
-        return Err(taken(source).into());
+        return Err(in_dir(source).into());
     }
     let source = open(backup).map_err(|error| named(backup, error))?;
     let mut reader = SnapshotReader::new(&source).map_err(|error| named(backup, error))?;
@@ -119,7 +114,7 @@ pub async fn restore(backup: &Path, dir: &Path, name: &str, url: &str) -> Result
     unfinished.push(".unfinished");
     let unfinished = PathBuf::from(unfinished);
     if unfinished.exists() {
-        std::fs::remove_dir_all(&unfinished).map_err(taken)?;
+        std::fs::remove_dir_all(&unfinished).map_err(in_dir)?;
     }
     {
         let identity = Identity::open(&unfinished, name, url, &Membership::Joiner)?;
@@ -127,10 +122,10 @@ pub async fn restore(backup: &Path, dir: &Path, name: &str, url: &str) -> Result
         let last = reader.head().meta.last_log_id;
         let members = StoredMembership::new(last, alone(identity.node(), url)?);
         let meta = SnapshotMeta { last_log_id: last, last_membership: members };
-        let snapshots = SnapshotStore::open(Arc::new(RealDisk), unfinished.join("snap")).map_err(taken)?;
-        let mut copy = snapshots.begin(&SnapshotHead { meta }).map_err(taken)?;
+        let snapshots = SnapshotStore::open(Arc::new(RealDisk), unfinished.join("snap")).map_err(in_dir)?;
+        let mut copy = snapshots.begin(&SnapshotHead { meta }).map_err(in_dir)?;
         io::copy(&mut reader, &mut copy).map_err(|error| named(backup, error))?;
-        copy.finish().map_err(taken)?;
+        copy.finish().map_err(in_dir)?;
         let config = LogConfig {
             segment_bytes: SEGMENT_BYTES,
             ..LogConfig::new(unfinished.join("wal"), identity.incarnation())
@@ -139,13 +134,13 @@ pub async fn restore(backup: &Path, dir: &Path, name: &str, url: &str) -> Result
         if let Some(last) = last {
             // The next leader's term must be above that of the last entry.
             let leader_id = LeaderId { term: last.leader_id.term, node_id: identity.node() };
-            log.save_vote(&Vote { leader_id, committed: false }).await.map_err(taken)?;
-            log.purge(last).await.map_err(taken)?;
+            log.save_vote(&Vote { leader_id, committed: false }).await.map_err(in_dir)?;
+            log.purge(last).await.map_err(in_dir)?;
         }
         tokio::task::spawn_blocking(|| handle.close())
             .await
-            .map_err(|error| taken(io::Error::other(error)))?;
+            .map_err(|error| in_dir(io::Error::other(error)))?;
         identity.begin()?;
     }
-    Ok(disk::move_dir(&unfinished, dir).map_err(taken)?)
+    Ok(disk::move_dir(&unfinished, dir).map_err(in_dir)?)
 }

@@ -141,22 +141,14 @@ impl Network {
 pub(crate) struct PeerClient {
     target: NodeId,
     link: Arc<PeerLink>,
-    progress_timeout: Duration,
-    commit_notify: Arc<CommitNotify>,
-    quorum_acks: Arc<QuorumAcks>,
+    network: Network,
 }
 
 impl RaftNetworkFactory<Types> for Network {
     type Network = PeerClient;
 
     async fn new_client(&mut self, target: NodeId, node: &Peer) -> PeerClient {
-        PeerClient {
-            target,
-            link: self.link(target, &node.url),
-            progress_timeout: self.progress_timeout,
-            commit_notify: self.commit_notify.clone(),
-            quorum_acks: self.quorum_acks.clone(),
-        }
+        PeerClient { target, link: self.link(target, &node.url), network: self.clone() }
     }
 }
 
@@ -193,7 +185,7 @@ impl RaftNetworkV2<Types> for PeerClient {
         let answer =
             decode_heartbeat_answer(&answer.map_err(|e| unreachable(&e))?).map_err(|e| unreachable(&e))?;
         if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
-            self.quorum_acks.note(self.target, rpc.vote.leader_id.term, sent);
+            self.network.quorum_acks.note(self.target, rpc.vote.leader_id.term, sent);
         }
         Ok(answer)
     }
@@ -209,7 +201,7 @@ impl RaftNetworkV2<Types> for PeerClient {
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
-        let silence = self.progress_timeout;
+        let silence = self.network.progress_timeout;
         Box::pin(async move {
             let mut input = input.fuse();
             let Some(first) = input.next().await else { return Ok(futures_util::stream::empty().boxed()) };
@@ -228,10 +220,10 @@ impl RaftNetworkV2<Types> for PeerClient {
                 input,
                 writer,
                 sent.clone(),
-                self.commit_notify.clone(),
+                self.network.commit_notify.clone(),
             )));
             let answers = AppendResponses { reader, sender, sent, silence };
-            let (target, quorum_acks) = (self.target, &*self.quorum_acks);
+            let (target, quorum_acks) = (self.target, self.network.quorum_acks());
             let stream = futures_util::stream::unfold(Some(answers), move |answers| async move {
                 let mut answers = answers?;
                 match answers.next().await {

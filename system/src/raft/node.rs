@@ -131,7 +131,7 @@ pub struct Node<M: Machine> {
     forwards: Network,
     /// When the leader was last heard, while another node leads.
     liveness: LeaderLiveness,
-    peers: PeerServer<M>,
+    peers: Arc<PeerServer<M>>,
     log: parking_lot::Mutex<Option<LogHandle>>,
     applied: watch::Receiver<u64>,
     writes: Arc<Semaphore>,
@@ -228,7 +228,7 @@ impl<M: Machine> Node<M> {
             stop.child_token(),
         );
         let liveness = LeaderLiveness::default();
-        let peers = PeerServer {
+        let peers = Arc::new(PeerServer {
             raft: raft.clone(),
             identity: identity.clone(),
             snapshots,
@@ -236,7 +236,7 @@ impl<M: Machine> Node<M> {
             liveness: liveness.clone(),
             instruments: instruments.clone(),
             stop: stop.child_token(),
-        };
+        });
         let (fatal_out, fatal) = watch::channel(None);
         let node = Arc::new(Self {
             raft,

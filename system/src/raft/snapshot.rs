@@ -49,6 +49,19 @@ pub struct SnapshotFile {
     pub(crate) bytes: u64,
 }
 
+impl SnapshotFile {
+    /// Reads up to `bytes_max` bytes from `at` on a blocking thread.
+    pub(crate) async fn read_part(&self, at: u64, bytes_max: u64) -> io::Result<Vec<u8>> {
+        let file = self.file.clone();
+        let bytes = usize::try_from(bytes_max.min(self.bytes - at)).map_err(io::Error::other)?;
+        let read = move || {
+            let mut part = vec![0; bytes];
+            file.read_at(&mut part, at).map(|()| part)
+        };
+        tokio::task::spawn_blocking(read).await.map_err(io::Error::other)?
+    }
+}
+
 /// The directory of snapshots.
 #[derive(Debug, Clone)]
 pub struct SnapshotStore {

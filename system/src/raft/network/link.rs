@@ -24,7 +24,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::connector::PeerConnector;
-use super::wire::{Connection, FrameKind, Greeting, Hello, Receiver, Sender, Welcome, WireError};
+use super::wire::{Connection, Frame, FrameKind, Greeting, Hello, Receiver, Sender, Welcome, WireError};
 use crate::{identity::Identity, types::NodeId};
 
 const REQUESTS_MAX: usize = 256;
@@ -40,15 +40,9 @@ struct Pending {
 
 type Waiting = Arc<Mutex<Pending>>;
 
-struct Request {
-    kind: FrameKind,
-    id: u64,
-    payload: Bytes,
-}
-
 struct Multiplexed {
     url: String,
-    requests: mpsc::Sender<Request>,
+    requests: mpsc::Sender<Frame>,
     waiting: Waiting,
     reader: AbortOnDropHandle<()>,
     _writer: AbortOnDropHandle<()>,
@@ -102,12 +96,13 @@ impl PeerLink {
         let greet = async {
             let mut connection = self.connector.open(self.identity.route(url)).await?;
             let greeted = self.greet(&mut connection).await;
-            let refusal = match &greeted {
-                Err(WireError::Refused(reason)) => Some(reason.clone()),
-                Err(_) => return greeted.map(|()| connection),
-                Ok(()) => None,
-            };
-            self.identity.record_handshake(self.target, refusal);
+            match &greeted {
+                Ok(()) => self.identity.record_handshake(self.target, None),
+                Err(WireError::Refused(reason)) => {
+                    self.identity.record_handshake(self.target, Some(reason.clone()))
+                }
+                Err(_) => {}
+            }
             greeted.map(|()| connection)
         };
         let greeted = tokio::time::timeout(CONNECT_TIMEOUT, greet).await.map_err(|_| WireError::Silent)?;
@@ -129,7 +124,6 @@ impl PeerLink {
         let hello = self.identity.hello(self.target)?;
         let greeting = serde_json::to_vec(&self.identity.greet(&hello))?;
         connection.send(FrameKind::Hello, 0, &greeting).await?;
-        connection.flush().await?;
         let answer = connection.next().await?.ok_or(WireError::Closed)?;
         if answer.kind == FrameKind::Lost {
             self.identity.record_loss(self.target, &answer.payload);
@@ -144,7 +138,6 @@ impl PeerLink {
             && self.identity.has_lost(&greeting.who)
         {
             connection.send(FrameKind::Lost, 0, reason.as_bytes()).await?;
-            connection.flush().await?;
         }
         met
     }
@@ -195,8 +188,7 @@ impl PeerLink {
             if open.reader.is_finished() {
                 return Err(WireError::Closed);
             }
-            let request = Request { kind, id, payload };
-            open.requests.send(request).await.map_err(|_| WireError::Closed)?;
+            open.requests.send(Frame { kind, id, payload }).await.map_err(|_| WireError::Closed)?;
             answered.await.unwrap_or(Err(WireError::Closed))
         };
         if let Ok(answer) = tokio::time::timeout(timeout, ask).await {
@@ -222,19 +214,9 @@ impl Drop for PendingGuard {
     }
 }
 
-async fn write(mut sender: Sender, mut asked: mpsc::Receiver<Request>) {
-    while let Some(request) = asked.recv().await {
-        let mut next = Some(request);
-        while let Some(request) = next {
-            if sender.send(request.kind, request.id, &request.payload).await.is_err() {
-                return;
-            }
-            next = asked.try_recv().ok();
-        }
-        if sender.flush().await.is_err() {
-            return;
-        }
-    }
+async fn write(mut sender: Sender, mut requests: mpsc::Receiver<Frame>) {
+    // The reader notices a broken connection too, and fails the pending requests.
+    let _ = sender.send_all(&mut requests).await;
 }
 
 async fn read(mut receiver: Receiver, waiting: Waiting) {
@@ -263,7 +245,7 @@ mod tests {
     use crate::identity::{Membership, founder_id};
 
     /// Answers each request after as many milliseconds as its first byte says. Never answers an empty request.
-    async fn converse(mut stream: TcpStream) -> Result<(), WireError> {
+    async fn mock_peer(mut stream: TcpStream) -> Result<(), WireError> {
         let mut head = Vec::new();
         while !head.ends_with(b"\r\n\r\n") {
             head.push(stream.read_u8().await?);
@@ -273,12 +255,10 @@ mod tests {
         connection.next().await?;
         let welcome = serde_json::to_vec(&Welcome { name: "peer".into(), incarnation: 1 })?;
         connection.send(FrameKind::Answer, 0, &welcome).await?;
-        connection.flush().await?;
         while let Some(request) = connection.next().await? {
             if let Some(delay) = request.payload.first() {
                 tokio::time::sleep(Duration::from_millis((*delay).into())).await;
                 connection.send(FrameKind::Answer, request.id, &request.payload).await?;
-                connection.flush().await?;
             }
         }
         Ok(())
@@ -293,7 +273,7 @@ mod tests {
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 counted.fetch_add(1, Ordering::Relaxed);
-                tokio::spawn(converse(stream));
+                tokio::spawn(mock_peer(stream));
             }
         });
         let dir = tempfile::tempdir().unwrap();

@@ -40,8 +40,6 @@ const APPENDS_MAX: usize = 64;
 const REQUESTS_MAX: usize = 256;
 const ANSWERS_MAX: usize = 1024;
 
-type ResponseSender = mpsc::Sender<(FrameKind, u64, Bytes)>;
-
 /// Serves requests from peers.
 pub(crate) struct PeerServer<M: Machine> {
     pub(crate) raft: Raft<Types, Replica<M>>,
@@ -53,23 +51,9 @@ pub(crate) struct PeerServer<M: Machine> {
     pub(crate) stop: CancellationToken,
 }
 
-impl<M: Machine> Clone for PeerServer<M> {
-    fn clone(&self) -> Self {
-        Self {
-            raft: self.raft.clone(),
-            identity: self.identity.clone(),
-            snapshots: self.snapshots.clone(),
-            reads: self.reads.clone(),
-            liveness: self.liveness.clone(),
-            instruments: self.instruments.clone(),
-            stop: self.stop.clone(),
-        }
-    }
-}
-
 impl<M: Machine> PeerServer<M> {
     /// Serves one upgraded connection to its end.
-    pub(crate) async fn serve(self, connection: Connection, application: Arc<dyn Forwarded>) {
+    pub(crate) async fn serve(self: Arc<Self>, connection: Connection, application: Arc<dyn Forwarded>) {
         let stop = self.stop.clone();
         let served = tokio::select! {
             () = stop.cancelled() => return,
@@ -81,7 +65,7 @@ impl<M: Machine> PeerServer<M> {
     }
 
     async fn serve_connection(
-        self,
+        self: Arc<Self>,
         mut connection: Connection,
         application: Arc<dyn Forwarded>,
     ) -> Result<(), WireError> {
@@ -93,15 +77,13 @@ impl<M: Machine> PeerServer<M> {
             if queuebench_service::telemetry::throttle::allows((hello.from, refusal.to_string())) {
                 tracing::warn!(peer = hello.from, name = hello.name, %refusal, "a peer was refused");
             }
-            let knows_of_losses = greeting.starts.is_some();
-            let lost = knows_of_losses && self.identity.has_lost(hello);
+            let understands_lost = greeting.starts.is_some();
+            let lost = understands_lost && self.identity.has_lost(hello);
             let kind = if lost { FrameKind::Lost } else { FrameKind::Refusal };
-            connection.send(kind, 0, refusal.to_string().as_bytes()).await?;
-            return connection.flush().await;
+            return connection.send(kind, 0, refusal.to_string().as_bytes()).await;
         }
         let welcome = Welcome { name: self.identity.name(), incarnation: self.identity.incarnation() };
         connection.send(FrameKind::Answer, 0, &serde_json::to_vec(&self.identity.greet(welcome))?).await?;
-        connection.flush().await?;
 
         let (mut receiver, sender) = connection.split();
         let (answers, queued) = mpsc::channel(ANSWERS_MAX);
@@ -145,18 +127,8 @@ impl<M: Machine> PeerServer<M> {
     }
 }
 
-async fn write_answers(
-    mut sender: Sender,
-    mut queued: mpsc::Receiver<(FrameKind, u64, Bytes)>,
-) -> Result<(), WireError> {
-    while let Some(answer) = queued.recv().await {
-        let mut next = Some(answer);
-        while let Some((kind, id, payload)) = next {
-            sender.send(kind, id, &payload).await?;
-            next = queued.try_recv().ok();
-        }
-        sender.flush().await?;
-    }
+async fn write_answers(mut sender: Sender, mut queued: mpsc::Receiver<Frame>) -> Result<(), WireError> {
+    sender.send_all(&mut queued).await?;
     sender.finish().await
 }
 
@@ -166,9 +138,9 @@ struct Appends {
 }
 
 struct Session<M: Machine> {
-    server: PeerServer<M>,
+    server: Arc<PeerServer<M>>,
     application: Arc<dyn Forwarded>,
-    answers: ResponseSender,
+    answers: mpsc::Sender<Frame>,
     appends: Option<Appends>,
     permits: Arc<Semaphore>,
     snapshot: Option<(SnapshotOffer, PartialSnapshot)>,
@@ -191,8 +163,12 @@ impl<M: Machine> Session<M> {
                 tokio::spawn(async move {
                     let _permit = permit;
                     let answer = match server.answer(&frame, &*application).await {
-                        Ok(answer) => (FrameKind::Answer, frame.id, answer),
-                        Err(error) => (FrameKind::Refusal, frame.id, Bytes::from(error.to_string())),
+                        Ok(answer) => Frame::answer(frame.id, answer),
+                        Err(error) => Frame {
+                            kind: FrameKind::Refusal,
+                            id: frame.id,
+                            payload: error.to_string().into(),
+                        },
                     };
                     let _ = answers.send(answer).await;
                 });
@@ -214,7 +190,7 @@ impl<M: Machine> Session<M> {
                         liveness.beat();
                     }
                     let Ok(Ok(answer)) = result.map(|answer| encode_append_answer(&answer)) else { return };
-                    if answers.send((FrameKind::Answer, 0, answer.into())).await.is_err() {
+                    if answers.send(Frame::answer(0, answer.into())).await.is_err() {
                         return;
                     }
                 }
@@ -232,7 +208,7 @@ impl<M: Machine> Session<M> {
                 let partial = self.server.snapshots.partial(offer.meta.last_log_id.as_ref(), offer.bytes)?;
                 let have = json(&SnapshotProgress { bytes: partial.have(), reports: offer.reports })?;
                 self.snapshot = Some((offer, partial));
-                self.answers.send((FrameKind::Answer, frame.id, have)).await.map_err(|_| WireError::Closed)
+                self.answers.send(Frame::answer(frame.id, have)).await.map_err(|_| WireError::Closed)
             }
             (FrameKind::SnapshotChunk, Some((offer, mut partial))) if frame.id == partial.have() => {
                 let written =
@@ -241,7 +217,7 @@ impl<M: Machine> Session<M> {
                 let report = SnapshotProgress { bytes: partial.have(), reports: offer.reports };
                 self.snapshot = Some((offer, partial));
                 if report.reports {
-                    let report = (FrameKind::Answer, frame.id, json(&report)?);
+                    let report = Frame::answer(frame.id, json(&report)?);
                     self.answers.send(report).await.map_err(|_| WireError::Closed)?;
                 }
                 Ok(())
@@ -251,9 +227,9 @@ impl<M: Machine> Session<M> {
                 let snapshot = finished.await.map_err(std::io::Error::other)??;
                 let snapshot = SnapshotOf::<Types, _> { meta: offer.meta, snapshot };
                 let installed = self.server.raft.install_full_snapshot(offer.vote, snapshot).await;
-                let answer = formed(&installed.map_err(|e| WireError::Refused(e.to_string()))?)?;
+                let answer = raft_json(&installed.map_err(|e| WireError::Refused(e.to_string()))?)?;
                 self.server.instruments.snapshots_received.increment();
-                self.answers.send((FrameKind::Answer, frame.id, answer)).await.map_err(|_| WireError::Closed)
+                self.answers.send(Frame::answer(frame.id, answer)).await.map_err(|_| WireError::Closed)
             }
             _ => Err(WireError::Refused("a part of a snapshot out of order".into())),
         }
@@ -284,15 +260,15 @@ impl<M: Machine> PeerServer<M> {
             }
             FrameKind::Vote => {
                 let request = json_repr::from_json(&frame.payload)?;
-                formed(&self.raft.vote(request).await.map_err(|e| refused(&e))?)
+                raft_json(&self.raft.vote(request).await.map_err(|e| refused(&e))?)
             }
             FrameKind::PreVote => {
                 let request = json_repr::from_json(&frame.payload)?;
-                formed(&self.raft.pre_vote(request).await.map_err(|e| refused(&e))?)
+                raft_json(&self.raft.pre_vote(request).await.map_err(|e| refused(&e))?)
             }
             FrameKind::Transfer => {
                 let request = json_repr::from_json(&frame.payload)?;
-                formed(&self.raft.handle_transfer_leader(request).await.map_err(|e| refused(&e))?)
+                raft_json(&self.raft.handle_transfer_leader(request).await.map_err(|e| refused(&e))?)
             }
             FrameKind::ReadIndex => json(&self.reads.on_leader().await.map_err(|e| refused(&e))?),
             FrameKind::Write => forward::encode(&application.write_here(frame.payload.clone()).await),
@@ -301,7 +277,7 @@ impl<M: Machine> PeerServer<M> {
     }
 }
 
-fn formed(value: &impl JsonRepr) -> Result<Bytes, WireError> {
+fn raft_json(value: &impl JsonRepr) -> Result<Bytes, WireError> {
     Ok(json_repr::to_json(value)?.into())
 }
 

@@ -3,14 +3,13 @@
 //! The peer reports its progress after each chunk. This bounds the bytes in flight, and lets a transfer time out only
 //! when it makes no progress, however slow the link is. The next transfer resumes where this one stopped.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use openraft::{raft::SnapshotResponse, type_config::alias::SnapshotOf};
 use serde::{Deserialize, Serialize};
 
 use super::wire::{Connection, FrameKind, WireError};
 use crate::{
-    disk::DiskFile,
     json_repr,
     snapshot::SnapshotFile,
     types::{SnapshotMeta, Types, Vote},
@@ -49,17 +48,8 @@ pub(crate) struct SnapshotProgress {
     pub(crate) reports: bool,
 }
 
-async fn have(connection: &mut Connection) -> Result<SnapshotProgress, WireError> {
+async fn progress(connection: &mut Connection) -> Result<SnapshotProgress, WireError> {
     Ok(serde_json::from_slice(&connection.answer(PROGRESS_TIMEOUT).await?)?)
-}
-
-async fn read(file: &Arc<dyn DiskFile>, at: u64, bytes: u64) -> Result<Vec<u8>, WireError> {
-    let (file, bytes) = (file.clone(), usize::try_from(bytes).map_err(std::io::Error::other)?);
-    let read = move || {
-        let mut part = vec![0; bytes];
-        file.read_at(&mut part, at).map(|()| part)
-    };
-    Ok(tokio::task::spawn_blocking(read).await.map_err(std::io::Error::other)??)
 }
 
 pub(super) async fn send(
@@ -70,29 +60,26 @@ pub(super) async fn send(
     let file = snapshot.snapshot;
     let offer = SnapshotOffer { vote, meta: snapshot.meta, bytes: file.bytes, reports: true };
     connection.send(FrameKind::SnapshotBegin, 0, &serde_json::to_vec(&offer)?).await?;
-    connection.flush().await?;
-    let SnapshotProgress { bytes: mut arrived, reports } = have(&mut connection).await?;
+    let SnapshotProgress { bytes: mut arrived, reports } = progress(&mut connection).await?;
     let timeout = if reports { PROGRESS_TIMEOUT } else { UNREPORTED_TIMEOUT };
     let mut at = arrived;
     while at < file.bytes {
-        let part = read(&file.file, at, PART_BYTES.min(file.bytes - at)).await?;
-        let sent = async {
-            connection.send(FrameKind::SnapshotChunk, at, &part).await?;
-            connection.flush().await
-        };
+        let part = file.read_part(at, PART_BYTES).await?;
+        let sent = connection.send(FrameKind::SnapshotChunk, at, &part);
         tokio::time::timeout(timeout, sent).await.map_err(|_| WireError::Silent)??;
         at += part.len() as u64;
         while reports && (at - arrived >= IN_FLIGHT_BYTES || (at == file.bytes && arrived < at)) {
-            arrived = have(&mut connection).await?.bytes;
+            arrived = progress(&mut connection).await?.bytes;
         }
     }
     connection.send(FrameKind::SnapshotEnd, 0, &[]).await?;
-    connection.flush().await?;
     Ok(json_repr::from_json(&connection.answer(INSTALL_TIMEOUT).await?)?)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use tokio::{
         io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex},
         time::{Instant, sleep},
@@ -102,7 +89,7 @@ mod tests {
     use crate::{disk::RealDisk, snapshot::SnapshotHead, snapshot::SnapshotStore, types::LeaderId};
 
     /// Relays 8 KiB a second.
-    async fn crawl(mut from: impl AsyncReadExt + Unpin, mut to: impl AsyncWriteExt + Unpin) {
+    async fn relay_slowly(mut from: impl AsyncReadExt + Unpin, mut to: impl AsyncWriteExt + Unpin) {
         let mut bytes = [0; 8 << 10];
         while let Ok(read @ 1..) = from.read(&mut bytes).await {
             sleep(Duration::from_secs(1)).await;
@@ -129,7 +116,6 @@ mod tests {
                 _ => serde_json::to_vec(&SnapshotProgress { bytes, reports: true }),
             };
             connection.send(FrameKind::Answer, frame.id, &answer.unwrap()).await.unwrap();
-            connection.flush().await.unwrap();
         }
         bytes
     }
@@ -145,7 +131,7 @@ mod tests {
         let transfer = async |most| {
             let ((near, there), (far, receiver)) = (duplex(32 << 10), duplex(32 << 10));
             let ((there_in, there_out), (far_in, far_out)) = (tokio::io::split(there), tokio::io::split(far));
-            tokio::spawn(crawl(there_in, far_out));
+            tokio::spawn(relay_slowly(there_in, far_out));
             tokio::spawn(async move {
                 let (mut from, mut to) = (far_in, there_out);
                 tokio::io::copy(&mut from, &mut to).await

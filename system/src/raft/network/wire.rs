@@ -7,7 +7,10 @@ use std::io;
 
 use bytes::{Buf, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter};
+use tokio::{
+    io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter},
+    sync::mpsc,
+};
 
 use crate::{
     identity::{NodePosition, start_history::StartHistory},
@@ -97,6 +100,10 @@ pub(crate) struct Frame {
 }
 
 impl Frame {
+    pub(crate) fn answer(id: u64, payload: Bytes) -> Self {
+        Self { kind: FrameKind::Answer, id, payload }
+    }
+
     pub(crate) fn into_answer(self) -> Result<Bytes, WireError> {
         match self.kind {
             FrameKind::Answer => Ok(self.payload),
@@ -171,6 +178,19 @@ impl Sender {
 
     pub(crate) async fn flush(&mut self) -> Result<(), WireError> {
         Ok(self.0.flush().await?)
+    }
+
+    /// Sends frames until the channel closes, and flushes whenever it is empty.
+    pub(crate) async fn send_all(&mut self, queued: &mut mpsc::Receiver<Frame>) -> Result<(), WireError> {
+        while let Some(frame) = queued.recv().await {
+            let mut next = Some(frame);
+            while let Some(frame) = next {
+                self.send(frame.kind, frame.id, &frame.payload).await?;
+                next = queued.try_recv().ok();
+            }
+            self.flush().await?;
+        }
+        Ok(())
     }
 
     pub(crate) async fn finish(&mut self) -> Result<(), WireError> {
@@ -261,11 +281,9 @@ impl Connection {
         Ok(Self::of(Box::new(source.into_inner()), Box::new(sink), buffer))
     }
 
+    /// Sends one frame and flushes it.
     pub(crate) async fn send(&mut self, kind: FrameKind, id: u64, payload: &[u8]) -> Result<(), WireError> {
-        self.sender.send(kind, id, payload).await
-    }
-
-    pub(crate) async fn flush(&mut self) -> Result<(), WireError> {
+        self.sender.send(kind, id, payload).await?;
         self.sender.flush().await
     }
 

@@ -281,7 +281,6 @@ async fn dial(node: &Arc<Node<Echo>>) -> (Connection, tokio::task::JoinHandle<()
 }
 
 async fn answer(connection: &mut Connection) -> Result<Bytes, WireError> {
-    connection.flush().await?;
     connection.next().await?.ok_or(WireError::Closed)?.into_answer()
 }
 
@@ -320,7 +319,6 @@ async fn an_interrupted_snapshot_transfer_resumes_and_a_corrupt_one_restarts() {
     let (mut connection, served) = dial(&node).await;
     assert_eq!(offer(&mut connection, &meta, &file).await, 0);
     send(&mut connection, &content, 0, 3000).await;
-    connection.flush().await.unwrap();
     drop(connection);
     served.await.unwrap();
 
