@@ -158,24 +158,25 @@ pub struct Identity {
     /// Peers that refuse this node or are refused by it, and why.
     refusals: Mutex<BTreeMap<NodeId, String>>,
     pub(crate) participation: Participation,
-    pub(crate) place: Mutex<NodePosition>,
+    pub(crate) position: Mutex<NodePosition>,
     /// The position that each peer reported in its last handshake.
-    places: Mutex<BTreeMap<NodeId, NodePosition>>,
+    peer_positions: Mutex<BTreeMap<NodeId, NodePosition>>,
     pub(crate) loss: Mutex<Option<DataLossReport>>,
     /// Whether this node, since it started, has asked all members if it lost data.
-    pub(crate) introduced: AtomicBool,
-    acknowledged: Evidence,
+    pub(crate) checked_with_peers: AtomicBool,
+    callbacks: RaftCallbacks,
 }
 
+/// See [`Identity::set_callbacks`].
 #[derive(Default)]
-struct Evidence(OnceLock<(Acknowledged, Box<dyn Fn() -> bool + Send + Sync>)>);
+struct RaftCallbacks(OnceLock<(Acknowledged, Box<dyn Fn() -> bool + Send + Sync>)>);
 
 // Keeps `Identity` unwind-safe, which users may rely on. The cell is set once and only read after that.
-impl std::panic::UnwindSafe for Evidence {}
+impl std::panic::UnwindSafe for RaftCallbacks {}
 
-impl fmt::Debug for Evidence {
+impl fmt::Debug for RaftCallbacks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Evidence")
+        f.write_str("RaftCallbacks")
     }
 }
 
@@ -262,11 +263,11 @@ impl Identity {
             starts: StartHistory::begin(dir).map_err(at(dir))?,
             refusals: Mutex::default(),
             participation: Participation::open(dir)?,
-            place: Mutex::default(),
-            places: Mutex::default(),
+            position: Mutex::default(),
+            peer_positions: Mutex::default(),
             loss: Mutex::default(),
-            introduced: AtomicBool::new(false),
-            acknowledged: Evidence::default(),
+            checked_with_peers: AtomicBool::new(false),
+            callbacks: RaftCallbacks::default(),
         })
     }
 
@@ -355,7 +356,7 @@ impl Identity {
 
     /// The position that a peer reported in its last handshake.
     pub(crate) fn position_of(&self, peer: NodeId) -> NodePosition {
-        self.places.lock().get(&peer).copied().unwrap_or_default()
+        self.peer_positions.lock().get(&peer).copied().unwrap_or_default()
     }
 
     /// Installs the callbacks that report each follower's last acknowledged index, and whether this node has a cluster.
@@ -364,19 +365,19 @@ impl Identity {
         acknowledged: impl Fn(NodeId) -> Option<u64> + Send + Sync + 'static,
         has_members: impl Fn() -> bool + Send + Sync + 'static,
     ) {
-        let _ = self.acknowledged.0.set((Box::new(acknowledged), Box::new(has_members)));
+        let _ = self.callbacks.0.set((Box::new(acknowledged), Box::new(has_members)));
     }
 
     /// Queries Raft on every call: a cluster can acknowledge writes within milliseconds of its founding.
     fn current_position(&self) -> NodePosition {
-        let founded = self.acknowledged.0.get().is_some_and(|(_, has_members)| has_members());
-        let mut place = self.place.lock();
-        place.founded |= founded;
-        *place
+        let founded = self.callbacks.0.get().is_some_and(|(_, has_members)| has_members());
+        let mut position = self.position.lock();
+        position.founded |= founded;
+        *position
     }
 
     pub(crate) fn is_checked_with_peers(&self) -> bool {
-        self.introduced.load(Ordering::Acquire)
+        self.checked_with_peers.load(Ordering::Acquire)
     }
 
     /// Whether this node may take part in elections.
@@ -403,7 +404,7 @@ impl Identity {
     pub(crate) fn has_lost(&self, peer: &Hello) -> bool {
         let meta = self.meta.lock();
         let lost = |met: &KnownPeer| met.set_back || met.incarnation != peer.incarnation;
-        self.place.lock().founded && meta.met.get(&peer.from).is_some_and(lost)
+        self.position.lock().founded && meta.met.get(&peer.from).is_some_and(lost)
     }
 
     /// Peers whose last handshake ended in a refusal by either side, with the reason.
@@ -471,7 +472,7 @@ impl Identity {
         let Greeting { who, starts, place } = greeting;
         // Read these first: a concurrent handshake with the peer may finish meanwhile, and the peer may then
         // acknowledge more.
-        let acknowledged = self.acknowledged.0.get().and_then(|(acknowledged, _)| acknowledged(who.from));
+        let acknowledged = self.callbacks.0.get().and_then(|(acknowledged, _)| acknowledged(who.from));
         let founded = self.current_position().founded;
         let mut meta = self.meta.lock();
         if !self.namesakes && who.name == meta.name {
@@ -507,7 +508,7 @@ impl Identity {
             let meet = move |meta: &mut Meta| drop(meta.met.insert(from, met));
             self.change(&mut meta, meet).map_err(|error| WireError::Io(io::Error::other(error)))?;
         }
-        self.places.lock().insert(who.from, *place);
+        self.peer_positions.lock().insert(who.from, *place);
         met.refuse(who.from, who.incarnation)
     }
 

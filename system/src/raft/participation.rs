@@ -36,10 +36,7 @@ pub(crate) struct Participation {
 impl Participation {
     pub(crate) fn open(dir: &Path) -> Result<Self, IdentityError> {
         let path = dir.join(FILE);
-        let content = match read(&path) {
-            Ok(content) => content,
-            Err(source) => return Err(IdentityError::Io { path, source }),
-        };
+        let content = read(&path).map_err(|source| IdentityError::Io { path: path.clone(), source })?;
         Ok(Self { path, content: Mutex::new(content) })
     }
 
@@ -62,7 +59,7 @@ impl Participation {
     }
 
     /// Records that a single-node cluster was forced, or that the setting is off again.
-    pub(crate) fn set_alone(&self, alone: bool) -> Result<(), IdentityError> {
+    pub(crate) fn set_forced(&self, alone: bool) -> Result<(), IdentityError> {
         self.change(|content| {
             content.alone = alone;
             content.overruled.clear();
@@ -70,7 +67,7 @@ impl Participation {
         })
     }
 
-    pub(crate) fn is_alone(&self) -> bool {
+    pub(crate) fn was_forced(&self) -> bool {
         self.content.lock().alone
     }
 

@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant};
 
 /// A writer counts as the only client after this many consecutive flushes with no sign of another.
-const ALONE_AFTER: u32 = 8;
+const SINGLE_AFTER: u32 = 8;
 /// A write that arrives within this fraction of a flush time after the flush was already waiting.
 const AT_ONCE: u32 = 8;
 /// Longer flushes stay on the writer thread: the gain would not justify blocking a client that does arrive.
@@ -39,7 +39,7 @@ impl SingleWriterDetector {
         if read || self.at_once.is_some_and(|end| Instant::now() < end) {
             self.flushes = 0;
         }
-        self.flushes >= ALONE_AFTER && !self.slow
+        self.flushes >= SINGLE_AFTER && !self.slow
     }
 }
 
@@ -58,7 +58,7 @@ mod tests {
     #[test]
     fn a_single_writer_is_detected_after_some_flushes() {
         let mut single_writer = SingleWriterDetector::default();
-        assert!(!after(&mut single_writer, ALONE_AFTER - 1));
+        assert!(!after(&mut single_writer, SINGLE_AFTER - 1));
         assert!(after(&mut single_writer, 1));
     }
 
@@ -78,9 +78,9 @@ mod tests {
         ];
         for (sign, of_others) in signs {
             let mut single_writer = SingleWriterDetector::default();
-            assert!(after(&mut single_writer, ALONE_AFTER));
+            assert!(after(&mut single_writer, SINGLE_AFTER));
             assert!(!of_others(&mut single_writer), "{sign}");
-            assert!(!after(&mut single_writer, ALONE_AFTER - 1), "{sign}, and they may come again");
+            assert!(!after(&mut single_writer, SINGLE_AFTER - 1), "{sign}, and they may come again");
             assert!(after(&mut single_writer, 1), "{sign} long ago");
         }
     }
@@ -88,7 +88,7 @@ mod tests {
     #[test]
     fn a_slow_disk_is_not_flushed_inline() {
         let mut single_writer = SingleWriterDetector::default();
-        assert!(after(&mut single_writer, ALONE_AFTER));
+        assert!(after(&mut single_writer, SINGLE_AFTER));
         single_writer.flushed(SHORT_FLUSH, 0);
         single_writer.at_once = None;
         assert!(!single_writer.is_single(0));

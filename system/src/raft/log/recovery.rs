@@ -20,7 +20,11 @@ use super::{
     record::{self, Kind, Record},
     segment::{self, HEADER_BYTES, Header, Segment},
 };
-use crate::{codec, disk::Disk, json_repr};
+use crate::{
+    codec::{self, CodecError},
+    disk::Disk,
+    json_repr,
+};
 
 /// Number of a log's first record.
 const FIRST_SEQ: u64 = 1;
@@ -233,32 +237,26 @@ impl Scan {
     fn apply(&mut self, record: Record, at: u64, index: &mut Index) -> Result<(), OpenError> {
         let bytes = u32::try_from(record.bytes).map_err(|_| self.damaged(at, "a record is too long"))?;
         let mut payload = record.payload;
-        let parsed = match record.kind {
-            Kind::Entry => codec::get_log_id(&mut payload).map(|log_id| {
+        let invalid = |error: CodecError| self.damaged(at, error.to_string());
+        match record.kind {
+            Kind::Entry => {
+                let log_id = codec::get_log_id(&mut payload).map_err(invalid)?;
                 if log_id.index == u64::MAX || index.next_index().is_some_and(|next| next != log_id.index) {
                     return Err(self.damaged(at, format!("entry {} does not follow", log_id.index)));
                 }
                 index.push_on_disk(log_id, &self.segment.file, at, bytes);
                 self.segment.last_index = self.segment.last_index.max(Some(log_id.index));
-                Ok(())
-            }),
-            Kind::Vote => codec::get_vote(&mut payload).map(|vote| {
-                index.marks.vote = Some(vote);
-                Ok(())
-            }),
-            Kind::Committed => codec::get_log_id_option(&mut payload).map(|committed| {
-                index.marks.committed = committed;
-                Ok(())
-            }),
-            Kind::Truncate => codec::get_log_id_option(&mut payload).map(|last| {
+            }
+            Kind::Vote => index.marks.vote = Some(codec::get_vote(&mut payload).map_err(invalid)?),
+            Kind::Committed => {
+                index.marks.committed = codec::get_log_id_option(&mut payload).map_err(invalid)?
+            }
+            Kind::Truncate => {
+                let last = codec::get_log_id_option(&mut payload).map_err(invalid)?;
                 index.truncate_after(last.map(|id| id.index));
-                Ok(())
-            }),
-            Kind::Purge => codec::get_log_id(&mut payload).map(|upto| {
-                index.purge(upto);
-                Ok(())
-            }),
-        };
-        parsed.map_err(|error| self.damaged(at, error.to_string()))?
+            }
+            Kind::Purge => index.purge(codec::get_log_id(&mut payload).map_err(invalid)?),
+        }
+        Ok(())
     }
 }

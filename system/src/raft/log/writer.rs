@@ -142,7 +142,7 @@ impl Writer {
             (batch, (state.index.marks, state.next_seq))
         };
         self.shared.room.notify_waiters();
-        match self.take(batch, after) {
+        match self.write_batch(batch, after) {
             Ok(()) => self.shared.state.lock().busy_since = None,
             Err(error) => {
                 tracing::error!(%error, dir = %self.config.dir.display(), "the log failed");
@@ -166,7 +166,8 @@ impl Writer {
         self.shared.wake.notify_all();
     }
 
-    fn take(&mut self, mut batch: Queue, after: (LogMetadata, u64)) -> io::Result<()> {
+    /// Writes a batch, notifies its waiters and removes the segments that it purges.
+    fn write_batch(&mut self, mut batch: Queue, after: (LogMetadata, u64)) -> io::Result<()> {
         let waiters = std::mem::take(&mut batch.waiters);
         let began = Instant::now();
         let (file, offset) = match self.write(&batch) {

@@ -10,6 +10,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
+use openraft::rt::WatchReceiver as _;
 
 use super::Node;
 use crate::{identity::NodePosition, machine::Machine, types::NodeId};
@@ -39,7 +40,7 @@ pub(super) async fn check_with_peers<M: Machine>(node: Weak<Node<M>>) {
     });
     join_all(greeted).await;
     if let Some(node) = node.upgrade() {
-        node.identity.introduced.store(true, Ordering::Release);
+        node.identity.checked_with_peers.store(true, Ordering::Release);
         node.start_participating();
     }
 }
@@ -48,13 +49,11 @@ impl<M: Machine> Node<M> {
     /// Prepares this node's handshake data, before any peer can connect.
     pub(super) async fn prepare_greeting(&self, began_at: u64) {
         let founded = !self.known_members().await.is_empty();
-        *self.identity.place.lock() = NodePosition { founded, began_at: Some(began_at) };
+        *self.identity.position.lock() = NodePosition { founded, began_at: Some(began_at) };
         let (metrics, members) = (self.raft.metrics(), self.raft.metrics());
-        let has_members = move || {
-            openraft::rt::WatchReceiver::borrow_watched(&members).membership_config.nodes().next().is_some()
-        };
+        let has_members = move || members.borrow_watched().membership_config.nodes().next().is_some();
         let acknowledged = move |peer| {
-            let metrics = openraft::rt::WatchReceiver::borrow_watched(&metrics);
+            let metrics = metrics.borrow_watched();
             metrics.replication.as_ref()?.get(&peer)?.as_ref().map(|last| last.index)
         };
         self.identity.set_callbacks(acknowledged, has_members);

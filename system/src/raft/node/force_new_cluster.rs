@@ -34,7 +34,7 @@ pub(super) async fn force_once(
     identity: &Identity,
     url: &str,
 ) -> Result<(), StartError> {
-    let done = identity.participation.is_alone();
+    let done = identity.participation.was_forced();
     if wanted && done {
         tracing::warn!(
             "an earlier start already created the new cluster; remove the setting that forces one"
@@ -46,7 +46,7 @@ pub(super) async fn force_once(
         );
     }
     if wanted != done {
-        identity.participation.set_alone(wanted)?;
+        identity.participation.set_forced(wanted)?;
     }
     Ok(())
 }
