@@ -4,6 +4,7 @@
 //! reachable or answered in time. With 3, the message says whether a write may still have been applied.
 
 use std::{
+    fmt::Display,
     io::{self, Read as _, Write, stderr, stdout},
     path::PathBuf,
     process::ExitCode,
@@ -21,6 +22,10 @@ use queuebench_system::{
     raft::{backup, tls},
 };
 use serde_json::json;
+
+const FAILED: u8 = 1;
+const USAGE: u8 = 2;
+const NO_LEADER: u8 = 3;
 
 /// Reads and writes keys of a key-value cluster.
 #[derive(Debug, Parser)]
@@ -133,33 +138,24 @@ fn main() -> ExitCode {
     let args = Args::parse();
     let client = match client(&args) {
         Ok(client) => client,
-        Err(error) => {
-            print_error(&error);
-            return ExitCode::from(2);
-        }
+        Err(error) => return fail(USAGE, &error),
     };
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
-        Err(error) => {
-            print_error(&error.to_string());
-            return ExitCode::FAILURE;
-        }
+        Err(error) => return fail(FAILED, &error),
     };
     match runtime.block_on(run(&args, client)) {
         Ok(code) => code,
-        Err(error) => {
-            print_error(&error.to_string());
-            ExitCode::from(match error {
-                KvClientError::NoLeader(_) | KvClientError::Unknown(_) => 3,
-                KvClientError::Refused { .. } => 1,
-            })
-        }
+        Err(error @ (KvClientError::NoLeader(_) | KvClientError::Unknown(_))) => fail(NO_LEADER, &error),
+        Err(error @ KvClientError::Refused { .. }) => fail(FAILED, &error),
     }
 }
 
-fn print_error(message: &str) {
+/// Prints an error and returns the exit code.
+fn fail(code: u8, message: &dyn Display) -> ExitCode {
     // There is nowhere to report a failed write to stderr.
     let _ = writeln!(stderr(), "kvctl: {message}");
+    ExitCode::from(code)
 }
 
 fn print(bytes: &[u8]) {
@@ -174,18 +170,14 @@ async fn run(args: &Args, client: HttpClient) -> Result<ExitCode, KvClientError>
         Action::Put { key, value } => {
             let value = match value_of(value) {
                 Ok(value) => value,
-                Err(error) => {
-                    print_error(&format!("standard input: {error}"));
-                    return Ok(ExitCode::from(2));
-                }
+                Err(error) => return Ok(fail(USAGE, &format!("standard input: {error}"))),
             };
             let answer = client.put(key.as_bytes(), value.into()).await?;
             print(if json { &answer.body } else { b"OK" });
         }
         Action::Get { key } => {
             let Some(answer) = client.get(key.as_bytes(), args.serializable).await? else {
-                print_error(&format!("key '{key}' not found"));
-                return Ok(ExitCode::FAILURE);
+                return Ok(fail(FAILED, &format!("key '{key}' not found")));
             };
             if json { print(describe(key, &answer).to_string().as_bytes()) } else { print(&answer.body) }
         }
@@ -200,16 +192,15 @@ async fn run(args: &Args, client: HttpClient) -> Result<ExitCode, KvClientError>
         Action::Backup { file } => {
             let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty());
             if file.is_dir() || folder.is_some_and(|folder| !folder.is_dir()) {
-                print_error(&format!("{}: name a file in a directory that exists", file.display()));
-                return Ok(ExitCode::FAILURE);
+                let message = format!("{}: name a file in a directory that exists", file.display());
+                return Ok(fail(FAILED, &message));
             }
             client.backup(file).await?;
             print(b"OK");
         }
         Action::Restore { file, data, id, advertise } => {
             if let Err(error) = backup::restore(file, data, id, advertise).await {
-                print_error(&error.to_string());
-                return Ok(ExitCode::FAILURE);
+                return Ok(fail(FAILED, &error));
             }
             print(b"OK");
         }

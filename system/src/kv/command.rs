@@ -322,10 +322,15 @@ impl Compare {
 }
 
 impl Command {
+    /// A command without an id.
+    pub(crate) fn of(action: Action) -> Self {
+        Self { request_id: Bytes::new(), action: Some(action) }
+    }
+
     /// A transaction without an id.
     #[must_use]
     pub fn txn(txn: Txn) -> Self {
-        Self { request_id: Bytes::new(), action: Some(Action::Txn(txn)) }
+        Self::of(Action::Txn(txn))
     }
 
     /// A put without conditions.

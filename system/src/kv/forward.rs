@@ -38,10 +38,10 @@ impl Kv {
 impl Forwarded for Kv {
     fn write_here(&self, request: Bytes) -> BoxFuture<'_, Result<Bytes, WriteError>> {
         Box::pin(async move {
-            let (bytes, seal) = (request.len(), checksum(request.clone()));
+            let (bytes, checksum) = (request.len(), checksum(request.clone()));
             let done = match Command::decode(request) {
                 // Refuse a command from a newer member: re-encoding it would drop its unknown fields.
-                Ok(command) if command.check_compatible(bytes, seal).is_ok() => {
+                Ok(command) if command.check_compatible(bytes, checksum).is_ok() => {
                     self.write_checked(&command).await
                 }
                 _ => Err(KvError::Refused(Refusal::Malformed)),

@@ -72,8 +72,23 @@ const METHODS: [&str; 9] = [
 pub(super) struct GrpcService(Router);
 
 impl GrpcService {
+    /// All services over the store behind `api`.
     pub(super) fn new(api: &Api, requests: Arc<RequestMetrics>) -> Result<Self, StartError> {
-        router(api, requests).map(Self)
+        let reflection = tonic_reflection::server::Builder::configure()
+            .register_encoded_file_descriptor_set(proto::FILE_DESCRIPTOR_SET)
+            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+            .build_v1()
+            .map_err(|error| StartError::Config(format!("gRPC reflection: {error}")))?
+            .max_decoding_message_size(REFLECTION_BYTES_MAX);
+        // A running node is healthy. The cluster status says whether it knows a leader.
+        let (_, health) = tonic_health::server::health_reporter();
+        let keys =
+            KeyValueServer::new(keys::Keys(api.kv.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let cluster = ClusterServer::new(cluster::Members { kv: api.kv.clone(), client: api.client.clone() });
+        let routes = Routes::new(keys).add_service(cluster).add_service(health).add_service(reflection);
+        let admit_and_record =
+            middleware::from_fn_with_state((api.access.clone(), requests, api.kv.clone()), admit_and_record);
+        Ok(Self(routes.prepare().into_axum_router().layer(admit_and_record)))
     }
 }
 
@@ -88,24 +103,6 @@ impl Handler for GrpcService {
         request.extensions_mut().insert(ConnectInfo(peer.remote));
         self.0.oneshot(request).await.into_response()
     }
-}
-
-/// All services over the store behind `api`.
-fn router(api: &Api, requests: Arc<RequestMetrics>) -> Result<Router, StartError> {
-    let reflection = tonic_reflection::server::Builder::configure()
-        .register_encoded_file_descriptor_set(proto::FILE_DESCRIPTOR_SET)
-        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-        .build_v1()
-        .map_err(|error| StartError::Config(format!("gRPC reflection: {error}")))?
-        .max_decoding_message_size(REFLECTION_BYTES_MAX);
-    // A running node is healthy. The cluster status says whether it knows a leader.
-    let (_, health) = tonic_health::server::health_reporter();
-    let keys = KeyValueServer::new(keys::Keys(api.kv.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX);
-    let cluster = ClusterServer::new(cluster::Members { kv: api.kv.clone(), client: api.client.clone() });
-    let routes = Routes::new(keys).add_service(cluster).add_service(health).add_service(reflection);
-    let admit_and_record =
-        middleware::from_fn_with_state((api.access.clone(), requests, api.kv.clone()), admit_and_record);
-    Ok(routes.prepare().into_axum_router().layer(admit_and_record))
 }
 
 /// Middleware: checks access, limits the request body and records metrics.

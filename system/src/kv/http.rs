@@ -92,7 +92,7 @@ fn router(api: Api) -> Router {
         .route(MEMBERS, get(cluster::members).post(cluster::add))
         .route("/raft/members/{id}", delete(cluster::remove))
         .route("/raft/transfer", post(cluster::transfer))
-        .route("/alarms", get(cluster::alarms).delete(cluster::disarm))
+        .route("/alarms", get(cluster::alarms).delete(cluster::clear_alarms))
         .route(HEALTH, get(|| async { "ok\n" }))
         .route(READY, get(cluster::ready))
         .route(METRICS, get(prometheus))
@@ -129,8 +129,8 @@ impl Handler for HttpService {
 }
 
 /// Key requests bypass the router, because they are the path that benchmarks measure.
-async fn respond(front: &Shared, peer: Peer, request: Request) -> Response {
-    let Shared { api, router } = front;
+async fn respond(shared: &Shared, peer: Peer, request: Request) -> Response {
+    let Shared { api, router } = shared;
     let began = Instant::now();
     let method = request.method().clone();
     let path = request.uri().path();

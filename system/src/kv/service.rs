@@ -191,12 +191,9 @@ impl Kv {
                 .node
                 .machine()
                 .read(|store| (store.bytes(), store.no_space(), store.remembers(&command.request_id)));
-            if repeated {
-                // A retry of an applied write needs no space.
-                return self.propose(bytes).await.map(|(index, answer)| (Some(index), answer));
-            }
             let over = used + cost > self.limits.quota_bytes;
-            if (raised || over) && self.node.leads() {
+            // A retry of an applied write needs no space.
+            if !repeated && (raised || over) && self.node.leads() {
                 if !raised {
                     tracing::warn!(
                         used,
@@ -232,9 +229,8 @@ impl Kv {
     /// # Errors
     /// See [`Kv::write`].
     pub async fn set_alarm(&self, no_space: bool) -> Result<CommandResult, KvError> {
-        let action = Some(Action::Alarm(Alarm { no_space }));
-        let done = self.propose(Command { action, ..Command::default() }.encode_bytes()).await?;
-        Ok(done.1)
+        let (_, answer) = self.propose(Command::of(Action::Alarm(Alarm { no_space })).encode_bytes()).await?;
+        Ok(answer)
     }
 
     /// Reads the state with the requested consistency.

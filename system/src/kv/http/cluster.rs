@@ -134,16 +134,13 @@ fn leaderless(status: &Status) -> String {
 }
 
 pub(super) async fn alarms(State(api): State<Api>) -> Response {
-    let raised = api
-        .kv
-        .node()
-        .machine()
-        .read(|store| [("no_space", store.no_space()), ("corrupt", store.is_corrupt())]);
+    let machine = api.kv.node().machine();
+    let raised = machine.read(|store| [("no_space", store.no_space()), ("corrupt", store.is_corrupt())]);
     let raised: Vec<_> = raised.into_iter().filter_map(|(name, raised)| raised.then_some(name)).collect();
     Json(json!({ "alarms": raised })).into_response()
 }
 
-pub(super) async fn disarm(State(api): State<Api>, uri: Uri) -> ApiResult {
+pub(super) async fn clear_alarms(State(api): State<Api>, uri: Uri) -> ApiResult {
     let cleared = api.kv.set_alarm(false).await;
     cleared.map_err(|error| ApiError::of_write(&api, &error, &uri))?;
     Ok(alarms(State(api)).await)

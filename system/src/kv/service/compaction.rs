@@ -19,10 +19,9 @@ pub(super) async fn run(kv: Weak<Kv>) {
     loop {
         ticks.tick().await;
         let Some(kv) = kv.upgrade() else { return };
-        if !kv.node.leads() {
-            continue;
+        if kv.node.leads() {
+            kv.compact_to_limit().await;
         }
-        kv.compact_to_limit().await;
     }
 }
 
@@ -61,13 +60,10 @@ impl Kv {
                 return;
             }
             (before, least) = (revision, STEP);
-            let action = Some(Action::Compact(Compact {
-                revision: compacted + step.min(excess),
-                ..Compact::default()
-            }));
+            let compact = Compact { revision: compacted + step.min(excess), ..Compact::default() };
             // Bypasses admission control, because compaction is needed most under overload. After a failure, the
             // current leader retries at the next tick.
-            let done = self.node.replicate(Command { action, ..Command::default() }.encode_bytes()).await;
+            let done = self.node.replicate(Command::of(Action::Compact(compact)).encode_bytes()).await;
             if done.map_err(KvError::from).and_then(|(_, reply)| decoded(reply)).is_err() {
                 return;
             }

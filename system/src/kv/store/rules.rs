@@ -7,8 +7,7 @@ use crate::command::{
 };
 
 fn apply(store: &mut Store, action: Action) -> CommandResult {
-    let command = Command { request_id: Bytes::new(), action: Some(action) };
-    CommandResult::decode(store.apply(command.encode_bytes())).unwrap()
+    tests::apply(store, &Command::of(action))
 }
 
 fn put(key: &'static str, value: &'static str) -> Put {

@@ -3,15 +3,14 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
-use crate::command::{Alarm, Compact, Compare, Target};
+use crate::command::{Alarm, Compact, Compare};
 
-fn apply(store: &mut Store, command: &Command) -> CommandResult {
+pub(super) fn apply(store: &mut Store, command: &Command) -> CommandResult {
     CommandResult::decode(store.apply(command.encode_bytes())).unwrap()
 }
 
 fn compact(store: &mut Store, revision: i64) -> CommandResult {
-    let action = Some(Action::Compact(Compact { revision, ..Compact::default() }));
-    apply(store, &Command { request_id: Bytes::new(), action })
+    apply(store, &Command::of(Action::Compact(Compact { revision, ..Compact::default() })))
 }
 
 #[test]
@@ -33,10 +32,8 @@ fn revisions_count_changes_and_nothing_else() {
 fn a_failed_compare_changes_nothing() {
     let mut store = Store::default();
     apply(&mut store, &Command::put("a", "1"));
-    let Some(Action::Txn(mut txn)) = Command::put("a", "2").action else { unreachable!() };
-    let key = Bytes::from("a");
-    txn.compares = vec![Compare { key, target: Target::Mod.into(), number: 9, ..Compare::default() }];
-    let answer = apply(&mut store, &Command::txn(txn));
+    let put = Command::put("a", "2").only_if(vec![Compare::mod_revision("a".into(), 9)]);
+    let answer = apply(&mut store, &put);
     assert_eq!((answer.succeeded, answer.revision), (false, 2));
     assert_eq!(store.get(&"a".into()).unwrap().value, "1");
 }
@@ -61,8 +58,7 @@ fn a_command_with_a_known_id_is_answered_and_not_applied() {
 fn the_alarm_stops_puts_and_lets_deletes_through() {
     let mut store = Store::default();
     apply(&mut store, &Command::put("a", "1"));
-    let alarm =
-        |no_space| Command { request_id: Bytes::new(), action: Some(Action::Alarm(Alarm { no_space })) };
+    let alarm = |no_space| Command::of(Action::Alarm(Alarm { no_space }));
     apply(&mut store, &alarm(true));
     let put = Command::put("b", "1").with_request_id("y");
     assert_eq!(apply(&mut store, &put).refusal(), Refusal::NoSpace);
