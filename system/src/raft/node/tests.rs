@@ -23,8 +23,10 @@ use crate::{
     snapshot::{SnapshotFile, SnapshotHead},
     types::{Entry, LeaderId, LogId, Payload, SnapshotMeta, StoredMembership, Vote},
 };
+use cluster::{found, listen, poll, serve, stop_all, until, write};
 
 mod changes;
+mod cluster;
 mod late_answers;
 mod released;
 mod rollback;
@@ -71,9 +73,12 @@ fn founder(urls: &[&str]) -> Membership {
     Membership::Founder(urls.iter().map(ToString::to_string).collect())
 }
 
+fn config(name: &str, url: &str, membership: Membership, dir: &Path) -> NodeConfig {
+    NodeConfig { segment_bytes: 1 << 16, ..NodeConfig::new(name, url, membership, dir) }
+}
+
 async fn start(dir: &Path, membership: Membership) -> Result<Arc<Node<Echo>>, StartError> {
-    let config = NodeConfig { segment_bytes: 1 << 16, ..NodeConfig::new("own", URL, membership, dir) };
-    Node::start(config, Arc::new(Echo::default())).await
+    Node::start(config("own", URL, membership, dir), Arc::default()).await
 }
 
 async fn stop(node: Arc<Node<Echo>>) {
@@ -81,8 +86,7 @@ async fn stop(node: Arc<Node<Echo>>) {
 }
 
 async fn echoes(node: &Node<Echo>) {
-    let leads = node.raft.wait(Some(Duration::from_secs(60)));
-    leads.metrics(|metrics| metrics.state == ServerState::Leader, "it leads").await.unwrap();
+    until(node, "it leads", |metrics| metrics.state == ServerState::Leader).await;
     assert_eq!(node.write(Bytes::from_static(b"hello")).await.unwrap(), "hello");
 }
 
@@ -157,26 +161,17 @@ async fn writes_are_refused_while_too_many_wait_to_be_applied() {
         let node = node.clone();
         waiting.spawn(async move { node.write(Bytes::from_static(b"w")).await });
     }
-    let began = Instant::now();
     // An admitted write waits with the others.
-    while !matches!(write().now_or_never(), Some(Err(WriteError::Busy))) {
-        assert!(
-            began.elapsed() < Duration::from_secs(60),
-            "writes are taken however far the state is behind"
-        );
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let busy = async || matches!(write().now_or_never(), Some(Err(WriteError::Busy))).then_some(());
+    poll("writes are refused while the state is behind", busy).await;
     node.machine().hold(false);
     while let Some(written) = waiting.join_next().await {
         assert_eq!(written.unwrap().unwrap(), "w");
     }
-    while let Err(refused) = write().await {
-        assert!(
-            matches!(refused, WriteError::Busy) && began.elapsed() < Duration::from_secs(60),
-            "{refused}"
-        );
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    poll("writes are taken again", async || {
+        write().await.inspect_err(|refused| assert!(matches!(refused, WriteError::Busy), "{refused}")).ok()
+    })
+    .await;
     stop(node).await;
 }
 
@@ -269,7 +264,7 @@ impl Forwarded for NoApplication {
 }
 
 /// Connects to `node` as another member and completes the handshake. Also returns the task that serves the connection.
-async fn dial(node: &Arc<Node<Echo>>) -> (Connection, tokio::task::JoinHandle<()>) {
+async fn connect(node: &Arc<Node<Echo>>) -> (Connection, tokio::task::JoinHandle<()>) {
     let (here, there) = tokio::io::duplex(1 << 16);
     let served = node.clone();
     let served = tokio::spawn(async move { served.serve_peer(there, Arc::new(NoApplication)).await });
@@ -316,13 +311,13 @@ async fn an_interrupted_snapshot_transfer_resumes_and_a_corrupt_one_restarts() {
     file.file.read_at(&mut content, 0).unwrap();
     let node = start(dirs[1].path(), Membership::Joiner).await.unwrap();
 
-    let (mut connection, served) = dial(&node).await;
+    let (mut connection, served) = connect(&node).await;
     assert_eq!(offer(&mut connection, &meta, &file).await, 0);
     send(&mut connection, &content, 0, 3000).await;
     drop(connection);
     served.await.unwrap();
 
-    let (mut connection, served) = dial(&node).await;
+    let (mut connection, served) = connect(&node).await;
     assert_eq!(offer(&mut connection, &meta, &file).await, 3000);
     let mut damaged = content.clone();
     damaged[4000] ^= 1;
@@ -332,7 +327,7 @@ async fn an_interrupted_snapshot_transfer_resumes_and_a_corrupt_one_restarts() {
     served.await.unwrap();
     assert_eq!(node.status().last_applied, None);
 
-    let (mut connection, _served) = dial(&node).await;
+    let (mut connection, _served) = connect(&node).await;
     assert_eq!(offer(&mut connection, &meta, &file).await, 0);
     send(&mut connection, &content, 0, file.bytes).await;
     connection.send(FrameKind::SnapshotEnd, 0, &[]).await.unwrap();

@@ -6,10 +6,7 @@ use tokio::{
     sync::watch,
 };
 
-use super::{
-    changes::{serve, until},
-    *,
-};
+use super::*;
 
 /// A proxy from one member to another. Held data arrives later, in order, on the same connection.
 struct Proxy {
@@ -53,13 +50,8 @@ async fn pass(
 }
 
 /// Three founders with a link for each way between two of them: `links[from][to]`.
-async fn found(dir: &Path) -> (Vec<Arc<Node<Echo>>>, Vec<Vec<Proxy>>) {
-    let (mut listeners, mut urls) = (Vec::new(), Vec::new());
-    for _ in 0..3 {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        urls.push(format!("http://{}", listener.local_addr().unwrap()));
-        listeners.push(listener);
-    }
+async fn found_with_proxies(dir: &Path) -> (Vec<Arc<Node<Echo>>>, Vec<Vec<Proxy>>) {
+    let (listeners, urls) = listen(3).await;
     let (mut nodes, mut links) = (Vec::new(), Vec::new());
     for (index, listener) in listeners.into_iter().enumerate() {
         let mut ways = Vec::new();
@@ -68,9 +60,8 @@ async fn found(dir: &Path) -> (Vec<Arc<Node<Echo>>>, Vec<Vec<Proxy>>) {
         }
         let (url, membership) = (&urls[index], Membership::Founder(urls.clone()));
         let config = NodeConfig {
-            segment_bytes: 1 << 16,
             detours: urls.iter().cloned().zip(ways.iter().map(|way| way.url.clone())).collect(),
-            ..NodeConfig::new(url, url, membership, dir.join(index.to_string()))
+            ..config(url, url, membership, &dir.join(index.to_string()))
         };
         let node = Node::start(config, Arc::new(Echo::default())).await.unwrap();
         serve(listener, node.clone());
@@ -80,25 +71,11 @@ async fn found(dir: &Path) -> (Vec<Arc<Node<Echo>>>, Vec<Vec<Proxy>>) {
     (nodes, links)
 }
 
-/// Writes at whichever of `members` leads, and returns that member.
-pub(super) async fn write(nodes: &[Arc<Node<Echo>>], members: &[usize], value: &'static str) -> usize {
-    let began = Instant::now();
-    loop {
-        for &member in members {
-            if nodes[member].leads() && nodes[member].write(value.into()).await.is_ok() {
-                return member;
-            }
-        }
-        assert!(began.elapsed() < Duration::from_secs(60), "nobody takes a write");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn late_answers_confirm_no_read_that_began_after_them() {
     let dir = tempfile::tempdir().unwrap();
-    let (nodes, links) = found(dir.path()).await;
-    let old = write(&nodes, &[0, 1, 2], "old").await;
+    let (nodes, links) = found_with_proxies(dir.path()).await;
+    let (old, _) = write(&nodes, "old").await;
     let others = [(old + 1) % 3, (old + 2) % 3];
     let leader = &nodes[old];
     let committed = leader.status().commit_index;
@@ -121,7 +98,7 @@ async fn late_answers_confirm_no_read_that_began_after_them() {
         links[other][old].there.send_replace(true);
         links[other][old].back.send_replace(true);
     }
-    write(&nodes, &others, "new").await;
+    write(&others.map(|other| nodes[other].clone()), "new").await;
 
     // A read begins at the old leader, and the answers from before arrive one after the other; nothing else does.
     let rounds = leader.instruments.read_rounds.get();
@@ -148,15 +125,13 @@ async fn late_answers_confirm_no_read_that_began_after_them() {
         link.back.send_replace(false);
     }
     unanswered.await.unwrap().unwrap();
-    for node in nodes {
-        stop(node).await;
-    }
+    stop_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_leader_takes_a_write_at_once() {
     let dir = tempfile::tempdir().unwrap();
-    let nodes = changes::found(dir.path(), 3).await;
+    let nodes = found(dir.path(), 3).await;
     let written = async {
         loop {
             tokio::task::yield_now().await;
@@ -172,7 +147,5 @@ async fn a_new_leader_takes_a_write_at_once() {
         }
     };
     tokio::time::timeout(Duration::from_secs(30), written).await.unwrap();
-    for node in nodes {
-        stop(node).await;
-    }
+    stop_all(nodes).await;
 }

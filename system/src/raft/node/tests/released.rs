@@ -2,13 +2,7 @@
 
 use std::fs;
 
-use tokio::net::TcpListener;
-
-use super::{
-    changes::{serve, until},
-    late_answers::write,
-    *,
-};
+use super::*;
 
 const NAMES: [&str; 3] = ["kv1", "kv2", "kv3"];
 
@@ -23,28 +17,21 @@ fn unpack(into: &Path) {
     assert!(unpacked.unwrap().success());
 }
 
-fn config(dir: &Path, member: usize, detours: BTreeMap<String, String>) -> NodeConfig {
+fn released_config(dir: &Path, member: usize, detours: BTreeMap<String, String>) -> NodeConfig {
     let (name, urls) = (NAMES[member], urls());
-    NodeConfig {
-        segment_bytes: 1 << 16,
-        detours,
-        ..NodeConfig::new(name, &urls[member], Membership::Founder(urls.clone()), dir.join(name))
-    }
+    NodeConfig { detours, ..config(name, &urls[member], Membership::Founder(urls.clone()), &dir.join(name)) }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_start_from_the_data_of_the_first_release() {
     let dir = tempfile::tempdir().unwrap();
     unpack(dir.path());
-    let (mut listeners, mut detours) = (Vec::new(), BTreeMap::new());
-    for url in urls() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        detours.insert(url, format!("http://{}", listener.local_addr().unwrap()));
-        listeners.push(listener);
-    }
+    let (listeners, actual) = listen(3).await;
+    let detours: BTreeMap<_, _> = urls().into_iter().zip(actual).collect();
     let mut nodes = Vec::new();
     for (member, listener) in listeners.into_iter().enumerate() {
-        let node = Node::start(config(dir.path(), member, detours.clone()), Arc::default()).await.unwrap();
+        let node =
+            Node::start(released_config(dir.path(), member, detours.clone()), Arc::default()).await.unwrap();
         let status = node.status();
         assert_eq!((status.snapshot_index, status.last_log_term), (Some(299), Some(1)));
         assert_eq!(status.members.iter().map(|member| &*member.name).collect::<Vec<_>>(), NAMES);
@@ -53,16 +40,14 @@ async fn members_start_from_the_data_of_the_first_release() {
     }
     let last = nodes[0].status().last_log_index.unwrap();
     assert!(last > 440, "400 keys were put and 40 deleted: {last}");
-    let leader = write(&nodes, &[0, 1, 2], "more").await;
+    let (leader, _) = write(&nodes, "more").await;
     let index = nodes[leader].status().last_log_index.unwrap();
     assert!(index >= last + 2, "a new leader's first entry comes before it");
     for node in &nodes {
         until(node, "the write", |metrics| metrics.last_applied.is_some_and(|id| id.index >= index)).await;
         assert_eq!(*node.machine.last.lock(), "more");
     }
-    for node in nodes {
-        stop(node).await;
-    }
+    stop_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -70,8 +55,9 @@ async fn files_of_another_format_are_refused_with_both_numbers() {
     let dir = tempfile::tempdir().unwrap();
     unpack(dir.path());
     let refused = async |file: &str, format: &str, own: &str| {
-        let error =
-            Node::<Echo>::start(config(dir.path(), 0, BTreeMap::new()), Arc::default()).await.unwrap_err();
+        let error = Node::<Echo>::start(released_config(dir.path(), 0, BTreeMap::new()), Arc::default())
+            .await
+            .unwrap_err();
         let reason = crate::program::reason(&error);
         assert!(reason.contains(file), "{reason}");
         let formats = format!("it has format {format}, and this release reads format {own}");

@@ -4,10 +4,7 @@ use std::{fs, process::Command};
 
 use tokio::{net::TcpListener, task::JoinHandle};
 
-use super::{
-    changes::{serve, until},
-    *,
-};
+use super::*;
 
 /// Three members that can be stopped and started again.
 struct Members {
@@ -19,12 +16,7 @@ struct Members {
 
 impl Members {
     async fn found() -> Self {
-        let mut listeners = Vec::new();
-        for _ in 0..3 {
-            listeners.push(TcpListener::bind("127.0.0.1:0").await.unwrap());
-        }
-        let urls =
-            listeners.iter().map(|listener| format!("http://{}", listener.local_addr().unwrap())).collect();
+        let (listeners, urls) = listen(3).await;
         drop(listeners);
         let dir = tempfile::tempdir().unwrap();
         let mut members = Self { dir, urls, nodes: vec![None, None, None], serving: vec![None, None, None] };
@@ -41,9 +33,7 @@ impl Members {
     async fn start(&mut self, member: usize) {
         let url = &self.urls[member];
         let listener = TcpListener::bind(url.trim_start_matches("http://")).await.unwrap();
-        let membership = Membership::Founder(self.urls.clone());
-        let config =
-            NodeConfig { segment_bytes: 1 << 16, ..NodeConfig::new(url, url, membership, self.path(member)) };
+        let config = config(url, url, Membership::Founder(self.urls.clone()), &self.path(member));
         let node = Node::start(config, Arc::new(Echo::default())).await.unwrap();
         self.serving[member] = Some(serve(listener, node.clone()));
         self.nodes[member] = Some(node);
@@ -68,27 +58,12 @@ impl Members {
 
     /// Writes at the current leader and returns the index.
     async fn write(&self) -> u64 {
-        let began = Instant::now();
-        loop {
-            for node in self.nodes.iter().flatten().filter(|node| node.leads()) {
-                if let Ok((index, _)) = node.write_at(Bytes::from_static(b"w")).await {
-                    return index;
-                }
-            }
-            assert!(began.elapsed() < Duration::from_secs(60), "nobody takes a write");
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        let running: Vec<_> = self.nodes.iter().flatten().cloned().collect();
+        write(&running, "w").await.1
     }
 
     async fn refusal(&self, member: usize) -> String {
-        let began = Instant::now();
-        loop {
-            if let Some(refusal) = self.node(member).refusal() {
-                return refusal;
-            }
-            assert!(began.elapsed() < Duration::from_secs(60), "member {member} is not refused");
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        poll(&format!("member {member} is refused"), async || self.node(member).refusal()).await
     }
 }
 
