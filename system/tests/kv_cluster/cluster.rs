@@ -325,10 +325,10 @@ impl Cluster {
         body: impl Into<Bytes>,
     ) -> HttpAnswer {
         let body = body.into();
-        self.until("a write is answered", async |cluster| {
-            let url = cluster.url(cluster.wait_for_leader(members).await, path);
+        until("a write is answered", async || {
+            let url = self.url(self.wait_for_leader(members).await, path);
             let patience = Duration::from_secs(10);
-            let answer = cluster.client.send(method.clone(), &url, &[], body.clone(), patience).await.ok()?;
+            let answer = self.client.send(method.clone(), &url, &[], body.clone(), patience).await.ok()?;
             let again = [
                 StatusCode::TEMPORARY_REDIRECT,
                 StatusCode::SERVICE_UNAVAILABLE,
@@ -348,30 +348,25 @@ impl Cluster {
         (0..self.members.len()).filter(|index| self.members[*index].process.is_some()).collect()
     }
 
-    /// Polls until there is a result; fails after [`HEAL`].
-    pub(crate) async fn until<T>(&self, what: &str, ask: impl AsyncFn(&Self) -> Option<T>) -> T {
-        wait_for(what, HEAL, async || ask(self).await).await
-    }
-
     /// Polls a route until it answers with `status`, and returns that response.
     pub(crate) async fn until_status(&self, index: usize, path: &str, status: StatusCode) -> HttpAnswer {
         let poll = async || self.get(index, path).await.ok().filter(|answer| answer.status == status);
-        wait_for(&format!("{path} of member {index} answers {status}"), HEAL, poll).await
+        until(&format!("{path} of member {index} answers {status}"), poll).await
     }
 
     /// Waits until all of `members` name the same leader, and returns it.
     pub(crate) async fn wait_for_leader(&self, members: &[usize]) -> usize {
-        self.until("a leader that all know", async |cluster| {
+        until("a leader that all know", async || {
             let mut known = None;
             for &index in members {
-                let answer = cluster.json(index, "/raft/leader").await?;
+                let answer = self.json(index, "/raft/leader").await?;
                 let url = answer["url"].as_str()?.to_owned();
                 if known.get_or_insert(url.clone()) != &url {
                     return None;
                 }
             }
             let url = known?;
-            let leader = cluster.members.iter().position(|member| member.public == url)?;
+            let leader = self.members.iter().position(|member| member.public == url)?;
             members.contains(&leader).then_some(leader)
         })
         .await
@@ -385,13 +380,12 @@ impl Cluster {
     /// they did.
     pub(crate) async fn wait_until_whole(&self, back: usize) {
         let leader = self.leader().await;
-        let committed = self
-            .until("the leader reports its commit index", async |cluster| {
-                cluster.json(leader, "/raft/state").await?["commit_index"].as_u64()
-            })
-            .await;
-        self.until("the member that was gone caught up", async |cluster| {
-            let state = cluster.json(back, "/raft/state").await?;
+        let committed = until("the leader reports its commit index", async || {
+            self.json(leader, "/raft/state").await?["commit_index"].as_u64()
+        })
+        .await;
+        until("the member that was gone caught up", async || {
+            let state = self.json(back, "/raft/state").await?;
             (state["last_applied"].as_u64()? >= committed).then_some(())
         })
         .await;
@@ -399,10 +393,10 @@ impl Cluster {
 
     /// Waits until all running members have the same state; returns revision and hash.
     pub(crate) async fn wait_for_equal_state(&self) -> (i64, u64) {
-        self.until("all members have the same state", async |cluster| {
+        until("all members have the same state", async || {
             let mut known = None;
-            for index in cluster.running() {
-                let answer = cluster.json(index, "/raft/hash").await?;
+            for index in self.running() {
+                let answer = self.json(index, "/raft/hash").await?;
                 let state = (answer["revision"].as_i64()?, answer["hash"].as_u64()?);
                 if *known.get_or_insert(state) != state {
                     return None;
@@ -425,6 +419,11 @@ impl Drop for Cluster {
             }
         }
     }
+}
+
+/// Polls until there is a result; fails after [`HEAL`].
+pub(crate) async fn until<T>(what: &str, poll: impl AsyncFnMut() -> Option<T>) -> T {
+    wait_for(what, HEAL, poll).await
 }
 
 /// The two other members of a cluster of three.

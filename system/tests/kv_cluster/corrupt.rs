@@ -19,13 +19,13 @@ async fn a_state_that_differs_stops_reads_and_writes_until_it_is_cleared() {
 
     kv(leader).compare_states().await.unwrap();
     // All members have reported, and the later hashes matched the first.
-    cluster.until("a comparison", |_| (0..3).all(|index| checks(index).1 == 3).then_some(())).await;
+    until("a comparison", async || (0..3).all(|index| checks(index).1 == 3).then_some(())).await;
     assert!(!differs(leader));
 
     // Simulates a memory fault or a bug.
     kv((leader + 1) % 3).node().machine().apply(0, Command::put("a", "2").encode_bytes());
     kv(leader).compare_states().await.unwrap();
-    cluster.until("the alarm on all members", |_| (0..3).all(differs).then_some(())).await;
+    until("the alarm on all members", async || (0..3).all(differs).then_some(())).await;
     for index in 0..3 {
         let read = kv(index).read(Consistency::Serializable, Store::revision).await;
         assert!(matches!(read, Err(ReadError::Corrupt)), "{read:?}");

@@ -31,8 +31,8 @@ use tempfile::TempDir;
 use tokio::{net::TcpListener, task::JoinSet};
 
 use crate::{
-    cluster::{HEAL, ONE},
-    common::{listen, wait_for},
+    cluster::{HEAL, ONE, until},
+    common::listen,
     faults::WHOLE,
 };
 
@@ -64,16 +64,9 @@ impl Disks {
     }
 
     async fn serve(&mut self, index: usize, listener: TcpListener) {
-        let mut config = NodeConfig {
-            segment_bytes: 1 << 16,
-            snapshot_entries: 100,
-            ..NodeConfig::new(
-                &format!("kv{index}"),
-                &self.urls[index],
-                Membership::Founder(self.urls.clone()),
-                self.dir.path().join(index.to_string()),
-            )
-        };
+        let (name, dir) = (format!("kv{index}"), self.dir.path().join(index.to_string()));
+        let config = NodeConfig::new(&name, &self.urls[index], Membership::Founder(self.urls.clone()), dir);
+        let mut config = NodeConfig { segment_bytes: 1 << 16, snapshot_entries: 100, ..config };
         (self.tune)(&mut config);
         let disk = Arc::new(self.disks[index].clone());
         let server = KvServer::start_on(listener.into(), config.into(), disk).await.unwrap();
@@ -82,8 +75,7 @@ impl Disks {
 
     async fn restart(&mut self, index: usize) {
         let address = self.urls[index].trim_start_matches("http://");
-        let listener =
-            wait_for("the port is free", HEAL, async || TcpListener::bind(address).await.ok()).await;
+        let listener = until("the port is free", async || TcpListener::bind(address).await.ok()).await;
         self.serve(index, listener).await;
     }
 
@@ -96,23 +88,16 @@ impl Disks {
     }
 
     async fn leader(&self) -> usize {
-        self.until("a leader", |cluster| {
-            (0..3).find(|index| {
-                cluster.servers[*index].as_ref().is_some_and(|server| server.kv().node().leads())
-            })
-        })
-        .await
-    }
-
-    async fn until<T>(&self, what: &str, ask: impl Fn(&Self) -> Option<T>) -> T {
-        wait_for(what, HEAL, async || ask(self)).await
+        let leads =
+            |server: &Option<KvServer>| server.as_ref().is_some_and(|server| server.kv().node().leads());
+        until("a leader", async || self.servers.iter().position(leads)).await
     }
 
     /// Waits until a member has applied some more writes.
     async fn until_written(&self, index: usize, more: i64) {
-        let revision = |cluster: &Self| cluster.server(index).kv().node().machine().read(Store::revision);
-        let enough = revision(self) + more;
-        self.until("writes are applied", |cluster| (revision(cluster) > enough).then_some(())).await;
+        let revision = || self.server(index).kv().node().machine().read(Store::revision);
+        let enough = revision() + more;
+        until("writes are applied", async || (revision() > enough).then_some(())).await;
     }
 
     async fn stop(&mut self, index: usize) {
@@ -211,9 +196,10 @@ async fn power_loss_of_the_whole_cluster_loses_nothing_acknowledged() {
         writers.stop(&mut ledger).await;
         // The leader has noticed; a follower may not have written since.
         let failed = |server: &KvServer| server.kv().node().fatal().borrow().is_some();
-        cluster
-            .until("a node fails with its disk", |c| c.servers.iter().flatten().any(failed).then_some(()))
-            .await;
+        until("a node fails with its disk", async || {
+            cluster.servers.iter().flatten().any(failed).then_some(())
+        })
+        .await;
         for index in 0..3 {
             cluster.stop(index).await;
             cluster.disks[index] = cluster.disks[index].after_power_loss(|below| {
@@ -271,7 +257,7 @@ async fn a_membership_change_completes_after_its_client_disconnects() {
     let gone = cluster.server((leader + 1) % 3).kv().node().identity().node();
     // The client hangs up as soon as its request is taken.
     assert!(node.remove_member(gone).now_or_never().is_none());
-    cluster.until("the member is out", |_| (node.status().members.len() == 2).then_some(())).await;
+    until("the member is out", async || (node.status().members.len() == 2).then_some(())).await;
     cluster.stop_all().await;
 }
 
@@ -292,11 +278,10 @@ async fn a_leader_whose_disk_hangs_hands_over_and_then_fails() {
     cluster.disks[hung].fail_now(Fault::Stall);
     // The write that hits the stalled flush is committed by the two others, or repeated at the new leader.
     client.put(b"k", "during".into()).await.unwrap();
-    cluster
-        .until("another leader", |cluster| {
-            (0..3).find(|index| *index != hung && cluster.server(*index).kv().node().leads())
-        })
-        .await;
+    until("another leader", async || {
+        (0..3).find(|index| *index != hung && cluster.server(*index).kv().node().leads())
+    })
+    .await;
     client.put(b"k", "after".into()).await.unwrap();
     assert!(began.elapsed() < WHOLE, "writes went on after {:?} only", began.elapsed());
     let other = (hung + 1) % 3;
@@ -329,12 +314,11 @@ async fn a_node_whose_disk_is_full_fails_and_recovers_with_space() {
     cluster.disks[full].resume();
     let began = Instant::now();
     cluster.restart(full).await;
-    cluster
-        .until("the member caught up", |cluster| {
-            let kv = cluster.server(full).kv().node().machine().read(|store| store.get(&"k".into()));
-            kv.filter(|kv| kv.value == "3").map(|_| ())
-        })
-        .await;
+    until("the member caught up", async || {
+        let kv = cluster.server(full).kv().node().machine().read(|store| store.get(&"k".into()));
+        kv.filter(|kv| kv.value == "3").map(|_| ())
+    })
+    .await;
     assert!(began.elapsed() < WHOLE, "whole again after {:?} only", began.elapsed());
     writers.stop(&mut ledger).await;
     ledger.verify(&client).await;

@@ -14,7 +14,7 @@ use http::{Method, StatusCode};
 use queuebench_system::kv::client::HttpClient;
 use tokio::task::JoinSet;
 
-use crate::cluster::{Cluster, HEAL, body, others};
+use crate::cluster::{Cluster, HEAL, body, others, until};
 
 /// What one writer knows: the value it last had acknowledged under each of its keys, and later ones whose
 /// outcome is unknown.
@@ -153,22 +153,22 @@ impl Load {
     }
 
     /// Waits until some more writes were acknowledged: the cluster works again.
-    async fn wait_for_progress(&self, cluster: &Cluster, more: u64) {
+    async fn wait_for_progress(&self, more: u64) {
         let target = self.written() + more;
-        cluster.until("writes are acknowledged", async |_| (self.written() >= target).then_some(())).await;
+        until("writes are acknowledged", async || (self.written() >= target).then_some(())).await;
     }
 
     /// The same, within the time limit counted from the fault.
-    async fn wait_until_healed(&self, cluster: &Cluster, began: Instant) {
-        self.wait_for_progress(cluster, 100).await;
+    async fn wait_until_healed(&self, began: Instant) {
+        self.wait_for_progress(100).await;
         assert!(began.elapsed() < WHOLE, "writes went on after {:?} only", began.elapsed());
     }
 
     /// Stops the load and checks its writes against the cluster's current state.
     pub(crate) async fn verify(mut self, cluster: &Cluster) -> u64 {
         let proofs = || self.proofs.load(Ordering::Relaxed);
-        let proven = async |_: &Cluster| (proofs() > 20).then_some(());
-        cluster.until("enough reads could have shown a stale value", proven).await;
+        let proven = async || (proofs() > 20).then_some(());
+        until("enough reads could have shown a stale value", proven).await;
         self.stop.store(true, Ordering::Relaxed);
         while let Some(reader) = self.readers.join_next().await {
             reader.unwrap();
@@ -233,13 +233,13 @@ async fn no_acknowledged_write_is_lost_when_nodes_are_killed_under_load() {
         if round % 5 == 1 {
             depose_with_late_answers(&cluster, round).await;
         }
-        load.wait_for_progress(&cluster, 30).await;
+        load.wait_for_progress(30).await;
         let leader = cluster.leader().await;
         let victim = if round % 2 == 0 { leader } else { round % 3 };
         killed_leaders += usize::from(victim == leader);
         let began = Instant::now();
         cluster.kill(victim);
-        load.wait_for_progress(&cluster, 30).await;
+        load.wait_for_progress(30).await;
         cluster.spawn(victim);
         cluster.wait_until_whole(victim).await;
         slowest = slowest.max(began.elapsed());
@@ -256,7 +256,7 @@ async fn no_acknowledged_write_is_lost_when_all_nodes_are_killed_at_once() {
     let mut cluster = Cluster::start(3, &FAST).await;
     let load = start_load(&cluster, 8);
     for _ in 0..3 {
-        load.wait_for_progress(&cluster, 50).await;
+        load.wait_for_progress(50).await;
         for index in 0..3 {
             cluster.kill(index);
         }
@@ -321,25 +321,23 @@ async fn a_follower_far_behind_catches_up_by_snapshot_under_load() {
     let leader = cluster.leader().await;
     let behind = others(leader)[0];
     let load = start_load(&cluster, 4);
-    load.wait_for_progress(&cluster, 20).await;
+    load.wait_for_progress(20).await;
     cluster.kill(behind);
     let state = cluster.json(leader, "/raft/state").await.unwrap();
     let lacks = state["last_log_index"].as_u64().unwrap() + 1;
-    cluster
-        .until("what it lacks is gone from the leader's log", async |cluster| {
-            let purged = cluster.json(leader, "/raft/state").await?["purged_index"].as_u64()?;
-            (purged >= lacks).then_some(())
-        })
-        .await;
+    until("what it lacks is gone from the leader's log", async || {
+        let purged = cluster.json(leader, "/raft/state").await?["purged_index"].as_u64()?;
+        (purged >= lacks).then_some(())
+    })
+    .await;
     let began = Instant::now();
     cluster.spawn(behind);
-    let received = async |cluster: &Cluster| {
-        cluster.metric(behind, "raft_snapshots_received_total").await.filter(|n| *n > 0.0)
-    };
-    cluster.until("a snapshot is received", received).await;
+    let received =
+        async || cluster.metric(behind, "raft_snapshots_received_total").await.filter(|n| *n > 0.0);
+    until("a snapshot is received", received).await;
     cluster.wait_until_whole(behind).await;
     assert!(began.elapsed() < WHOLE, "whole again after {:?} only", began.elapsed());
-    load.wait_for_progress(&cluster, 100).await;
+    load.wait_for_progress(100).await;
     load.verify(&cluster).await;
 }
 
@@ -347,7 +345,7 @@ async fn a_follower_far_behind_catches_up_by_snapshot_under_load() {
 async fn members_join_leave_and_hand_over_under_load() {
     let mut cluster = Cluster::start(3, &["--snapshot-entries=100", FAST[0], FAST[1]]).await;
     let load = start_load(&cluster, 4);
-    load.wait_for_progress(&cluster, 100).await;
+    load.wait_for_progress(100).await;
     let joiner = cluster.start_joiner("kv4").await;
     let member = format!(r#"{{"id":"kv4","url":"{}"}}"#, cluster.members[joiner].url);
     let added = cluster.write_at(&[0, 1, 2], Method::POST, "/raft/members", member).await;
@@ -357,7 +355,7 @@ async fn members_join_leave_and_hand_over_under_load() {
     let transfer = Bytes::from_static(br#"{"to":"kv4"}"#);
     let handed = cluster.write(Method::POST, "/raft/transfer", transfer).await;
     assert_eq!(handed.status, StatusCode::OK, "{:?}", handed.body);
-    load.wait_until_healed(&cluster, began).await;
+    load.wait_until_healed(began).await;
 
     let (gone, began) = (0, Instant::now());
     let path = format!("/raft/members/{}", cluster.members[gone].name);
@@ -365,7 +363,7 @@ async fn members_join_leave_and_hand_over_under_load() {
     assert_eq!(removed.status, StatusCode::OK, "{:?}", removed.body);
     assert_eq!(body(&removed)["members"].as_array().unwrap().len(), 3);
     cluster.kill(gone);
-    load.wait_until_healed(&cluster, began).await;
+    load.wait_until_healed(began).await;
 
     let (leader, began) = (cluster.leader().await, Instant::now());
     let url = cluster.url(leader, &format!("/raft/members/{}", cluster.members[leader].name));
@@ -374,7 +372,7 @@ async fn members_join_leave_and_hand_over_under_load() {
     let left: Vec<_> = (1..4).filter(|index| *index != leader).collect();
     cluster.wait_for_leader(&left).await;
     cluster.kill(leader);
-    load.wait_until_healed(&cluster, began).await;
+    load.wait_until_healed(began).await;
     load.verify(&cluster).await;
 }
 
@@ -388,11 +386,10 @@ async fn a_wiped_member_is_refused() {
     cluster.kill(wiped);
     std::fs::remove_dir_all(cluster.data_dir(wiped)).unwrap();
     cluster.spawn(wiped);
-    cluster
-        .until("the refusal is logged", async |cluster| {
-            cluster.log_of(wiped).contains("lost its data directory").then_some(())
-        })
-        .await;
+    until("the refusal is logged", async || {
+        cluster.log_of(wiped).contains("lost its data directory").then_some(())
+    })
+    .await;
     // It took no part: the term and the leader are as before.
     let state = cluster.json(leader, "/raft/state").await.unwrap();
     assert_eq!(state["role"], "leader");

@@ -6,7 +6,10 @@ use http::{Method, StatusCode};
 use queuebench_system::kv::grpc::proto::{CompareAndSetRequest, DeleteRequest, PutRequest};
 use tonic::Code;
 
-use crate::{cluster::Cluster, grpc::keys};
+use crate::{
+    cluster::{Cluster, until},
+    grpc::keys,
+};
 
 fn put(key: impl Into<String>, value: Vec<u8>, id: &'static str) -> PutRequest {
     PutRequest { key: key.into().into(), value: value.into(), request_id: id.into() }
@@ -87,7 +90,7 @@ async fn reported_write_outcomes_are_true_while_leaders_change() {
             cluster.wait_until_whole(leader).await;
         }
         for (key, said) in outcomes.into_iter().flatten() {
-            let found = cluster.until("the key is looked for", async |cluster| {
+            let found = until("the key is looked for", async || {
                 let answer = cluster.get(asked, &format!("/kv/{key}")).await.ok()?.status;
                 [StatusCode::OK, StatusCode::NOT_FOUND].contains(&answer).then_some(answer == StatusCode::OK)
             });

@@ -15,7 +15,7 @@ use tonic::{Code, transport::Channel};
 use tower::ServiceExt as _;
 
 use crate::{
-    cluster::{Cluster, HEAL},
+    cluster::{Cluster, HEAL, until},
     interface::fill_budget,
 };
 
@@ -124,7 +124,7 @@ async fn unfinished_calls_stay_within_the_byte_budget() {
     assert_eq!(keys.put(put(900_000)).await.unwrap_err().code(), Code::ResourceExhausted);
     // The budget of disconnected clients and of answered calls is free again.
     calls.shutdown().await;
-    cluster.until("there is room", async |_| keys.clone().put(put(900_000)).await.ok()).await;
+    until("there is room", async || keys.clone().put(put(900_000)).await.ok()).await;
     for _ in 0..3 {
         keys.put(put(900_000)).await.unwrap();
     }

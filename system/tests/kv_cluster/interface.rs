@@ -12,7 +12,7 @@ use tokio::{
 };
 
 use crate::{
-    cluster::{Cluster, HEAL, assert_error, body, others},
+    cluster::{Cluster, HEAL, assert_error, body, others, until},
     common::free_port,
 };
 
@@ -140,20 +140,18 @@ async fn followers_redirect_writes_and_serve_linearizable_reads() {
         (state["role"].as_str(), state["leader"].as_str()),
         (Some("follower"), Some(&*cluster.members[leader].name))
     );
-    cluster
-        .until("every member lists all names", async |cluster| {
-            for member in 0..3 {
-                let state = cluster.json(member, "/raft/state").await?;
-                let mut names: Vec<_> =
-                    state["members"].as_array()?.iter().map(|m| m["id"].as_str()).collect();
-                names.sort_unstable();
-                if names != [Some("kv1"), Some("kv2"), Some("kv3")] {
-                    return None;
-                }
+    until("every member lists all names", async || {
+        for member in 0..3 {
+            let state = cluster.json(member, "/raft/state").await?;
+            let mut names: Vec<_> = state["members"].as_array()?.iter().map(|m| m["id"].as_str()).collect();
+            names.sort_unstable();
+            if names != [Some("kv1"), Some("kv2"), Some("kv3")] {
+                return None;
             }
-            Some(())
-        })
-        .await;
+        }
+        Some(())
+    })
+    .await;
     assert_eq!(cluster.get(follower, "/readyz").await.unwrap().status, StatusCode::OK);
 }
 
@@ -251,12 +249,11 @@ async fn values_under_way_are_bounded_by_their_bytes() {
     let slow = fill_budget(&cluster).await;
     let large = Bytes::from(vec![0; 1_500_000]);
     let put = async |status: StatusCode| {
-        cluster
-            .until("a large write reflects the free budget", async |cluster| {
-                let answer = cluster.ask(0, Method::PUT, "/kv/large", &[], large.clone()).await.ok()?;
-                (answer.status == status).then_some(())
-            })
-            .await;
+        until("a large write reflects the free budget", async || {
+            let answer = cluster.ask(0, Method::PUT, "/kv/large", &[], large.clone()).await.ok()?;
+            (answer.status == status).then_some(())
+        })
+        .await;
     };
     put(StatusCode::TOO_MANY_REQUESTS).await;
     let other = cluster.ask(0, Method::POST, "/raft/members", &[], large.clone()).await.unwrap();
@@ -306,12 +303,11 @@ async fn clients_beyond_the_bound_are_refused_and_keep_nobody_else_out() {
     assert_eq!(peer.status, StatusCode::BAD_REQUEST);
     assert_eq!(cluster.put(0, "/kv/k", "v").await.status, StatusCode::OK);
     drop(open);
-    cluster
-        .until("there is room again", async |_| {
-            let found = HttpClient::new().get(&format!("{url}/kv/k")).await.ok()?.status;
-            (found == StatusCode::OK).then_some(())
-        })
-        .await;
+    until("there is room again", async || {
+        let found = HttpClient::new().get(&format!("{url}/kv/k")).await.ok()?.status;
+        (found == StatusCode::OK).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -8,7 +8,7 @@ use std::{
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, others};
+use crate::cluster::{Cluster, others, until};
 
 fn kvctl(seeds: &str, args: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_kvctl")).args(["--seeds", seeds]).args(args).output().unwrap()
@@ -45,7 +45,7 @@ async fn kvctl_prints_and_exits_as_documented() {
     assert_eq!(run(&["put", "below", "-5"]), (0, "OK\n".into()));
     // The node that is asked may hear of it a moment later.
     let there = || run(&["get", "below", "--serializable", "--timeout", "5s"]).0 == 0;
-    cluster.until("the node that answers has the key", async |_| there().then_some(())).await;
+    until("the node that answers has the key", async || there().then_some(())).await;
     let nobody = kvctl(&cluster.members[dead].url, &["--timeout", "0.3", "get", "k"]);
     assert_eq!(nobody.status.code(), Some(3));
 

@@ -8,7 +8,10 @@ use std::{
 
 use http::{Method, StatusCode};
 
-use crate::{cluster::Cluster, common::copy_dir};
+use crate::{
+    cluster::{Cluster, until},
+    common::copy_dir,
+};
 
 /// A stopped cluster of three, in which the members `behind` are restored to before the last write.
 async fn roll_back(behind: &[usize]) -> Cluster {
@@ -37,29 +40,27 @@ async fn assert_excluded(cluster: &mut Cluster, index: usize, reason: &str) {
             cluster.stop(index).await;
             cluster.spawn(index);
         }
-        cluster
-            .until("the member says what it has lost", async |cluster| {
-                let ready = cluster.get(index, "/readyz").await.ok()?;
-                let read = cluster.get(index, "/kv/k?consistency=serializable").await.ok()?;
-                let says = [&ready, &read].map(|answer| {
-                    answer.status == StatusCode::SERVICE_UNAVAILABLE
-                        && String::from_utf8_lossy(&answer.body).contains(reason)
-                });
-                (says == [true; 2]).then_some(())
-            })
-            .await;
+        until("the member says what it has lost", async || {
+            let ready = cluster.get(index, "/readyz").await.ok()?;
+            let read = cluster.get(index, "/kv/k?consistency=serializable").await.ok()?;
+            let says = [&ready, &read].map(|answer| {
+                answer.status == StatusCode::SERVICE_UNAVAILABLE
+                    && String::from_utf8_lossy(&answer.body).contains(reason)
+            });
+            (says == [true; 2]).then_some(())
+        })
+        .await;
     }
 }
 
 async fn join(cluster: &mut Cluster, leader: usize, name: &str) -> usize {
     let joiner = cluster.start_joiner(name).await;
     let member = serde_json::json!({ "id": name, "url": cluster.members[joiner].url }).to_string();
-    cluster
-        .until("the joiner is a member", async |cluster| {
-            let added = cluster.ask(leader, Method::POST, "/raft/members", &[], member.clone()).await.ok()?;
-            (added.status == StatusCode::OK).then_some(())
-        })
-        .await;
+    until("the joiner is a member", async || {
+        let added = cluster.ask(leader, Method::POST, "/raft/members", &[], member.clone()).await.ok()?;
+        (added.status == StatusCode::OK).then_some(())
+    })
+    .await;
     cluster.wait_until_whole(joiner).await;
     joiner
 }
@@ -147,13 +148,12 @@ async fn empty_disks_do_not_bootstrap_while_a_founder_is_down_or_has_data() {
         cluster.spawn(index);
     }
     for index in [0, 1] {
-        cluster
-            .until("it waits for the last founder", async |cluster| {
-                let ready = cluster.get(index, "/readyz").await.ok()?;
-                let said = String::from_utf8_lossy(&ready.body).into_owned();
-                said.contains(&format!("{}: connection", cluster.members[2].url)).then_some(())
-            })
-            .await;
+        until("it waits for the last founder", async || {
+            let ready = cluster.get(index, "/readyz").await.ok()?;
+            let said = String::from_utf8_lossy(&ready.body).into_owned();
+            said.contains(&format!("{}: connection", cluster.members[2].url)).then_some(())
+        })
+        .await;
     }
     cluster.spawn(2);
     for index in [0, 1] {

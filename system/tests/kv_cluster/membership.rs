@@ -6,7 +6,7 @@ use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use crate::{
-    cluster::{Cluster, assert_error, body},
+    cluster::{Cluster, assert_error, body, until},
     common::free_port,
 };
 
@@ -131,20 +131,18 @@ async fn members_that_all_moved_find_each_other_when_one_is_told() {
         cluster.move_to(index, free_port());
     }
     cluster.spawn_all();
-    cluster
-        .until("the last says what is missing", async |cluster| {
-            let ready = cluster.get(2, "/readyz").await.ok()?;
-            assert_ne!(ready.status, StatusCode::OK);
-            std::str::from_utf8(&ready.body).unwrap().contains("POST /raft/members").then_some(())
+    until("the last says what is missing", async || {
+        let ready = cluster.get(2, "/readyz").await.ok()?;
+        assert_ne!(ready.status, StatusCode::OK);
+        std::str::from_utf8(&ready.body).unwrap().contains("POST /raft/members").then_some(())
+    })
+    .await;
+    for moved in [0, 1, 2] {
+        until("the last takes the new address", async || {
+            let (status, _) = add(&cluster, 2, moved).await;
+            (status == StatusCode::OK).then_some(())
         })
         .await;
-    for moved in [0, 1, 2] {
-        cluster
-            .until("the last takes the new address", async |cluster| {
-                let (status, _) = add(cluster, 2, moved).await;
-                (status == StatusCode::OK).then_some(())
-            })
-            .await;
     }
     cluster.write(Method::PUT, "/kv/k", "after").await;
     let members = cluster.json(2, "/raft/members").await.unwrap();

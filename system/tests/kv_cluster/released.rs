@@ -9,8 +9,8 @@ use queuebench_system::{
 };
 
 use crate::{
-    cluster::{HEAL, ONE},
-    common::{listen, released_data, wait_for},
+    cluster::{HEAL, ONE, until},
+    common::{listen, released_data},
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -41,7 +41,7 @@ async fn data_of_the_first_release_opens_whole() {
         };
         // It may not know the leader yet.
         let read = async || server.kv().read(Consistency::Linearizable, read).await.ok();
-        let (ready, new, keys) = wait_for("a linearizable read", HEAL, read).await;
+        let (ready, new, keys) = until("a linearizable read", read).await;
         assert_eq!((ready, new), (Some("yes".into()), Some("v".into())));
         for (number, value) in (1..).zip(keys) {
             let written = (number % 10 != 1).then(|| Bytes::from(format!("value é {number}")));

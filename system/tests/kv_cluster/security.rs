@@ -8,7 +8,7 @@ use queuebench_system::{
 };
 
 use crate::{
-    cluster::{Cluster, HEAL},
+    cluster::{Cluster, HEAL, until},
     common::certificates::certificates,
 };
 
@@ -92,11 +92,11 @@ async fn certificates_are_renewed_in_place_and_a_foreign_one_is_explained_once_o
     let tls = certificates(folder.path());
     let mut cluster = Cluster::start_secure(3, &[], &tls).await;
     std::fs::copy(folder.path().join("renewed.pem"), &tls.certificates).unwrap();
-    let renewed = async |cluster: &Cluster| {
+    let renewed = async || {
         let expires = cluster.metric(0, "tls_certificate_expires_timestamp_seconds").await;
         (expires == Some(4_102_444_800.0)).then_some(())
     };
-    cluster.until("the new certificate is in use", renewed).await;
+    until("the new certificate is in use", renewed).await;
 
     let leader = cluster.leader().await;
     let stranger = (leader + 1) % 3;
@@ -105,21 +105,19 @@ async fn certificates_are_renewed_in_place_and_a_foreign_one_is_explained_once_o
     certificates(folder.path());
     cluster.spawn(stranger);
     let member = format!("member={}", cluster.members[stranger].name);
-    let lines = |cluster: &Cluster, index, word: &str| {
+    let lines = |index, word: &str| {
         cluster
             .log_of(index)
             .lines()
             .filter(|line| line.contains(word) && line.contains("another authority"))
             .count()
     };
-    let explained = async |cluster: &Cluster| {
-        (lines(cluster, leader, &member) > 0 && lines(cluster, stranger, "refused our certificate") > 0)
-            .then_some(())
-    };
-    cluster.until("both sides say why", explained).await;
+    let explained =
+        async || (lines(leader, &member) > 0 && lines(stranger, "refused our certificate") > 0).then_some(());
+    until("both sides say why", explained).await;
     for _ in 0..200 {
         cluster.write_at(&[leader, (leader + 2) % 3], Method::PUT, "/kv/k", "v").await;
     }
     assert!(cluster.log_of(leader).matches("failed to send a heartbeat").count() <= 1);
-    assert_eq!(lines(&cluster, leader, &member), 1, "{}", cluster.log_of(leader));
+    assert_eq!(lines(leader, &member), 1, "{}", cluster.log_of(leader));
 }

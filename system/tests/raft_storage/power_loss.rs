@@ -15,7 +15,10 @@ use openraft::{
 };
 use proptest::prelude::*;
 use queuebench_system::raft::{
-    disk::memory::{Fault, MemoryDisk},
+    disk::{
+        Disk as _,
+        memory::{Fault, MemoryDisk},
+    },
     log::{LogConfig, LogStore, OpenError},
     types::Types,
 };
@@ -58,12 +61,12 @@ impl Model {
 
 /// Every state the log went through, record by record, and the oldest that may still be found.
 #[derive(Debug)]
-struct Trail {
+struct History {
     states: Vec<Model>,
     durable: usize,
 }
 
-impl Trail {
+impl History {
     fn new(start: Model) -> Self {
         Self { states: vec![start], durable: 0 }
     }
@@ -81,12 +84,12 @@ impl Trail {
     }
 }
 
-async fn run(disk: &MemoryDisk, steps: &[Step], trail: &mut Trail) -> std::io::Result<()> {
+async fn run(disk: &MemoryDisk, steps: &[Step], history: &mut History) -> std::io::Result<()> {
     let (mut log, handle) = open(disk).map_err(std::io::Error::other)?;
     let mut term = 1;
     let mut outcome = Ok(());
     for step in steps {
-        outcome = one(&mut log, step, &mut term, trail).await;
+        outcome = one(&mut log, step, &mut term, history).await;
         if outcome.is_err() {
             break;
         }
@@ -95,19 +98,19 @@ async fn run(disk: &MemoryDisk, steps: &[Step], trail: &mut Trail) -> std::io::R
     outcome
 }
 
-async fn one(log: &mut LogStore, step: &Step, term: &mut u64, trail: &mut Trail) -> std::io::Result<()> {
-    let mut state = trail.now();
+async fn one(log: &mut LogStore, step: &Step, term: &mut u64, history: &mut History) -> std::io::Result<()> {
+    let mut state = history.now();
     match step {
         Step::Append { count, bytes, wait } => {
             let next = state.last().map_or(0, |last| last.index + 1);
             let new: Vec<Entry> = (next..next + count).map(|index| entry(*term, index, *bytes)).collect();
             for entry in &new {
                 state.entries.push_back(entry.clone());
-                trail.reached(state.clone());
+                history.reached(state.clone());
             }
             if *wait {
                 append(log, new).await?;
-                trail.all_durable();
+                history.all_durable();
             } else {
                 log.append(new, IOFlushed::noop()).await?;
             }
@@ -115,20 +118,20 @@ async fn one(log: &mut LogStore, step: &Step, term: &mut u64, trail: &mut Trail)
         Step::Vote => {
             *term += 1;
             state.vote = Some(vote(*term));
-            trail.reached(state);
+            history.reached(state);
             log.save_vote(&vote(*term)).await?;
-            trail.all_durable();
+            history.all_durable();
         }
         Step::Commit => {
             state.committed = state.last();
-            trail.reached(state.clone());
+            history.reached(state.clone());
             log.save_committed(state.committed).await?;
         }
         Step::Truncate { back } => {
             for _ in 0..*back {
                 state.entries.pop_back();
             }
-            trail.reached(state.clone());
+            history.reached(state.clone());
             *term += 1;
             log.truncate_after(state.last()).await?;
         }
@@ -137,7 +140,7 @@ async fn one(log: &mut LogStore, step: &Step, term: &mut u64, trail: &mut Trail)
             if let Some(upto) = upto {
                 state.entries.retain(|entry| entry.log_id.index > upto.index);
                 state.purged = Some(upto);
-                trail.reached(state);
+                history.reached(state);
                 log.purge(upto).await?;
             }
         }
@@ -155,16 +158,16 @@ async fn found(disk: &MemoryDisk) -> Model {
     Model { vote, committed, purged, entries }
 }
 
-fn judge(steps: &[Step], seed: u64) {
+fn check_every_cut(steps: &[Step], seed: u64) {
     let disk = MemoryDisk::new();
-    block_on(run(&disk, steps, &mut Trail::new(Model::default()))).expect("no fault, no error");
+    block_on(run(&disk, steps, &mut History::new(Model::default()))).expect("no fault, no error");
     let total = disk.operations();
     let mut random = seed;
     for cut in 1..=total {
         let disk = MemoryDisk::new();
         disk.fail_at(cut, Fault::PowerLoss);
-        let mut trail = Trail::new(Model::default());
-        let _ = block_on(run(&disk, steps, &mut trail));
+        let mut history = History::new(Model::default());
+        let _ = block_on(run(&disk, steps, &mut history));
         let mut choose = |below| {
             random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             (random >> 33) % below
@@ -176,15 +179,15 @@ fn judge(steps: &[Step], seed: u64) {
         let disk = disk.after_power_loss(&mut choose);
         let after = block_on(found(&disk));
         assert!(
-            trail.states[trail.durable..].contains(&after),
+            history.states[history.durable..].contains(&after),
             "cut at {cut} of {total}: found {after:?}, which is no state since the last acknowledged one, {:?}",
-            trail.states[trail.durable]
+            history.states[history.durable]
         );
         // The log continues from there, and the torn tail does not reappear.
-        let mut trail = Trail::new(after);
+        let mut history = History::new(after);
         let more = [Step::Append { count: 3, bytes: 40, wait: true }, Step::Vote];
-        block_on(run(&disk, &more, &mut trail)).expect("the repaired log takes more");
-        assert_eq!(block_on(found(&disk)), trail.now());
+        block_on(run(&disk, &more, &mut history)).expect("the repaired log takes more");
+        assert_eq!(block_on(found(&disk)), history.now());
     }
 }
 
@@ -195,20 +198,24 @@ proptest! {
     /// shorter one than was acknowledged.
     #[test]
     fn nothing_acknowledged_is_lost_at_any_cut(steps in proptest::collection::vec(step(), 1..24), seed: u64) {
-        judge(&steps, seed);
+        check_every_cut(&steps, seed);
     }
+}
+
+/// A disk with a closed log of `count` entries, each flushed by itself.
+fn disk_with_entries(count: u64, bytes: usize) -> MemoryDisk {
+    let disk = MemoryDisk::new();
+    let (mut log, handle) = open(&disk).unwrap();
+    for index in 0..count {
+        block_on(append(&mut log, vec![entry(1, index, bytes)])).unwrap();
+    }
+    handle.close();
+    disk
 }
 
 #[test]
 fn damage_in_the_middle_is_refused_with_file_and_offset() {
-    let disk = MemoryDisk::new();
-    block_on(async {
-        let (mut log, handle) = open(&disk).unwrap();
-        for index in 0..5 {
-            append(&mut log, vec![entry(1, index, 100)]).await.unwrap();
-        }
-        handle.close();
-    });
+    let disk = disk_with_entries(5, 100);
     let path = Path::new("/wal/0000000000000001.log");
     // The second record: the header block, then one record of 25 + 24 + 1 + 100 bytes.
     disk.corrupt(path, 256 + 150 + 60, 0xee);
@@ -223,14 +230,7 @@ fn damage_in_the_middle_is_refused_with_file_and_offset() {
 
 #[test]
 fn the_last_record_torn_is_repaired() {
-    let disk = MemoryDisk::new();
-    block_on(async {
-        let (mut log, handle) = open(&disk).unwrap();
-        for index in 0..3 {
-            append(&mut log, vec![entry(1, index, 100)]).await.unwrap();
-        }
-        handle.close();
-    });
+    let disk = disk_with_entries(3, 100);
     disk.corrupt(Path::new("/wal/0000000000000001.log"), 256 + 2 * 150 + 60, 0xee);
     let after = block_on(found(&disk));
     assert_eq!(after.entries.iter().map(|e| e.log_id.index).collect::<Vec<_>>(), [0, 1]);
@@ -285,12 +285,12 @@ fn a_restart_after_a_failed_flush_believes_only_what_it_has_written_again() {
 }
 
 #[test]
-fn who_is_alone_waits_for_the_disk_in_place_and_learns_of_its_failure() {
+fn a_single_writer_flushes_inline_and_sees_a_disk_failure() {
     let disk = MemoryDisk::new();
     let config = LogConfig { in_place: true, segment_bytes: 1 << 16, ..small_log() };
     let (mut log, handle) = LogStore::open(Arc::new(disk.clone()), config).unwrap();
     // Whether appending this entry returns to the caller while the disk hangs.
-    let is_free = |log: &mut LogStore, index| {
+    let returns_early = |log: &mut LogStore, index| {
         disk.fail_now(Fault::Stall);
         let (back, is_back) = mpsc::channel();
         let disk = disk.clone();
@@ -318,16 +318,16 @@ fn who_is_alone_waits_for_the_disk_in_place_and_learns_of_its_failure() {
             }
         });
     };
-    assert!(is_free(&mut log, 0), "others may come");
+    assert!(returns_early(&mut log, 0), "the first flush ran inline");
     let mut next = 1;
     // More than once: where the machine is busy, a flush may look slow.
     let waits = (0..20).any(|_| {
         append_alone(&mut log, &mut next);
         next += 1;
-        !is_free(&mut log, next - 1)
+        !returns_early(&mut log, next - 1)
     });
-    assert!(waits, "nobody came");
-    assert!(is_free(&mut log, next), "the disk is slow");
+    assert!(waits, "a single writer never flushed inline");
+    assert!(returns_early(&mut log, next), "a slow disk was flushed inline");
     next += 1;
     append_alone(&mut log, &mut next);
     block_on(async {
@@ -394,7 +394,6 @@ fn a_disk_that_hangs_while_old_segments_are_removed_is_noticed() {
 
 #[test]
 fn the_power_loss_model_loses_what_was_not_synced() {
-    use queuebench_system::raft::disk::Disk;
     let disk = MemoryDisk::new();
     let file = disk.create(Path::new("/d/f")).unwrap();
     disk.sync_dir(Path::new("/d")).unwrap();
@@ -411,15 +410,7 @@ fn the_power_loss_model_loses_what_was_not_synced() {
 
 #[test]
 fn a_missing_segment_is_refused() {
-    use queuebench_system::raft::disk::Disk;
-    let disk = MemoryDisk::new();
-    block_on(async {
-        let (mut log, handle) = open(&disk).unwrap();
-        for index in 0..60 {
-            append(&mut log, vec![entry(1, index, 300)]).await.unwrap();
-        }
-        handle.close();
-    });
+    let disk = disk_with_entries(60, 300);
     let names = disk.list(Path::new("/wal")).unwrap();
     assert!(names.len() > 3);
     for name in [&names[0], &names[1]] {
