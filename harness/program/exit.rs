@@ -2,7 +2,8 @@
 
 use std::process::ExitCode;
 
-/// The program's exit codes. If several apply, the order of precedence is violated, gate, missing, failed.
+/// The program's exit codes. If several apply, the order of precedence is interrupted, violated, gate, missing,
+/// failed, usage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
     /// Done, and all verdicts hold.

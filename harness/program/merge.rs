@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, bail};
 use indexmap::IndexMap;
 use queuebench_reports::histograms::Histograms;
-use queuebench_reports::record::{self, Provisioner, Run, Subject, Verdicts};
+use queuebench_reports::record::{self, Provisioner, Run, Subject};
 
 use crate::shard::{self, ShardResult};
 
@@ -69,16 +69,7 @@ fn check_complete(shards: &[(ShardResult, Histograms)]) -> anyhow::Result<()> {
 /// Wraps a single trial in a run.
 pub(crate) fn as_run(result: &ShardResult) -> Run {
     Run {
-        format: record::FORMAT.to_owned(),
-        id: format!("{:016x}", result.trial_id),
-        started_at: String::new(),
-        finished_at: None,
         partial: result.record.partial,
-        compared: String::new(),
-        command: String::new(),
-        seed: 0,
-        profile: serde_json::Value::Null,
-        environment: record::Environment::default(),
         subjects: vec![Subject {
             name: result.subject.clone(),
             backend: String::new(),
@@ -89,12 +80,6 @@ pub(crate) fn as_run(result: &ShardResult) -> Run {
             trials: vec![result.record.trial.clone()],
             summary: IndexMap::new(),
         }],
-        comparisons: Vec::new(),
-        skipped: Vec::new(),
-        warnings: Vec::new(),
-        capacity: None,
-        gates: Vec::new(),
-        calibration: None,
-        verdicts: Verdicts::default(),
+        ..crate::run::empty_record(format!("{:016x}", result.trial_id))
     }
 }

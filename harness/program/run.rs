@@ -6,7 +6,7 @@
 //! leaves what it measured.
 
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::Context as _;
 use queuebench_reports::folder::RunFolder;
@@ -112,9 +112,6 @@ impl RunReport {
     }
 }
 
-/// How long a server may take to stop at the end.
-const STOP_DEADLINE: Duration = Duration::from_secs(15);
-
 /// Runs all trials and draws the report.
 ///
 /// # Errors
@@ -129,25 +126,17 @@ pub async fn run(spec: RunSpec, ui: &Ui, stop: &CancellationToken) -> anyhow::Re
     let folder = RunFolder::create(&spec.out, &id)?;
     ui.log_to(folder.log_file()?);
     let mut work = ActiveRun {
+        servers: Servers::new(&spec, &short_id, folder.path(), ui, stop),
+        ui: ui.clone(),
+        stop: stop.clone(),
         record: Run {
-            format: record::FORMAT.to_owned(),
-            id: id.clone(),
             started_at: started_at.to_string(),
-            finished_at: None,
-            partial: true,
             compared: spec.compared.clone(),
             command: spec.command.clone(),
             seed: spec.seed,
             profile,
             environment,
-            subjects: Vec::new(),
-            comparisons: Vec::new(),
-            skipped: Vec::new(),
-            warnings: Vec::new(),
-            capacity: None,
-            gates: Vec::new(),
-            calibration: None,
-            verdicts: record::Verdicts::default(),
+            ..empty_record(id)
         },
         histograms: Histograms::default(),
         unsaved: Histograms::default(),
@@ -163,17 +152,43 @@ pub async fn run(spec: RunSpec, ui: &Ui, stop: &CancellationToken) -> anyhow::Re
         spec,
     };
     work.spec.profile.share_trace(&work.folder.path().join("shards"))?;
-    let mut servers = Servers::new(&work.spec, &work.short_id, work.folder.path());
-    let result = work.trials(&mut servers, ui, stop).await;
+    let result = work.trials().await;
     // Stop every server that was started, also after an error.
-    servers.stop(STOP_DEADLINE, ui).await;
+    work.servers.stop().await;
     result?;
-    work.finish(ui, stop.is_cancelled())
+    work.finish()
+}
+
+/// The record of a run that has measured nothing yet.
+pub(crate) fn empty_record(id: String) -> Run {
+    Run {
+        format: record::FORMAT.to_owned(),
+        id,
+        started_at: String::new(),
+        finished_at: None,
+        partial: true,
+        compared: String::new(),
+        command: String::new(),
+        seed: 0,
+        profile: serde_json::Value::Null,
+        environment: record::Environment::default(),
+        subjects: Vec::new(),
+        comparisons: Vec::new(),
+        skipped: Vec::new(),
+        warnings: Vec::new(),
+        capacity: None,
+        gates: Vec::new(),
+        calibration: None,
+        verdicts: record::Verdicts::default(),
+    }
 }
 
 /// A run under way.
 struct ActiveRun {
     spec: RunSpec,
+    servers: Servers,
+    ui: Ui,
+    stop: CancellationToken,
     record: Run,
     histograms: Histograms,
     /// The histograms of the trials since the folder was last written.
@@ -193,17 +208,12 @@ struct ActiveRun {
 }
 
 impl ActiveRun {
-    async fn trials(
-        &mut self,
-        servers: &mut Servers,
-        ui: &Ui,
-        stop: &CancellationToken,
-    ) -> anyhow::Result<()> {
+    async fn trials(&mut self) -> anyhow::Result<()> {
         // Save now, so that a killed run leaves a record that renders.
         self.save()?;
-        servers.sweep(ui).await;
+        self.servers.sweep().await;
         let wanted = self.spec.subjects.clone();
-        servers.settle(&wanted).await;
+        self.servers.choose_store_via(&wanted).await;
         let is_one_at_a_time = matches!(self.spec.task, Task::Rounds)
             && self.spec.profile.trials == 1
             && self.spec.profile.breaks_disks();
@@ -211,29 +221,29 @@ impl ActiveRun {
         // the calibration comes between their start and their first trial.
         let calibrates_first = is_one_at_a_time || !self.spec.profile.warm_up_limit().is_zero();
         if calibrates_first {
-            self.calibrate(ui, stop).await;
+            self.calibrate().await;
         }
-        self.prepare(if is_one_at_a_time { &[] } else { &wanted }, servers, ui, stop).await;
+        self.prepare(if is_one_at_a_time { &[] } else { &wanted }).await;
         let mut ticks = CpuTicks::now();
         if is_one_at_a_time {
-            self.one_at_a_time(&wanted, servers, ui, stop).await?;
+            self.one_at_a_time(&wanted).await?;
         } else {
-            let requests = self.start_subjects(&wanted, servers, ui, stop).await?;
+            let requests = self.start_subjects(&wanted).await?;
             self.save()?;
-            if !self.missing.is_empty() || requests.is_empty() || stop.is_cancelled() {
+            if !self.missing.is_empty() || requests.is_empty() || self.stop.is_cancelled() {
                 return Ok(());
             }
             if !calibrates_first {
-                self.calibrate(ui, stop).await;
+                self.calibrate().await;
             }
             // Restart the count: minutes of building servers would dilute the stolen share.
             ticks = CpuTicks::now();
             for (at, request) in requests.iter().enumerate() {
-                self.warm_up(at, request, servers, ui, stop).await;
+                self.warm_up(at, request).await;
             }
             match self.spec.task.clone() {
-                Task::Rounds => self.rounds(&requests, servers, ui, stop).await?,
-                Task::Capacity(task) => self.search(&task, &requests, servers, ui, stop).await?,
+                Task::Rounds => self.rounds(&requests).await?,
+                Task::Capacity(task) => self.search(&task, &requests).await?,
             }
         }
         self.record.environment.cpu_stolen_share = ticks.and_then(CpuTicks::stolen_since);
@@ -241,44 +251,36 @@ impl ActiveRun {
         Ok(())
     }
 
-    async fn calibrate(&mut self, ui: &Ui, stop: &CancellationToken) {
-        match calibrate::calibrate(self.folder.path(), self.spec.seed, ui, stop).await {
+    async fn calibrate(&mut self) {
+        match calibrate::calibrate(self.folder.path(), self.spec.seed, &self.ui, &self.stop).await {
             Ok(calibration) => self.record.calibration = calibration,
             Err(failure) => self.failures.push(format!("calibration: {failure:#}")),
         }
     }
 
     /// Starts the servers of these subjects; records those that cannot be started as skipped.
-    async fn start_subjects(
-        &mut self,
-        wanted: &[SubjectRequest],
-        servers: &mut Servers,
-        ui: &Ui,
-        stop: &CancellationToken,
-    ) -> anyhow::Result<Vec<SubjectRequest>> {
+    async fn start_subjects(&mut self, wanted: &[SubjectRequest]) -> anyhow::Result<Vec<SubjectRequest>> {
         let mut ready = Vec::new();
         for request in wanted.iter().cloned() {
-            match servers.start_for(&request, ui, stop).await {
-                Ok(()) => {}
-                Err(reason) => {
-                    ui.say(&format!("skipping {}: {reason}", request.name));
-                    let is_required = |name: &str| self.spec.require.iter().any(|required| required == name);
-                    let is_missed = is_required(&request.name) || servers.absent(&request).any(is_required);
-                    let skipped = Skipped { subject: request.name, reason };
-                    self.missing.extend(is_missed.then(|| skipped.clone()));
-                    self.record.skipped.push(skipped);
-                    continue;
-                }
+            if let Err(reason) = self.servers.start_for(&request).await {
+                self.ui.say(&format!("skipping {}: {reason}", request.name));
+                let is_required = |name: &str| self.spec.require.iter().any(|required| required == name);
+                let is_missed = is_required(&request.name) || self.servers.absent(&request).any(is_required);
+                let skipped = Skipped { subject: request.name, reason };
+                self.missing.extend(is_missed.then(|| skipped.clone()));
+                self.record.skipped.push(skipped);
+                continue;
             }
             // Wrong settings are found before the first trial.
-            let config = configure_at(&request, &self.spec.profile, &servers.endpoints(&request), "probe")?;
+            let config =
+                configure_at(&request, &self.spec.profile, &self.servers.endpoints(&request), "probe")?;
             self.record.subjects.push(Subject {
                 name: request.name.clone(),
                 backend: request.backend.name().to_owned(),
-                version: servers.version(&request),
-                provisioner: servers.provisioner(&request),
+                version: self.servers.version(&request),
+                provisioner: self.servers.provisioner(&request),
                 // The requested class, until a trial reports the client's promise.
-                durability: match servers.provisioner(&request) {
+                durability: match self.servers.provisioner(&request) {
                     record::Provisioner::Embedded => record::Durability::Volatile,
                     _ => crate::shard::recorded_durability(Deployment::of(&request).durability),
                 },
@@ -286,10 +288,19 @@ impl ActiveRun {
                 trials: Vec::new(),
                 summary: indexmap::IndexMap::default(),
             });
-            self.warn_of_conditions(&request, servers);
+            self.warn_of_conditions(&request);
             ready.push(request);
         }
         Ok(ready)
+    }
+
+    /// Adds a warning to the record, about one subject or about the whole run.
+    fn warn(&mut self, code: &str, subject: Option<&str>, text: String) {
+        self.record.warnings.push(Warning {
+            code: code.to_owned(),
+            subject: subject.map(str::to_owned),
+            text,
+        });
     }
 
     /// Records a trial's consistency verdict; the run gets the worst of all trials.
@@ -298,16 +309,9 @@ impl ActiveRun {
         let worst = known.map_or(store.consistency, |known| known.max(store.consistency));
         self.record.verdicts.consistency = Some(worst.word().to_owned());
         if store.consistency != Verdict::Linearizable {
-            self.record.warnings.push(Warning {
-                code: format!("consistency-{}", store.consistency.word()),
-                subject: Some(subject.to_owned()),
-                text: format!(
-                    "of {} operations on {} keys: {}",
-                    store.operations,
-                    store.keys,
-                    store.findings.join("; ")
-                ),
-            });
+            let findings = store.findings.join("; ");
+            let text = format!("of {} operations on {} keys: {findings}", store.operations, store.keys);
+            self.warn(&format!("consistency-{}", store.consistency.word()), Some(subject), text);
         }
     }
 
@@ -352,15 +356,12 @@ impl ActiveRun {
         Ok(())
     }
 
-    fn finish(mut self, ui: &Ui, interrupted: bool) -> anyhow::Result<RunReport> {
+    fn finish(mut self) -> anyhow::Result<RunReport> {
+        let interrupted = self.stop.is_cancelled();
         self.record.finished_at = Some(jiff::Timestamp::now().to_string());
         self.record.partial = interrupted || !self.failures.is_empty();
-        for failure in &self.failures {
-            self.record.warnings.push(Warning {
-                code: "trial-failed".to_owned(),
-                subject: None,
-                text: failure.clone(),
-            });
+        for failure in self.failures.clone() {
+            self.warn("trial-failed", None, failure);
         }
         queuebench_reports::statistics::summarize(&mut self.record);
         // If a required subject is missing, no load ran and there is nothing to judge.
@@ -375,7 +376,7 @@ impl ActiveRun {
         self.folder.write_record(&self.record)?;
         self.folder.write_histograms(&self.histograms, self.started_at)?;
         let _ = std::fs::remove_dir_all(self.folder.path().join("shards"));
-        ui.stop_logging();
+        self.ui.stop_logging();
         // Rename the folder first: under its partial name, the report would show the run as interrupted.
         let folder = self.folder.finish()?;
         queuebench_reports::render::write_all(&folder).context("drawing the report")?;

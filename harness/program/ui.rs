@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use parking_lot::Mutex;
 use queuebench_reports::record::{DeliveryVerdict, Trial};
-use queuebench_testcontainers::Progress;
+use queuebench_testcontainers::{Progress, Running};
 
 use crate::event::{Event, Snapshot};
 
@@ -140,32 +140,21 @@ impl Ui {
             bar
         });
         self.note(&label);
-        self.trial_bar(label, bar, planned, false)
+        TrialBar { label, bar, planned, hidden: false, ..self.hidden() }
     }
 
     /// A trial whose progress is not shown.
     pub fn hidden(&self) -> TrialBar {
-        self.trial_bar(String::new(), None, Duration::ZERO, true)
-    }
-
-    fn trial_bar(
-        &self,
-        label: String,
-        bar: Option<ProgressBar>,
-        planned: Duration,
-        hidden: bool,
-    ) -> TrialBar {
         let state = TrialState { phase: String::new(), last_printed: Instant::now(), starts_ns: None };
-        let state = Mutex::new(state);
         TrialBar {
             ui: self.clone(),
-            label,
-            bar,
-            planned,
+            label: String::new(),
+            bar: None,
+            planned: Duration::ZERO,
             rest: Duration::ZERO,
             is_budget: false,
-            state,
-            hidden,
+            state: Mutex::new(state),
+            hidden: true,
         }
     }
 }
@@ -306,6 +295,11 @@ impl TrialBar {
             self.ui.say(&format!("{}: {line}", self.label));
         }
     }
+}
+
+/// A server's name, version and provisioner.
+pub(crate) fn server_line(server: &Running) -> String {
+    format!("{} {} ({})", server.backend().name(), server.version(), server.provisioner().name())
 }
 
 fn style(template: &str) -> ProgressStyle {

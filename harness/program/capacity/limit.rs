@@ -18,7 +18,7 @@ const LUCKY: f64 = 0.01;
 pub(super) struct Limit {
     /// Logarithm of the first candidate.
     from: f64,
-    /// Probability of each candidate under each blur.
+    /// Probability of each candidate under each of the `SPREADS`.
     weights: [Vec<f64>; SPREADS.len()],
 }
 

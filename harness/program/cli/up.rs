@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use anyhow::bail;
 use clap::Args;
 use queuebench_testcontainers::{Provisioner, Running, Server, StartOptions, start, start_cluster};
 
@@ -9,7 +10,7 @@ use super::{DurabilityArg, Usage, ViaArg, print, runtime, say, stop_on_signal};
 use crate::exit::Exit;
 use crate::program::with_own_program;
 use crate::subject::Backend;
-use crate::ui::Ui;
+use crate::ui::{Ui, server_line};
 
 /// The default number of members.
 const NODES: u8 = 3;
@@ -37,36 +38,25 @@ pub(super) struct Up {
 
 impl Up {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
+        let subject = self.subject;
         if matches!(self.durability, DurabilityArg::NodeLoss) {
-            return Err(Usage(
-                "--durability node-loss needs replicas, and `up` starts single brokers".to_owned(),
-            )
-            .into());
+            bail!(Usage("--durability node-loss needs replicas, and `up` starts single brokers".to_owned()));
         }
-        let members = Server::ALL
-            .into_iter()
-            .find(|server| server.has_members() && server.name() == self.subject.name());
+        let members =
+            Server::ALL.into_iter().find(|server| server.has_members() && server.name() == subject.name());
         if members.is_none() && self.nodes.is_some() {
-            return Err(Usage(format!(
-                "{} has no members: --nodes applies to stores and clusters",
-                self.subject
-            ))
-            .into());
+            bail!(Usage(format!("{subject} has no members: --nodes applies to stores and clusters")));
         }
-        let servers = self.subject.servers();
+        let servers = subject.servers();
         if self.port.is_some() && servers.len() > 1 {
-            let names: Vec<_> = servers.iter().map(|server| server.name()).collect();
-            let message = format!(
-                "--port applies to a single server, but {} has {}",
-                self.subject,
-                names.join(" and ")
-            );
-            return Err(Usage(format!("{message}: start each by itself")).into());
+            let names = servers.iter().map(|server| server.name()).collect::<Vec<_>>().join(" and ");
+            bail!(Usage(format!(
+                "--port applies to a single server, but {subject} has {names}: start each by itself"
+            )));
         }
         match members {
             Some(_) if self.port.is_some() => {
-                Err(Usage("--port applies to a single server; each member gets a free port".to_owned())
-                    .into())
+                bail!(Usage("--port applies to a single server; each member gets a free port".to_owned()))
             }
             Some(backend) => {
                 crate::program::build_servers_for([self.subject].into_iter())?;
@@ -102,8 +92,7 @@ impl Up {
                 return Ok(Exit::Missing);
             }
         };
-        let first = &cluster.members()[0];
-        step.done(&format!("{} {} ({})", backend.name(), first.version(), first.provisioner().name()));
+        step.done(&server_line(&cluster.members()[0]));
         for member in cluster.members() {
             print(&format!("{} {}", backend.name(), member.address()));
         }
@@ -117,7 +106,7 @@ impl Up {
         let ui = Ui::detect();
         let stop = stop_on_signal();
         let mut running: Vec<Running> = Vec::new();
-        let mut failure = None;
+        let mut has_failed = false;
         for &backend in self.subject.servers() {
             let step = ui.step(&format!("starting {}", backend.name()));
             let options = StartOptions {
@@ -133,34 +122,29 @@ impl Up {
             };
             match started {
                 Ok(server) => {
-                    step.done(&format!(
-                        "{} {} ({})",
-                        backend.name(),
-                        server.version(),
-                        server.provisioner().name()
-                    ));
+                    step.done(&server_line(&server));
                     print(&format!("{} {}", backend.name(), server.address()));
                     running.push(server);
                 }
                 Err(error) => {
                     step.fail(&error.to_string());
-                    failure = Some(error);
+                    has_failed = true;
                     break;
                 }
             }
         }
         let is_interrupted = stop.is_cancelled();
-        if failure.is_none() && !is_interrupted {
+        if !has_failed && !is_interrupted {
             say("running; Ctrl-C stops");
             stop.cancelled().await;
         }
         for server in running.iter().filter(|s| s.provisioner() != Provisioner::External) {
             server.stop(STOP_DEADLINE).await?;
         }
-        Ok(match failure {
+        Ok(match has_failed {
             _ if is_interrupted => Exit::Interrupted,
-            Some(_) => Exit::Missing,
-            None => Exit::Done,
+            true => Exit::Missing,
+            false => Exit::Done,
         })
     }
 }

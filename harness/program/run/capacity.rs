@@ -7,15 +7,13 @@ use queuebench_reports::record::{
     Capacity, CapacitySearch, DeliveryVerdict, LoadVerdict, Probe, ProbeKind, Provisioner, Trial,
 };
 use queuebench_reports::statistics::Metric;
-use tokio_util::sync::CancellationToken;
 
+use super::ActiveRun;
 use super::shards::Finished;
 use super::trial_process::TrialParams;
-use super::{ActiveRun, Servers};
 use crate::capacity::{Bounds, Search, Verdict};
 use crate::profile::{Consumers, Model, Phase, Profile, RateShape};
 use crate::subject::SubjectRequest;
-use crate::ui::Ui;
 use crate::units::{Rate, Span};
 
 /// What a search looks for, and how.
@@ -76,22 +74,19 @@ impl ActiveRun {
         &mut self,
         task: &CapacityTask,
         requests: &[SubjectRequest],
-        servers: &Servers,
-        ui: &Ui,
-        stop: &CancellationToken,
     ) -> anyhow::Result<()> {
         let started = Instant::now();
         let mut searches: Vec<SubjectSearch> =
             requests.iter().map(|_| SubjectSearch::new(task.bounds)).collect();
         let mut round = 0;
         let mut number = 0;
-        while searches.iter().any(SubjectSearch::is_searching) && !stop.is_cancelled() {
+        while searches.iter().any(|search| search.next().is_some()) && !self.stop.is_cancelled() {
             for position in 0..requests.len() {
                 let at = (position + round) % requests.len();
                 if started.elapsed() >= task.time_limit.mul_f64(SEARCHING_SHARE) {
                     searches[at].search.skip_to_confirmation();
                 }
-                let (Some((rate, kind)), false) = (searches[at].next(), stop.is_cancelled()) else {
+                let (Some((rate, kind)), false) = (searches[at].next(), self.stop.is_cancelled()) else {
                     continue;
                 };
                 number += 1;
@@ -104,8 +99,8 @@ impl ActiveRun {
                     profile: &profile,
                 };
                 let title = format!("[{number}] {}, {} at {}", request.name, word(kind), per_second(rate));
-                let bar = ui.work(title, profile.planned_duration());
-                match self.pass(request, &pass, servers, &bar, stop).await {
+                let bar = self.ui.work(title, profile.planned_duration());
+                match self.pass(request, &pass, &bar).await {
                     Ok(finished) => {
                         self.shares_of_others.extend(finished.usage.share_of_others());
                         let provisioner = self.record.subjects[at].provisioner;
@@ -149,10 +144,6 @@ impl SubjectSearch {
 
     fn next(&self) -> Option<(f64, ProbeKind)> {
         self.search.next().filter(|_| self.failures < FAILURES_MAX)
-    }
-
-    fn is_searching(&self) -> bool {
-        self.next().is_some()
     }
 
     fn take(&mut self, probe: Probe, verdict: Verdict, mut finished: Finished) {

@@ -2,7 +2,7 @@
 
 use queuebench_reports::record::Warning;
 
-use super::{ActiveRun, Servers};
+use super::ActiveRun;
 use crate::profile::Fault;
 use crate::subject::{Backend, SubjectRequest};
 use crate::victim::Victim;
@@ -29,46 +29,36 @@ pub(super) fn other_processes(shares: &[f64]) -> Option<Warning> {
 }
 
 impl ActiveRun {
-    pub(super) fn warn_of_conditions(&mut self, request: &SubjectRequest, servers: &Servers) {
-        self.warn_of_faults_left_out(request, servers);
+    pub(super) fn warn_of_conditions(&mut self, request: &SubjectRequest) {
+        self.warn_of_faults_left_out(request);
         self.warn_of_one_shard(request);
-        for text in servers.breakable(request).iter().filter_map(|set| set.server().shrunk()) {
-            self.record.warnings.push(Warning {
-                code: "subject".to_owned(),
-                subject: Some(request.name.clone()),
-                text,
-            });
+        let servers: Vec<_> = self.servers.breakable(request).iter().map(|set| set.server()).collect();
+        for text in servers.into_iter().filter_map(|server| server.shrunk()) {
+            self.warn("subject", Some(&request.name), text);
         }
         let is_first = self.record.subjects.len() == 1;
         if is_first && self.spec.profile.breaks_disks() {
-            self.record.warnings.push(Warning {
-                code: "simulated-disk".to_owned(),
-                subject: None,
-                text: "The servers kept their data on a file system in user space, so that it could be broken. Their \
-                       latencies are higher than on the plain disk.".to_owned(),
-            });
+            let text = "The servers kept their data on a file system in user space, so that it could be broken. Their \
+                        latencies are higher than on the plain disk.";
+            self.warn("simulated-disk", None, text.to_owned());
         }
     }
 
     /// Some subjects cannot be shared by several processes.
-    fn warn_of_one_shard(&mut self, request: &SubjectRequest) {
+    fn warn_of_one_shard(&mut self, SubjectRequest { name, backend, .. }: &SubjectRequest) {
         let shards = self.spec.profile.shards;
-        if shards > 1 && request.backend.takes_one_shard() {
-            self.record.warnings.push(Warning {
-                code: "one-shard-only".to_owned(),
-                subject: Some(request.name.clone()),
-                text: format!(
-                    "{} can be loaded from one process only, so it had one shard where {shards} were asked for, \
-                     each with all of the profile's producers and consumers.",
-                    request.name
-                ),
-            });
+        if shards > 1 && backend.takes_one_shard() {
+            let text = format!(
+                "{name} can be loaded from one process only, so it had one shard where {shards} were asked for, \
+                 each with all of the profile's producers and consumers."
+            );
+            self.warn("one-shard-only", Some(name), text);
         }
     }
 
     /// A fault can only hit a server that we started.
-    fn warn_of_faults_left_out(&mut self, request: &SubjectRequest, servers: &Servers) {
-        let breakable = servers.breakable(request);
+    fn warn_of_faults_left_out(&mut self, request: &SubjectRequest) {
+        let breakable = self.servers.breakable(request);
         let faults = &self.spec.profile.faults;
         let hits = |fault: &&Fault| {
             breakable.iter().any(|set| set.victims(fault) > 0)
@@ -77,16 +67,11 @@ impl ActiveRun {
         };
         let left_out = faults.iter().filter(|fault| !hits(fault)).count();
         if left_out > 0 {
-            self.record.warnings.push(Warning {
-                code: "fault-not-applied".to_owned(),
-                subject: Some(request.name.clone()),
-                text: format!(
-                    "{} ran its trials without {left_out} of {} faults: this run started no server that \
-                     they target.",
-                    request.name,
-                    faults.len()
-                ),
-            });
+            let (name, all) = (&request.name, faults.len());
+            let text = format!(
+                "{name} ran its trials without {left_out} of {all} faults: this run started no server that they target."
+            );
+            self.warn("fault-not-applied", Some(name), text);
         }
     }
 }

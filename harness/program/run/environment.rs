@@ -68,12 +68,12 @@ fn os_release() -> String {
 async fn container_engine() -> Option<ContainerEngine> {
     let mut client = Command::new("docker");
     client.args(["version", "--format", "{{.Server.Version}}"]);
-    let version = answer(client, ENGINE_LIMIT).await?;
+    let version = output_of(client, ENGINE_LIMIT).await?;
     Some(ContainerEngine { name: "docker".to_owned(), version })
 }
 
 /// A program's output; `None` if it fails, prints nothing or does not finish within `limit`.
-async fn answer(mut program: Command, limit: Duration) -> Option<String> {
+async fn output_of(mut program: Command, limit: Duration) -> Option<String> {
     let output = timeout(limit, program.kill_on_drop(true).output()).await.ok()?.ok()?;
     let text = String::from_utf8_lossy(&output.stdout).trim().to_owned();
     (output.status.success() && !text.is_empty()).then_some(text)
@@ -118,10 +118,10 @@ mod tests {
             shell
         };
         let minute = Duration::from_secs(60);
-        assert_eq!(answer(shell("echo 27.3.1"), minute).await.as_deref(), Some("27.3.1"));
-        assert_eq!(answer(shell("echo 27.3.1; exit 1"), minute).await, None);
+        assert_eq!(output_of(shell("echo 27.3.1"), minute).await.as_deref(), Some("27.3.1"));
+        assert_eq!(output_of(shell("echo 27.3.1; exit 1"), minute).await, None);
         let asked = std::time::Instant::now();
-        assert_eq!(answer(shell("exec sleep 60"), Duration::from_millis(50)).await, None);
+        assert_eq!(output_of(shell("exec sleep 60"), Duration::from_millis(50)).await, None);
         assert!(asked.elapsed() < minute / 2);
     }
 }

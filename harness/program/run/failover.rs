@@ -44,10 +44,9 @@ pub(super) async fn kill_and_restart(
     }
     sleep_until(died + lasts).await;
     let hooks = nodes.hooks(&others).await;
-    let all_nodes: Vec<_> = (0..nodes.count()).collect();
     let restarted = Instant::now();
     server.restart().await?;
-    let returned = nodes.agreement(&all_nodes, RETURN_LIMIT).await.map(|_| restarted.elapsed());
+    let returned = nodes.wait_for_agreement(RETURN_LIMIT).await.then(|| restarted.elapsed());
     let seconds = |span: Duration| span.as_secs_f64();
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     Ok(Failover {

@@ -44,11 +44,8 @@ static KINDS: [Kind; 3] = [
 
 /// Adds a gate result for each subject and resource. A resource that could not be observed fails its gate.
 pub(super) fn judge(run: &mut Run) {
-    let results = run
-        .subjects
-        .iter()
-        .flat_map(|subject| KINDS.iter().map(move |kind| (subject, kind)))
-        .map(|(subject, kind)| {
+    for subject in &run.subjects {
+        for kind in &KINDS {
             // The worst of all trials.
             let growths = subject.trials.iter().map(|trial| growth(trial, kind));
             let worst = growths.reduce(|a, b| match (a, b) {
@@ -56,29 +53,21 @@ pub(super) fn judge(run: &mut Run) {
                 _ => None,
             });
             let worst = worst.flatten();
-            GateResult {
+            let holds = worst.is_some_and(|(grown, allowed)| grown <= allowed);
+            let passed = holds && run.verdicts.gate.as_deref() != Some("failed");
+            run.verdicts.gate = Some(if passed { "passed" } else { "failed" }.to_owned());
+            run.gates.push(GateResult {
                 gate: kind.gate.to_owned(),
                 subject: subject.name.clone(),
                 phase: "trial".to_owned(),
                 metric: kind.metric.to_owned(),
                 value: worst.map(|(grown, _)| grown),
                 limit: worst.map(|(_, allowed)| allowed),
-                holds: worst.is_some_and(|(grown, allowed)| grown <= allowed),
+                holds,
                 baseline: None,
-            }
-        })
-        .collect();
-    add(run, results);
-}
-
-/// Adds results to the run's gates; a failed one fails the run's verdict.
-fn add(run: &mut Run, results: Vec<GateResult>) {
-    if results.is_empty() {
-        return;
+            });
+        }
     }
-    let broken = run.verdicts.gate.as_deref() == Some("failed") || results.iter().any(|result| !result.holds);
-    run.verdicts.gate = Some(if broken { "failed" } else { "passed" }.to_owned());
-    run.gates.extend(results);
 }
 
 /// The observed and the allowed growth; `None` if the resource was not observed long enough.
@@ -107,7 +96,7 @@ fn median(values: &[u64]) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use queuebench_reports::record::{Delivery, DeliveryVerdict, Promise, Resources, Series};
+    use queuebench_reports::record::Series;
 
     /// A trial of a hundred windows, of which the phase takes all.
     fn trial(rss_bytes: impl Fn(u64) -> Option<u64>) -> Trial {
@@ -125,32 +114,9 @@ mod tests {
             "end_to_end_us": queuebench_reports::record::Latency::default(),
         });
         Trial {
-            index: 0,
-            position: 0,
             phases: vec![serde_json::from_value(phase).unwrap()],
-            delivery: Delivery {
-                attempted: 0,
-                acknowledged: 0,
-                rejected: 0,
-                unknown: 0,
-                received: 0,
-                lost: 0,
-                duplicated: 0,
-                reordered: 0,
-                reordered_redelivered: 0,
-                corrupted: 0,
-                stray: 0,
-                resurrected: 0,
-                drain_deadline_passed: false,
-                promise: Promise { delivery: "at-least-once".to_owned(), ordered_per_key: false },
-                verdict: DeliveryVerdict::Kept,
-                violations: Vec::new(),
-            },
-            resources: Resources::default(),
-            faults: Vec::new(),
             series: Series { window_s: 1.0, windows: (0..100).map(window).collect() },
-            backlog: None,
-            deaths: Vec::new(),
+            ..crate::run::sampler::tests::trial(0)
         }
     }
 

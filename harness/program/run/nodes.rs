@@ -4,19 +4,15 @@
 //! removed when they have stopped; their logs stay with the run.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::time::Duration;
 
-use anyhow::Context as _;
 use futures_util::future::join_all;
 use queuebench_testcontainers as containers;
 use tokio::time::{Instant, sleep};
 
+use super::Servers;
 use crate::cluster::ClusterConfig;
 use crate::cluster::view::{self, View};
-use crate::program::with_own_program;
-
-const BACKEND: containers::Server = containers::Server::Cluster;
 
 /// How long the nodes may take to agree on all members and partitions.
 const FORM_LIMIT: Duration = Duration::from_secs(60);
@@ -31,22 +27,14 @@ pub(super) struct Nodes {
     replication_factor: usize,
 }
 
-/// How nodes are started.
-pub(super) struct NodeOptions<'a> {
-    pub(super) via: containers::Via,
-    /// The prefix of their log names.
-    pub(super) name: &'a str,
-    pub(super) run_label: &'a str,
-    pub(super) logs: &'a Path,
-    /// Whether faults must be able to cut the links between nodes.
-    pub(super) cuttable: bool,
-    pub(super) breakable_disk: bool,
-}
-
 impl Nodes {
     /// Starts the nodes that `config` describes, fills in their endpoints, and waits until they agree on all
     /// partitions.
-    pub(super) async fn start(config: &mut ClusterConfig, how: &NodeOptions<'_>) -> anyhow::Result<Self> {
+    pub(super) async fn start(
+        config: &mut ClusterConfig,
+        name: &str,
+        servers: &Servers,
+    ) -> anyhow::Result<Self> {
         let arguments = [
             ("partition-count", config.partitions.to_string()),
             ("replication-factor", config.replication_factor.to_string()),
@@ -55,25 +43,17 @@ impl Nodes {
             ("health-failures", config.health_failures.to_string()),
         ];
         let options = containers::StartOptions {
-            via: how.via,
-            run_label: how.run_label.to_owned(),
-            name: Some(how.name.to_owned()),
-            log_dir: Some(how.logs.to_owned()),
             arguments: arguments.map(|(flag, value)| format!("--{flag}={value}")).into(),
-            cuttable: how.cuttable,
-            breakable_disk: how.breakable_disk,
-            ..with_own_program(BACKEND, containers::StartOptions::from_env(BACKEND))
+            ..servers.node_options(name)
         };
         let count = usize::from(config.nodes);
-        let cluster = containers::start_cluster(BACKEND, count, &options).await?;
+        let cluster = containers::start_cluster(containers::Server::Cluster, count, &options).await?;
         config.endpoints =
             cluster.members().iter().map(|member| member.direct_address().to_owned()).collect();
-        let all = Self { cluster, replication_factor: usize::from(config.replication_factor) };
-        let all_nodes: Vec<_> = (0..count).collect();
-        all.agreement(&all_nodes, FORM_LIMIT)
-            .await
-            .with_context(|| format!("the nodes of {} did not agree within {FORM_LIMIT:?}", how.name))?;
-        Ok(all)
+        let nodes = Self { cluster, replication_factor: usize::from(config.replication_factor) };
+        let agreed = nodes.wait_for_agreement(FORM_LIMIT).await;
+        anyhow::ensure!(agreed, "the nodes of {name} did not agree within {FORM_LIMIT:?}");
+        Ok(nodes)
     }
 
     /// The underlying cluster, for injecting faults.
@@ -115,16 +95,14 @@ impl Nodes {
         view::agree(views, &ids, self.replication_factor)
     }
 
-    /// Waits until these nodes agree that they are the members; returns how long it took.
-    pub(super) async fn agreement(&self, members: &[usize], limit: Duration) -> Option<Duration> {
+    /// Waits until all nodes agree that they are the members; false if `limit` passes first.
+    pub(super) async fn wait_for_agreement(&self, limit: Duration) -> bool {
+        let members: Vec<_> = (0..self.count()).collect();
         let began = Instant::now();
         loop {
-            let views = self.views(members).await;
-            if self.agree(&views, members) {
-                return Some(began.elapsed());
-            }
-            if began.elapsed() >= limit {
-                return None;
+            let agreed = self.agree(&self.views(&members).await, &members);
+            if agreed || began.elapsed() >= limit {
+                return agreed;
             }
             sleep(POLL_INTERVAL).await;
         }

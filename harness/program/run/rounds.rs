@@ -4,15 +4,12 @@
 use std::time::Instant;
 
 use queuebench_reports::answer::{Undecided, imprecise, undecided};
-use queuebench_reports::record::Warning;
 use queuebench_reports::statistics::{TRIALS_MIN, summarize};
-use tokio_util::sync::CancellationToken;
 
+use super::ActiveRun;
 use super::trial_process::TrialParams;
-use super::{ActiveRun, STOP_DEADLINE, Servers};
 use crate::profile::Profile;
 use crate::subject::SubjectRequest;
-use crate::ui::Ui;
 
 /// Upper bound on the rounds of `auto`, whatever the time budget.
 const ROUNDS_MAX: u32 = 100;
@@ -28,25 +25,18 @@ struct TrialSlot {
 }
 
 impl ActiveRun {
-    pub(super) async fn rounds(
-        &mut self,
-        requests: &[SubjectRequest],
-        servers: &Servers,
-        ui: &Ui,
-        stop: &CancellationToken,
-    ) -> anyhow::Result<()> {
+    pub(super) async fn rounds(&mut self, requests: &[SubjectRequest]) -> anyhow::Result<()> {
+        let mut subjects: Vec<usize> = (0..requests.len()).collect();
         if self.spec.profile.trials != Profile::AUTO_TRIALS {
-            let all_subjects: Vec<usize> = (0..requests.len()).collect();
             for round in 0..self.spec.profile.trials {
-                self.round(round, &all_subjects, requests, servers, ui, stop).await?;
+                self.round(round, &subjects, requests).await?;
             }
             return Ok(());
         }
-        let mut subjects: Vec<usize> = (0..requests.len()).collect();
         for round in 0..ROUNDS_MAX {
             let begun = Instant::now();
-            self.round(round, &subjects, requests, servers, ui, stop).await?;
-            if stop.is_cancelled() || (round as usize) + 1 < TRIALS_MIN {
+            self.round(round, &subjects, requests).await?;
+            if self.stop.is_cancelled() || (round as usize) + 1 < TRIALS_MIN {
                 continue;
             }
             let mut so_far = self.record.clone();
@@ -65,7 +55,7 @@ impl ActiveRun {
                 break;
             }
             let names: Vec<&str> = pending.iter().map(|one| one.what.as_str()).collect();
-            ui.say(&format!("{state}: {}; {} s left", names.join("; "), left.as_secs()));
+            self.ui.say(&format!("{state}: {}; {} s left", names.join("; "), left.as_secs()));
             // A subject needs no more trials once all its comparisons are decided and precise enough.
             subjects.retain(|subject| open.iter().chain(&too_wide).any(|one| one.subjects.contains(subject)));
         }
@@ -78,44 +68,28 @@ impl ActiveRun {
         round: u32,
         subjects: &[usize],
         requests: &[SubjectRequest],
-        servers: &Servers,
-        ui: &Ui,
-        stop: &CancellationToken,
     ) -> anyhow::Result<()> {
         for position in 0..subjects.len() {
             let at = subjects[(position + round as usize) % subjects.len()];
             let slot = TrialSlot { at, round, position, round_size: subjects.len() };
-            self.trial(&requests[at], slot, servers, ui, stop).await?;
+            self.trial(&requests[at], slot).await?;
         }
         Ok(())
     }
 
     /// Runs a single round in which only one subject's servers are up at a time. A server that recovers from a disk
     /// fault needs the cores that dozens of idle ones would take.
-    pub(super) async fn one_at_a_time(
-        &mut self,
-        wanted: &[SubjectRequest],
-        servers: &mut Servers,
-        ui: &Ui,
-        stop: &CancellationToken,
-    ) -> anyhow::Result<()> {
+    pub(super) async fn one_at_a_time(&mut self, wanted: &[SubjectRequest]) -> anyhow::Result<()> {
         for (position, one) in wanted.chunks(1).enumerate() {
-            if stop.is_cancelled() || !self.missing.is_empty() {
+            if self.stop.is_cancelled() || !self.missing.is_empty() {
                 break;
             }
             let at = self.record.subjects.len();
-            if let Some(request) = self.start_subjects(one, servers, ui, stop).await?.first() {
-                self.warm_up(at, request, servers, ui, stop).await;
-                self.trial(
-                    request,
-                    TrialSlot { at, round: 0, position, round_size: wanted.len() },
-                    servers,
-                    ui,
-                    stop,
-                )
-                .await?;
+            if let Some(request) = self.start_subjects(one).await?.first() {
+                self.warm_up(at, request).await;
+                self.trial(request, TrialSlot { at, round: 0, position, round_size: wanted.len() }).await?;
             }
-            servers.stop(STOP_DEADLINE, ui).await;
+            self.servers.stop().await;
         }
         Ok(())
     }
@@ -124,11 +98,8 @@ impl ActiveRun {
         &mut self,
         request: &SubjectRequest,
         TrialSlot { at, round, position, round_size }: TrialSlot,
-        servers: &Servers,
-        ui: &Ui,
-        stop: &CancellationToken,
     ) -> anyhow::Result<()> {
-        if stop.is_cancelled() {
+        if self.stop.is_cancelled() {
             return Ok(());
         }
         let rounds = Some(self.spec.profile.trials).filter(|trials| *trials != Profile::AUTO_TRIALS);
@@ -136,13 +107,14 @@ impl ActiveRun {
         let total = rounds.map_or(0, |rounds| rounds as usize * round_size);
         self.trials_begun += 1;
         let number = self.trials_begun;
-        let bar = ui.trial(&request.name, round + 1, number, total, self.spec.profile.planned_duration());
+        let bar =
+            self.ui.trial(&request.name, round + 1, number, total, self.spec.profile.planned_duration());
         let left = self.spec.profile.budget.0.saturating_sub(self.begun.elapsed());
         let bar = if rounds.is_none() { bar.within(left) } else { bar };
         let position = u32::try_from(position)?;
         let pass =
             TrialParams { label: round.to_string(), index: round, position, profile: &self.spec.profile };
-        match self.pass(request, &pass, servers, &bar, stop).await {
+        match self.pass(request, &pass, &bar).await {
             Ok(finished) => {
                 self.shares_of_others.extend(finished.usage.share_of_others());
                 let trial = &finished.result.record.trial;
@@ -162,15 +134,12 @@ impl ActiveRun {
 
     fn warn_budget_spent(&mut self, open: &[Undecided]) {
         let names: Vec<&str> = open.iter().map(|one| one.what.as_str()).collect();
-        self.record.warnings.push(Warning {
-            code: "budget-spent".to_owned(),
-            subject: None,
-            text: format!(
-                "The budget of {} ran out before these comparisons were decided: {}. A longer --budget may \
-                 decide them.",
-                self.spec.profile.budget,
-                names.join("; ")
-            ),
-        });
+        let text = format!(
+            "The budget of {} ran out before these comparisons were decided: {}. A longer --budget may \
+             decide them.",
+            self.spec.profile.budget,
+            names.join("; ")
+        );
+        self.warn("budget-spent", None, text);
     }
 }

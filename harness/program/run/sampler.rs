@@ -13,6 +13,7 @@ use queuebench_reports::record::{Trial, Usage};
 use crate::clock::{self, Nanos};
 
 /// Watches the processes of a trial.
+#[derive(Default)]
 pub(super) struct Sampler {
     /// The subject's processes.
     pids: Vec<i32>,
@@ -56,23 +57,8 @@ impl Sampler {
     /// Four samples a second; each costs a few system calls.
     pub(super) const INTERVAL: Duration = Duration::from_millis(250);
 
-    pub(super) fn new(pids: &[i32]) -> Self {
-        Self {
-            pids: pids.to_vec(),
-            last: HashMap::new(),
-            harness: HashMap::new(),
-            user_ticks: HashMap::new(),
-            has_forks: false,
-            traffic: Traffic::default(),
-            samples: Vec::new(),
-            tasks: None,
-        }
-    }
-
-    /// Records this task count with every sample.
-    pub(super) fn with_tasks(mut self, tasks: Option<Arc<AtomicU64>>) -> Self {
-        self.tasks = tasks;
-        self
+    pub(super) fn new(pids: Vec<i32>, tasks: Option<Arc<AtomicU64>>) -> Self {
+        Self { pids, tasks, ..Self::default() }
     }
 
     /// Discards the samples taken before the load begins.
@@ -151,10 +137,9 @@ impl Sampler {
     }
 }
 
+#[expect(clippy::cast_precision_loss, reason = "CPU ticks of one process stay far below 2^53")]
 fn cpu_s(stat: &Stat) -> f64 {
-    #[expect(clippy::cast_precision_loss, reason = "CPU ticks of one process stay far below 2^53")]
-    let cpu_s = (stat.utime + stat.stime) as f64 / procfs::ticks_per_second() as f64;
-    cpu_s
+    (stat.utime + stat.stime) as f64 / procfs::ticks_per_second() as f64
 }
 
 impl TrialUsage {
@@ -226,7 +211,7 @@ impl TrialUsage {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use queuebench_queue::{DeliveryPromise, Durability, Promise};
     use queuebench_reports::record::{Resources, Series, Window};
 
@@ -234,7 +219,7 @@ mod tests {
     use crate::ledger::Ledger;
 
     /// A trial in which nothing was sent, with windows of 100 ms.
-    fn trial(windows: usize) -> Trial {
+    pub(in crate::run) fn trial(windows: usize) -> Trial {
         let promise = Promise {
             delivery: DeliveryPromise::AtLeastOnce,
             ordered_per_key: false,
@@ -257,7 +242,7 @@ mod tests {
     #[test]
     fn the_record_says_whether_the_subject_could_be_watched() {
         let resources = |pids: &[i32]| {
-            let mut sampler = Sampler::new(pids);
+            let mut sampler = Sampler::new(pids.to_vec(), None);
             sampler.begin();
             let mut trial = trial(0);
             sampler.finish().fill(&mut trial, clock::now());

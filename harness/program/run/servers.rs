@@ -12,10 +12,12 @@ use super::RunSpec;
 use super::nemesis::ServerSet;
 use crate::program::with_own_program;
 use crate::subject::{Backend, Deployment, Endpoints, SubjectRequest};
-use crate::ui::Ui;
+use crate::ui::{self, Ui};
 
 /// All servers of a run.
 pub(super) struct Servers {
+    ui: Ui,
+    stop: CancellationToken,
     via: containers::Via,
     /// The servers that were given by address.
     given: Vec<(containers::Server, containers::External)>,
@@ -58,10 +60,20 @@ const STORE_NODES: usize = 3;
 
 /// How long a server at a given address may take to answer.
 const EXTERNAL_LIMIT: Duration = Duration::from_secs(10);
+/// How long a server may take to stop at the end.
+const STOP_DEADLINE: Duration = Duration::from_secs(15);
 
 impl Servers {
-    pub(super) fn new(spec: &RunSpec, run_label: &str, folder: &Path) -> Self {
+    pub(super) fn new(
+        spec: &RunSpec,
+        run_label: &str,
+        folder: &Path,
+        ui: &Ui,
+        stop: &CancellationToken,
+    ) -> Self {
         Self {
+            ui: ui.clone(),
+            stop: stop.clone(),
             via: spec.via,
             given: spec.servers.clone(),
             store_via: spec.profile.degrades_links().then_some(containers::Via::Native),
@@ -75,16 +87,16 @@ impl Servers {
     }
 
     /// Removes the leftovers of killed runs, so that they do not disturb this one.
-    pub(super) async fn sweep(&self, ui: &Ui) {
+    pub(super) async fn sweep(&self) {
         let cache = containers::StartOptions::default().cache_dir;
         for what in containers::sweep(&cache).await {
-            ui.say(&format!("left behind by a killed run: {what}"));
+            self.ui.say(&format!("left behind by a killed run: {what}"));
         }
     }
 
     /// Decides how to start the stores among `requests`: all in containers or all as child processes, because the two
     /// have different network paths to the client.
-    pub(super) async fn settle(&mut self, requests: &[SubjectRequest]) {
+    pub(super) async fn choose_store_via(&mut self, requests: &[SubjectRequest]) {
         if self.via != containers::Via::Auto {
             return;
         }
@@ -109,8 +121,22 @@ impl Servers {
     }
 
     /// How the nodes of a cluster subject are started: as children, unless containers are asked for.
-    pub(super) fn nodes_via(&self) -> containers::Via {
+    fn nodes_via(&self) -> containers::Via {
         if self.via == containers::Via::Docker { self.via } else { containers::Via::Native }
+    }
+
+    /// The options for the nodes of a cluster subject. `name` is the prefix of their log names.
+    pub(super) fn node_options(&self, name: &str) -> containers::StartOptions {
+        let backend = containers::Server::Cluster;
+        containers::StartOptions {
+            via: self.nodes_via(),
+            run_label: self.run_label.clone(),
+            name: Some(name.to_owned()),
+            log_dir: Some(self.logs.clone()),
+            cuttable: self.cuttable,
+            breakable_disk: self.breakable_disks,
+            ..with_own_program(backend, containers::StartOptions::from_env(backend))
+        }
     }
 
     /// One future for each kind of server that `requests` need, which builds or pulls it if it is missing. A single
@@ -118,7 +144,6 @@ impl Servers {
     pub(super) fn builds(
         &self,
         requests: &[SubjectRequest],
-        ui: &Ui,
     ) -> Vec<impl Future<Output = Result<containers::Server, Box<Entry>>> + use<>> {
         let mut wanted: Vec<(containers::Server, Deployment)> = Vec::new();
         for request in requests {
@@ -132,7 +157,7 @@ impl Servers {
             wanted.clear();
         }
         let build = |(backend, deployment): (containers::Server, Deployment)| {
-            let ui = ui.clone();
+            let ui = self.ui.clone();
             let progress = containers::Progress::new(move |text| ui.say(text));
             let options = containers::StartOptions { progress, ..self.options_for(backend, &deployment, "") };
             async move {
@@ -161,17 +186,11 @@ impl Servers {
     ///
     /// # Errors
     /// Why a server cannot be started, in a sentence.
-    pub(super) async fn start_for(
-        &mut self,
-        request: &SubjectRequest,
-        ui: &Ui,
-        stop: &CancellationToken,
-    ) -> Result<(), String> {
+    pub(super) async fn start_for(&mut self, request: &SubjectRequest) -> Result<(), String> {
         for &backend in request.backend.servers() {
             if self.find(backend, request).is_none() {
                 let deployment = Deployment::of(request);
-                let server =
-                    Box::pin(self.start(backend, &deployment, &request.plain_name(), ui, stop)).await;
+                let server = Box::pin(self.start(backend, &deployment, &request.plain_name())).await;
                 self.running.push(Entry { backend, deployment, server });
                 self.named.push(backend);
             }
@@ -226,10 +245,8 @@ impl Servers {
         backend: containers::Server,
         deployment: &Deployment,
         subject: &str,
-        ui: &Ui,
-        stop: &CancellationToken,
     ) -> Result<Started, String> {
-        let step = ui.step(&format!("starting {}", backend.name()));
+        let step = self.ui.step(&format!("starting {}", backend.name()));
         let options = containers::StartOptions {
             progress: step.progress(),
             ..self.options_for(backend, deployment, subject)
@@ -251,14 +268,12 @@ impl Servers {
         };
         let started = tokio::select! {
             started = starting => started,
-            () = stop.cancelled() => Err("interrupted".to_owned()),
+            () = self.stop.cancelled() => Err("interrupted".to_owned()),
         };
         match &started {
             Ok(started) => {
                 let members = started.set().members();
-                let text = members.first().map_or_else(String::new, |server| {
-                    format!("{} {} ({})", backend.name(), server.version(), server.provisioner().name())
-                });
+                let text = members.first().map(ui::server_line).unwrap_or_default();
                 let of = if members.len() > 1 { format!(", {} nodes", members.len()) } else { String::new() };
                 step.done(&format!("{text}{of}"));
             }
@@ -348,17 +363,17 @@ impl Servers {
     }
 
     /// Stops all of them.
-    pub(super) async fn stop(&mut self, deadline: Duration, ui: &Ui) {
+    pub(super) async fn stop(&mut self) {
         for entry in self.running.drain(..) {
             let stopped = match entry.server {
                 Ok(Started::One(server)) if server.provisioner() != containers::Provisioner::External => {
-                    server.stop(deadline).await
+                    server.stop(STOP_DEADLINE).await
                 }
-                Ok(Started::Cluster(cluster)) => cluster.stop(deadline).await,
+                Ok(Started::Cluster(cluster)) => cluster.stop(STOP_DEADLINE).await,
                 Ok(Started::One(_)) | Err(_) => Ok(()),
             };
             if let Err(error) = stopped {
-                ui.say(&format!("stopping {}: {error}", entry.backend.name()));
+                self.ui.say(&format!("stopping {}: {error}", entry.backend.name()));
             }
         }
     }

@@ -76,7 +76,7 @@ pub(super) async fn run_shards(
     let mut running = 1_usize;
     let mut coordinator = (of > 1).then(|| ShardCoordinator::new(&spec.profile, of, Instant::now()));
 
-    let mut sampler = Sampler::new(&pids()).with_tasks(tasks.clone());
+    let mut sampler = Sampler::new(pids(), tasks.clone());
     sampler.watch_harness(shards[0].pid());
     let mut warnings = Vec::new();
     let (origin, started) = oneshot::channel();

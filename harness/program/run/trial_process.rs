@@ -4,11 +4,11 @@ use anyhow::Context as _;
 use queuebench_queue::Durability;
 use queuebench_reports::record;
 
-use super::nodes::{NodeOptions, Nodes};
+use super::ActiveRun;
+use super::nodes::Nodes;
 use super::services::{Services, TaskWatch};
 use super::shards::{Finished, TrialContext, run_shards};
 use super::timeline::Timeline;
-use super::{ActiveRun, Servers};
 use crate::cluster::ClusterConfig;
 use crate::plan::mix;
 use crate::profile::Profile;
@@ -16,7 +16,6 @@ use crate::shard::ShardSpec;
 use crate::subject::{Deployment, Endpoints, SubjectConfig, SubjectRequest, configure_at};
 use crate::ui::TrialBar;
 use crate::victim::Victim;
-use tokio_util::sync::CancellationToken;
 
 /// The parameters of one pass.
 #[derive(Debug)]
@@ -37,14 +36,13 @@ impl ActiveRun {
         &self,
         request: &SubjectRequest,
         pass: &TrialParams<'_>,
-        servers: &Servers,
         bar: &TrialBar,
-        stop: &CancellationToken,
     ) -> anyhow::Result<Finished> {
+        let Self { servers, stop, .. } = self;
         let name = format!("qb-{}-{}-{}", self.short_id, request.plain_name(), pass.label);
         let mut config = configure_at(request, pass.profile, &servers.endpoints(request), &name)?;
         let services = self.services(&mut config, &servers.endpoints(request), &name).await?;
-        let nodes = self.nodes(&mut config, &name, servers, bar).await?;
+        let nodes = self.nodes(&mut config, &name, bar).await?;
         let trial_id = self.trial_id(request, &pass.label);
         let spec = ShardSpec {
             index: pass.index,
@@ -127,21 +125,12 @@ impl ActiveRun {
         &self,
         config: &mut serde_json::Value,
         name: &str,
-        servers: &Servers,
         bar: &TrialBar,
     ) -> anyhow::Result<Option<Nodes>> {
         let Some(settings) = config.get("cluster") else { return Ok(None) };
         let mut cluster: ClusterConfig = serde_json::from_value(settings.clone())?;
         bar.remark(&format!("starting {} nodes", cluster.nodes));
-        let how = NodeOptions {
-            via: servers.nodes_via(),
-            name,
-            run_label: &self.short_id,
-            logs: &self.folder.path().join("logs"),
-            cuttable: self.spec.profile.cuts(),
-            breakable_disk: self.spec.profile.breaks_disks(),
-        };
-        let nodes = Nodes::start(&mut cluster, &how).await?;
+        let nodes = Nodes::start(&mut cluster, name, &self.servers).await?;
         *config = serde_json::json!({ "cluster": cluster });
         Ok(Some(nodes))
     }

@@ -6,14 +6,13 @@
 
 use std::time::{Duration, Instant};
 
-use queuebench_reports::record::{Trial, Warning};
+use queuebench_reports::record::Trial;
 use tokio_util::sync::CancellationToken;
 
+use super::ActiveRun;
 use super::trial_process::TrialParams;
-use super::{ActiveRun, Servers};
 use crate::profile::{Consumers, Model, Phase, Profile, RateShape};
 use crate::subject::SubjectRequest;
-use crate::ui::Ui;
 use crate::units::Span;
 
 /// Time that the phases of a pass share. In a shorter pass, the new topic's start-up would dominate the p95.
@@ -58,16 +57,9 @@ pub(super) struct WarmUp {
 
 impl ActiveRun {
     /// Warms up the subject at index `at` of the record, if it keeps its servers between trials.
-    pub(super) async fn warm_up(
-        &mut self,
-        at: usize,
-        request: &SubjectRequest,
-        servers: &Servers,
-        ui: &Ui,
-        stop: &CancellationToken,
-    ) {
+    pub(super) async fn warm_up(&mut self, at: usize, request: &SubjectRequest) {
         let Some(WarmUp { passes, took_s, is_settled }) =
-            self.warm_up_passes(request, "warm", stop, servers, ui, stop).await
+            self.warm_up_passes(request, "warm", &self.stop).await
         else {
             return;
         };
@@ -76,16 +68,13 @@ impl ActiveRun {
         subject.settings.insert("harness.warm_up_s".to_owned(), took.into());
         subject.settings.insert("harness.warm_up_settled".to_owned(), is_settled.into());
         // A short test runs too few passes to show whether the subject has settled.
-        if !is_settled && passes >= STABLE_PASSES && !stop.is_cancelled() {
-            self.record.warnings.push(Warning {
-                code: "not-warm".to_owned(),
-                subject: Some(request.name.clone()),
-                text: format!(
-                    "{} had not settled after {took_s:.0} s of load, so its first trials may be slower than \
-                     the others: a longer warm_up in the profile gives it more time.",
-                    request.name
-                ),
-            });
+        if !is_settled && passes >= STABLE_PASSES && !self.stop.is_cancelled() {
+            let text = format!(
+                "{} had not settled after {took_s:.0} s of load, so its first trials may be slower than \
+                 the others: a longer warm_up in the profile gives it more time.",
+                request.name
+            );
+            self.warn("not-warm", Some(&request.name), text);
         }
     }
 
@@ -96,22 +85,19 @@ impl ActiveRun {
         request: &SubjectRequest,
         label: &str,
         enough: &CancellationToken,
-        servers: &Servers,
-        ui: &Ui,
-        stop: &CancellationToken,
     ) -> Option<WarmUp> {
         let limit = self.spec.profile.warm_up_limit();
-        if limit.is_zero() || request.backend.servers().is_empty() || stop.is_cancelled() {
+        if limit.is_zero() || request.backend.servers().is_empty() || self.stop.is_cancelled() {
             return None;
         }
         let profile = &warm_up_profile(&self.spec.profile)?;
-        let bar = ui.work(format!("{}, warming up", request.name), limit);
+        let bar = self.ui.work(format!("{}, warming up", request.name), limit);
         let begun = Instant::now();
         let mut settling = SteadyStateDetector::default();
         let mut passes = 0;
         while !settling.is_settled() && (passes == 0 || begun.elapsed() < limit) && !enough.is_cancelled() {
             let pass = TrialParams { label: format!("{label}-{passes}"), index: 0, position: 0, profile };
-            match self.pass(request, &pass, servers, &bar, stop).await {
+            match self.pass(request, &pass, &bar).await {
                 Ok(finished) => {
                     let mut trial = finished.result.record.trial;
                     finished.usage.fill(&mut trial, finished.result.record.started_ns);
