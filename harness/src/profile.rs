@@ -158,7 +158,7 @@ impl Profile {
         let mut profile: Self = toml::from_str(text).map_err(|e| ProfileError::of_toml(origin, text, &e))?;
         profile.source = error::Source::new(origin, text);
         profile.workload.adopt_trace(profile.source.has("workload", "keys"));
-        match validate::problems(&profile).into_iter().next() {
+        match validate::first_problem(&profile) {
             Some(problem) => Err(ProfileError::of_problem(origin, text, &problem)),
             None => Ok(profile),
         }
@@ -169,7 +169,7 @@ impl Profile {
     /// # Errors
     /// The first broken rule.
     pub fn check(&self) -> Result<(), ProfileError> {
-        match validate::problems(self).into_iter().next() {
+        match validate::first_problem(self) {
             Some(problem) => Err(ProfileError::of_problem(&format!("profile {}", self.name), "", &problem)),
             None => Ok(()),
         }

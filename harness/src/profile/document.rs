@@ -2,7 +2,6 @@
 //! remarks.
 
 use std::cell::RefCell;
-use std::str::FromStr;
 
 use indexmap::IndexMap;
 use saphyr_parser::{Event, Parser, ScalarStyle, StrInput};
@@ -169,7 +168,7 @@ impl<'a> Table<'a> {
 
     /// A count, a size or a time.
     pub(super) fn number(&self, key: &str) -> Result<Option<u32>, ProfileError> {
-        let number = self.parsed(key, WHOLE)?;
+        let number = self.float(key, WHOLE)?;
         #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "whole and in range")]
         let whole = |number: f64| {
             let fits = number.fract() == 0.0 && (0.0..=f64::from(u32::MAX)).contains(&number);
@@ -181,7 +180,7 @@ impl<'a> Table<'a> {
 
     pub(super) fn share(&self, key: &str) -> Result<Option<f64>, ProfileError> {
         let wants = "must be a number from 0 to 1";
-        match self.parsed(key, wants)? {
+        match self.float(key, wants)? {
             Some(share) if !(0.0..=1.0).contains(&share) => Err(self.about(key, wants)),
             share => Ok(share),
         }
@@ -196,7 +195,7 @@ impl<'a> Table<'a> {
         }
     }
 
-    fn parsed<T: FromStr>(&self, key: &str, wants: &str) -> Result<Option<T>, ProfileError> {
+    fn float(&self, key: &str, wants: &str) -> Result<Option<f64>, ProfileError> {
         let Some(text) = self.text(key)? else { return Ok(None) };
         // YAML lets digits be grouped: 1_000_000.
         text.replace('_', "").parse().map(Some).map_err(|_| self.about(key, wants))

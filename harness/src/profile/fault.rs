@@ -165,11 +165,6 @@ impl FaultTarget {
             Self::All => "all",
         }
     }
-
-    /// The named server, or `None` if the target is a member role.
-    fn server(self) -> Option<Server> {
-        if let Self::Server(server) = self { Some(server) } else { None }
-    }
 }
 
 impl Serialize for FaultTarget {
@@ -223,7 +218,7 @@ impl Fault {
 
     /// The member role that it targets, if it targets one.
     pub fn member(&self) -> Option<FaultTarget> {
-        self.target.filter(|target| target.server().is_none())
+        self.target.filter(|target| !matches!(target, FaultTarget::Server(_)))
     }
 
     /// Whether both faults could be active on the same server at the same time.

@@ -92,8 +92,8 @@ fn profile(options: &Table<'_>, path: &str) -> Result<Profile, ProfileError> {
     let mut profile = import::profile(&name, format!("k6 options \"{name}\""), workload);
     profile.phases = scenarios.iter().flat_map(|scenario| scenario.phases.clone()).collect();
     profile.gates = thresholds::gates(options, &scenarios)?;
-    match validate::problems(&profile).first() {
-        Some(problem) => Err(of_problem(problem, &scenarios, options)),
+    match validate::first_problem(&profile) {
+        Some(problem) => Err(of_problem(&problem, &scenarios, options)),
         None => Ok(profile),
     }
 }

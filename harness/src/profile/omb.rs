@@ -68,7 +68,7 @@ fn profile(table: &Table<'_>, path: &str) -> Result<Profile, ProfileError> {
         profile.window = Span(Duration::from_millis(period.into()));
     }
     phases::add(table, &mut profile)?;
-    match validate::problems(&profile).into_iter().next() {
+    match validate::first_problem(&profile) {
         Some(problem) => Err(table.about(key_of(&problem), &problem.message)),
         None => Ok(profile),
     }

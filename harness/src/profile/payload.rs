@@ -57,24 +57,24 @@ pub enum Payload {
 }
 
 impl Payload {
+    /// The size of every message, if the profile states it.
+    pub(super) fn size(&self) -> Option<Size> {
+        match self {
+            Self::Fixed { size } | Self::Random { size, .. } | Self::Json { size } => Some(*size),
+            Self::File { size, .. } | Self::Trace { size, .. } => *size,
+        }
+    }
+
     /// The length of the longest message with this payload, envelope included. Reads the payload file.
     ///
     /// # Errors
     /// When the file cannot be read or is too long for a message.
     pub(super) fn longest(&self, trace: Option<&Recording>) -> Result<Size, ProfileError> {
-        let body = match self {
-            Self::Fixed { size }
-            | Self::Random { size, .. }
-            | Self::Json { size }
-            | Self::File { size: Some(size), .. }
-            | Self::Trace { size: Some(size), .. } => {
-                self.read_file()?;
-                return Ok(*size);
-            }
-            Self::File { .. } => self.read_file()?.map_or(0, |content| content.len()),
-            Self::Trace { .. } => trace.map_or(0, Recording::longest),
-        };
-        Ok(Size((body + envelope::LEN) as u64))
+        let content = self.read_file()?;
+        Ok(self.size().unwrap_or_else(|| {
+            let body = content.map_or_else(|| trace.map_or(0, Recording::longest), |content| content.len());
+            Size((body + envelope::LEN) as u64)
+        }))
     }
 
     /// The content of the payload file, if there is one, fitted to the message size.
@@ -115,8 +115,9 @@ pub(crate) fn fitted(content: &[u8], size: Option<Size>) -> Cow<'_, [u8]> {
     }
 }
 
+/// The table form of a payload.
 #[derive(Deserialize)]
-#[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
+#[serde(remote = "Payload", tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
 enum Table {
     Fixed {
         size: Size,
@@ -159,13 +160,7 @@ impl<'de> Deserialize<'de> for Payload {
             }
 
             fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Payload, A::Error> {
-                Ok(match Table::deserialize(MapAccessDeserializer::new(map))? {
-                    Table::Fixed { size } => Payload::Fixed { size },
-                    Table::Random { size, random_ratio } => Payload::Random { size, random_ratio },
-                    Table::Json { size } => Payload::Json { size },
-                    Table::File { path, size } => Payload::File { path, size },
-                    Table::Trace { path, size } => Payload::Trace { path, size },
-                })
+                Table::deserialize(MapAccessDeserializer::new(map))
             }
         }
 

@@ -1,5 +1,6 @@
 //! Reads text files in UTF-8, with or without a byte order mark, or in UTF-16, as Windows and spreadsheets save them.
 
+use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
@@ -18,10 +19,9 @@ pub(super) fn open(path: &Path) -> io::Result<Box<dyn BufRead>> {
     file.consume(mark_len);
     Ok(match utf16 {
         None => Box::new(file),
-        Some(unit) => Box::new(BufReader::with_capacity(
-            BLOCK,
-            Utf16 { file, unit, high: None, text: Vec::new(), at: 0 },
-        )),
+        Some(unit) => {
+            Box::new(BufReader::with_capacity(BLOCK, Utf16 { file, unit, high: None, text: VecDeque::new() }))
+        }
     })
 }
 
@@ -38,17 +38,16 @@ pub(super) fn read(path: &Path) -> io::Result<String> {
 }
 
 /// Text in UTF-16, read as UTF-8.
-struct Utf16<R> {
-    file: R,
+struct Utf16 {
+    file: BufReader<File>,
     unit: fn([u8; 2]) -> u16,
     /// A high surrogate whose low surrogate is in the next block.
     high: Option<u16>,
-    text: Vec<u8>,
-    /// How much of `text` was read.
-    at: usize,
+    /// Decoded and not yet read.
+    text: VecDeque<u8>,
 }
 
-impl<R: Read> Utf16<R> {
+impl Utf16 {
     fn next_block(&mut self) -> io::Result<()> {
         let mut block = Vec::with_capacity(BLOCK);
         self.file.by_ref().take(BLOCK as u64).read_to_end(&mut block)?;
@@ -67,20 +66,17 @@ impl<R: Read> Utf16<R> {
         if !is_last {
             self.high = units.pop_if(|unit| (0xd800..0xdc00).contains(unit));
         }
-        self.text = String::from_utf16(&units).map_err(|_| broken())?.into_bytes();
-        self.at = 0;
+        self.text = String::from_utf16(&units).map_err(|_| broken())?.into_bytes().into();
         Ok(())
     }
 }
 
-impl<R: Read> Read for Utf16<R> {
+impl Read for Utf16 {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.at == self.text.len() {
+        if self.text.is_empty() {
             self.next_block()?;
         }
-        let length = (&self.text[self.at..]).read(buffer)?;
-        self.at += length;
-        Ok(length)
+        self.text.read(buffer)
     }
 }
 

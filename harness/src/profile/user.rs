@@ -63,17 +63,11 @@ pub(super) fn rules(profile: &Profile, check: &mut dyn FnMut(bool, &[&str], &str
         check(unique && !user.name.is_empty(), &at("name"), "must be there and unique among the users");
         check(user.weight >= 1, &at("weight"), "must be at least 1");
         check(user.think.from <= user.think.to, &at("think"), "must not have `from` over `to`");
-        let sized = match user.payload {
+        let sized = match &user.payload {
             // Trace records are tied to the plan's slots, which users do not have.
             None => !matches!(workload.payload, Payload::Trace { .. }),
-            Some(Payload::File { size: None, .. }) => true,
-            Some(
-                Payload::Fixed { size }
-                | Payload::Random { size, .. }
-                | Payload::Json { size }
-                | Payload::File { size: Some(size), .. },
-            ) => (envelope::LEN as u64..=512 << 10).contains(&size.0),
             Some(Payload::Trace { .. }) => false,
+            Some(own) => own.size().is_none_or(|size| (envelope::LEN as u64..=512 << 10).contains(&size.0)),
         };
         let least = Size(envelope::LEN as u64);
         check(sized, &at("payload"), &format!("must have a size from {least} to 512KiB, or be a file"));

@@ -30,14 +30,14 @@ const MAX_PARTITIONS: u32 = 10_000;
 /// The most messages in a phase with Poisson arrivals, whose due times are precomputed at eight bytes each.
 const MAX_LISTED: u32 = 20_000_000;
 
-/// Every broken rule, in the order of the document.
-pub(super) fn problems(profile: &Profile) -> Vec<Problem> {
-    let mut found = Vec::new();
-    let mut check = |kept: bool, path: &[&str], message: &str| {
-        if !kept {
+/// The first broken rule, in the order of the document.
+pub(super) fn first_problem(profile: &Profile) -> Option<Problem> {
+    let mut found = None;
+    let mut check = |holds: bool, path: &[&str], message: &str| {
+        if !holds && found.is_none() {
             let path =
                 path.iter().map(|step| step.parse().map_or(Step::Key((*step).to_owned()), Step::Index));
-            found.push(Problem { path: path.collect(), message: message.to_owned() });
+            found = Some(Problem { path: path.collect(), message: message.to_owned() });
         }
     };
 
@@ -114,7 +114,7 @@ pub(super) fn problems(profile: &Profile) -> Vec<Problem> {
         let index = position.to_string();
         let at = |key: &'static str| ["phase", index.as_str(), key];
         let first = profile.phases.iter().position(|p| p.name == phase.name);
-        check(first.is_some_and(|f| f.to_string() == index), &at("name"), "must be unique among the phases");
+        check(first == Some(position), &at("name"), "must be unique among the phases");
         let named = !phase.name.is_empty()
             && phase.name.chars().count() <= 40
             && phase.name.chars().all(is_name_char);
@@ -261,14 +261,7 @@ fn payload_problem(payload: &Payload, has_trace: bool) -> Option<String> {
             None => {}
         }
     }
-    let size = match payload {
-        Payload::Fixed { size }
-        | Payload::Random { size, .. }
-        | Payload::Json { size }
-        | Payload::File { size: Some(size), .. }
-        | Payload::Trace { size: Some(size), .. } => size.0,
-        Payload::File { size: None, .. } | Payload::Trace { size: None, .. } => return None,
-    };
+    let Size(size) = payload.size()?;
     if size < envelope::LEN as u64 {
         let least = Size(envelope::LEN as u64);
         return Some(format!("must be at least {least}, since every message carries its proof of origin"));

@@ -41,8 +41,8 @@ pub struct Workload {
 impl Workload {
     /// Expands a payload's trace path into `trace`, with the format from the extension and the default field names. If
     /// the profile sets no `keys`, messages use the trace's keys.
-    pub(super) fn adopt_trace(&mut self, says_keys: bool) {
-        let has_keys = !says_keys || self.keys == Keys::Trace;
+    pub(super) fn adopt_trace(&mut self, sets_keys: bool) {
+        let has_keys = !sets_keys || self.keys == Keys::Trace;
         if self.trace.is_none()
             && let Payload::Trace { path, .. } = &mut self.payload
             && let Some(source) = path.as_deref().and_then(|p| TraceSource::at(p, has_keys))
@@ -50,7 +50,7 @@ impl Workload {
             self.trace = Some(source);
             *path = None;
         }
-        if !says_keys && self.trace.as_ref().is_some_and(|trace| trace.key.is_some()) {
+        if !sets_keys && self.trace.as_ref().is_some_and(|trace| trace.key.is_some()) {
             self.keys = Keys::Trace;
         }
     }

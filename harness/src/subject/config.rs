@@ -1,7 +1,5 @@
 //! A subject's settings as a trial's process reads them.
 
-use std::collections::BTreeMap;
-
 use queuebench_queue::kafka::KafkaConfig;
 use queuebench_queue::nats::NatsConfig;
 use queuebench_queue::{CompositeConfig, MemoryConfig, QueueConfig};
@@ -70,7 +68,7 @@ impl Serialize for SubjectConfig {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match (self, self.queue()) {
             (_, Some(queue)) => queue.serialize(serializer),
-            (Self::Pipeline(pipeline), _) => BTreeMap::from([(PIPELINE, pipeline)]).serialize(serializer),
+            (Self::Pipeline(pipeline), _) => serializer.collect_map([(PIPELINE, pipeline)]),
             (_, None) => serializer.serialize_str(NULL),
         }
     }

@@ -64,7 +64,12 @@ pub(crate) struct Opening<'a, T> {
 
 impl<T: Task> Opening<'_, T> {
     fn with<Q: Queue>(self, one: impl Fn(u16) -> Result<Q, QueueError>) -> Result<T::Output, QueueError> {
-        Ok(self.task.run(open(self.topics, self.runtime, one)?))
+        let mut opened: Vec<Arc<Q>> = Vec::new();
+        for topic in self.topics {
+            let queue = one(topic).inspect_err(|_| discard(&erase(&opened), self.runtime))?;
+            opened.push(Arc::new(queue));
+        }
+        Ok(self.task.run(opened))
     }
 }
 
@@ -79,24 +84,6 @@ impl<T: Task> Visit for Opening<'_, T> {
             block_on(runtime, C::connect(config))
         })
     }
-}
-
-fn open<Q: Queue>(
-    topics: Range<u16>,
-    runtime: &tokio::runtime::Runtime,
-    one: impl Fn(u16) -> Result<Q, QueueError>,
-) -> Result<Vec<Arc<Q>>, QueueError> {
-    let mut opened: Vec<Arc<Q>> = Vec::new();
-    for topic in topics {
-        match one(topic) {
-            Ok(queue) => opened.push(Arc::new(queue)),
-            Err(error) => {
-                discard(&erase(&opened), runtime);
-                return Err(error);
-            }
-        }
-    }
-    Ok(opened)
 }
 
 /// Closes and removes queues. Errors are ignored, since the caller reports an earlier one.

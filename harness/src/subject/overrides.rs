@@ -108,18 +108,16 @@ impl Source<'_> {
     /// Attributes a rejected setting to the profile if the profile sets it. Otherwise it came from a flag or an
     /// address.
     pub(super) fn refuse_setting(self, error: QueueError) -> SettingsError {
-        let QueueError::Setting { backend, setting, reason } = &error else {
-            return SettingsError::Queue { subject: self.request.name.clone(), source: error };
-        };
-        let own: Vec<&str> = setting.split('.').collect();
-        let overrides = &self.request.overrides;
-        let of_child = overrides.get(*backend).and_then(toml::Value::as_table);
-        let (table, keys) = match of_child {
-            Some(table) => (table, [&[*backend], &own[..]].concat()),
-            None => (overrides, own.clone()),
-        };
-        if table.contains_key(own[0]) {
-            return self.refuse_key(&keys, reason);
+        if let QueueError::Setting { backend, setting, reason } = &error {
+            let own: Vec<&str> = setting.split('.').collect();
+            let overrides = &self.request.overrides;
+            let (table, keys) = match overrides.get(*backend).and_then(toml::Value::as_table) {
+                Some(of_child) => (of_child, [&[*backend], &own[..]].concat()),
+                None => (overrides, own.clone()),
+            };
+            if table.contains_key(own[0]) {
+                return self.refuse_key(&keys, reason);
+            }
         }
         SettingsError::Queue { subject: self.request.name.clone(), source: error }
     }

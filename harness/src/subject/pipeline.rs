@@ -241,17 +241,18 @@ impl Queue for Pipeline {
 
     async fn effective_settings(&self) -> Result<BTreeMap<String, String>, QueueError> {
         let ids = self.ids.tally();
-        Ok([
+        let mut settings = BTreeMap::new();
+        for (name, count) in [
             ("ids.matched", ids.matched),
             ("ids.mismatched", ids.mismatched),
             ("ids.accepted_only", ids.accepted_only),
             ("ids.processed_only", ids.processed_only),
             ("results.failed", self.counters.failed.load(Ordering::Relaxed)),
             ("client.reconnects", self.counters.reconnects.load(Ordering::Relaxed)),
-        ]
-        .into_iter()
-        .map(|(name, count)| (name.to_owned(), count.to_string()))
-        .collect())
+        ] {
+            settings.insert(name.to_owned(), count.to_string());
+        }
+        Ok(settings)
     }
 
     async fn close(&self, _deadline: Duration) -> Result<(), QueueError> {

@@ -83,10 +83,10 @@ pub fn configure_at(
     let source = Source { request, profile };
     let deployment = Deployment::check(source)?;
     if request.backend.is_store() {
-        return configure_store(request, profile, &endpoints.running, name);
+        return configure_store(source, &endpoints.running, name);
     }
     if request.backend == Backend::Cluster {
-        return configure_cluster(request, profile, name);
+        return configure_cluster(source, name);
     }
     if let Some(queue) = request.backend.of_pipeline() {
         // The processor uses an external server's stream or topic as it is, so the replica count cannot be verified.
@@ -95,7 +95,7 @@ pub fn configure_at(
         if deployment.replicas > 1 && is_foreign {
             return Err(source.refuse("a pipeline has replicas only on servers that the run starts"));
         }
-        return pipeline(request, profile, queue);
+        return pipeline(source, queue);
     }
     let spec = QueueSpec {
         name,
@@ -155,47 +155,40 @@ fn queue(backend: Backend, endpoints: &Endpoints<'_>, spec: QueueSpec<'_>) -> Op
 
 /// The pipeline's settings. The addresses of its services are filled in when they run.
 #[inline]
-fn pipeline(request: &SubjectRequest, profile: &Profile, queue: Backend) -> Result<Value, SettingsError> {
-    let source = Source { request, profile };
-    let refuse = |reason: String| source.refuse(reason);
+fn pipeline(source: Source<'_>, queue: Backend) -> Result<Value, SettingsError> {
+    let Source { request, profile } = source;
     let promised =
         if queue.is_embedded() { Durability::Volatile } else { Deployment::of(request).usual_durability() };
     if request.durability.is_some_and(|wanted| wanted != promised) {
-        return Err(refuse(format!("what {} acknowledges survives {promised:?}", request.backend)));
+        return Err(source.refuse(format!("what {} acknowledges survives {promised:?}", request.backend)));
     }
     if profile.workload.groups > 1 {
-        return Err(refuse("a pipeline processes each message once: `workload.groups` must be 1".to_owned()));
+        return Err(source.refuse("a pipeline processes each message once: `workload.groups` must be 1"));
     }
     if profile.workload.topics > 1 {
-        return Err(refuse("a pipeline has one input topic: `workload.topics` must be 1".to_owned()));
+        return Err(source.refuse("a pipeline has one input topic: `workload.topics` must be 1"));
     }
-    let config = serde_json::to_value(PipelineConfig::over(queue)).map_err(|e| refuse(e.to_string()))?;
+    let config = serde_json::to_value(PipelineConfig::over(queue)).map_err(|e| source.refuse(e))?;
     let config: PipelineConfig = source.read_over(config)?;
-    config.validate().map_err(refuse)?;
-    serde_json::to_value(SubjectConfig::Pipeline(config)).map_err(|e| refuse(e.to_string()))
+    config.validate().map_err(|e| source.refuse(e))?;
+    serde_json::to_value(SubjectConfig::Pipeline(config)).map_err(|e| source.refuse(e))
 }
 
 /// The settings of a store, as JSON that [`StoreConfig`] reads, under the key `store`.
 #[inline]
-fn configure_store(
-    request: &SubjectRequest,
-    profile: &Profile,
-    members: &[&Running],
-    name: &str,
-) -> Result<Value, SettingsError> {
-    let source = Source { request, profile };
-    let refuse = |reason: String| source.refuse(reason);
+fn configure_store(source: Source<'_>, members: &[&Running], name: &str) -> Result<Value, SettingsError> {
+    let Source { request, profile } = source;
     if request.durability.is_some_and(|wanted| wanted != Durability::PowerLoss) {
-        return Err(refuse(
-            "both stores flush before they answer: what they acknowledge survives power-loss".to_owned(),
-        ));
+        return Err(
+            source.refuse("both stores flush before they answer: what they acknowledge survives power-loss")
+        );
     }
     if profile.workload.keys == Keys::None {
-        return Err(refuse("a store needs keys in the profile's workload".to_owned()));
+        return Err(source.refuse("a store needs keys in the profile's workload"));
     }
     for phase in &profile.phases {
         StoreOperation::of_phase(phase.operation.as_deref())
-            .map_err(|reason| refuse(format!("phase `{}`: {reason}", phase.name)))?;
+            .map_err(|reason| source.refuse(format!("phase `{}`: {reason}", phase.name)))?;
     }
     let store = serde_json::json!({
         "api": request.backend.name(),
@@ -209,32 +202,27 @@ fn configure_store(
 /// The settings of a cluster, as JSON that [`ClusterConfig`] reads, under the key `cluster`. The nodes' addresses are
 /// filled in when they run.
 #[inline]
-fn configure_cluster(
-    request: &SubjectRequest,
-    profile: &Profile,
-    name: &str,
-) -> Result<Value, SettingsError> {
-    let source = Source { request, profile };
-    let refuse = |reason: String| source.refuse(reason);
+fn configure_cluster(source: Source<'_>, name: &str) -> Result<Value, SettingsError> {
+    let Source { request, profile } = source;
     if request.durability.is_some_and(|wanted| wanted != Durability::PowerLoss) {
-        return Err(refuse(
-            "a cluster flushes before it answers: what it acknowledges survives power-loss".to_owned(),
-        ));
+        return Err(
+            source.refuse("a cluster flushes before it answers: what it acknowledges survives power-loss")
+        );
     }
     if profile.workload.keys == Keys::None {
-        return Err(refuse("a cluster needs keys in the profile's workload".to_owned()));
+        return Err(source.refuse("a cluster needs keys in the profile's workload"));
     }
     if profile.faults.iter().any(|fault| fault.target.is_none()) {
-        return Err(refuse("a fault must name the node: `target` is follower or leader".to_owned()));
+        return Err(source.refuse("a fault must name the node: `target` is follower or leader"));
     }
     for phase in &profile.phases {
         ClusterOperation::of_phase(phase.operation.as_deref())
-            .map_err(|reason| refuse(format!("phase `{}`: {reason}", phase.name)))?;
+            .map_err(|reason| source.refuse(format!("phase `{}`: {reason}", phase.name)))?;
     }
     if let Some(key) = ClusterConfig::PLACES.iter().find(|key| request.overrides.contains_key(**key)) {
-        return Err(refuse(format!("`{key}` is filled in for each trial")));
+        return Err(source.refuse(format!("`{key}` is filled in for each trial")));
     }
     let typed: ClusterConfig = source.read_over(serde_json::json!({ "prefix": name }))?;
-    typed.validate().map_err(refuse)?;
+    typed.validate().map_err(|e| source.refuse(e))?;
     Ok(serde_json::json!({ "cluster": typed }))
 }

@@ -72,7 +72,7 @@ impl Records<'_> {
         }
         let mut record = serde_json::Deserializer::from_str(text);
         let Found { time, key, payload } =
-            FieldExtractor(self.fields).deserialize(&mut record).map_err(|e| e.to_string())?;
+            record.deserialize_map(FieldExtractor(self.fields)).map_err(|e| e.to_string())?;
         let missing = |name: &str| {
             let names = serde_json::from_str::<serde_json::Map<String, Value>>(text).unwrap_or_default();
             format!("the field `{name}` is missing{}", did_you_mean(name, names.keys().map(String::as_str)))
@@ -153,14 +153,6 @@ struct Found<'de> {
 }
 
 struct FieldExtractor<'a>(&'a Fields<'a>);
-
-impl<'de> DeserializeSeed<'de> for FieldExtractor<'_> {
-    type Value = Found<'de>;
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Found<'de>, D::Error> {
-        deserializer.deserialize_map(self)
-    }
-}
 
 impl<'de> Visitor<'de> for FieldExtractor<'_> {
     type Value = Found<'de>;
