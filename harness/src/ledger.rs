@@ -4,7 +4,7 @@
 //! ([`ConsumerLedger`]). Nothing is shared while the load runs; [`Ledger::judge`] joins them afterwards. A sequence
 //! costs one bit per set ([`SeqSet`]), so 100 million messages stay below 40 MB.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use queuebench_queue as queue;
 use queuebench_reports::record::{Delivery, DeliveryVerdict, Promise};
@@ -60,8 +60,11 @@ impl Ledger {
     /// Counts the messages by outcome and checks the counts against `promise`. Each of the `groups` consumer groups
     /// must receive all acknowledged messages. Order is checked only if it is promised for this number of consumers.
     pub fn judge(&self, promise: queue::Promise, groups: u16) -> Delivery {
-        let memberships = self.consumers.iter().map(|c| (c.topic(), c.group()));
-        let alone = memberships.clone().collect::<BTreeSet<_>>().len() == memberships.count();
+        let alone = self.consumers.iter().enumerate().all(|(at, one)| {
+            self.consumers[..at]
+                .iter()
+                .all(|other| (other.topic(), other.group()) != (one.topic(), one.group()))
+        });
         let promise = queue::Promise {
             ordered_per_key: promise.ordered_per_key && (alone || promise.ordered_among_consumers),
             ..promise
@@ -140,9 +143,9 @@ impl Ledger {
 
     /// Positions of a log at which readers found different messages.
     fn diverged(&self) -> u64 {
-        let topics: BTreeSet<u16> = self.consumers.iter().map(ConsumerLedger::topic).collect();
+        let last_topic = self.consumers.iter().map(ConsumerLedger::topic).max().unwrap_or(0);
         let readers = |topic| self.consumers.iter().filter(move |it| it.topic() == topic).map(|it| &it.log);
-        topics.into_iter().map(|topic| LogView::diverged(readers(topic))).sum()
+        (0..=last_topic).map(|topic| LogView::diverged(readers(topic))).sum()
     }
 
     /// How often a reader went back in a log without a redelivery flag. At-least-once delivery allows it.

@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 use crate::clock::Nanos;
 use crate::event::Event;
 use crate::plan::Plan;
+use crate::runtime::{block_on, on_this_thread};
 use crate::trial::{TrialError, TrialOutcome, TrialSpec};
 
 mod coordinator;
@@ -84,6 +85,9 @@ pub trait Worker: 'static {
     fn leave(self) -> Self::Leaves;
 }
 
+/// The result of one worker of the subject `O`.
+type Leaves<O> = <<O as Operate>::Worker as Worker>::Leaves;
+
 /// The result of a trial: the record so far, and each worker's result.
 #[derive(Debug)]
 pub struct OperationOutcome<L> {
@@ -104,7 +108,7 @@ pub fn run<O: Operate>(
     stop: &CancellationToken,
     events: &mut dyn FnMut(Event),
 ) -> Result<OperationOutcome<<O::Worker as Worker>::Leaves>, TrialError> {
-    coordinator::run(subject, plan, spec, stop, events)
+    block_on(&on_this_thread()?, coordinator::run_phases(subject, plan, spec, stop, events))
 }
 
 /// Sums the counts of all phases into a delivery without receivers.

@@ -38,6 +38,7 @@ mod workers;
 pub use arrival::Arrival;
 #[doc(hidden)]
 pub use consumer::subscription;
+pub(crate) use coordinator::run_erased;
 pub use outcome::{ShardRecord, TrialOutcome};
 pub(crate) use topic::{Topic, erase};
 
@@ -156,19 +157,6 @@ pub fn run_topics<Q: Queue>(
     events: &mut dyn FnMut(Event),
 ) -> Result<TrialOutcome, TrialError> {
     run_erased(&erase(topics), plan, spec, stop, orders, events)
-}
-
-/// As [`run_topics`].
-pub(crate) fn run_erased(
-    topics: &[Arc<dyn Topic>],
-    plan: &Arc<Plan>,
-    spec: &TrialSpec,
-    stop: &CancellationToken,
-    orders: Option<mpsc::Receiver<Order>>,
-    events: &mut dyn FnMut(Event),
-) -> Result<TrialOutcome, TrialError> {
-    assert_eq!(topics.len(), usize::from(spec.profile.workload.topics), "one queue for each topic");
-    coordinator::Coordinator::new(topics, plan, spec, stop)?.run(orders, events)
 }
 
 #[cfg(test)]

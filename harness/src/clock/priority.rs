@@ -123,7 +123,7 @@ mod tests {
         let (sender, receiver) = mpsc::channel();
         std::thread::spawn(move || {
             share_one_processor();
-            let _precedence = RealtimePriority::new(Pacing::Sleep);
+            let _priority = RealtimePriority::new(Pacing::Sleep);
             let send = || {
                 std::thread::sleep(Duration::from_micros(100));
                 let began = Instant::now();

@@ -6,24 +6,24 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use super::worker::{self, LiveCounters, WorkerHandle, WorkerSpec};
-use super::{Operate, OperationOutcome, Worker};
+use super::worker::{self, LiveCounters, WorkerHandle, WorkerSpec, WorkerThread};
+use super::{Leaves, Operate, OperationOutcome};
 use crate::clock::{self, Nanos};
 use crate::event::{Event, Snapshot};
 use crate::plan::Plan;
 use crate::recorder::{Progress, WindowClock};
-use crate::runtime::{block_on, on_this_thread};
 use crate::trial::parts::{
     self, Collected, Halt, LEAD_NS, OwnUsage, PhaseMark, PhaseOrder, all_answered, with_progress,
 };
 use crate::trial::{TrialError, TrialSpec};
 
-struct WorkerPool<L> {
-    workers: Vec<WorkerHandle<L>>,
+/// The workers without their threads, so that the code of a phase is compiled once for all subjects.
+struct WorkerPool {
+    workers: Vec<WorkerHandle>,
     halt: Halt,
 }
 
-impl<L> WorkerPool<L> {
+impl WorkerPool {
     /// The trial's current totals; the caller computes the rate.
     fn totals(&self, origin: Nanos) -> Snapshot {
         Snapshot {
@@ -47,19 +47,7 @@ impl<L> WorkerPool<L> {
     }
 }
 
-type Leaves<O> = <<O as Operate>::Worker as Worker>::Leaves;
-
-pub(super) fn run<O: Operate>(
-    subject: &Arc<O>,
-    plan: &Arc<Plan>,
-    spec: &TrialSpec,
-    stop: &CancellationToken,
-    events: &mut dyn FnMut(Event),
-) -> Result<OperationOutcome<Leaves<O>>, TrialError> {
-    block_on(&on_this_thread()?, run_phases(subject, plan, spec, stop, events))
-}
-
-async fn run_phases<O: Operate>(
+pub(super) async fn run_phases<O: Operate>(
     subject: &Arc<O>,
     plan: &Arc<Plan>,
     spec: &TrialSpec,
@@ -69,7 +57,7 @@ async fn run_phases<O: Operate>(
     let profile = &spec.profile;
     let window_ns = profile.window_ns();
     let windows = WindowClock::new(window_ns);
-    let pool = spawn(subject, plan, spec, &windows).await?;
+    let (pool, threads) = spawn(subject, plan, spec, &windows).await?;
     let before = OwnUsage::now().with_network();
     let origin = clock::now() + LEAD_NS;
     windows.start(origin);
@@ -91,7 +79,7 @@ async fn run_phases<O: Operate>(
     }
     let after = OwnUsage::now().with_network();
     let (mut producers, mut leaves, mut attempted) = (Vec::new(), Vec::new(), 0);
-    for WorkerHandle { orders, thread, .. } in pool.workers {
+    for (WorkerHandle { orders, .. }, thread) in pool.workers.into_iter().zip(threads) {
         drop(orders);
         // The worker has finished its last phase, so it ends as soon as it has disconnected.
         let ended = tokio::task::spawn_blocking(move || thread.join()).await;
@@ -118,7 +106,7 @@ async fn run_phases<O: Operate>(
     };
     // There are no consumer groups.
     let judge = |_: &crate::ledger::Ledger, phases: &[_]| super::counts(phases, attempted);
-    let trial = parts::assemble(collected, plan, spec, 0, judge, events)?;
+    let trial = parts::assemble(collected, plan, spec, 0, &judge, events)?;
     Ok(OperationOutcome { trial, leaves })
 }
 
@@ -127,25 +115,27 @@ async fn spawn<O: Operate>(
     plan: &Arc<Plan>,
     spec: &TrialSpec,
     windows: &WindowClock,
-) -> Result<WorkerPool<Leaves<O>>, TrialError> {
+) -> Result<(WorkerPool, Vec<WorkerThread<Leaves<O>>>), TrialError> {
     let of = spec.profile.workload.producers;
     let lanes = plan.phases.iter().map(|phase| phase.in_flight_each(of)).max().unwrap_or(1);
     let mut pool = WorkerPool { workers: Vec::new(), halt: Halt::new() };
-    let mut ready = Vec::new();
+    let (mut threads, mut ready) = (Vec::new(), Vec::new());
     for index in 0..of {
         let (answer, answered) = oneshot::channel();
         let id = spec.shard.index * of + index;
         let worker = WorkerSpec { id, index, of, lanes, windows: windows.clone() };
-        pool.workers.push(worker::start(Arc::clone(subject), Arc::clone(plan), worker, answer)?);
+        let (handle, thread) = worker::start(Arc::clone(subject), Arc::clone(plan), worker, answer)?;
+        pool.workers.push(handle);
+        threads.push(thread);
         ready.push(answered);
     }
     // Each worker applies its own connect timeout.
     all_answered(ready, "worker").await?;
-    Ok(pool)
+    Ok((pool, threads))
 }
 
-async fn phase<L>(
-    pool: &WorkerPool<L>,
+async fn phase(
+    pool: &WorkerPool,
     index: usize,
     origin: Nanos,
     plan: &Plan,

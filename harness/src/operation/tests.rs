@@ -1,14 +1,12 @@
 //! Subjects that answer in known ways, and what the record says of them.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
-use std::rc::Rc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 
 use super::*;
-use crate::plan::Plan;
-use crate::trial::tests::spec;
+use crate::trial::tests::{plan, spec};
 
 /// Answers after a while; refuses every 10th slot and leaves every 100th unanswered.
 #[derive(Default)]
@@ -20,21 +18,15 @@ struct Slow {
 
 struct SlowWorker {
     subject: Arc<Slow>,
-    at_once: Rc<Cell<u32>>,
-    busy_lanes: std::cell::RefCell<BTreeSet<u32>>,
+    at_once: Cell<u32>,
+    busy_lanes: RefCell<BTreeSet<u32>>,
 }
 
-struct Shared(Arc<Slow>);
-
-impl Operate for Shared {
+impl Operate for Arc<Slow> {
     type Worker = SlowWorker;
 
     async fn worker(&self, _: u16, _: u32) -> Result<SlowWorker, String> {
-        Ok(SlowWorker {
-            subject: Arc::clone(&self.0),
-            at_once: Rc::default(),
-            busy_lanes: std::cell::RefCell::default(),
-        })
+        Ok(SlowWorker { subject: Arc::clone(self), at_once: Cell::default(), busy_lanes: RefCell::default() })
     }
 }
 
@@ -61,21 +53,18 @@ impl Worker for SlowWorker {
     }
 }
 
+/// `text` continues the profile's `[workload]` table.
 fn trial(text: &str, delay: Duration) -> (OperationOutcome<u32>, Arc<Slow>) {
-    let spec = TrialSpec { subject: "slow".to_owned(), trial_id: 1, ..spec(text) };
-    let plan = Arc::new(Plan::new(&spec.profile, spec.seed, spec.shard).unwrap());
+    let spec = spec(&format!("name = 'slow'\n[workload]\npayload = '64B'\n{text}"));
     let subject = Arc::new(Slow { delay, ..Slow::default() });
-    let operated = Arc::new(Shared(Arc::clone(&subject)));
-    let outcome = run(&operated, &plan, &spec, &CancellationToken::new(), &mut |_| {}).unwrap();
+    let operated = Arc::new(Arc::clone(&subject));
+    let outcome = run(&operated, &plan(&spec), &spec, &CancellationToken::new(), &mut |_| {}).unwrap();
     (outcome, subject)
 }
 
 #[test]
 fn every_slot_of_an_open_phase_is_operated_once_and_counted_by_its_outcome() {
     let text = r#"
-        name = "open"
-        [workload]
-        payload = "64B"
         producers = 2
         [[phase]]
         name = "steady"
@@ -99,9 +88,6 @@ fn every_slot_of_an_open_phase_is_operated_once_and_counted_by_its_outcome() {
 #[test]
 fn a_phase_lasts_its_full_duration_after_its_last_operation() {
     let text = r#"
-        name = "sparse"
-        [workload]
-        payload = "64B"
         [[phase]]
         name = "quiet"
         model = "open"
@@ -122,9 +108,6 @@ fn a_phase_lasts_its_full_duration_after_its_last_operation() {
 #[test]
 fn the_in_flight_limit_holds_and_blocked_operations_are_late() {
     let text = r#"
-        name = "bound"
-        [workload]
-        payload = "64B"
         [[phase]]
         name = "steady"
         model = "open"
@@ -144,9 +127,6 @@ fn the_in_flight_limit_holds_and_blocked_operations_are_late() {
 #[test]
 fn a_closed_phase_keeps_its_lanes_busy_until_its_end() {
     let text = r#"
-        name = "closed"
-        [workload]
-        payload = "64B"
         [[phase]]
         name = "full"
         model = "closed"

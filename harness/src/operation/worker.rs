@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::lanes::Lanes;
 use super::precise_timer::PreciseTimer;
-use super::{Operate, Operation, OperationStatus, SETTLE_DEADLINE, Worker};
+use super::{Leaves, Operate, Operation, OperationStatus, SETTLE_DEADLINE, Worker};
 use crate::clock::{self, Nanos};
 use crate::ledger::ProducerLedger;
 use crate::plan::Plan;
@@ -31,11 +31,13 @@ pub(super) struct LiveCounters {
 }
 
 /// The coordinator's end of a worker.
-pub(super) struct WorkerHandle<L> {
+pub(super) struct WorkerHandle {
     pub(super) orders: Orders,
     pub(super) live: Arc<LiveCounters>,
-    pub(super) thread: JoinHandle<Result<(ProducerResult, L), TrialError>>,
 }
+
+/// A worker's thread; `L` is the worker's own result.
+pub(super) type WorkerThread<L> = JoinHandle<Result<(ProducerResult, L), TrialError>>;
 
 /// The parameters of a worker.
 #[derive(Debug)]
@@ -51,15 +53,13 @@ pub(super) struct WorkerSpec {
     pub(super) windows: WindowClock,
 }
 
-type Leaves<O> = <<O as Operate>::Worker as Worker>::Leaves;
-
 /// Starts a worker, which reports on `ready` when it has connected.
 pub(super) fn start<O: Operate>(
     subject: Arc<O>,
     plan: Arc<Plan>,
     spec: WorkerSpec,
     ready: ReplySender,
-) -> std::io::Result<WorkerHandle<Leaves<O>>> {
+) -> std::io::Result<(WorkerHandle, WorkerThread<Leaves<O>>)> {
     let ack = AckRecorder::new(plan.phases.len(), Windows::new(spec.windows.clone()));
     let live =
         Arc::new(LiveCounters { recent_p95_ns: ack.windows.recent_p95_ns(), ..LiveCounters::default() });
@@ -73,7 +73,7 @@ pub(super) fn start<O: Operate>(
         };
         spawn_thread(name, Box::new(body))?
     };
-    Ok(WorkerHandle { orders, live, thread })
+    Ok((WorkerHandle { orders, live }, thread))
 }
 
 /// What the operations of a worker share.

@@ -58,7 +58,7 @@ pub(crate) fn assemble(
     plan: &Plan,
     spec: &TrialSpec,
     groups: u16,
-    judge: impl FnOnce(&Ledger, &[Phase]) -> Delivery,
+    judge: &dyn Fn(&Ledger, &[Phase]) -> Delivery,
     events: &mut dyn FnMut(Event),
 ) -> Result<TrialOutcome, TrialError> {
     let mut histograms = Histograms::default();

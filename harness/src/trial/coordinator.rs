@@ -31,48 +31,44 @@ const CATCH_UP: Duration = Duration::from_secs(10);
 const QUEUE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The trial's main thread.
-pub(super) struct Coordinator<'a> {
+struct Coordinator<'a> {
     topics: &'a [Arc<dyn Topic>],
     plan: &'a Arc<Plan>,
     spec: &'a TrialSpec,
     stop: &'a CancellationToken,
-    runtime: tokio::runtime::Runtime,
 }
 
-impl<'a> Coordinator<'a> {
-    pub(super) fn new(
-        topics: &'a [Arc<dyn Topic>],
-        plan: &'a Arc<Plan>,
-        spec: &'a TrialSpec,
-        stop: &'a CancellationToken,
-    ) -> Result<Self, TrialError> {
-        let runtime = runtime::on_this_thread()?;
-        Ok(Self { topics, plan, spec, stop, runtime })
-    }
-
-    pub(super) fn run(
-        self,
-        orders: Option<mpsc::Receiver<Order>>,
-        events: &mut dyn FnMut(Event),
-    ) -> Result<TrialOutcome, TrialError> {
-        let mut samples = Vec::new();
-        let mut outcome = runtime::block_on(&self.runtime, async {
-            tokio::select! {
-                outcome = self.run_phases(Barrier::new(orders), events) => outcome,
-                never = self.sample_storage(&mut samples) => never,
-            }
-        })?;
-        for (at, storage) in samples {
-            let index = at.saturating_sub(outcome.started_ns) / self.spec.profile.window_ns();
-            if let Some(window) =
-                outcome.trial.series.windows.get_mut(usize::try_from(index).unwrap_or(usize::MAX))
-            {
-                (window.stored_bytes, window.dead_rows) = (Some(storage.bytes), Some(storage.dead_rows));
-            }
+/// As [`run_topics`](super::run_topics), over queues whose type is erased.
+pub(crate) fn run_erased(
+    topics: &[Arc<dyn Topic>],
+    plan: &Arc<Plan>,
+    spec: &TrialSpec,
+    stop: &CancellationToken,
+    orders: Option<mpsc::Receiver<Order>>,
+    events: &mut dyn FnMut(Event),
+) -> Result<TrialOutcome, TrialError> {
+    assert_eq!(topics.len(), usize::from(spec.profile.workload.topics), "one queue for each topic");
+    let coordinator = Coordinator { topics, plan, spec, stop };
+    let runtime = runtime::on_this_thread()?;
+    let mut samples = Vec::new();
+    let mut outcome = runtime::block_on(&runtime, async {
+        tokio::select! {
+            outcome = coordinator.run_phases(Barrier::new(orders), events) => outcome,
+            never = coordinator.sample_storage(&mut samples) => never,
         }
-        Ok(outcome)
+    })?;
+    for (at, storage) in samples {
+        let index = at.saturating_sub(outcome.started_ns) / spec.profile.window_ns();
+        if let Some(window) =
+            outcome.trial.series.windows.get_mut(usize::try_from(index).unwrap_or(usize::MAX))
+        {
+            (window.stored_bytes, window.dead_rows) = (Some(storage.bytes), Some(storage.dead_rows));
+        }
     }
+    Ok(outcome)
+}
 
+impl Coordinator<'_> {
     /// Samples the first topic's storage size twice per window, if its backend reports it.
     async fn sample_storage(&self, samples: &mut Vec<(Nanos, Storage)>) -> ! {
         let pause = Duration::from_nanos(self.spec.profile.window_ns() / 2).max(QUEUE_POLL_INTERVAL);
@@ -176,7 +172,7 @@ impl<'a> Coordinator<'a> {
         let groups = profile.workload.groups;
         let promise = Ledger::promise_to(profile.workload.has_keys(), self.topics[0].promise());
         let judge = |ledger: &Ledger, _: &[_]| ledger.judge(promise, groups);
-        assemble::assemble(collected, self.plan, self.spec, groups, judge, events)
+        assemble::assemble(collected, self.plan, self.spec, groups, &judge, events)
     }
 
     async fn phase(
@@ -264,11 +260,10 @@ impl<'a> Coordinator<'a> {
 
     /// Waits until consumers have received all acknowledged messages; false if the deadline passes first.
     async fn drain(&self, pool: &WorkerPool, deadline: Duration) -> bool {
-        let counts_uncertain = !self.spec.profile.faults.is_empty();
         let arrived = async {
             let (begin, mut empty_since) = (Instant::now(), None);
             loop {
-                let arrival = pool.arrival(counts_uncertain);
+                let arrival = pool.arrival();
                 if arrival.is_complete() || self.is_exhausted(arrival, &mut empty_since).await {
                     return;
                 }
@@ -284,7 +279,7 @@ impl<'a> Coordinator<'a> {
     async fn watch_queue(&self, pool: &WorkerPool, emptied: &AtomicBool) -> ! {
         let mut empty_since = None;
         loop {
-            let arrival = pool.arrival(!self.spec.profile.faults.is_empty());
+            let arrival = pool.arrival();
             let empty = self.is_exhausted(arrival, &mut empty_since).await;
             emptied.store(empty, Ordering::Relaxed);
             tokio::time::sleep(QUEUE_POLL_INTERVAL).await;

@@ -274,7 +274,7 @@ impl<P: Publisher> Sender<P> {
         let message = self.build(due, at, sequence, body);
         let sent = Sent { due: at, sent: now, sequence, phase: due.phase };
         self.settlement.in_flight.fill(due.place, sent);
-        // A simulated user sends seldom, and nobody pauses for it.
+        // A simulated user's send is recorded at once, because no loop calls `pause` for it.
         if due.at.is_some() || body.is_some() {
             self.recorder.send(usize::from(due.phase), at, now);
         } else {

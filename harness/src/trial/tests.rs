@@ -24,10 +24,27 @@ pub(crate) fn spec(profile: &str) -> TrialSpec {
     }
 }
 
+pub(crate) fn plan(spec: &TrialSpec) -> Arc<Plan> {
+    Arc::new(Plan::new(&spec.profile, spec.seed, spec.shard).unwrap())
+}
+
 fn run_null(profile: &str) -> TrialOutcome {
     let spec = spec(profile);
-    let plan = Arc::new(Plan::new(&spec.profile, spec.seed, spec.shard).unwrap());
-    run(&Arc::new(Null::default()), &plan, &spec, &CancellationToken::new(), &mut |_| {}).unwrap()
+    run(&Arc::new(Null::default()), &plan(&spec), &spec, &CancellationToken::new(), &mut |_| {}).unwrap()
+}
+
+/// Runs `phases` over a memory queue that blocks publishers at `capacity`; also returns the trial's warnings.
+fn run_bounded(capacity: usize, phases: &str) -> (TrialOutcome, Vec<String>) {
+    let spec = spec(&format!("name = 'bounded'\n[workload]\npayload = '128B'\n{phases}"));
+    let config = MemoryConfig { capacity, full: FullPolicy::Wait, ..MemoryConfig::default() };
+    let queue = Arc::new(Memory::<Message>::open(config).unwrap());
+    let mut warnings = Vec::new();
+    let outcome = run(&queue, &plan(&spec), &spec, &CancellationToken::new(), &mut |event| {
+        if let Event::Warning { text } = event {
+            warnings.push(text);
+        }
+    });
+    (outcome.unwrap(), warnings)
 }
 
 const OPEN: &str = r#"
@@ -116,22 +133,14 @@ duration = "300ms"
 
 #[test]
 fn back_pressure_is_not_counted_as_harness_lag() {
-    let spec = spec(
-        r#"
-name = "narrow"
-[workload]
-payload = "128B"
+    let phases = r#"
 [[phase]]
 name = "steady"
 model = "open"
 rate = "500k/s"
 duration = "200ms"
-"#,
-    );
-    let plan = Arc::new(Plan::new(&spec.profile, spec.seed, spec.shard).unwrap());
-    let config = MemoryConfig { capacity: 1, full: FullPolicy::Wait, ..MemoryConfig::default() };
-    let queue = Arc::new(Memory::<Message>::open(config).unwrap());
-    let outcome = run(&queue, &plan, &spec, &CancellationToken::new(), &mut |_| {}).unwrap();
+"#;
+    let (outcome, _) = run_bounded(1, phases);
     let phase = &outcome.trial.phases[0];
     assert!(phase.extra["blocked"].as_u64() > Some(0), "{phase:?}");
     assert_eq!(phase.load_verdict, LoadVerdict::OfferedRateNotReached, "{phase:?}");
@@ -140,11 +149,7 @@ duration = "200ms"
 
 #[test]
 fn a_queue_that_is_full_before_its_consumers_are_back_holds_up_no_trial() {
-    let spec = spec(
-        r#"
-name = "full"
-[workload]
-payload = "128B"
+    let phases = r#"
 [[phase]]
 name = "build"
 model = "closed"
@@ -156,18 +161,8 @@ name = "drain"
 model = "open"
 rate = "1k/s"
 duration = "200ms"
-"#,
-    );
-    let plan = Arc::new(Plan::new(&spec.profile, spec.seed, spec.shard).unwrap());
-    let config = MemoryConfig { capacity: 100, full: FullPolicy::Wait, ..MemoryConfig::default() };
-    let queue = Arc::new(Memory::<Message>::open(config).unwrap());
-    let mut warnings = Vec::new();
-    let outcome = run(&queue, &plan, &spec, &CancellationToken::new(), &mut |event| {
-        if let Event::Warning { text } = event {
-            warnings.push(text);
-        }
-    })
-    .unwrap();
+"#;
+    let (outcome, warnings) = run_bounded(100, phases);
     assert!(warnings.iter().any(|text| text.starts_with("phase build: the queue was full")), "{warnings:?}");
     assert_eq!(outcome.trial.phases[1].response_us.count, 200, "the next phase is as planned");
     assert_eq!(outcome.trial.delivery.lost, 0);
@@ -176,9 +171,8 @@ duration = "200ms"
 #[test]
 fn a_stop_ends_a_long_trial_early_with_what_was_measured() {
     let spec = spec(&OPEN.replace("500ms", "1h"));
-    let plan = Arc::new(Plan::new(&spec.profile, spec.seed, spec.shard).unwrap());
     let stop = CancellationToken::new();
-    let outcome = run(&Arc::new(Null::default()), &plan, &spec, &stop, &mut |event| {
+    let outcome = run(&Arc::new(Null::default()), &plan(&spec), &spec, &stop, &mut |event| {
         if let Event::Progress(snapshot) = event
             && snapshot.acknowledged > 100
         {
@@ -199,9 +193,9 @@ fn a_stop_ends_a_long_trial_early_with_what_was_measured() {
 #[test]
 fn every_topic_has_producers_groups_and_consumers_of_its_own() {
     let spec = spec(&OPEN.replace("producers = 2", "producers = 2\ntopics = 3"));
-    let plan = Arc::new(Plan::new(&spec.profile, spec.seed, spec.shard).unwrap());
     let topics: Vec<_> = (0..3).map(|_| Arc::new(Null::default())).collect();
-    let outcome = run_topics(&topics, &plan, &spec, &CancellationToken::new(), None, &mut |_| {}).unwrap();
+    let outcome =
+        run_topics(&topics, &plan(&spec), &spec, &CancellationToken::new(), None, &mut |_| {}).unwrap();
     let delivery = &outcome.trial.delivery;
     assert_eq!(outcome.ledger.producers.len(), 6);
     assert_eq!(outcome.ledger.consumers.len(), 12, "three topics, two groups, two consumers");
@@ -239,7 +233,7 @@ fn a_generator_that_skips_is_caught_with_the_exact_count() {
         "name = \"skips\"\n[workload]\npayload = \"128B\"\n\
          [[phase]]\nname = \"steady\"\nmodel = \"open\"\nrate = \"1k/s\"\nduration = \"1s\"\n",
     );
-    let plan = Plan::new(&spec.profile, spec.seed, spec.shard).unwrap();
+    let plan = plan(&spec);
     let schedule = plan.phases[0].schedule.as_ref().unwrap();
     let outcome_without = |skipped: &[u64]| {
         let start = 1_000_000_000;
@@ -275,7 +269,7 @@ fn a_generator_that_skips_is_caught_with_the_exact_count() {
             after: parts::OwnUsage::default(),
         };
         let judge = |ledger: &Ledger, _: &[_]| ledger.judge(Null::default().promise(), 0);
-        parts::assemble(collected, &plan, &spec, 0, judge, &mut |_| {}).unwrap().trial
+        parts::assemble(collected, &plan, &spec, 0, &judge, &mut |_| {}).unwrap().trial
     };
     let honest = outcome_without(&[]);
     assert_eq!(honest.phases[0].extra.get("unsent"), None);

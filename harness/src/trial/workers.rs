@@ -37,6 +37,7 @@ pub(super) struct WorkerPool {
     pub(super) halt: Halt,
     last_received: Arc<AtomicU64>,
     groups: u64,
+    has_faults: bool,
 }
 
 impl WorkerPool {
@@ -64,6 +65,7 @@ impl WorkerPool {
             halt: Halt::new(),
             last_received: Arc::new(AtomicU64::new(clock::now())),
             groups: u64::from(workload.groups),
+            has_faults: !trial.profile.faults.is_empty(),
         };
         let mut ready = Vec::new();
         for (topic, queue) in (0_u16..).zip(topics) {
@@ -87,8 +89,7 @@ impl WorkerPool {
             }
         }
         pool.await_ready(std::mem::take(&mut ready), "subscribe").await?;
-        let share = |total: u32| total.div_ceil(u32::from(here)).max(1);
-        let capacity = plan.phases.iter().map(|p| share(p.in_flight)).max().unwrap_or(1);
+        let capacity = plan.phases.iter().map(|phase| phase.in_flight_each(here)).max().unwrap_or(1);
         for index in 0..here {
             let (answer, answered) = oneshot::channel();
             let spec = ProducerSpec {
@@ -175,11 +176,11 @@ impl WorkerPool {
         slowest.map(|ns| ns as f64 / 1e3)
     }
 
-    pub(super) fn arrival(&self, counts_uncertain: bool) -> Arrival {
+    pub(super) fn arrival(&self) -> Arrival {
         let quiet_ns = clock::now().saturating_sub(self.last_received.load(Ordering::Relaxed));
         Arrival {
             outstanding: self.outstanding(),
-            counts_uncertain: counts_uncertain || self.unknown() > 0,
+            counts_uncertain: self.has_faults || self.unknown() > 0,
             quiet: Duration::from_nanos(quiet_ns),
         }
     }
