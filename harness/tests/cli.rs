@@ -10,18 +10,22 @@ mod journeys;
 mod objectives;
 #[path = "cli/pipelines.rs"]
 mod pipelines;
+#[path = "cli/process.rs"]
+mod process;
 #[path = "cli/servers.rs"]
 mod servers;
+#[path = "cli/shards.rs"]
+mod shards;
 #[path = "cli/stores.rs"]
 mod stores;
 #[path = "cli/traces.rs"]
 mod traces;
 
 use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Output, Stdio};
+use std::time::Duration;
 
-use queuebench_reports::histograms::Kind;
+use process::{finish, is_running, shards_of, signal, start, wait_until};
 use tempfile::TempDir;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_queuebench");
@@ -60,6 +64,11 @@ fn with_profile(profile: &str) -> TempDir {
     let dir = tempfile::tempdir().expect("a temporary directory");
     std::fs::write(dir.path().join("quick.toml"), profile).expect("the file is written");
     dir
+}
+
+/// The arguments of a command line without quotes.
+fn words(line: &str) -> Vec<&str> {
+    line.split_whitespace().collect()
 }
 
 fn text(bytes: &[u8]) -> String {
@@ -414,88 +423,12 @@ fn a_killed_run_ends_its_shards_and_its_folder_still_renders() {
 }
 
 #[test]
-fn shards_of_a_trial_merge_into_the_whole() {
-    let dir = with_profile(QUICK);
-    let plan = queuebench(dir.path(), &["plan", "null", "--profile", "quick.toml", "--seed", "5"]);
-    assert_exit(&plan, 0);
-    std::fs::write(dir.path().join("spec.json"), plan.stdout).expect("the file is written");
-    for index in ["0", "1"] {
-        let out = format!("shard-{index}");
-        let shard =
-            queuebench(dir.path(), &["shard", "spec.json", "--index", index, "--of", "2", "--out", &out]);
-        assert_exit(&shard, 0);
-        let events = text(&shard.stdout);
-        assert!(
-            events.lines().all(|line| serde_json::from_str::<serde_json::Value>(line).is_ok()),
-            "{events}"
-        );
-    }
-    let alone = queuebench(dir.path(), &["merge", "shard-0", "--out", "whole"]);
-    assert_eq!(alone.status.code(), Some(1), "a shard is missing");
-    assert_exit(&queuebench(dir.path(), &["merge", "shard-1", "shard-0", "--out", "whole"]), 0);
-    let (whole, histograms) = queuebench::shard::read(&dir.path().join("whole")).expect("it was written");
-    assert_eq!(whole.record.trial.phases[0].response_us.count, 300, "the plan was cut, not copied");
-    assert_eq!(whole.record.trial.delivery.lost, 0);
-    assert_exit(&queuebench(dir.path(), &["report", "whole"]), 0);
-    let responses = histograms.iter().filter(|(key, ..)| key.kind == Kind::Response);
-    assert_eq!(responses.map(|(_, _, h)| h.len()).sum::<u64>(), whole.record.trial.delivery.acknowledged);
-}
-
-fn start(dir: &Path, arguments: &[&str]) -> Child {
-    command(dir, arguments).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the program starts")
-}
-
-fn signal(pid: u32, signal: rustix::process::Signal) {
-    let pid = rustix::process::Pid::from_raw(i32::try_from(pid).expect("a process id")).expect("not zero");
-    rustix::process::kill_process(pid, signal).expect("it is running");
-}
-
-fn finish(run: Child, limit: Duration) -> Output {
-    let pid = run.id();
-    let waiting = std::thread::spawn(move || run.wait_with_output().expect("it ends"));
-    wait_for("the program ends", limit, || waiting.is_finished() || !is_running(pid));
-    waiting.join().expect("the waiting thread does not panic")
-}
-
-/// Processes whose parent is `pid` and that run shards under load: they have named their threads.
-fn shards_of(pid: u32) -> Vec<u32> {
-    let Ok(processes) = std::fs::read_dir("/proc") else { return Vec::new() };
-    let ids = processes.flatten().filter_map(|entry| entry.file_name().to_string_lossy().parse::<u32>().ok());
-    ids.filter(|id| {
-        let status = std::fs::read_to_string(format!("/proc/{id}/status")).unwrap_or_default();
-        let command = std::fs::read_to_string(format!("/proc/{id}/cmdline")).unwrap_or_default();
-        status.lines().any(|line| line == format!("PPid:\t{pid}"))
-            && command.contains("\0shard\0")
-            && !command.contains("calibration")
-    })
-    .collect()
-}
-
-fn is_running(pid: u32) -> bool {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    !status.is_empty() && !status.contains("State:\tZ")
-}
-
-fn wait_until(what: &str, condition: impl Fn() -> bool) {
-    wait_for(what, Duration::from_secs(60), condition);
-}
-
-fn wait_for(what: &str, limit: Duration, condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + limit;
-    while !condition() {
-        assert!(Instant::now() < deadline, "waited {limit:?} until {what}");
-        std::thread::park_timeout(Duration::from_millis(10));
-    }
-}
-
-#[test]
 fn a_run_goes_on_when_a_build_replaces_its_program() {
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let program = dir.path().join("queuebench");
     std::fs::hard_link(PROGRAM, &program).unwrap();
-    let words = "compare queues --profile smoke --trials 1 --backends memory".split(' ');
     let child = Command::new(&program)
-        .args(words)
+        .args(words("compare queues --profile smoke --trials 1 --backends memory"))
         .current_dir(dir.path())
         .stdout(Stdio::null())
         .stderr(Stdio::piped())

@@ -4,7 +4,7 @@ use queuebench_testcontainers::{Disk, require};
 use serde_json::Value;
 
 use super::servers::nats_is_available;
-use super::{QUICK, assert_exit, queuebench, record, text, with_profile};
+use super::{QUICK, assert_exit, queuebench, record, text, with_profile, words};
 
 /// One trial of 200 messages/s; `rest` is appended to the phase's table.
 fn run(faults: &str, seconds: u32, rest: &str) -> (Value, String) {
@@ -105,7 +105,7 @@ fn a_pipeline_over_three_replicas_outlives_their_leader() {
 fn a_dry_run_prints_the_timeline_and_starts_nothing() {
     let dir = with_profile(QUICK);
     let command = "compare queues --backends kafka,redis --replicas 3 --faults cut-leader --dry-run";
-    let output = text(&queuebench(dir.path(), &command.split(' ').collect::<Vec<_>>()).stdout);
+    let output = text(&queuebench(dir.path(), &words(command)).stdout);
     assert!(
         output.contains("kafka (3 replicas), redis:") && output.contains("fault: cut leader for "),
         "{output}"
@@ -128,7 +128,7 @@ fn what_cannot_be_deployed_is_refused_by_name_and_shows_no_secret() {
     ] {
         let dir = with_profile(&format!("{QUICK}[subjects.{subject}"));
         let command = format!("run quick.toml --dry-run {flags}");
-        let run = queuebench(dir.path(), &command.split_whitespace().collect::<Vec<_>>());
+        let run = queuebench(dir.path(), &words(&command));
         let output = text(&run.stderr);
         assert_eq!(run.status.code(), Some(2), "{subject}: {output}");
         assert!(

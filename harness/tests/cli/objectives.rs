@@ -1,6 +1,9 @@
 //! Gates on a new run, baselines, and the search for the highest rate.
 
-use super::{COMPARE, QUICK, assert_exit, assert_fails, page, queuebench, record, text, with_profile};
+use std::path::Path;
+use std::process::Output;
+
+use super::{COMPARE, QUICK, assert_exit, assert_fails, page, queuebench, record, text, with_profile, words};
 
 #[test]
 fn a_run_is_checked_against_its_gates_and_a_baseline() {
@@ -26,7 +29,7 @@ fn a_run_is_checked_against_its_gates_and_a_baseline() {
 #[test]
 fn the_recipe_keeps_a_run_and_fails_on_a_slow_down() {
     let dir = with_profile(QUICK);
-    let script = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/ci/slow-down.sh");
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/ci/slow-down.sh");
     let job = || {
         std::process::Command::new(&script)
             .args(["kept", "--backends", "memory", "--profile", "quick.toml"])
@@ -70,26 +73,15 @@ fn a_gate_that_could_never_match_is_refused_before_the_load() {
     assert!(!dir.path().join("reports").exists(), "no run was started");
 }
 
-const CAPACITY: [&str; 12] = [
-    "capacity",
-    "--backends",
-    "memory",
-    "--profile",
-    "quick.toml",
-    "--step",
-    "200ms",
-    "--trials",
-    "1",
-    "--from",
-    "200/s",
-    "--slo",
-];
+fn capacity(dir: &Path, slo: &str, flags: &str) -> Output {
+    let line = format!("capacity --backends memory --profile quick.toml --step 200ms --from 200/s {flags}");
+    queuebench(dir, &[&words(&line)[..], &["--slo", slo]].concat())
+}
 
 #[test]
 fn the_command_of_a_search_keeps_trials_auto() {
     let dir = with_profile(QUICK);
-    let words = CAPACITY.map(|word| if word == "1" { "auto" } else { word });
-    let search = queuebench(dir.path(), &[&words[..], &["response_p99_us < 1ns", "--limit", "1s"]].concat());
+    let search = capacity(dir.path(), "response_p99_us < 1ns", "--trials auto --limit 1s");
     let record = std::fs::read_to_string(dir.path().join("reports/runs/latest/result.json"));
     assert!(record.unwrap().contains("--trials auto"), "{}", text(&search.stderr));
 }
@@ -97,7 +89,7 @@ fn the_command_of_a_search_keeps_trials_auto() {
 #[test]
 fn an_objective_that_holds_at_no_rate_is_3_and_a_wrong_one_2() {
     let dir = with_profile(QUICK);
-    let none = queuebench(dir.path(), &[&CAPACITY[..], &["response_p99_us < 1ns", "--limit", "4s"]].concat());
+    let none = capacity(dir.path(), "response_p99_us < 1ns", "--trials 1 --limit 4s");
     assert_exit(&none, 3);
     assert!(
         text(&none.stdout).contains("memory holds response p99 < 1ns at no rate that was tried"),
@@ -107,6 +99,6 @@ fn an_objective_that_holds_at_no_rate_is_3_and_a_wrong_one_2() {
     for (slo, wants) in
         [("response_p98_us < 1s", "response_p95_us"), ("response_p99_us < 5 parsecs", "no unit")]
     {
-        assert_fails(&queuebench(dir.path(), &[&CAPACITY[..], &[slo]].concat()), 2, wants);
+        assert_fails(&capacity(dir.path(), slo, "--trials 1"), 2, wants);
     }
 }

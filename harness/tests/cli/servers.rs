@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::{
     PROGRAM, assert_exit, assert_fails, command, finish, page, queuebench, record, shards_of, signal, start,
-    text, wait_until, with_profile,
+    text, wait_until, with_profile, words,
 };
 
 /// Whether a NATS server can be started as a child process, or built for it.
@@ -206,18 +206,7 @@ fn what_can_be_started_is_listed_as_text_and_as_json() {
     let table = queuebench(dir.path(), &["backends"]);
     assert_exit(&table, 0);
     let output = text(&table.stdout);
-    for word in [
-        "memory",
-        "embedded",
-        "nats",
-        "kafka",
-        "etcd",
-        "cluster",
-        "docker",
-        "native",
-        "external",
-        "composite",
-    ] {
+    for word in words("memory embedded nats kafka etcd cluster docker native external composite") {
         assert!(output.contains(word), "{word}: {output}");
     }
     let closed = Command::new(PROGRAM)
@@ -353,18 +342,7 @@ fn credentials_in_an_address_are_used_and_not_stored() {
     let port =
         std::net::TcpListener::bind("127.0.0.1:0").expect("a port").local_addr().expect("bound").port();
     let mut server = Command::new(program)
-        .args([
-            "-js",
-            "-a",
-            "127.0.0.1",
-            "-p",
-            &port.to_string(),
-            "--user",
-            "me",
-            "--pass",
-            "hunter@2",
-            "-sd",
-        ])
+        .args(words(&format!("-js -a 127.0.0.1 -p {port} --user me --pass hunter@2 -sd")))
         .arg(dir.path().join("data"))
         .stderr(std::process::Stdio::null())
         .spawn()

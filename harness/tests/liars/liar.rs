@@ -164,8 +164,7 @@ fn stalling(
 ) -> std::sync::mpsc::Sender<Token> {
     let (sender, receiver) = std::sync::mpsc::channel::<Token>();
     let origin = clock::now();
-    let ns = |span: Duration| u64::try_from(span.as_nanos()).expect("a test does not last centuries");
-    let (period, length) = (ns(period), ns(length));
+    let (period, length) = (clock::nanos(period), clock::nanos(length));
     std::thread::spawn(move || {
         clock::minimize_timer_slack();
         for token in receiver {
@@ -197,6 +196,7 @@ impl LiarPublisher {
         });
     }
 
+    /// Counts a message, and returns whether the fault hits it.
     fn lies(&self, every: u64) -> bool {
         let lies = self.seen.fetch_add(1, Ordering::SeqCst) % every == every - 1;
         self.told.fetch_add(u64::from(lies), Ordering::SeqCst);
@@ -207,30 +207,17 @@ impl LiarPublisher {
 impl Publisher for LiarPublisher {
     async fn publish(&self, message: Message, token: Token) -> Result<Submitted, PublishError> {
         match self.lie {
-            Lie::Honest | Lie::RefuseConsumers { .. } => self.forward(message).await?,
-            Lie::Lose { every } => {
-                if !self.lies(every) {
-                    self.forward(message).await?;
-                }
-            }
-            Lie::Duplicate { every } => {
-                if self.lies(every) {
-                    self.forward(message.clone()).await?;
-                }
+            Lie::Lose { every } if self.lies(every) => {}
+            Lie::Duplicate { every } if self.lies(every) => {
+                self.forward(message.clone()).await?;
                 self.forward(message).await?;
             }
-            Lie::DuplicateLate { every } => {
-                if self.lies(every) {
-                    self.forward_after(LATE, message.clone());
-                }
+            Lie::DuplicateLate { every } if self.lies(every) => {
+                self.forward_after(LATE, message.clone());
                 self.forward(message).await?;
             }
-            Lie::HideWhileRecovering { every } => {
-                if self.lies(every) {
-                    self.forward_after(Duration::from_secs(5), message);
-                } else {
-                    self.forward(message).await?;
-                }
+            Lie::HideWhileRecovering { every } if self.lies(every) => {
+                self.forward_after(Duration::from_secs(5), message);
             }
             Lie::Reorder { every } => {
                 let mut held = self.held.lock().await;
@@ -243,22 +230,14 @@ impl Publisher for LiarPublisher {
                     }
                 }
             }
-            Lie::Corrupt { every } => {
-                let message = if self.lies(every) { flipped(message) } else { message };
+            Lie::Corrupt { every } if self.lies(every) => self.forward(flipped(message)).await?,
+            Lie::Stray { every } if self.lies(every) => {
+                self.forward(Message::new(Bytes::from_static(b"not yours"))).await?;
                 self.forward(message).await?;
             }
-            Lie::Stray { every } => {
-                if self.lies(every) {
-                    self.forward(Message::new(Bytes::from_static(b"not yours"))).await?;
-                }
+            Lie::Resurrect { every } if self.lies(every) => {
                 self.forward(message).await?;
-            }
-            Lie::Resurrect { every } => {
-                let lies = self.lies(every);
-                self.forward(message).await?;
-                if lies {
-                    return Err(PublishError::Full);
-                }
+                return Err(PublishError::Full);
             }
             Lie::AcknowledgeEarly { held: most } => {
                 let mut held = self.held.lock().await;
@@ -298,6 +277,7 @@ impl Publisher for LiarPublisher {
                     Err(_) => Err(PublishError::Closed),
                 };
             }
+            _ => self.forward(message).await?,
         }
         Ok(Submitted::Acknowledged)
     }

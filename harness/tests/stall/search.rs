@@ -19,24 +19,8 @@ rate = "1k/s"
 duration = "300ms"
 "#;
 
-const SEARCH: [&str; 16] = [
-    "capacity",
-    "--backends",
-    "memory",
-    "--profile",
-    "quick.toml",
-    "--step",
-    "1s",
-    "--trials",
-    "1",
-    "--from",
-    "200/s",
-    "--to",
-    "400/s",
-    "--slo",
-    "response_p99_us < 60s",
-    "--json",
-];
+const SEARCH: &str =
+    "capacity --backends memory --profile quick.toml --step 1s --trials 1 --from 200/s --to 400/s --json";
 
 fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
@@ -49,7 +33,8 @@ fn a_search_ends_with_a_rate_its_trials_and_a_picture() {
     std::fs::write(dir.path().join("quick.toml"), QUICK).expect("it takes a file");
     let search = || {
         let mut command = Command::new(env!("CARGO_BIN_EXE_queuebench"));
-        command.args(SEARCH).current_dir(dir.path()).env_remove("QUEUEBENCH_REQUIRE");
+        command.args(SEARCH.split(' ')).args(["--slo", "response_p99_us < 60s"]);
+        command.current_dir(dir.path()).env_remove("QUEUEBENCH_REQUIRE");
         command.output().expect("the program starts")
     };
     // A busy machine may not sustain even this low rate. Such a run proves nothing and is repeated.

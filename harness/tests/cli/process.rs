@@ -1,0 +1,54 @@
+//! Starts the program in the background, signals it, and waits for its processes.
+
+use std::path::Path;
+use std::process::{Child, Output, Stdio};
+use std::time::{Duration, Instant};
+
+use super::command;
+
+pub(super) fn start(dir: &Path, arguments: &[&str]) -> Child {
+    command(dir, arguments).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the program starts")
+}
+
+pub(super) fn signal(pid: u32, signal: rustix::process::Signal) {
+    let pid = rustix::process::Pid::from_raw(i32::try_from(pid).expect("a process id")).expect("not zero");
+    rustix::process::kill_process(pid, signal).expect("it is running");
+}
+
+pub(super) fn finish(run: Child, limit: Duration) -> Output {
+    let pid = run.id();
+    let waiting = std::thread::spawn(move || run.wait_with_output().expect("it ends"));
+    wait_for("the program ends", limit, || waiting.is_finished() || !is_running(pid));
+    waiting.join().expect("the waiting thread does not panic")
+}
+
+/// Processes whose parent is `pid` and that run the shards of a trial, not of the calibration.
+pub(super) fn shards_of(pid: u32) -> Vec<u32> {
+    let Ok(processes) = std::fs::read_dir("/proc") else { return Vec::new() };
+    let ids = processes.flatten().filter_map(|entry| entry.file_name().to_string_lossy().parse::<u32>().ok());
+    ids.filter(|id| {
+        let status = std::fs::read_to_string(format!("/proc/{id}/status")).unwrap_or_default();
+        let command = std::fs::read_to_string(format!("/proc/{id}/cmdline")).unwrap_or_default();
+        status.lines().any(|line| line == format!("PPid:\t{pid}"))
+            && command.contains("\0shard\0")
+            && !command.contains("calibration")
+    })
+    .collect()
+}
+
+pub(super) fn is_running(pid: u32) -> bool {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    !status.is_empty() && !status.contains("State:\tZ")
+}
+
+pub(super) fn wait_until(what: &str, condition: impl Fn() -> bool) {
+    wait_for(what, Duration::from_secs(60), condition);
+}
+
+fn wait_for(what: &str, limit: Duration, condition: impl Fn() -> bool) {
+    let deadline = Instant::now() + limit;
+    while !condition() {
+        assert!(Instant::now() < deadline, "waited {limit:?} until {what}");
+        std::thread::park_timeout(Duration::from_millis(10));
+    }
+}

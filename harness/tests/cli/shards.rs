@@ -1,0 +1,33 @@
+//! Shards that a scheduler starts: `plan`, `shard` and `merge`.
+
+use queuebench_reports::histograms::Kind;
+
+use super::{QUICK, assert_exit, queuebench, text, with_profile};
+
+#[test]
+fn shards_of_a_trial_merge_into_the_whole() {
+    let dir = with_profile(QUICK);
+    let plan = queuebench(dir.path(), &["plan", "null", "--profile", "quick.toml", "--seed", "5"]);
+    assert_exit(&plan, 0);
+    std::fs::write(dir.path().join("spec.json"), plan.stdout).expect("the file is written");
+    for index in ["0", "1"] {
+        let out = format!("shard-{index}");
+        let shard =
+            queuebench(dir.path(), &["shard", "spec.json", "--index", index, "--of", "2", "--out", &out]);
+        assert_exit(&shard, 0);
+        let events = text(&shard.stdout);
+        assert!(
+            events.lines().all(|line| serde_json::from_str::<serde_json::Value>(line).is_ok()),
+            "{events}"
+        );
+    }
+    let alone = queuebench(dir.path(), &["merge", "shard-0", "--out", "whole"]);
+    assert_eq!(alone.status.code(), Some(1), "a shard is missing");
+    assert_exit(&queuebench(dir.path(), &["merge", "shard-1", "shard-0", "--out", "whole"]), 0);
+    let (whole, histograms) = queuebench::shard::read(&dir.path().join("whole")).expect("it was written");
+    assert_eq!(whole.record.trial.phases[0].response_us.count, 300, "the plan was cut, not copied");
+    assert_eq!(whole.record.trial.delivery.lost, 0);
+    assert_exit(&queuebench(dir.path(), &["report", "whole"]), 0);
+    let responses = histograms.iter().filter(|(key, ..)| key.kind == Kind::Response);
+    assert_eq!(responses.map(|(_, _, h)| h.len()).sum::<u64>(), whole.record.trial.delivery.acknowledged);
+}
