@@ -291,6 +291,7 @@ pub enum SettingsError {
         /// The subject's name.
         subject: String,
         /// The queue's error.
-        source: QueueError,
+        // The raw name keeps thiserror from returning it from `source()`: the message has it already.
+        r#source: QueueError,
     },
 }

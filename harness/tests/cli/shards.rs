@@ -1,8 +1,10 @@
 //! Shards that a scheduler starts: `plan`, `shard` and `merge`.
 
+use queuebench::subject::Backend;
+use queuebench::subject::pipeline::PipelineConfig;
 use queuebench_reports::histograms::Kind;
 
-use super::{QUICK, assert_exit, queuebench, text, with_profile};
+use super::{QUICK, assert_exit, assert_fails, queuebench, text, with_profile, words};
 
 #[test]
 fn shards_of_a_trial_merge_into_the_whole() {
@@ -30,4 +32,17 @@ fn shards_of_a_trial_merge_into_the_whole() {
     assert_exit(&queuebench(dir.path(), &["report", "whole"]), 0);
     let responses = histograms.iter().filter(|(key, ..)| key.kind == Kind::Response);
     assert_eq!(responses.map(|(_, _, h)| h.len()).sum::<u64>(), whole.record.trial.delivery.acknowledged);
+}
+
+#[test]
+fn a_shard_that_cannot_open_its_queue_prints_the_cause_once() {
+    let dir = with_profile(QUICK);
+    let plan = queuebench(dir.path(), &words("plan null --profile quick.toml"));
+    let mut spec: serde_json::Value = serde_json::from_slice(&plan.stdout).expect("nothing but JSON");
+    // A pipeline without the address of its gateway.
+    spec["config"] = serde_json::json!({ "pipeline": PipelineConfig::over(Backend::Memory) });
+    std::fs::write(dir.path().join("spec.json"), spec.to_string()).expect("the file is written");
+    let shard = queuebench(dir.path(), &words("shard spec.json --out shard"));
+    assert_fails(&shard, 2, "subject `null`: ");
+    assert_eq!(text(&shard.stderr).matches("no address").count(), 1, "{}", text(&shard.stderr));
 }
