@@ -6,7 +6,6 @@
 #[path = "support/skip.rs"]
 mod skip;
 
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_nats::jetstream::consumer::{AckPolicy, PriorityPolicy, pull};
@@ -24,15 +23,14 @@ use crate::skip::unless_unavailable;
 
 struct Streams {
     server: Running,
-    opened: AtomicUsize,
 }
 
 impl Streams {
-    fn config(&self, stream: String) -> NatsConfig {
+    fn config(&self, stream: &str) -> NatsConfig {
         NatsConfig {
             servers: vec![format!("nats://{}", self.server.address().trim_start_matches("nats://"))],
             subject: format!("test.{stream}"),
-            stream,
+            stream: stream.to_owned(),
             monitor_url: self.server.monitoring_url(),
             ..NatsConfig::default()
         }
@@ -52,14 +50,13 @@ impl Factory for Streams {
     }
 
     async fn open(&self, wanted: Requirements) -> Result<Nats, QueueError> {
-        let number = self.opened.fetch_add(1, Ordering::Relaxed);
         Nats::open(NatsConfig {
             retention: NatsRetention::WorkQueue,
             max_messages: wanted.capacity.map(|capacity| capacity as u64),
             ack_wait_ms: 2_000,
             ack_timeout_ms: 2_000,
             ping_interval_ms: 500,
-            ..self.config(format!("{}-{number}", wanted.case))
+            ..self.config(wanted.case)
         })
         .await
     }
@@ -72,7 +69,7 @@ async fn open(options: StartOptions) -> Option<Running> {
 
 async fn conforms(via: Via) {
     let Some(server) = open(StartOptions { via, ..StartOptions::default() }).await else { return };
-    let streams = Streams { server, opened: AtomicUsize::new(0) };
+    let streams = Streams { server };
     let restart = async || {
         streams.server.kill().await.map_err(|error| error.to_string())?;
         streams.server.restart().await.map_err(|error| error.to_string())
@@ -99,8 +96,8 @@ async fn the_server_itself_says_which_durability_it_keeps() {
     for durability in [Durability::ProcessCrash, Durability::PowerLoss] {
         let options = StartOptions { via: Via::Native, durability, ..StartOptions::default() };
         let Some(server) = open(options).await else { return };
-        let streams = Streams { server, opened: AtomicUsize::new(0) };
-        let config = streams.config("DURABLE".to_owned());
+        let streams = Streams { server };
+        let config = streams.config("DURABLE");
         let wanted = NatsConfig { durability: Durability::PowerLoss, ..config.clone() };
         let promised = Nats::open(wanted).await;
         let queue = Nats::open(config).await.unwrap();
@@ -121,7 +118,7 @@ async fn the_server_itself_says_which_durability_it_keeps() {
 async fn shared() -> Option<(Streams, jetstream::Context)> {
     let server = open(StartOptions { via: Via::Native, ..StartOptions::default() }).await?;
     let client = async_nats::connect(server.address()).await.unwrap();
-    Some((Streams { server, opened: AtomicUsize::new(0) }, jetstream::new(client)))
+    Some((Streams { server }, jetstream::new(client)))
 }
 
 fn options(prefetch: usize) -> SubscribeOptions {
@@ -131,9 +128,8 @@ fn options(prefetch: usize) -> SubscribeOptions {
 async fn publish(queue: &Nats, count: usize) {
     let producer = Producer::open(queue, count).await.unwrap();
     for number in 0..count {
-        let told =
-            producer.publish(Message::new(number.to_string()).with_id(number.to_string())).await.unwrap();
-        assert_eq!(told.await, Outcome::Acknowledged);
+        let message = Message::new(number.to_string()).with_id(number.to_string());
+        assert_eq!(producer.publish(message).await.unwrap().await, Outcome::Acknowledged);
     }
 }
 
@@ -176,7 +172,7 @@ async fn amending_a_stream_of_somebody_else_changes_only_what_was_named() {
         subject: "mine.m".to_owned(),
         amend: true,
         max_messages: Some(1_000),
-        ..streams.config("MINE".to_owned())
+        ..streams.config("MINE")
     };
     let queue = Nats::open(config).await.unwrap();
     publish(&queue, 10).await;
@@ -188,7 +184,7 @@ async fn amending_a_stream_of_somebody_else_changes_only_what_was_named() {
 #[tokio::test]
 async fn messages_are_asked_for_as_the_consumer_allows() {
     let Some((streams, theirs)) = shared().await else { return };
-    let queue = Nats::open(streams.config("LIMITED".to_owned())).await.unwrap();
+    let queue = Nats::open(streams.config("LIMITED")).await.unwrap();
     let consumer = pull::Config {
         durable_name: Some("g".to_owned()),
         ack_policy: AckPolicy::Explicit,

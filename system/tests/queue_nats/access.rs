@@ -9,18 +9,15 @@ use queuebench_system::queue::nats::{Nats, NatsAuth, NatsConfig, NatsTls, Secret
 use queuebench_system::queue::{Publisher, Queue};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 
-use crate::publish;
 use crate::server::Server;
-use crate::sink::Sink;
+use crate::{open_publisher, publish};
 
 /// A key pair made for this test.
 const NKEY: &str = "UDZ76EEIFMZMJW62OJEXZC5Z4W3IFDVDKKUCLTTNYNG4IAD46IX3E6SP";
 const NKEY_SEED: &str = "SUAISCQSNZFS4EDJGJMKNZDWL5QCOU3BC3IXDZOVYZ4X3QDAM5DWLX66GE";
 
 async fn works(config: NatsConfig) {
-    let queue = Nats::open(config).await.unwrap();
-    let sink = Sink::new();
-    let publisher = queue.publisher(sink.clone()).await.unwrap();
+    let (queue, _sink, publisher) = open_publisher(config).await;
     publish(&publisher, 0..10).await;
     assert_eq!(publisher.flush(Duration::from_secs(10)).await, 0);
     assert_eq!(queue.statistics().acknowledged, 10);

@@ -1,7 +1,6 @@
 //! The shared conformance suite on a real server.
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use queuebench_system::queue::QueueError;
@@ -16,7 +15,6 @@ const HEADER_BYTES: usize = 10 + 22 + 2;
 
 struct Streams {
     server: Mutex<Server>,
-    opened: AtomicUsize,
     retention: NatsRetention,
 }
 
@@ -35,8 +33,7 @@ impl Factory for Streams {
     }
 
     async fn open(&self, wanted: Requirements) -> Result<Nats, QueueError> {
-        let number = self.opened.fetch_add(1, Ordering::Relaxed);
-        let config = self.server.lock().unwrap().config(&format!("{}-{number}", wanted.case));
+        let config = self.server.lock().unwrap().config(wanted.case);
         Nats::open(NatsConfig {
             retention: self.retention,
             max_messages: wanted.capacity.map(|capacity| capacity as u64),
@@ -51,7 +48,7 @@ impl Factory for Streams {
 
 async fn conforms(retention: NatsRetention) {
     let Some(server) = Server::start(&format!("max_payload: {}", MIB + HEADER_BYTES)) else { return };
-    let streams = Streams { server: Mutex::new(server), opened: AtomicUsize::new(0), retention };
+    let streams = Streams { server: Mutex::new(server), retention };
     let restart = async || {
         let mut server = streams.server.lock().unwrap();
         server.kill();

@@ -10,13 +10,10 @@ use queuebench_system::queue::{
 };
 
 use crate::server::Server;
-use crate::sink::Sink;
-use crate::{group, options, publish, take};
+use crate::{group, open_publisher, options, publish, take};
 
 async fn filled(config: NatsConfig, count: u64) -> Nats {
-    let queue = Nats::open(config).await.unwrap();
-    let sink = Sink::new();
-    let publisher = queue.publisher(sink.clone()).await.unwrap();
+    let (queue, _sink, publisher) = open_publisher(config).await;
     publish(&publisher, 0..count).await;
     assert_eq!(publisher.flush(Duration::from_secs(20)).await, 0);
     queue
@@ -103,8 +100,8 @@ async fn all_sent(queue: &impl Queue) {
 /// Waits until the subscribers have received everything that the server has sent. They share a connection, so
 /// a message sent to another group now arrives after all of it.
 async fn all_arrived(queue: &impl Queue) {
-    let mut witness = queue.subscriber(group("witness", 1)).await.unwrap();
-    witness.recv().await.unwrap().ack().await.unwrap();
+    let mut other = queue.subscriber(group("other", 1)).await.unwrap();
+    other.recv().await.unwrap().ack().await.unwrap();
 }
 
 /// A cancelled or failed call leaves the messages that it has collected for the next call.

@@ -14,7 +14,7 @@ use queuebench_system::queue::{
 
 use crate::server::Server;
 use crate::sink::Sink;
-use crate::{numbered, options, publish, take};
+use crate::{numbered, open_publisher, options, publish, take};
 
 fn quick(server: &Server, stream: &str) -> NatsConfig {
     NatsConfig {
@@ -32,9 +32,7 @@ fn quick(server: &Server, stream: &str) -> NatsConfig {
 async fn killed_amid_publishing_each_message_is_stored_once_and_in_order() {
     const COUNT: u64 = 20_000;
     let Some(mut server) = Server::start("") else { return };
-    let queue = Nats::open(quick(&server, "KILLED")).await.unwrap();
-    let sink = Sink::new();
-    let publisher = queue.publisher(sink.clone()).await.unwrap();
+    let (queue, sink, publisher) = open_publisher(quick(&server, "KILLED")).await;
     let mut subscriber = queue.subscriber(options(200)).await.unwrap();
     let consumer = tokio::spawn(async move {
         let mut seen = BTreeSet::new();
@@ -75,9 +73,7 @@ async fn killed_amid_publishing_each_message_is_stored_once_and_in_order() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_paused_server_is_noticed_and_nothing_is_stored_twice() {
     let Some(server) = Server::start("") else { return };
-    let queue = Nats::open(quick(&server, "PAUSED")).await.unwrap();
-    let sink = Sink::new();
-    let publisher = queue.publisher(sink.clone()).await.unwrap();
+    let (queue, sink, publisher) = open_publisher(quick(&server, "PAUSED")).await;
     publish(&publisher, 0..100).await;
     sink.wait(100);
     server.signal("-STOP");
@@ -95,9 +91,7 @@ async fn a_paused_server_is_noticed_and_nothing_is_stored_twice() {
 #[tokio::test]
 async fn a_message_without_an_id_is_never_sent_again() {
     let Some(mut server) = Server::start("") else { return };
-    let queue = Nats::open(quick(&server, "NOID")).await.unwrap();
-    let sink = Sink::new();
-    let publisher = queue.publisher(sink.clone()).await.unwrap();
+    let (queue, sink, publisher) = open_publisher(quick(&server, "NOID")).await;
     server.signal("-STOP");
     for n in 0..50 {
         let _pending = publisher.publish(Message::new(format!("{n}")), Token(n)).await.unwrap();
@@ -122,9 +116,7 @@ async fn a_message_without_an_id_is_never_sent_again() {
 async fn an_outage_longer_than_the_retries_settles_everything() {
     let Some(mut server) = Server::start("") else { return };
     let config = NatsConfig { retry_for_ms: 1_500, max_in_flight: 8, ..quick(&server, "OUTAGE") };
-    let queue = Nats::open(config).await.unwrap();
-    let sink = Sink::new();
-    let publisher = queue.publisher(sink.clone()).await.unwrap();
+    let (queue, sink, publisher) = open_publisher(config).await;
     server.signal("-STOP");
     publish(&publisher, 0..4).await;
     server.kill();
@@ -148,9 +140,7 @@ async fn an_outage_longer_than_the_retries_settles_everything() {
 #[tokio::test]
 async fn closing_keeps_its_deadline() {
     let Some(server) = Server::start("") else { return };
-    let queue = Nats::open(server.config("DEADLINE")).await.unwrap();
-    let sink = Sink::new();
-    let publisher = queue.publisher(sink.clone()).await.unwrap();
+    let (queue, sink, publisher) = open_publisher(server.config("DEADLINE")).await;
     server.signal("-STOP");
     publish(&publisher, 0..10).await;
     let begin = std::time::Instant::now();
@@ -193,9 +183,7 @@ async fn no_connection_is_made_after_closing() {
 async fn a_message_that_has_become_too_large_gets_its_outcome() {
     let Some(mut server) = Server::start("max_payload: 4000") else { return };
     let config = NatsConfig { max_in_flight: 1, ..quick(&server, "SHRUNK") };
-    let queue = Nats::open(config).await.unwrap();
-    let sink = Sink::new();
-    let publisher = queue.publisher(sink.clone()).await.unwrap();
+    let (_queue, sink, publisher) = open_publisher(config).await;
     server.kill();
     publish(&publisher, 0..1).await;
     let large = Message::new(vec![0; 3_000]).with_id("large");
@@ -213,9 +201,7 @@ async fn a_message_that_has_become_too_large_gets_its_outcome() {
 #[tokio::test]
 async fn a_resend_that_has_become_too_large_is_unknown() {
     let Some(mut server) = Server::start("max_payload: 4000") else { return };
-    let queue = Nats::open(quick(&server, "RESENT")).await.unwrap();
-    let sink = Sink::new();
-    let publisher = queue.publisher(sink.clone()).await.unwrap();
+    let (_queue, sink, publisher) = open_publisher(quick(&server, "RESENT")).await;
     server.signal("-STOP");
     let _pending = publisher.publish(Message::new(vec![0; 3_000]).with_id("large"), Token(0)).await.unwrap();
     server.kill();

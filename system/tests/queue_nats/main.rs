@@ -13,10 +13,11 @@ mod opening;
 mod server;
 mod sink;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use queuebench_system::message::Message;
-use queuebench_system::queue::nats::{Nats, NatsPublisher, NatsSubscriber};
+use queuebench_system::queue::nats::{Nats, NatsConfig, NatsPublisher, NatsSubscriber};
 use queuebench_system::queue::{
     Acknowledge, Delivery, Outcome, Publisher, Queue, SubscribeOptions, Subscriber, Token,
 };
@@ -33,6 +34,13 @@ fn group(name: &str, prefetch: usize) -> SubscribeOptions {
 
 fn numbered(n: u64) -> Message {
     Message::new(format!("message {n}")).with_id(format!("id-{n}"))
+}
+
+/// Opens a queue and a publisher that reports to the sink.
+async fn open_publisher(config: NatsConfig) -> (Nats, Arc<Sink>, NatsPublisher) {
+    let (queue, sink) = (Nats::open(config).await.unwrap(), Sink::new());
+    let publisher = queue.publisher(sink.clone()).await.unwrap();
+    (queue, sink, publisher)
 }
 
 async fn publish(publisher: &NatsPublisher, tokens: std::ops::Range<u64>) {
@@ -56,9 +64,7 @@ async fn take(subscriber: &mut NatsSubscriber, count: usize) -> Vec<String> {
 #[tokio::test]
 async fn what_is_acknowledged_arrives_in_order_with_all_its_parts() {
     let Some(server) = Server::start("") else { return };
-    let queue = Nats::open(server.config("ORDER")).await.unwrap();
-    let sink = Sink::new();
-    let publisher = queue.publisher(sink.clone()).await.unwrap();
+    let (queue, sink, publisher) = open_publisher(server.config("ORDER")).await;
     let mut full = numbered(0).with_key("k-ü");
     full.headers = vec![("trace".into(), "a: b".into())];
     let _pending = publisher.publish(full.clone(), Token(0)).await.unwrap();

@@ -9,8 +9,7 @@ use queuebench_system::queue::{
 };
 
 use crate::server::Server;
-use crate::sink::Sink;
-use crate::{numbered, options, publish, take};
+use crate::{numbered, open_publisher, options, publish, take};
 
 #[tokio::test]
 async fn a_stream_with_other_settings_is_a_clash_that_names_them_and_stays_as_it_is() {
@@ -88,9 +87,8 @@ async fn settings_are_changed_where_that_is_asked_for_and_possible() {
 #[tokio::test]
 async fn a_full_stream_rejects_and_the_client_says_so() {
     let Some(server) = Server::start("") else { return };
-    let queue = Nats::open(NatsConfig { max_messages: Some(5), ..server.config("FULL") }).await.unwrap();
-    let sink = Sink::new();
-    let publisher = queue.publisher(sink.clone()).await.unwrap();
+    let (queue, sink, publisher) =
+        open_publisher(NatsConfig { max_messages: Some(5), ..server.config("FULL") }).await;
     publish(&publisher, 0..8).await;
     assert_eq!(publisher.flush(Duration::from_secs(10)).await, 0);
     let outcomes = sink.all();
@@ -105,9 +103,8 @@ async fn a_full_stream_rejects_and_the_client_says_so() {
 #[tokio::test]
 async fn a_stream_full_of_bytes_rejects_too() {
     let Some(server) = Server::start("") else { return };
-    let queue = Nats::open(NatsConfig { max_bytes: Some(10_000), ..server.config("BYTES") }).await.unwrap();
-    let sink = Sink::new();
-    let publisher = queue.publisher(sink.clone()).await.unwrap();
+    let (_queue, sink, publisher) =
+        open_publisher(NatsConfig { max_bytes: Some(10_000), ..server.config("BYTES") }).await;
     for n in 0..2 {
         let _pending = publisher.publish(Message::new(vec![1; 6_000]), Token(n)).await.unwrap();
     }
@@ -118,9 +115,7 @@ async fn a_stream_full_of_bytes_rejects_too() {
 #[tokio::test]
 async fn a_second_copy_is_dropped_and_counted() {
     let Some(server) = Server::start("") else { return };
-    let queue = Nats::open(server.config("DEDUP")).await.unwrap();
-    let sink = Sink::new();
-    let publisher = queue.publisher(sink.clone()).await.unwrap();
+    let (queue, sink, publisher) = open_publisher(server.config("DEDUP")).await;
     publish(&publisher, 0..10).await;
     for n in 0..10 {
         let _pending = publisher.publish(numbered(n), Token(100 + n)).await.unwrap();
@@ -134,9 +129,7 @@ async fn a_second_copy_is_dropped_and_counted() {
 #[tokio::test]
 async fn a_message_over_the_servers_limit_is_refused_before_it_is_sent() {
     let Some(server) = Server::start("max_payload: 2000") else { return };
-    let queue = Nats::open(server.config("LIMIT")).await.unwrap();
-    let sink = Sink::new();
-    let publisher = queue.publisher(sink.clone()).await.unwrap();
+    let (queue, sink, publisher) = open_publisher(server.config("LIMIT")).await;
     let too_large = publisher.publish(Message::new(vec![0; 2_001]), Token(0)).await;
     assert_eq!(too_large, Err(PublishError::TooLarge { size: 2_001, limit: 2_000 }));
     // Headers count.

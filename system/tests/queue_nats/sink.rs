@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Condvar, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use queuebench_system::queue::{Completions, Outcome, Token};
 
@@ -31,13 +31,9 @@ impl Sink {
 
     /// Blocks until `count` tokens have their outcome.
     pub(crate) fn wait(&self, count: usize) -> BTreeMap<u64, Outcome> {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        let mut outcomes = self.outcomes.lock().unwrap();
-        while outcomes.len() < count {
-            let left = deadline.saturating_duration_since(Instant::now());
-            assert!(!left.is_zero(), "only {} of {count} outcomes came", outcomes.len());
-            outcomes = self.more.wait_timeout(outcomes, left).unwrap().0;
-        }
+        let (outcomes, limit) = (self.outcomes.lock().unwrap(), Duration::from_secs(60));
+        let (outcomes, _) = self.more.wait_timeout_while(outcomes, limit, |all| all.len() < count).unwrap();
+        assert!(outcomes.len() >= count, "only {} of {count} outcomes came", outcomes.len());
         outcomes.clone()
     }
 }

@@ -16,7 +16,7 @@ use queuebench_testcontainers::{Running, Server, StartOptions, Via, require, sta
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The address of the broker that the tests share; `None` (and a printed line) when none can be started.
-pub(crate) fn shared_broker() -> Option<&'static str> {
+fn shared_broker() -> Option<&'static str> {
     static BROKER: OnceLock<Result<String, String>> = OnceLock::new();
     let started = BROKER.get_or_init(|| {
         let (sender, receiver) = mpsc::channel();
@@ -71,6 +71,16 @@ pub(crate) fn fresh(brokers: &str, name: &str) -> KafkaConfig {
     KafkaConfig::new(brokers, format!("{name}-{}-{number}", std::process::id()))
 }
 
+/// Settings for a new topic on the shared broker; `None` when no broker can be started.
+pub(crate) fn shared_topic(name: &str) -> Option<KafkaConfig> {
+    Some(fresh(shared_broker()?, name))
+}
+
+pub(crate) async fn close_and_remove(queue: &Kafka) {
+    queue.close(PATIENCE).await.unwrap();
+    queue.remove().await.unwrap();
+}
+
 pub(crate) async fn open(config: KafkaConfig) -> Kafka {
     Kafka::open(config).await.unwrap()
 }
@@ -97,10 +107,6 @@ impl Completions for Outcomes {
 }
 
 impl Outcomes {
-    pub(crate) fn new() -> Arc<Self> {
-        Arc::default()
-    }
-
     pub(crate) fn of(&self, token: u64) -> Option<Outcome> {
         self.0.lock().unwrap().get(&token).copied()
     }
@@ -122,7 +128,7 @@ pub(crate) fn numbered(number: usize) -> Message {
 }
 
 pub(crate) async fn open_publisher(queue: &Kafka) -> (KafkaPublisher, Arc<Outcomes>) {
-    let outcomes = Outcomes::new();
+    let outcomes = Arc::new(Outcomes::default());
     (queue.publisher(outcomes.clone()).await.unwrap(), outcomes)
 }
 
@@ -133,11 +139,16 @@ pub(crate) async fn send(publisher: &KafkaPublisher, numbers: impl IntoIterator<
     }
 }
 
+/// Publishes `numbers` and waits until each has an outcome.
+pub(crate) async fn send_and_flush(publisher: &KafkaPublisher, numbers: impl IntoIterator<Item = usize>) {
+    send(publisher, numbers).await;
+    assert_eq!(publisher.flush(PATIENCE).await, 0);
+}
+
 /// Publishes `numbers` and waits until each is acknowledged.
 pub(crate) async fn publish_all(queue: &Kafka, numbers: std::ops::Range<usize>) {
     let (publisher, outcomes) = open_publisher(queue).await;
-    send(&publisher, numbers.clone()).await;
-    assert_eq!(publisher.flush(PATIENCE).await, 0);
+    send_and_flush(&publisher, numbers.clone()).await;
     assert_eq!(outcomes.count(Outcome::Acknowledged), numbers.len());
 }
 

@@ -1,7 +1,6 @@
 //! The suite that every queue backend must pass, for a composite of a real NATS and a real Kafka server, each
 //! of which goes away once.
 
-use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
 use queuebench_system::queue::composite::Strategy;
@@ -11,7 +10,7 @@ use queuebench_system::queue::nats::NatsConfig;
 use queuebench_system::queue::{AnyQueue, CompositeConfig, QueueConfig, QueueError};
 use queuebench_testcontainers::{MAX_PAYLOAD_BYTES, Running, Server};
 
-use super::common::{PATIENCE, own_server};
+use super::common::{PATIENCE, fresh, own_server};
 
 /// The largest payload that both children accept. The NATS servers started here take 64 KiB beside the payload,
 /// headers included: one with an id still fits, and a byte more with a key as well does not.
@@ -21,7 +20,6 @@ struct Pairs {
     nats: Running,
     kafka: Running,
     strategy: Strategy,
-    opened: AtomicUsize,
 }
 
 impl Pairs {
@@ -45,17 +43,16 @@ impl Factory for Pairs {
     }
 
     async fn open(&self, wanted: Requirements) -> Result<AnyQueue, QueueError> {
-        let name = format!("{}-{}", wanted.case, self.opened.fetch_add(1, SeqCst));
+        let kafka = KafkaConfig { max_payload_bytes: LIMIT, ..fresh(self.kafka.address(), wanted.case) };
         let nats = NatsConfig {
             servers: vec![format!("nats://{}", self.nats.address().trim_start_matches("nats://"))],
-            subject: format!("test.{name}"),
-            stream: name.clone(),
+            subject: format!("test.{}", kafka.topic),
+            stream: kafka.topic.clone(),
             ack_wait_ms: 2_000,
             ack_timeout_ms: 2_000,
             ping_interval_ms: 500,
             ..NatsConfig::default()
         };
-        let kafka = KafkaConfig { max_payload_bytes: LIMIT, ..KafkaConfig::new(self.kafka.address(), name) };
         let children = vec![QueueConfig::Nats(Box::new(nats)), QueueConfig::Kafka(Box::new(kafka))];
         let config = CompositeConfig { strategy: self.strategy, ..CompositeConfig::new(children) };
         QueueConfig::Composite(config).open().await
@@ -66,7 +63,7 @@ impl Factory for Pairs {
 async fn a_composite_of_nats_and_kafka_conforms_across_a_restart_of_either() {
     let Some(nats) = own_server(Server::Nats).await else { return };
     let Some(kafka) = own_server(Server::Kafka).await else { return };
-    let mut pairs = Pairs { nats, kafka, strategy: Strategy::FailFast, opened: AtomicUsize::new(0) };
+    let mut pairs = Pairs { nats, kafka, strategy: Strategy::FailFast };
     let restart_nats = async || Pairs::restart(&pairs.nats).await;
     Box::pin(conformance::run_all_disturbed(&pairs, restart_nats)).await.assert_passed();
 

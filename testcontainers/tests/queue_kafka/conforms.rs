@@ -1,25 +1,17 @@
 //! The suite that every queue backend must pass, on a real broker that is restarted in the last case.
 
-use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
 use queuebench_system::queue::QueueError;
 use queuebench_system::queue::conformance::{self, Capabilities, Factory, Full, Requirements};
-use queuebench_system::queue::kafka::{Kafka, KafkaConfig, Transactions};
+use queuebench_system::queue::kafka::{Kafka, Transactions};
 use queuebench_testcontainers::Server;
 
-use super::common::own_server;
+use super::common::{fresh, own_server};
 
 struct Topics {
     brokers: String,
     transactional: bool,
-    opened: AtomicUsize,
-}
-
-impl Topics {
-    fn new(brokers: &str, transactional: bool) -> Self {
-        Self { brokers: brokers.to_owned(), transactional, opened: AtomicUsize::new(0) }
-    }
 }
 
 impl Factory for Topics {
@@ -34,11 +26,9 @@ impl Factory for Topics {
     }
 
     async fn open(&self, wanted: Requirements) -> Result<Kafka, QueueError> {
-        let number = self.opened.fetch_add(1, SeqCst);
-        let mut config = KafkaConfig::new(&self.brokers, format!("{}-{number}", wanted.case));
+        let mut config = fresh(&self.brokers, wanted.case);
         config.max_payload_bytes = 2 * 1024 * 1024;
         if self.transactional {
-            config.topic.push_str("-transactional");
             config.transactions =
                 Some(Transactions { interval_ms: 5, ..Transactions::new(config.topic.clone()) });
         }
@@ -50,12 +40,11 @@ impl Factory for Topics {
 async fn kafka_conforms_across_a_restart_with_and_without_transactions() {
     let Some(broker) = own_server(Server::Kafka).await else { return };
     for transactional in [false, true] {
-        let topics = Topics::new(broker.address(), transactional);
+        let topics = Topics { brokers: broker.address().to_owned(), transactional };
         let report = conformance::run_all_disturbed(&topics, async || {
             broker.restart().await.map_err(|error| error.to_string())
         });
-        let report = Box::pin(report).await;
-        report.assert_passed();
+        Box::pin(report).await.assert_passed();
     }
     broker.stop(Duration::from_secs(20)).await.unwrap();
 }

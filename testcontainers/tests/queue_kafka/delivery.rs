@@ -11,18 +11,16 @@ use queuebench_system::queue::{
 };
 
 use super::common::{
-    Outcomes, PATIENCE, eventually, fresh, number_of, numbered, open, open_publisher, options, publish_all,
-    receive, send, shared_broker, stays_silent, subscribe, take,
+    PATIENCE, close_and_remove, eventually, number_of, numbered, open, open_publisher, options, publish_all,
+    receive, send, send_and_flush, shared_topic, stays_silent, subscribe, take,
 };
 
 #[test]
 fn everything_works_on_a_thread_without_a_runtime_and_at_the_bound() {
-    let Some(brokers) = shared_broker() else { return };
-    let mut config = fresh(brokers, "plain-thread");
+    let Some(mut config) = shared_topic("plain-thread") else { return };
     config.max_in_flight = 8;
     let queue = block_on(open(config));
-    let outcomes = Outcomes::new();
-    let publisher = block_on(queue.publisher(outcomes.clone())).unwrap();
+    let (publisher, outcomes) = block_on(open_publisher(&queue));
     for number in 0..2_000 {
         let _ = block_on(publisher.publish(numbered(number), Token(number as u64))).unwrap();
         let statistics = queue.statistics();
@@ -30,35 +28,31 @@ fn everything_works_on_a_thread_without_a_runtime_and_at_the_bound() {
     }
     assert_eq!(block_on(publisher.flush(PATIENCE)), 0);
     assert_eq!(outcomes.count(Outcome::Acknowledged), 2_000);
-    let mut subscriber = block_on(queue.subscriber(options(queue.config()))).unwrap();
+    let mut subscriber = block_on(subscribe(&queue));
     let mut missing: BTreeSet<usize> = (0..2_000).collect();
     while !missing.is_empty() {
         let delivery = block_on(subscriber.recv()).unwrap();
         assert!(missing.remove(&number_of(&delivery)), "twice");
         block_on(delivery.ack()).unwrap();
     }
-    block_on(queue.close(PATIENCE)).unwrap();
-    block_on(queue.remove()).unwrap();
+    block_on(close_and_remove(&queue));
 }
 
 #[tokio::test]
 async fn the_first_message_does_not_wait_for_the_producers_id() {
-    let Some(brokers) = shared_broker() else { return };
-    let mut config = fresh(brokers, "first");
+    let Some(mut config) = shared_topic("first") else { return };
     config.linger_ms = 0;
     let queue = open(config).await;
     let (publisher, _) = open_publisher(&queue).await;
     let started = Instant::now();
-    send(&publisher, [0]).await;
-    assert_eq!(publisher.flush(PATIENCE).await, 0);
+    send_and_flush(&publisher, [0]).await;
     assert!(started.elapsed() < Duration::from_millis(400), "{:?}", started.elapsed());
     queue.remove().await.unwrap();
 }
 
 #[tokio::test]
 async fn only_uncommitted_messages_are_redelivered_after_a_restart() {
-    let Some(brokers) = shared_broker() else { return };
-    let mut config = fresh(brokers, "again");
+    let Some(mut config) = shared_topic("again") else { return };
     config.partitions = 1;
     let queue = open(config.clone()).await;
     publish_all(&queue, 0..10).await;
@@ -86,8 +80,8 @@ async fn only_uncommitted_messages_are_redelivered_after_a_restart() {
 
 #[tokio::test]
 async fn a_nacked_or_dropped_delivery_is_redelivered_with_its_count_after_its_delay() {
-    let Some(brokers) = shared_broker() else { return };
-    let queue = open(fresh(brokers, "nack")).await;
+    let Some(config) = shared_topic("nack") else { return };
+    let queue = open(config).await;
     publish_all(&queue, 0..1).await;
     let mut subscriber = subscribe(&queue).await;
     let delivery = receive(&mut subscriber).await;
@@ -107,14 +101,13 @@ async fn a_nacked_or_dropped_delivery_is_redelivered_with_its_count_after_its_de
         (statistics.delivered, statistics.redelivered, statistics.acked, statistics.nacked),
         (3, 2, 1, 2)
     );
-    queue.close(PATIENCE).await.unwrap();
-    queue.remove().await.unwrap();
+    close_and_remove(&queue).await;
 }
 
 #[tokio::test]
 async fn no_more_than_the_prefetch_is_held_and_every_answer_makes_room() {
-    let Some(brokers) = shared_broker() else { return };
-    let queue = open(fresh(brokers, "prefetch")).await;
+    let Some(config) = shared_topic("prefetch") else { return };
+    let queue = open(config).await;
     publish_all(&queue, 0..50).await;
     let mut narrow = options(queue.config());
     narrow.prefetch = 3;
@@ -134,14 +127,13 @@ async fn no_more_than_the_prefetch_is_held_and_every_answer_makes_room() {
         delivery.ack().await.unwrap();
     }
     eventually("depth", async || queue.depth().await.unwrap().total(), |total| *total == Some(0)).await;
-    queue.close(PATIENCE).await.unwrap();
-    queue.remove().await.unwrap();
+    close_and_remove(&queue).await;
 }
 
 #[tokio::test]
 async fn a_partition_that_moves_takes_its_unanswered_messages_along() {
-    let Some(brokers) = shared_broker() else { return };
-    let queue = open(fresh(brokers, "rebalance")).await;
+    let Some(config) = shared_topic("rebalance") else { return };
+    let queue = open(config).await;
     publish_all(&queue, 0..64).await;
     let mut one = subscribe(&queue).await;
     let mut held = Vec::new();
@@ -177,14 +169,13 @@ async fn a_partition_that_moves_takes_its_unanswered_messages_along() {
     while done.union(&moved).count() < 64 {
         moved.insert(take(&mut two).await);
     }
-    queue.close(PATIENCE).await.unwrap();
-    queue.remove().await.unwrap();
+    close_and_remove(&queue).await;
 }
 
 #[tokio::test]
 async fn acknowledged_on_receive_is_never_delivered_again() {
-    let Some(brokers) = shared_broker() else { return };
-    let queue = open(fresh(brokers, "once-at-most")).await;
+    let Some(config) = shared_topic("once-at-most") else { return };
+    let queue = open(config).await;
     publish_all(&queue, 0..20).await;
     let mut at_most_once = options(queue.config());
     at_most_once.acknowledge = Acknowledge::OnReceive;
@@ -198,14 +189,12 @@ async fn acknowledged_on_receive_is_never_delivered_again() {
     drop(first);
     let mut second = queue.subscriber(at_most_once).await.unwrap();
     assert!(stays_silent(&mut second).await);
-    queue.close(PATIENCE).await.unwrap();
-    queue.remove().await.unwrap();
+    close_and_remove(&queue).await;
 }
 
 #[tokio::test]
 async fn a_publisher_dropped_with_messages_in_flight_still_sends_and_reports_them() {
-    let Some(brokers) = shared_broker() else { return };
-    let mut config = fresh(brokers, "dropped");
+    let Some(mut config) = shared_topic("dropped") else { return };
     config.linger_ms = 200;
     let queue = open(config).await;
     let (publisher, outcomes) = open_publisher(&queue).await;
@@ -218,8 +207,8 @@ async fn a_publisher_dropped_with_messages_in_flight_still_sends_and_reports_the
 
 #[tokio::test]
 async fn closing_gives_every_accepted_message_an_outcome_and_refuses_the_rest() {
-    let Some(brokers) = shared_broker() else { return };
-    let queue = Arc::new(open(fresh(brokers, "closing")).await);
+    let Some(config) = shared_topic("closing") else { return };
+    let queue = Arc::new(open(config).await);
     let (publisher, outcomes) = open_publisher(&queue).await;
     let publishing = tokio::spawn(async move {
         let mut accepted = 0;
@@ -243,8 +232,7 @@ async fn closing_gives_every_accepted_message_an_outcome_and_refuses_the_rest() 
 
 #[tokio::test]
 async fn what_the_topic_refuses_is_rejected_and_the_others_go_on() {
-    let Some(brokers) = shared_broker() else { return };
-    let mut config = fresh(brokers, "refused");
+    let Some(mut config) = shared_topic("refused") else { return };
     // The broker takes nothing without a key for a compacted topic.
     config.topic_settings.insert("cleanup.policy".to_owned(), "compact".to_owned());
     let queue = open(config).await;
@@ -261,8 +249,8 @@ async fn what_the_topic_refuses_is_rejected_and_the_others_go_on() {
 
 #[tokio::test]
 async fn headers_that_kafka_cannot_carry_are_refused_by_name() {
-    let Some(brokers) = shared_broker() else { return };
-    let queue = open(fresh(brokers, "headers")).await;
+    let Some(config) = shared_topic("headers") else { return };
+    let queue = open(config).await;
     let (publisher, _) = open_publisher(&queue).await;
     let mut message = numbered(0);
     message.headers.push((b"message_id"[..].into(), b"other"[..].into()));

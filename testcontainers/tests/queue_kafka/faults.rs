@@ -8,7 +8,7 @@ use queuebench_testcontainers::Server;
 
 use super::common::{
     PATIENCE, eventually, fresh, number_of, open, open_publisher, options_as, own_server, receive, send,
-    subscribe,
+    send_and_flush, subscribe,
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -70,8 +70,7 @@ async fn a_broker_that_restarts_or_freezes_loses_nothing_that_was_acknowledged()
     config.request_timeout_ms = 1_000;
     let impatient = open(config).await;
     let (publisher, outcomes) = open_publisher(&impatient).await;
-    send(&publisher, [0]).await;
-    assert_eq!(publisher.flush(PATIENCE).await, 0);
+    send_and_flush(&publisher, [0]).await;
     broker.pause().await.unwrap();
     send(&publisher, [1]).await;
     eventually("an outcome", async || outcomes.len(), |count| *count == 2).await;

@@ -8,15 +8,16 @@ use queuebench_system::queue::Queue;
 use rdkafka::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 
-use super::common::{PATIENCE, eventually, fresh, open, options, publish_all, shared_broker, take};
+use super::common::{
+    PATIENCE, close_and_remove, eventually, open, options, publish_all, shared_topic, subscribe, take,
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_subscriber_joins_a_group_that_uses_round_robin_assignment() {
-    let Some(brokers) = shared_broker() else { return };
-    let config = fresh(brokers, "older-member");
+    let Some(config) = shared_topic("older-member") else { return };
     let queue = open(config.clone()).await;
     let older: BaseConsumer = ClientConfig::new()
-        .set("bootstrap.servers", brokers)
+        .set("bootstrap.servers", &config.brokers)
         .set("group.id", options(&config).group)
         .set("partition.assignment.strategy", "roundrobin")
         .set("auto.offset.reset", "earliest")
@@ -50,16 +51,14 @@ async fn a_subscriber_joins_a_group_that_uses_round_robin_assignment() {
 
 #[tokio::test]
 async fn the_newer_group_protocol_serves_too() {
-    let Some(brokers) = shared_broker() else { return };
-    let mut config = fresh(brokers, "newer-protocol");
+    let Some(mut config) = shared_topic("newer-protocol") else { return };
     config.properties.insert("group.protocol".to_owned(), "consumer".to_owned());
-    let queue = open(config.clone()).await;
+    let queue = open(config).await;
     publish_all(&queue, 0..100).await;
-    let mut subscriber = queue.subscriber(options(&config)).await.unwrap();
+    let mut subscriber = subscribe(&queue).await;
     let mut received = BTreeSet::new();
     while received.len() < 100 {
         received.insert(take(&mut subscriber).await);
     }
-    queue.close(PATIENCE).await.unwrap();
-    queue.remove().await.unwrap();
+    close_and_remove(&queue).await;
 }

@@ -6,12 +6,11 @@ use std::time::{Duration, Instant};
 use queuebench_system::queue::kafka::{Kafka, Sasl, SaslMechanism, Secret};
 use queuebench_system::queue::{Durability, Queue, QueueError};
 
-use super::common::{fresh, open, publish_all, shared_broker};
+use super::common::{fresh, open, publish_all, shared_topic};
 
 #[tokio::test]
 async fn every_setting_that_differs_is_named_and_the_topic_left_alone() {
-    let Some(brokers) = shared_broker() else { return };
-    let mut config = fresh(brokers, "clash");
+    let Some(mut config) = shared_topic("clash") else { return };
     config.partitions = 3;
     let first = open(config.clone()).await;
     config.partitions = 5;
@@ -36,8 +35,7 @@ async fn every_setting_that_differs_is_named_and_the_topic_left_alone() {
 
 #[tokio::test]
 async fn power_loss_is_a_setting_of_the_topic_that_the_server_confirms() {
-    let Some(brokers) = shared_broker() else { return };
-    let mut config = fresh(brokers, "durable");
+    let Some(mut config) = shared_topic("durable") else { return };
     config.durability = Durability::PowerLoss;
     let queue = open(config).await;
     publish_all(&queue, 0..100).await;
@@ -52,8 +50,7 @@ async fn power_loss_is_a_setting_of_the_topic_that_the_server_confirms() {
 
 #[tokio::test]
 async fn only_what_this_queue_created_is_removed() {
-    let Some(brokers) = shared_broker() else { return };
-    let config = fresh(brokers, "removed");
+    let Some(config) = shared_topic("removed") else { return };
     let creator = open(config.clone()).await;
     let guest = open(config.clone()).await;
     publish_all(&guest, 0..10).await;
@@ -67,8 +64,7 @@ async fn only_what_this_queue_created_is_removed() {
 
 #[tokio::test]
 async fn more_replicas_than_brokers_is_an_error_that_counts_them() {
-    let Some(brokers) = shared_broker() else { return };
-    let mut config = fresh(brokers, "replicas");
+    let Some(mut config) = shared_topic("replicas") else { return };
     config.replication = 3;
     let error = Kafka::open(config).await.unwrap_err().to_string();
     assert!(error.contains("3 replicas wanted of 1 brokers"), "{error}");
@@ -76,8 +72,7 @@ async fn more_replicas_than_brokers_is_an_error_that_counts_them() {
 
 #[tokio::test]
 async fn the_broker_decides_on_replicas_where_none_are_asked_for() {
-    let Some(brokers) = shared_broker() else { return };
-    let mut config = fresh(brokers, "replicas");
+    let Some(mut config) = shared_topic("replicas") else { return };
     config.replication = 0;
     let queue = open(config.clone()).await;
     assert_eq!(queue.effective_settings().await.unwrap()["topic.replicas"], "1");
@@ -87,8 +82,7 @@ async fn the_broker_decides_on_replicas_where_none_are_asked_for() {
 
 #[tokio::test]
 async fn batches_fit_into_a_topic_of_small_ones() {
-    let Some(brokers) = shared_broker() else { return };
-    let mut config = fresh(brokers, "small");
+    let Some(mut config) = shared_topic("small") else { return };
     config.partitions = 1;
     config.linger_ms = 50;
     config.topic_settings.insert("max.message.bytes".to_owned(), "2000".to_owned());
@@ -112,8 +106,7 @@ async fn an_unreachable_broker_fails_in_time_with_the_last_error() {
 
 #[tokio::test]
 async fn a_login_that_the_broker_does_not_know_is_an_error_within_the_limit() {
-    let Some(brokers) = shared_broker() else { return };
-    let mut config = fresh(brokers, "login");
+    let Some(mut config) = shared_topic("login") else { return };
     config.connect_timeout_ms = 2_000;
     config.sasl = Some(Sasl {
         mechanism: SaslMechanism::Plain,

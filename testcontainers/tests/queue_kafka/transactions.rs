@@ -1,4 +1,4 @@
-//! The exactly-once mode: what readers see of committed and aborted groups.
+//! The exactly-once mode: what readers see of committed and aborted transactions.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,20 +9,19 @@ use queuebench_system::queue::{
 };
 
 use super::common::{
-    PATIENCE, eventually, fresh, numbered, open, open_publisher, options_as, receive, send, shared_broker,
-    stays_silent, subscribe, take,
+    PATIENCE, close_and_remove, eventually, numbered, open, open_publisher, options_as, receive, send,
+    send_and_flush, shared_topic, stays_silent, subscribe, take,
 };
 
-fn transactional(brokers: &str, name: &str) -> KafkaConfig {
-    let mut config = fresh(brokers, name);
+fn transactional(name: &str) -> Option<KafkaConfig> {
+    let mut config = shared_topic(name)?;
     config.transactions = Some(Transactions::new(config.topic.clone()));
-    config
+    Some(config)
 }
 
 #[tokio::test]
 async fn messages_become_visible_with_their_group_and_only_then_are_acknowledged() {
-    let Some(brokers) = shared_broker() else { return };
-    let mut config = transactional(brokers, "visible");
+    let Some(mut config) = transactional("visible") else { return };
     config.transactions.as_mut().unwrap().interval_ms = 20_000;
     let queue = open(config.clone()).await;
     assert_eq!(queue.promise().delivery, DeliveryPromise::ExactlyOnce);
@@ -46,14 +45,13 @@ async fn messages_become_visible_with_their_group_and_only_then_are_acknowledged
         assert!(seen.insert(take(&mut reader).await));
     }
     dirty.close(PATIENCE).await.unwrap();
-    queue.close(PATIENCE).await.unwrap();
-    queue.remove().await.unwrap();
+    close_and_remove(&queue).await;
 }
 
 #[tokio::test]
 async fn messages_behind_an_open_transaction_count_as_waiting() {
-    let Some(brokers) = shared_broker() else { return };
-    let mut config = KafkaConfig { partitions: 1, ..transactional(brokers, "behind") };
+    let Some(mut config) = transactional("behind") else { return };
+    config.partitions = 1;
     config.transactions.as_mut().unwrap().interval_ms = 20_000;
     let queue = open(config.clone()).await;
     let plain = open(KafkaConfig { transactions: None, ..config }).await;
@@ -63,39 +61,34 @@ async fn messages_behind_an_open_transaction_count_as_waiting() {
     receive(&mut dirty_reader).await.ack().await.unwrap();
 
     let (publisher, _) = open_publisher(&plain).await;
-    send(&publisher, [1]).await;
-    assert_eq!(publisher.flush(PATIENCE).await, 0);
+    send_and_flush(&publisher, [1]).await;
     assert_eq!(queue.depth().await.unwrap().ready, Some(2));
     plain.close(PATIENCE).await.unwrap();
-    queue.close(PATIENCE).await.unwrap();
-    queue.remove().await.unwrap();
+    close_and_remove(&queue).await;
 }
 
 #[tokio::test]
 async fn groups_end_by_number_and_by_age_and_many_follow_each_other() {
-    let Some(brokers) = shared_broker() else { return };
-    let mut config = transactional(brokers, "groups");
+    let Some(mut config) = transactional("groups") else { return };
     config.transactions.as_mut().unwrap().max_messages = 100;
     let queue = open(config).await;
     let (publisher, outcomes) = open_publisher(&queue).await;
     send(&publisher, 0..1_050).await;
-    // Nobody flushes: the last half-full group ends by its age.
+    // Nobody flushes: the last half-full transaction ends by its age.
     eventually("outcomes", async || outcomes.count(Outcome::Acknowledged), |count| *count == 1_050).await;
     let mut reader = subscribe(&queue).await;
     let mut seen = BTreeSet::new();
     while seen.len() < 1_050 {
         assert!(seen.insert(take(&mut reader).await), "twice");
     }
-    queue.close(PATIENCE).await.unwrap();
-    queue.remove().await.unwrap();
+    close_and_remove(&queue).await;
 }
 
 #[tokio::test]
 async fn an_aborted_group_is_rejected_and_never_seen() {
-    let Some(brokers) = shared_broker() else { return };
-    let mut config = transactional(brokers, "aborted");
+    let Some(mut config) = transactional("aborted") else { return };
     config.transactions.as_mut().unwrap().interval_ms = 20_000;
-    // The broker takes nothing without a key for a compacted topic, so it refuses the whole group.
+    // The broker takes nothing without a key for a compacted topic, so it refuses the whole transaction.
     config.topic_settings.insert("cleanup.policy".to_owned(), "compact".to_owned());
     config.partitions = 1;
     let queue = open(config).await;
@@ -105,10 +98,9 @@ async fn an_aborted_group_is_rejected_and_never_seen() {
     let _ = publisher.publish(numbered(10).with_key(""), Token(10)).await.unwrap();
     assert_eq!(publisher.flush(PATIENCE).await, 0);
     assert_eq!(outcomes.count(Outcome::Rejected(RejectReason::NotSent)), 11);
-    // The refused batch leaves a gap in the partition's sequence numbers, which may cost one more group.
+    // The refused batch leaves a gap in the partition's sequence numbers, which may cost one more transaction.
     for number in [11, 12] {
-        send(&publisher, [number]).await;
-        assert_eq!(publisher.flush(PATIENCE).await, 0);
+        send_and_flush(&publisher, [number]).await;
     }
     let first = if outcomes.of(11) == Some(Outcome::Rejected(RejectReason::NotSent)) { 12 } else { 11 };
     for number in first..=12 {
@@ -116,25 +108,20 @@ async fn an_aborted_group_is_rejected_and_never_seen() {
         assert_eq!(take(&mut reader).await, number, "something of an aborted group was seen");
     }
     assert!(stays_silent(&mut reader).await);
-    queue.close(PATIENCE).await.unwrap();
-    queue.remove().await.unwrap();
+    close_and_remove(&queue).await;
 }
 
 #[tokio::test]
 async fn a_second_producer_of_the_same_name_fences_the_first() {
-    let Some(brokers) = shared_broker() else { return };
-    let config = transactional(brokers, "fenced");
+    let Some(config) = transactional("fenced") else { return };
     let old = open(config.clone()).await;
     let (old_publisher, old_outcomes) = open_publisher(&old).await;
-    send(&old_publisher, [0]).await;
-    assert_eq!(old_publisher.flush(PATIENCE).await, 0);
+    send_and_flush(&old_publisher, [0]).await;
     let new = open(config).await;
     let (new_publisher, new_outcomes) = open_publisher(&new).await;
-    send(&new_publisher, [1]).await;
-    assert_eq!(new_publisher.flush(PATIENCE).await, 0);
+    send_and_flush(&new_publisher, [1]).await;
     assert_eq!(new_outcomes.of(1), Some(Outcome::Acknowledged));
-    send(&old_publisher, [2]).await;
-    assert_eq!(old_publisher.flush(PATIENCE).await, 0);
+    send_and_flush(&old_publisher, [2]).await;
     assert!(
         matches!(old_outcomes.of(2), Some(Outcome::Unknown(_) | Outcome::Rejected(_))),
         "{:?}",

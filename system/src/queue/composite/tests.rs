@@ -50,11 +50,7 @@ impl Child {
     }
 
     fn open(config: MemoryConfig) -> Self {
-        Self {
-            queue: Memory::open(config).unwrap(),
-            mode: Arc::default(),
-            unacknowledged: Unacknowledged::default(),
-        }
+        Self { queue: Memory::open(config).unwrap(), mode: Arc::default(), unacknowledged: Arc::default() }
     }
 
     fn set(&self, mode: u8) {

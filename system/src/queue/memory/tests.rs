@@ -18,6 +18,16 @@ fn open(capacity: usize, full: FullPolicy) -> Memory<u32> {
     Memory::open(MemoryConfig { capacity, full, max_payload_bytes: None }).unwrap()
 }
 
+/// A queue with a sender, and a receiver of the group `g`.
+fn connected(
+    capacity: usize,
+    full: FullPolicy,
+) -> (Memory<u32>, MemoryPublisher<u32>, MemorySubscriber<u32>) {
+    let queue = open(capacity, full);
+    let (sender, receiver) = (queue.sender().unwrap(), queue.receiver(&explicit("g")).unwrap());
+    (queue, sender, receiver)
+}
+
 fn send(sender: &MemoryPublisher<u32>, item: u32) -> Result<(), PublishError> {
     sender.send(item).now_or_never().expect("a rejecting queue does not wait")
 }
@@ -28,8 +38,7 @@ fn take(receiver: &mut MemorySubscriber<u32>) -> MemoryDelivery<u32> {
 
 #[test]
 fn capacity_counts_what_is_delivered_and_not_acknowledged() {
-    let queue = open(2, FullPolicy::Reject);
-    let (sender, mut receiver) = (queue.sender().unwrap(), queue.receiver(&explicit("g")).unwrap());
+    let (queue, sender, mut receiver) = connected(2, FullPolicy::Reject);
     send(&sender, 1).unwrap();
     send(&sender, 2).unwrap();
     let (first, second) = (take(&mut receiver), take(&mut receiver));
@@ -44,8 +53,7 @@ fn capacity_counts_what_is_delivered_and_not_acknowledged() {
 
 #[test]
 fn requeued_messages_are_delivered_first_and_oldest_first() {
-    let queue = open(10, FullPolicy::Reject);
-    let (sender, mut receiver) = (queue.sender().unwrap(), queue.receiver(&explicit("g")).unwrap());
+    let (queue, sender, mut receiver) = connected(10, FullPolicy::Reject);
     (1..=4).for_each(|item| send(&sender, item).unwrap());
     let (one, two, three) = (take(&mut receiver), take(&mut receiver), take(&mut receiver));
     drop(three);
@@ -64,8 +72,7 @@ fn requeued_messages_are_delivered_first_and_oldest_first() {
 
 #[tokio::test(start_paused = true)]
 async fn a_delayed_message_reaches_a_waiting_subscriber_after_its_delay() {
-    let queue = open(10, FullPolicy::Reject);
-    let (sender, mut receiver) = (queue.sender().unwrap(), queue.receiver(&explicit("g")).unwrap());
+    let (queue, sender, mut receiver) = connected(10, FullPolicy::Reject);
     let mut other = queue.receiver(&explicit("g")).unwrap();
     send(&sender, 1).unwrap();
     let delivery = take(&mut receiver);
@@ -82,8 +89,7 @@ async fn a_delayed_message_reaches_a_waiting_subscriber_after_its_delay() {
 
 #[tokio::test(start_paused = true)]
 async fn the_longest_delay_is_not_taken_for_none() {
-    let queue = open(10, FullPolicy::Reject);
-    let (sender, mut receiver) = (queue.sender().unwrap(), queue.receiver(&explicit("g")).unwrap());
+    let (_queue, sender, mut receiver) = connected(10, FullPolicy::Reject);
     send(&sender, 1).unwrap();
     assert!(take(&mut receiver).give_back(Duration::MAX));
     assert!(tokio::time::timeout(Duration::from_hours(1), receiver.receive()).await.is_err());
@@ -91,8 +97,7 @@ async fn the_longest_delay_is_not_taken_for_none() {
 
 #[tokio::test(start_paused = true)]
 async fn a_subscriber_served_by_its_timer_does_not_take_the_next_wake_up() {
-    let queue = open(10, FullPolicy::Reject);
-    let (sender, mut busy) = (queue.sender().unwrap(), queue.receiver(&explicit("g")).unwrap());
+    let (queue, sender, mut busy) = connected(10, FullPolicy::Reject);
     let mut other = queue.receiver(&explicit("g")).unwrap();
     send(&sender, 1).unwrap();
     assert!(take(&mut busy).give_back(Duration::from_secs(1)));
@@ -122,8 +127,7 @@ async fn prefetch_bounds_what_one_subscriber_holds() {
 
 #[tokio::test]
 async fn a_publisher_that_waits_gets_the_room_of_an_acknowledged_message() {
-    let queue = open(1, FullPolicy::Wait);
-    let (sender, mut receiver) = (queue.sender().unwrap(), queue.receiver(&explicit("g")).unwrap());
+    let (_queue, sender, mut receiver) = connected(1, FullPolicy::Wait);
     sender.send(1).await.unwrap();
     let mut cancelled = Box::pin(sender.send(2));
     let mut waiting = Box::pin(sender.send(3));
@@ -137,10 +141,8 @@ async fn a_publisher_that_waits_gets_the_room_of_an_acknowledged_message() {
 
 #[tokio::test]
 async fn a_dropped_receive_passes_its_wake_up_on() {
-    let queue = open(10, FullPolicy::Reject);
-    let sender = queue.sender().unwrap();
-    let (mut one, mut two) =
-        (queue.receiver(&explicit("g")).unwrap(), queue.receiver(&explicit("g")).unwrap());
+    let (queue, sender, mut one) = connected(10, FullPolicy::Reject);
+    let mut two = queue.receiver(&explicit("g")).unwrap();
     let mut cancelled = Box::pin(one.receive());
     assert!(poll!(cancelled.as_mut()).is_pending());
     let waiting = tokio::spawn(async move { two.receive().await.map(MemoryDelivery::accept_into) });
@@ -180,8 +182,7 @@ fn a_late_group_gets_what_is_published_from_then_on_and_can_be_forgotten() {
 
 #[tokio::test(start_paused = true)]
 async fn close_waits_for_consumers_and_delivers_what_is_left() {
-    let queue = open(10, FullPolicy::Reject);
-    let (sender, mut receiver) = (queue.sender().unwrap(), queue.receiver(&explicit("g")).unwrap());
+    let (queue, sender, mut receiver) = connected(10, FullPolicy::Reject);
     (1..=3).for_each(|item| send(&sender, item).unwrap());
     let held = take(&mut receiver);
     let closing = {
@@ -202,8 +203,7 @@ async fn close_waits_for_consumers_and_delivers_what_is_left() {
 
 #[tokio::test(start_paused = true)]
 async fn close_ends_at_its_deadline_and_says_what_is_left() {
-    let queue = open(10, FullPolicy::Reject);
-    let (sender, mut receiver) = (queue.sender().unwrap(), queue.receiver(&explicit("g")).unwrap());
+    let (queue, sender, mut receiver) = connected(10, FullPolicy::Reject);
     (1..=3).for_each(|item| send(&sender, item).unwrap());
     let held = take(&mut receiver);
     let start = Instant::now();
@@ -291,14 +291,9 @@ async fn many_producers_and_consumers_lose_nothing() {
             }
         });
     }
-    while let Some(ended) = producers.join_next().await {
-        ended.unwrap();
-    }
+    producers.join_all().await;
     queue.shared.close(Duration::from_secs(30)).await.unwrap();
-    let mut sum = 0;
-    while let Some(ended) = consumers.join_next().await {
-        sum += ended.unwrap();
-    }
+    let sum: u64 = consumers.join_all().await.iter().sum();
     let all = u64::from(PRODUCERS * EACH);
     assert_eq!(sum, all * (all - 1) / 2);
     let counted = queue.shared.statistics();

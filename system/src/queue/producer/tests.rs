@@ -170,9 +170,7 @@ async fn answers_from_another_thread_wake_their_own_message() {
             }
         });
     }
-    while let Some(ended) = tasks.join_next().await {
-        ended.unwrap();
-    }
+    tasks.join_all().await;
     answers.join().unwrap();
     assert_eq!(producer.in_flight(), 0);
 }

@@ -19,11 +19,9 @@ impl Partials for PartialLog {
 
 #[tokio::test(start_paused = true)]
 async fn fail_fast_reports_partial_acceptance_and_a_retry_is_deduplicated() {
-    let children = [Child::new(10), Child::new(1)];
-    let queue = composite(Strategy::FailFast, &children).await;
+    let (children, queue, producer) = setup(Strategy::FailFast, [10, 1]).await;
     let reported = Arc::new(PartialLog::default());
     assert!(queue.report_partials(Arc::clone(&reported) as Arc<dyn Partials>));
-    let producer = Producer::open(&queue, 8).await.unwrap();
     assert_eq!(outcome(&producer, "a").await, Outcome::Acknowledged);
     assert_eq!(outcome(&producer, "b").await, Outcome::Unknown(UnknownReason::Partial));
     {
