@@ -338,9 +338,7 @@ impl<Q: Queue> Queue for Composite<Q> {
             let left = until.saturating_duration_since(Instant::now()).max(MIN_CLOSE_TIME.min(deadline));
             if let Err(error) = queue.close(left).await {
                 tracing::warn!(child = name, %error, "closing a child");
-                if first.is_ok() {
-                    first = Err(error);
-                }
+                first = first.and(Err(error));
             }
         }
         inner.stop.cancel();

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::counters::Counters;
+use crate::error::close_result;
 use crate::outbox::{Outbox, OutboxPublisher};
 use crate::{Completions, QueueError};
 
@@ -24,13 +25,20 @@ pub(crate) fn boxed_task(task: impl Future<Output = ()> + Send + 'static) -> Box
     Box::pin(task)
 }
 
+/// A timer for periodic work. After a late tick it waits a whole period, and does not catch up.
+pub(crate) fn every(period: Duration) -> Interval {
+    let mut timer = interval(period);
+    timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    timer
+}
+
 /// Owns a queue's connection tasks. Dropping it stops them.
 #[derive(Debug)]
 pub(crate) struct Connections {
     backend: &'static str,
     pub(crate) counters: Arc<Counters>,
     outboxes: Mutex<Vec<Weak<Outbox>>>,
-    /// When cancelled, subscribers deliver no more messages.
+    /// When cancelled, subscribers deliver no more messages, and new publishers and subscribers are refused.
     pub(crate) closed: CancellationToken,
     /// When cancelled, the tasks stop.
     pub(crate) stop: CancellationToken,
@@ -98,18 +106,27 @@ impl Connections {
         for outbox in self.outboxes.lock().drain(..).filter_map(|outbox| outbox.upgrade()) {
             outbox.close();
         }
-        let open = || self.counters.in_flight() + self.counters.in_hand();
-        while open() > 0 && Instant::now() < until {
+        let outstanding = self.drain(until).await;
+        self.stop.cancel();
+        self.join_tasks(until).await;
+        close_result(self.backend, outstanding)
+    }
+
+    /// Waits until every message has an outcome and every delivery an ack or nack. Returns how many have none at
+    /// `until`.
+    pub(crate) async fn drain(&self, until: Instant) -> u64 {
+        let outstanding = || self.counters.in_flight() + self.counters.in_hand();
+        while outstanding() > 0 && Instant::now() < until {
             sleep(DRAIN_STEP).await;
         }
-        let outstanding = open();
-        self.stop.cancel();
+        outstanding()
+    }
+
+    /// Waits for the tasks to end. Returns the time that they were allowed.
+    pub(crate) async fn join_tasks(&self, until: Instant) -> Duration {
         self.tasks.close();
         let left = until.saturating_duration_since(Instant::now()).max(LAST_WRITES);
         drop(timeout(left, self.tasks.wait()).await);
-        match outstanding {
-            0 => Ok(()),
-            _ => Err(QueueError::CloseDeadline { backend: self.backend, outstanding }),
-        }
+        left
     }
 }

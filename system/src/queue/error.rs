@@ -118,3 +118,8 @@ pub enum QueueError {
         outstanding: u64,
     },
 }
+
+/// The result of a close that left `outstanding` messages without an outcome, an ack or a nack.
+pub(crate) fn close_result(backend: &'static str, outstanding: u64) -> Result<(), QueueError> {
+    if outstanding == 0 { Ok(()) } else { Err(QueueError::CloseDeadline { backend, outstanding }) }
+}

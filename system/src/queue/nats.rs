@@ -27,7 +27,6 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 mod amend;
 mod client;
@@ -59,8 +58,8 @@ use super::{
     Acknowledge, Completions, DeliveryPromise, Depth, Promise, Queue, QueueError, Statistics,
     SubscribeOptions, compiled_here,
 };
-use crate::connections::boxed_task;
-use crate::counters::Counters;
+use crate::connections::{Connections, boxed_task, every};
+use crate::error::close_result;
 use connect::{OnEvent, chain, failed};
 use delivery::{DeliveryContext, History};
 use inbox::Inbox;
@@ -78,8 +77,9 @@ pub struct Nats {
 
 #[derive(Debug)]
 pub(crate) struct Inner {
+    /// First, so that its tokens are cancelled before the clients are dropped.
+    connections: Connections,
     config: Arc<NatsConfig>,
-    counters: Arc<Counters>,
     /// For JetStream API requests, not for messages.
     js: Context,
     stream_created: bool,
@@ -87,11 +87,6 @@ pub(crate) struct Inner {
     next_connection: AtomicUsize,
     consuming: tokio::sync::Mutex<Vec<ConsumeConnection>>,
     groups: Mutex<BTreeMap<String, Group>>,
-    /// Stops the connections' tasks.
-    stop: CancellationToken,
-    /// Stops the subscribers from receiving, and refuses new publishers and subscribers.
-    closed: CancellationToken,
-    tasks: TaskTracker,
 }
 
 /// A group that was subscribed to.
@@ -108,13 +103,6 @@ struct ConsumeConnection {
     client: Client,
     connects: watch::Receiver<u64>,
     runtime: tokio::runtime::Id,
-}
-
-impl Drop for Inner {
-    fn drop(&mut self) {
-        self.stop.cancel();
-        self.closed.cancel();
-    }
 }
 
 impl Nats {
@@ -134,17 +122,14 @@ impl Nats {
             let stream_created = stream::ensure_stream(&js, &mut config).await?;
             Ok(Self {
                 inner: Arc::new(Inner {
+                    connections: Connections::new(BACKEND),
                     config: Arc::new(config),
-                    counters: Arc::default(),
                     js,
                     stream_created,
                     publishing: tokio::sync::Mutex::default(),
                     next_connection: AtomicUsize::new(0),
                     consuming: tokio::sync::Mutex::default(),
                     groups: Mutex::default(),
-                    stop: CancellationToken::new(),
-                    closed: CancellationToken::new(),
-                    tasks: TaskTracker::new(),
                 }),
             })
         })
@@ -152,31 +137,28 @@ impl Nats {
 }
 
 impl Inner {
-    fn refuse_when_closed(&self) -> Result<(), QueueError> {
-        if self.closed.is_cancelled() { Err(QueueError::Closed(BACKEND)) } else { Ok(()) }
-    }
-
     /// Cancels `connecting` when the queue is closed. `close` waits for the lock on the connection list, which the
     /// connecting task holds, and it would miss a connection added later.
     async fn unless_closed<T>(
         &self,
         connecting: impl Future<Output = Result<T, QueueError>>,
     ) -> Result<T, QueueError> {
-        self.closed.run_until_cancelled(connecting).await.unwrap_or(Err(QueueError::Closed(BACKEND)))
+        let connected = self.connections.closed.run_until_cancelled(connecting).await;
+        connected.unwrap_or(Err(QueueError::Closed(BACKEND)))
     }
 
     /// The next publishing connection, round robin. Opens new ones up to `connections`.
     async fn connection(&self) -> Result<Arc<PublishConnection>, QueueError> {
         let mut open = self.publishing.lock().await;
-        self.refuse_when_closed()?;
+        self.connections.check_open()?;
         open.retain(|connection| connection.is_alive());
         if open.len() < self.config.connections {
             let name = format!("queuebench-publish-{}", open.len());
             let connection = PublishConnection::open(
                 Arc::clone(&self.config),
                 name,
-                Arc::clone(&self.counters),
-                self.stop.child_token(),
+                Arc::clone(&self.connections.counters),
+                self.connections.stop.child_token(),
             );
             let connection = self.unless_closed(connection).await?;
             open.push(Arc::clone(&connection));
@@ -190,14 +172,14 @@ impl Inner {
     async fn consuming(&self) -> Result<(Client, watch::Receiver<u64>), QueueError> {
         let runtime = tokio::runtime::Handle::current().id();
         let mut consuming = self.consuming.lock().await;
-        self.refuse_when_closed()?;
+        self.connections.check_open()?;
         // The connection's task owns the sender of `connects`, so a closed channel means a dead connection.
         consuming.retain(|c| c.connects.has_changed().is_ok());
-        if let Some(there) = consuming.iter().find(|c| c.runtime == runtime) {
-            return Ok((there.client.clone(), there.connects.clone()));
+        if let Some(existing) = consuming.iter().find(|c| c.runtime == runtime) {
+            return Ok((existing.client.clone(), existing.connects.clone()));
         }
         let (count, mut connects) = watch::channel(0);
-        let counters = Arc::clone(&self.counters);
+        let counters = Arc::clone(&self.connections.counters);
         let on_event: OnEvent = Arc::new(move |event: &Event| {
             if matches!(event, Event::Connected) {
                 count.send_modify(|n| *n += 1);
@@ -246,7 +228,7 @@ impl Queue for Nats {
         completions: Arc<dyn Completions>,
     ) -> impl Future<Output = Result<NatsPublisher, QueueError>> + Send {
         compiled_here(async move {
-            self.inner.refuse_when_closed()?;
+            self.inner.connections.check_open()?;
             let connection = self.inner.connection().await?;
             Ok(NatsPublisher::new(Arc::clone(&self.inner), connection, completions))
         })
@@ -258,9 +240,9 @@ impl Queue for Nats {
     ) -> impl Future<Output = Result<NatsSubscriber, QueueError>> + Send {
         compiled_here(async move {
             let inner = &self.inner;
-            inner.refuse_when_closed()?;
+            inner.connections.check_open()?;
             let group = inner.config.consumer.clone().unwrap_or(options.group);
-            if group.is_empty() || group.contains(|c: char| c.is_whitespace() || ".*>/\\".contains(c)) {
+            if !config::is_name(&group) {
                 return Err(config::setting(
                     "group",
                     &format!("`{group}` must be a name without white space and without . * > / \\"),
@@ -294,7 +276,7 @@ impl Queue for Nats {
             };
             let context = Arc::new(DeliveryContext {
                 client,
-                counters: Arc::clone(&inner.counters),
+                counters: Arc::clone(&inner.connections.counters),
                 held: AtomicUsize::new(0),
                 answered: Notify::new(),
                 confirm: inner.config.confirm_acks,
@@ -332,10 +314,10 @@ impl Queue for Nats {
                 consumer_may_be_gone: false,
                 last_heard: Instant::now(),
                 flowing: false,
-                check: subscriber::checks(),
+                check: every(subscriber::CHECK),
                 connects,
-                closed: inner.closed.clone(),
-                tasks: inner.tasks.clone(),
+                closed: inner.connections.closed.clone(),
+                tasks: inner.connections.tasks.clone(),
                 runtime: tokio::runtime::Handle::current(),
                 finished: false,
             })
@@ -369,7 +351,7 @@ impl Queue for Nats {
     }
 
     fn statistics(&self) -> Statistics {
-        self.inner.counters.read(self.inner.config.max_messages)
+        self.inner.connections.counters.read(self.inner.config.max_messages)
     }
 
     fn effective_settings(
@@ -382,30 +364,20 @@ impl Queue for Nats {
         compiled_here(async move {
             let inner = &self.inner;
             let until = Instant::now() + deadline;
-            inner.closed.cancel();
+            inner.connections.closed.cancel();
             let publishing: Vec<_> = inner.publishing.lock().await.clone();
             for connection in &publishing {
-                connection.close_intake();
+                connection.stop_accepting();
             }
-            let open = || inner.counters.in_flight() + inner.counters.in_hand();
-            while open() > 0 && Instant::now() < until {
-                tokio::time::sleep(Duration::from_millis(2)).await;
-            }
-            let outstanding = open();
+            let outstanding = inner.connections.drain(until).await;
             for connection in &publishing {
                 connection.stop(Duration::from_secs(1)).await;
             }
-            inner.tasks.close();
-            let left = until.saturating_duration_since(Instant::now()).max(Duration::from_millis(500));
-            drop(tokio::time::timeout(left, inner.tasks.wait()).await);
+            let left = inner.connections.join_tasks(until).await;
             for consuming in inner.consuming.lock().await.drain(..) {
                 drop(tokio::time::timeout(left, consuming.client.flush()).await);
             }
-            if outstanding == 0 {
-                Ok(())
-            } else {
-                Err(QueueError::CloseDeadline { backend: BACKEND, outstanding })
-            }
+            close_result(BACKEND, outstanding)
         })
     }
 

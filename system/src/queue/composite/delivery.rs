@@ -119,10 +119,7 @@ impl<D: Delivery> Delivery for CompositeDelivery<D> {
         self.context.permits.add_permits(1);
         let mut result = delivery.ack().await;
         for copy in copies {
-            let copied = copy.ack().await;
-            if result.is_err() {
-                result = copied;
-            }
+            result = result.or(copy.ack().await);
         }
         result
     }

@@ -130,13 +130,12 @@ impl<D> Ids<D> {
     fn remember(&mut self, id: &MessageId, stamp: u64, window: usize) {
         self.order.push_back((id.clone(), stamp));
         while self.order.len() > window {
-            let Some((oldest, stamp)) = self.order.pop_front() else { return };
-            let current = match self.known.get(&oldest) {
-                Some(IdState::Settled { stamp } | IdState::Returned { stamp, .. }) => Some(*stamp),
-                Some(IdState::Delivered { .. }) | None => None,
-            };
+            let Some((oldest, inserted)) = self.order.pop_front() else { return };
             // An id that was inserted again has a later entry with a newer stamp.
-            if current == Some(stamp) {
+            if let Some(IdState::Settled { stamp } | IdState::Returned { stamp, .. }) =
+                self.known.get(&oldest)
+                && *stamp == inserted
+            {
                 self.known.remove(&oldest);
             }
         }

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use super::strategy::{ChildSet, Strategy};
 use super::table::Table;
 use super::{BACKEND, Inner};
-use crate::connections::boxed_task;
+use crate::connections::{boxed_task, every};
 use crate::message::{Message, MessageId};
 use crate::{
     Completions, Outcome, PublishError, Publisher, Queue, QueueError, RejectReason, Submitted, Token,
@@ -236,8 +236,7 @@ fn ensure_id(message: &mut Message) {
 
 /// Sweeps the table for timeouts until it is dropped or the queue is closed.
 async fn sweep(table: Weak<Table>, limit: u64, stop: CancellationToken) {
-    let mut ticks = tokio::time::interval(TICK);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut ticks = every(TICK);
     while stop.run_until_cancelled(ticks.tick()).await.is_some() {
         let Some(table) = table.upgrade() else { return };
         table.sweep(limit);

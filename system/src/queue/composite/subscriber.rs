@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use tokio::sync::{Semaphore, mpsc};
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::sync::DropGuard;
 
 use super::delivery::{AckContext, CompositeDelivery};
 use super::merge::{Disposition, Merge};
@@ -76,9 +77,9 @@ impl<Q: Queue> CompositeSubscriber<Q> {
                 merge: Arc::clone(&merge),
                 permits: Arc::clone(&permits),
                 pass: pass.clone(),
-                stop: stop.clone(),
             };
-            inner.tasks.spawn(boxed_task(puller.run(subscriber)));
+            let pulling = stop.clone().run_until_cancelled_owned(puller.pull(subscriber));
+            inner.tasks.spawn(boxed_task(pulling.map(drop)));
         }
         Ok(Self { ready, counters: Arc::clone(&inner.common.counters), _stop: stop.drop_guard() })
     }
@@ -128,20 +129,12 @@ struct Puller<Q: Queue> {
     merge: Arc<Merge<ChildDelivery<Q>>>,
     permits: Arc<Semaphore>,
     pass: mpsc::UnboundedSender<CompositeDelivery<ChildDelivery<Q>>>,
-    stop: CancellationToken,
 }
 
 impl<Q: Queue> Puller<Q> {
-    /// Runs until it is stopped or the child is closed.
-    async fn run(self, first: Option<Q::Subscriber>) {
-        let stop = self.stop.clone();
-        // Cancelling drops what was fetched, which gives it back.
-        stop.run_until_cancelled(self.pull(first)).await;
-    }
-
-    async fn pull(self, first: Option<Q::Subscriber>) {
+    /// Runs until the child is closed. Cancelling drops what was fetched, which gives it back.
+    async fn pull(self, mut subscriber: Option<Q::Subscriber>) {
         let (name, queue) = &self.inner.children[self.child];
-        let mut subscriber = first;
         loop {
             let error = match subscriber.take() {
                 Some(subscriber) => match self.pull_from(subscriber).await {

@@ -15,6 +15,7 @@ use super::lock::Lock;
 use super::publisher_buffer::PublisherBuffer;
 use super::state::{Phase, ReceiveResult, Refusal, State, SubscriberKey, Wakes};
 use super::{BACKEND, FullPolicy, MemoryConfig};
+use crate::error::close_result;
 use crate::{Acknowledge, Depth, QueueError, Statistics, SubscribeOptions};
 
 #[cfg(test)]
@@ -300,9 +301,6 @@ impl<T: Clone> Shared<T> {
         });
         self.drained.notify_waiters();
         drop(left);
-        if unprocessed == 0 {
-            return Ok(());
-        }
-        Err(QueueError::CloseDeadline { backend: BACKEND, outstanding: unprocessed as u64 })
+        close_result(BACKEND, unprocessed as u64)
     }
 }

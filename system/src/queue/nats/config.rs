@@ -162,8 +162,7 @@ impl NatsConfig {
         if self.servers.iter().any(|address| address.contains('@')) {
             return Err(setting("servers", "must not hold a password, which would be shown: set `auth`"));
         }
-        if self.stream.is_empty() || self.stream.contains(|c: char| c.is_whitespace() || ".*>/\\".contains(c))
-        {
+        if !is_name(&self.stream) {
             return Err(setting("stream", "must be a name without white space and without . * > / \\"));
         }
         let token_ok = |token: &str| !token.is_empty() && !token.contains(|c: char| c.is_whitespace());
@@ -241,12 +240,8 @@ impl NatsConfig {
                 "is needed for durability power-loss: only the monitoring port tells whether the server \
                  syncs before it acknowledges",
             )),
-            _ => Ok(()),
-        }?;
-        if let Some(tls) = &self.tls {
-            tls.validate()?;
+            _ => self.tls.as_ref().map_or(Ok(()), NatsTls::validate),
         }
-        Ok(())
     }
 
     /// Limits retries to the stream's actual duplicate window, so that the server can recognise every retry.
@@ -275,6 +270,11 @@ impl NatsConfig {
 
 pub(super) fn setting(setting: &'static str, reason: &str) -> QueueError {
     QueueError::Setting { backend: BACKEND, setting, reason: reason.to_owned() }
+}
+
+/// Whether the server accepts `name` for a stream or a consumer.
+pub(super) fn is_name(name: &str) -> bool {
+    !name.is_empty() && !name.contains(|c: char| c.is_whitespace() || ".*>/\\".contains(c))
 }
 
 /// Whether a subject falls under a pattern: `*` stands for one word, `>` at the end for one and more.

@@ -12,11 +12,11 @@ use std::time::Duration;
 use async_nats::Subject;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
 use super::delivery::{AckMetadata, DeliveryContext};
 use super::inbox::Inbox;
+use crate::connections::every;
 
 const PROGRESS: Bytes = Bytes::from_static(b"+WPI");
 /// Scans per ack wait. A message is reported by its second scan, which leaves half of the ack wait as a margin.
@@ -83,8 +83,7 @@ pub(super) async fn report(
     ack_wait: Duration,
     gone: CancellationToken,
 ) {
-    let mut scans = interval((ack_wait / SCANS_PER_ACK_WAIT).max(Duration::from_millis(1)));
-    scans.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut scans = every((ack_wait / SCANS_PER_ACK_WAIT).max(Duration::from_millis(1)));
     let mut last = Vec::new();
     let reporting = async {
         loop {

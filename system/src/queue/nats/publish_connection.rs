@@ -187,7 +187,7 @@ impl PublishConnection {
 
     /// Handles a message that its session did not take, if `ours` says that it is still in its slot.
     fn not_sent(&self, slot: usize, ours: impl Fn(&Entry) -> bool, error: PublishErrorKind) {
-        if is_oversize(error) {
+        if error == PublishErrorKind::MaxPayloadExceeded {
             // The server's limit dropped across a reconnect while the message waited for its slot.
             if let Some(entry) = self.slots.take_if(slot, ours) {
                 self.settle(slot, &entry, Outcome::Rejected(RejectReason::TooLarge));
@@ -204,13 +204,13 @@ impl PublishConnection {
     }
 
     /// Stops accepting messages. Messages in flight continue.
-    pub(super) fn close_intake(&self) {
+    pub(super) fn stop_accepting(&self) {
         self.slots.pool.close();
     }
 
     /// Stops the task, which settles the remaining messages, and waits up to `limit` for it to end.
     pub(super) async fn stop(&self, limit: Duration) {
-        self.close_intake();
+        self.stop_accepting();
         self.stop.cancel();
         let task = self.task.lock().take();
         if let Some(task) = task
@@ -263,9 +263,9 @@ impl PublishConnection {
 }
 
 /// The outcome of a message that will not be resent.
-fn final_outcome(entry: &Entry, doubt: UnknownReason) -> Outcome {
+fn final_outcome(entry: &Entry, reason: UnknownReason) -> Outcome {
     match (entry.maybe_stored, entry.tries) {
-        (true, _) => Outcome::Unknown(doubt),
+        (true, _) => Outcome::Unknown(reason),
         (false, 0) => Outcome::Rejected(RejectReason::NotSent),
         (false, _) => Outcome::Rejected(RejectReason::Refused),
     }
@@ -292,9 +292,4 @@ impl Drop for WithdrawOnCancel<'_> {
             self.connection.slots.pool.release(self.slot);
         }
     }
-}
-
-/// Whether sending failed because of the message, not of the session.
-fn is_oversize(kind: PublishErrorKind) -> bool {
-    matches!(kind, PublishErrorKind::MaxPayloadExceeded)
 }

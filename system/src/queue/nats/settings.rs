@@ -67,17 +67,17 @@ pub(super) fn effective<'a>(
         if let Some(description) = info["error"]["description"].as_str() {
             return Err(failed(&format!("stream `{}`: {description}", config.stream)));
         }
-        quote("stream", &info["config"], &mut settings);
+        copy_fields("stream", &info["config"], &mut settings);
         if let Some(url) = &config.monitor_url {
             let page = jetstream_page(url, config.request_timeout()).await?;
-            quote("jetstream", &page["config"], &mut settings);
+            copy_fields("jetstream", &page["config"], &mut settings);
         }
         Ok(settings)
     })
 }
 
 /// Copies each field of a JSON object into `into` as `prefix.name`.
-fn quote(prefix: &str, object: &Value, into: &mut BTreeMap<String, String>) {
+fn copy_fields(prefix: &str, object: &Value, into: &mut BTreeMap<String, String>) {
     for (name, value) in object.as_object().into_iter().flatten() {
         let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         into.insert(format!("{prefix}.{name}"), text);

@@ -86,22 +86,21 @@ impl Slots {
         self.slots.get(slot)?.lock().take()
     }
 
-    /// Takes the entry out of a slot if it satisfies `of`.
-    pub(super) fn take_if(&self, slot: usize, of: impl FnOnce(&Entry) -> bool) -> Option<Entry> {
-        let mut held = self.slots.get(slot)?.lock();
-        if held.as_ref().is_some_and(of) { held.take() } else { None }
+    /// Takes the entry out of a slot if it satisfies `f`.
+    pub(super) fn take_if(&self, slot: usize, f: impl FnOnce(&Entry) -> bool) -> Option<Entry> {
+        self.slots.get(slot)?.lock().take_if(|entry| f(entry))
     }
 
-    /// Calls `of` on the slot's entry, if there is one.
-    pub(super) fn with<R>(&self, slot: usize, of: impl FnOnce(&mut Entry) -> R) -> Option<R> {
-        self.slots.get(slot)?.lock().as_mut().map(of)
+    /// Calls `f` on the slot's entry, if there is one.
+    pub(super) fn with<R>(&self, slot: usize, f: impl FnOnce(&mut Entry) -> R) -> Option<R> {
+        self.slots.get(slot)?.lock().as_mut().map(f)
     }
 
-    /// The occupied slots for which `of` holds, in order of acceptance.
-    pub(super) fn select(&self, of: impl Fn(&Entry) -> bool) -> Vec<usize> {
+    /// The occupied slots for which `f` holds, in order of acceptance.
+    pub(super) fn select(&self, f: impl Fn(&Entry) -> bool) -> Vec<usize> {
         let mut found: Vec<(u64, usize)> = Vec::new();
         for (slot, held) in self.slots.iter().enumerate() {
-            if let Some(entry) = held.lock().as_ref().filter(|entry| of(entry)) {
+            if let Some(entry) = held.lock().as_ref().filter(|entry| f(entry)) {
                 found.push((entry.order, slot));
             }
         }

@@ -14,7 +14,7 @@ use async_nats::{Message, StatusCode, Subject};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
+use tokio::time::{Instant, Interval};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -32,7 +32,7 @@ const HEARTBEAT: Duration = Duration::from_secs(2);
 /// The request counts as lost after this much silence from the server.
 const SILENCE: Duration = Duration::from_millis(4_500);
 /// How often the subscriber checks its request.
-const CHECK: Duration = Duration::from_millis(250);
+pub(super) const CHECK: Duration = Duration::from_millis(250);
 
 /// The subscription fails after this many consecutive refusals, which are at least a quarter of a second apart.
 const MAX_REFUSALS: u32 = 10;
@@ -107,12 +107,6 @@ pub struct NatsSubscriber {
     pub(super) tasks: TaskTracker,
     pub(super) runtime: tokio::runtime::Handle,
     pub(super) finished: bool,
-}
-
-pub(super) fn checks() -> Interval {
-    let mut check = interval(CHECK);
-    check.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    check
 }
 
 enum Wake {
@@ -211,8 +205,8 @@ impl NatsSubscriber {
             match stream::consumer_info(&self.js, &self.config, &self.group).await {
                 Ok(None) => {}
                 // The consumer's limits may have changed.
-                Ok(Some(there)) => {
-                    self.limits = PullLimits::of(&there.config);
+                Ok(Some(info)) => {
+                    self.limits = PullLimits::of(&info.config);
                     return Ok(());
                 }
                 Err(error) => {
@@ -256,8 +250,8 @@ impl NatsSubscriber {
                 self.consumer_may_be_gone = false;
                 checked?;
             }
-            let there = self.inbox.lock().next_now();
-            let wake = match there {
+            let buffered = self.inbox.lock().next_now();
+            let wake = match buffered {
                 Some(message) => Wake::Message(message),
                 None => self.wait().await?,
             };
@@ -341,8 +335,8 @@ impl Subscriber for NatsSubscriber {
         into.push(self.next().await?);
         let mut taken = 1;
         while self.on_receipt && taken < max {
-            let there = self.inbox.lock().next_now();
-            let Some(Some(message)) = there else { break };
+            let buffered = self.inbox.lock().next_now();
+            let Some(Some(message)) = buffered else { break };
             if let Some(delivery) = self.receive(message).await {
                 into.push(delivery);
                 taken += 1;

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use async_nats::{Message, Subscriber};
+use async_nats::{Message, PublishErrorKind, Subscriber};
 use futures_util::{FutureExt, StreamExt};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::session::Session;
 use super::stored::Stored;
-use super::{PublishConnection, State, final_outcome, is_oversize};
+use super::{PublishConnection, State, final_outcome};
 use crate::nats::headers;
 use crate::nats::response::PublishResponse;
 use crate::{Outcome, QueueError, RejectReason, UnknownReason};
@@ -27,18 +27,17 @@ enum End {
     Broken(UnknownReason),
 }
 
-pub(super) async fn run(connection: SettleOnDrop, session: Arc<Session>, acks: Subscriber) {
+pub(super) async fn run(connection: SettleOnDrop, mut session: Arc<Session>, mut acks: Subscriber) {
     let connection = &connection.0;
     let mut ticker = interval(connection.tick_length());
     ticker.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    let (mut session, mut acks) = (session, acks);
     loop {
         let mut quarantine = Vec::new();
         let end = serve(connection, &session, &mut acks, &mut ticker, &mut quarantine).await;
         *connection.state.write() = State::Down;
         match end {
             End::Stop => return,
-            End::Broken(doubt) => connection.after_break(doubt),
+            End::Broken(reason) => connection.after_break(reason),
         }
         let number = session.number + 1;
         drop(session);
@@ -171,12 +170,12 @@ impl PublishConnection {
     }
 
     /// After a session breaks, keeps the messages that can be resent for the next session and settles the rest.
-    fn after_break(&self, doubt: UnknownReason) {
+    fn after_break(&self, reason: UnknownReason) {
         for slot in self.slots.select(|entry| entry.session != 0) {
             if self.slots.with(slot, |entry| self.may_resend(entry)) == Some(true) {
                 self.slots.with(slot, |entry| entry.session = 0);
             } else if let Some(entry) = self.slots.take(slot) {
-                self.settle(slot, &entry, final_outcome(&entry, doubt));
+                self.settle(slot, &entry, final_outcome(&entry, reason));
             }
         }
     }
@@ -213,7 +212,7 @@ impl PublishConnection {
                 });
                 let Some((payload, header_map)) = parts else { continue };
                 let Err(error) = session.send(slot, payload, header_map).await else { continue };
-                if is_oversize(error.kind()) {
+                if error.kind() == PublishErrorKind::MaxPayloadExceeded {
                     if let Some(entry) = self.slots.take(slot) {
                         self.settle(slot, &entry, refusal(&entry, RejectReason::TooLarge));
                     }
