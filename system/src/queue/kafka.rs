@@ -54,6 +54,7 @@ use self::counters::Counters;
 use self::membership::{Membership, Phase};
 use self::publisher::{Core, Registry};
 use self::stats::ClientStatus;
+use crate::error::close_result;
 use crate::{
     Acknowledge, Completions, DeliveryPromise, Depth, Promise, Queue, QueueError, Statistics,
     SubscribeOptions,
@@ -164,14 +165,11 @@ impl Queue for Kafka {
     ) -> impl Future<Output = Result<KafkaSubscriber, QueueError>> + Send {
         crate::compiled_here(async move {
             self.check_open()?;
-            let wrong = |setting, reason: &str| {
-                Err(QueueError::Setting { backend: BACKEND, setting, reason: reason.to_owned() })
-            };
             if options.group.is_empty() {
-                return wrong("group", "want a name");
+                return Err(invalid("group", "want a name"));
             }
             if options.prefetch == 0 {
-                return wrong("prefetch", "want 1 or more");
+                return Err(invalid("prefetch", "want 1 or more"));
             }
             let inner = &self.0;
             let shared = Arc::new(Membership::new(
@@ -276,7 +274,7 @@ impl Inner {
             return Ok(());
         }
         for publisher in &publishers {
-            publisher.stop_intake();
+            publisher.stop_accepting();
         }
         for subscriber in &subscribers {
             subscriber.advance(Phase::Draining);
@@ -297,11 +295,7 @@ impl Inner {
                 tracing::warn!(group = subscriber.group, "a consumer is still leaving its group");
             }
         }
-        if outstanding == 0 {
-            Ok(())
-        } else {
-            Err(QueueError::CloseDeadline { backend: BACKEND, outstanding })
-        }
+        close_result(BACKEND, outstanding)
     }
 }
 
@@ -311,4 +305,12 @@ impl Drop for Inner {
             subscriber.advance(Phase::Stopping);
         }
     }
+}
+
+fn failed(reason: String) -> QueueError {
+    QueueError::Failed { backend: BACKEND, reason }
+}
+
+fn invalid(setting: &'static str, reason: &str) -> QueueError {
+    QueueError::Setting { backend: BACKEND, setting, reason: reason.to_owned() }
 }

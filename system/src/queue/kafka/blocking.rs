@@ -8,7 +8,7 @@ use std::thread::{Builder, JoinHandle};
 
 use tokio::sync::oneshot;
 
-use super::BACKEND;
+use super::failed;
 use crate::QueueError;
 
 /// Runs `work` on a new thread and waits for its result.
@@ -17,7 +17,6 @@ pub(super) async fn run<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, QueueError> {
     let (done, result) = oneshot::channel();
-    let failed = |reason: String| QueueError::Failed { backend: BACKEND, reason };
     // The caller may have stopped waiting.
     spawn(name, Box::new(move || drop(done.send(work())))).map_err(failed)?;
     result.await.map_err(|_| failed(format!("the {name} thread ended without a result")))

@@ -12,8 +12,8 @@ use crate::{Outcome, Statistics};
 /// Counters shared by every publisher and subscriber of one [`Kafka`](super::Kafka).
 #[derive(Debug, Default)]
 pub(super) struct Counters {
-    intake: CachePadded<SubmitCounters>,
-    answers: CachePadded<OutcomeCounters>,
+    submit: CachePadded<SubmitCounters>,
+    outcomes: CachePadded<OutcomeCounters>,
     receive: CachePadded<ReceiveCounters>,
 }
 
@@ -42,29 +42,29 @@ struct ReceiveCounters {
 
 impl Counters {
     pub(super) fn accepted(&self) {
-        self.intake.accepted.fetch_add(1, Relaxed);
+        self.submit.accepted.fetch_add(1, Relaxed);
     }
 
     /// Undoes `accepted` when librdkafka did not take the message.
     pub(super) fn not_accepted(&self) {
-        self.intake.accepted.fetch_sub(1, Relaxed);
+        self.submit.accepted.fetch_sub(1, Relaxed);
     }
 
     pub(super) fn refused(&self) {
-        self.intake.refused.fetch_add(1, Relaxed);
+        self.submit.refused.fetch_add(1, Relaxed);
     }
 
     pub(super) fn outcome(&self, outcome: Outcome) {
         let counter = match outcome {
-            Outcome::Acknowledged => &self.answers.acknowledged,
-            Outcome::Rejected(_) => &self.answers.rejected,
-            Outcome::Unknown(_) => &self.answers.unknown,
+            Outcome::Acknowledged => &self.outcomes.acknowledged,
+            Outcome::Rejected(_) => &self.outcomes.rejected,
+            Outcome::Unknown(_) => &self.outcomes.unknown,
         };
         counter.fetch_add(1, Relaxed);
     }
 
     pub(super) fn reconnected(&self, times: u64) {
-        self.answers.reconnects.fetch_add(times, Relaxed);
+        self.outcomes.reconnects.fetch_add(times, Relaxed);
     }
 
     pub(super) fn delivered(&self, messages: u64) {
@@ -94,16 +94,16 @@ impl Counters {
     pub(super) fn snapshot(&self) -> Statistics {
         Statistics {
             // Read the outcomes first, so that a message is never counted as completed but not accepted.
-            acknowledged: self.answers.acknowledged.load(Relaxed),
-            rejected: self.answers.rejected.load(Relaxed),
-            unknown: self.answers.unknown.load(Relaxed),
-            accepted: self.intake.accepted.load(Relaxed),
-            refused: self.intake.refused.load(Relaxed),
+            acknowledged: self.outcomes.acknowledged.load(Relaxed),
+            rejected: self.outcomes.rejected.load(Relaxed),
+            unknown: self.outcomes.unknown.load(Relaxed),
+            accepted: self.submit.accepted.load(Relaxed),
+            refused: self.submit.refused.load(Relaxed),
             acked: self.receive.acked.load(Relaxed),
             nacked: self.receive.nacked.load(Relaxed),
             delivered: self.receive.delivered.load(Relaxed),
             redelivered: self.receive.redelivered.load(Relaxed),
-            reconnects: self.answers.reconnects.load(Relaxed),
+            reconnects: self.outcomes.reconnects.load(Relaxed),
             // A log has no bound on messages, so there is no capacity.
             ..Statistics::default()
         }

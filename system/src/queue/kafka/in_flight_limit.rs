@@ -13,7 +13,7 @@ use parking_lot::{Condvar, Mutex};
 use tokio::sync::Notify;
 
 /// Counts messages in flight up to a bound.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct InFlightLimit {
     in_flight: CachePadded<AtomicUsize>,
     waiting: CachePadded<AtomicUsize>,
@@ -34,17 +34,7 @@ impl InFlightLimit {
     /// A window for `most` messages, at least one.
     pub(super) fn new(most: usize) -> Self {
         let most = most.max(1);
-        Self {
-            in_flight: CachePadded::new(AtomicUsize::new(0)),
-            waiting: CachePadded::new(AtomicUsize::new(0)),
-            most,
-            wake_below: most - (most / 16).max(1),
-            closed: AtomicBool::new(false),
-            freed: Notify::new(),
-            idle_waiting: AtomicUsize::new(0),
-            idle_lock: Mutex::new(()),
-            idle: Condvar::new(),
-        }
+        Self { most, wake_below: most - (most / 16).max(1), ..Self::default() }
     }
 
     /// Takes a permit if one is free.

@@ -19,7 +19,7 @@ use super::config::Assignors;
 use super::membership::{GroupEvents, Membership, Phase, Record};
 use super::native::{self, FetchQueue, Fetched, Route};
 use super::tracker::Tracker;
-use super::{BACKEND, KafkaConfig, blocking};
+use super::{BACKEND, KafkaConfig, blocking, failed};
 use crate::{QueueError, SubscribeError};
 
 /// Messages taken at a time.
@@ -37,12 +37,9 @@ pub(super) fn start(
     shared: Arc<Membership>,
     joined: oneshot::Sender<Result<(), QueueError>>,
 ) -> Result<(), QueueError> {
-    let failed = |reason: String| QueueError::Failed { backend: BACKEND, reason };
     let assignors = Assignors::Cooperative;
     let consumer = member(config, &shared, assignors).map_err(|error| failed(error.to_string()))?;
     let config = config.clone();
-    let limit = config.connect_timeout();
-    let brokers = config.brokers.clone();
     let poll = move || {
         // Ends the subscription even if this thread panics, so that the subscriber does not wait for ever.
         let _end = EndOnDrop(Arc::clone(&shared));
@@ -55,7 +52,7 @@ pub(super) fn start(
             shared: Arc::clone(&shared),
             consumer,
             fetched: Vec::with_capacity(BATCH),
-            joining: Some(PendingJoin { joined, started: Instant::now(), limit, brokers }),
+            joining: Some(PendingJoin { joined, started: Instant::now() }),
             config,
             assignors,
         };
@@ -100,8 +97,6 @@ impl Drop for EndOnDrop {
 struct PendingJoin {
     joined: oneshot::Sender<Result<(), QueueError>>,
     started: Instant,
-    limit: Duration,
-    brokers: String,
 }
 
 struct Poller {
@@ -200,15 +195,12 @@ impl Poller {
         let result = if self.shared.assigned.load(SeqCst) || status.group_joined() {
             Ok(())
         } else if let Some(refusal) = status.refusal() {
-            Err(QueueError::Failed {
-                backend: BACKEND,
-                reason: format!("{refusal}: {}", status.recent_errors()),
-            })
-        } else if joining.started.elapsed() >= joining.limit {
+            Err(failed(format!("{refusal}: {}", status.recent_errors())))
+        } else if joining.started.elapsed() >= self.config.connect_timeout() {
             Err(QueueError::Unreachable {
                 backend: BACKEND,
-                address: joining.brokers.clone(),
-                waited: joining.limit,
+                address: self.config.brokers.clone(),
+                waited: self.config.connect_timeout(),
                 reason: format!("cannot join group `{}`: {}", self.shared.group, status.recent_errors()),
             })
         } else {

@@ -21,7 +21,7 @@ use super::native::{self, TopicHandle};
 use super::reports::Reports;
 use super::stats::ClientStatus;
 use super::transaction::Transaction;
-use super::{BACKEND, KafkaConfig, blocking};
+use super::{BACKEND, KafkaConfig, blocking, failed};
 use crate::message::Message;
 use crate::{Completions, PublishError, QueueError, Submitted, Token};
 
@@ -55,7 +55,6 @@ impl Core {
         let status = Arc::new(ClientStatus::new(Arc::clone(counters)));
         let window = Arc::new(InFlightLimit::new(config.max_in_flight));
         let transaction = config.transactions.clone().map(|settings| Arc::new(Transaction::new(settings)));
-        let failed = |reason: String| QueueError::Failed { backend: BACKEND, reason };
         let unreachable = |status: &ClientStatus| QueueError::Unreachable {
             backend: BACKEND,
             address: config.brokers.clone(),
@@ -117,7 +116,7 @@ impl Core {
     }
 
     /// Stops accepting messages. Messages in flight continue.
-    pub(super) fn stop_intake(&self) {
+    pub(super) fn stop_accepting(&self) {
         self.window().close();
         if let Some(transaction) = &self.reports.transaction {
             transaction.request_end();
@@ -296,7 +295,7 @@ impl Drop for Handle {
     fn drop(&mut self) {
         let core = Arc::clone(&self.core);
         let registry = Arc::clone(&self.registry);
-        core.stop_intake();
+        core.stop_accepting();
         let drain = move || {
             core.finish(Instant::now() + core.drain);
             registry.lock().retain(|other| !Arc::ptr_eq(other, &core));

@@ -65,11 +65,6 @@ impl Tracker {
         self.prefetch.saturating_sub(self.outstanding).min(span.saturating_sub(self.held))
     }
 
-    #[cfg(test)]
-    fn outstanding(&self) -> usize {
-        self.outstanding
-    }
-
     /// Whether enough messages are acknowledged for a poller at the prefetch limit to resume.
     pub(super) fn refill_due(&self) -> bool {
         self.outstanding <= self.prefetch / 2
@@ -77,8 +72,7 @@ impl Tracker {
 
     /// Marks the partition as assigned to this consumer.
     pub(super) fn assign(&mut self, partition: u32) {
-        let partition = self.partition(partition);
-        partition.assigned = true;
+        self.partition(partition).assigned = true;
     }
 
     /// Marks the partition as revoked and forgets its received messages.
@@ -205,7 +199,7 @@ mod tests {
         assert_eq!(moved(&mut tracker), [], "taken once");
         tracker.finish(handles[2]).unwrap();
         assert_eq!(moved(&mut tracker), [(2, 10)], "offsets may have gaps");
-        assert_eq!(tracker.outstanding(), 0);
+        assert_eq!(tracker.outstanding, 0);
     }
 
     #[test]
@@ -215,12 +209,12 @@ mod tests {
         tracker.assign(0);
         let old = tracker.arrived(0, 1).unwrap();
         tracker.revoke(0);
-        assert_eq!((tracker.outstanding(), tracker.is_current(old)), (0, false));
+        assert_eq!((tracker.outstanding, tracker.is_current(old)), (0, false));
         assert_eq!(tracker.finish(old), Err(Revoked));
         tracker.assign(0);
         let new = tracker.arrived(0, 1).unwrap();
         assert_eq!(tracker.finish(old), Err(Revoked));
-        assert_eq!(tracker.outstanding(), 1);
+        assert_eq!(tracker.outstanding, 1);
         tracker.finish(new).unwrap();
         assert_eq!(moved(&mut tracker), [(0, 2)]);
     }
@@ -281,7 +275,7 @@ mod tests {
                 let prefix = done.iter().take_while(|&&done| done).count();
                 let expected = (prefix > 0).then(|| i64::try_from(prefix - 1).unwrap() * 3 + 1);
                 prop_assert_eq!(committed, expected);
-                prop_assert_eq!(tracker.outstanding(), done.iter().filter(|done| !**done).count());
+                prop_assert_eq!(tracker.outstanding, done.iter().filter(|done| !**done).count());
             }
         }
     }

@@ -378,7 +378,7 @@ mod tests {
     async fn closing_does_not_wait_for_the_answer_to_a_commit() {
         let (_broker, core, _publisher, outcomes) = slow_commit(30_000, Duration::from_secs(20)).await;
         let started = Instant::now();
-        core.stop_intake();
+        core.stop_accepting();
         assert_eq!(core.finish(started + Duration::from_millis(100)), 1);
         assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
         assert!(matches!(outcomes.try_recv().unwrap(), (Token(0), Outcome::Unknown(_))));

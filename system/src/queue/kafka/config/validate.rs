@@ -1,7 +1,8 @@
 //! Validates the settings before connecting. Each error names its setting.
 
 use super::{ENVELOPE_BYTES, KafkaConfig, SaslMechanism, builtin_features};
-use crate::{Durability, QueueError, kafka::BACKEND};
+use crate::kafka::invalid;
+use crate::{Durability, QueueError};
 
 /// The properties that this backend's promises depend on, with all their aliases.
 const RESERVED: &[&str] = &[
@@ -40,104 +41,97 @@ impl KafkaConfig {
     /// # Errors
     /// [`QueueError::Setting`] naming the first invalid setting and its valid values.
     pub fn validate(&self) -> Result<(), QueueError> {
-        let wrong = |setting, reason: String| Err(QueueError::Setting { backend: BACKEND, setting, reason });
+        let wrong = |setting, reason: &str| Err(invalid(setting, reason));
         let within = |setting, value: usize, most: usize| {
             if (1..=most).contains(&value) {
                 Ok(())
             } else {
-                wrong(setting, format!("{value} is not within 1 and {most}"))
+                wrong(setting, &format!("{value} is not within 1 and {most}"))
             }
         };
         if self.brokers.split(',').any(|broker| broker.trim().is_empty()) {
-            return wrong("brokers", "want host:port, separated by commas".to_owned());
+            return wrong("brokers", "want host:port, separated by commas");
         }
         if let Some(reason) = topic_name_fault(&self.topic) {
-            return wrong("topic", reason);
+            return wrong("topic", &reason);
         }
         if self.partitions == 0 || i32::try_from(self.partitions).is_err() {
             return wrong(
                 "partitions",
-                format!("{} is not a number of partitions; want 1 or more", self.partitions),
+                &format!("{} is not a number of partitions; want 1 or more", self.partitions),
             );
         }
         if i16::try_from(self.replication).is_err() {
             return wrong(
                 "replication",
-                format!("{} is more replicas than Kafka supports", self.replication),
+                &format!("{} is more replicas than Kafka supports", self.replication),
             );
         }
         if self.durability == Durability::Volatile {
-            return wrong("durability", "kafka writes a log; want process-crash or power-loss".to_owned());
+            return wrong("durability", "kafka writes a log; want process-crash or power-loss");
         }
         if self.durability == Durability::PowerLoss
             && self.topic_settings.get("flush.messages").is_some_and(|messages| messages != "1")
         {
-            return wrong("topic_settings", "durability power-loss needs flush.messages=1".to_owned());
+            return wrong("topic_settings", "durability power-loss needs flush.messages=1");
         }
         let one_in_sync = self.topic_settings.get("min.insync.replicas").is_some_and(|least| least == "1");
         if self.durability == Durability::NodeLoss && (self.replication < 3 || one_in_sync) {
-            return wrong("durability", "node-loss needs 3 replicas or more, 2 of them in sync".to_owned());
+            return wrong("durability", "node-loss needs 3 replicas or more, 2 of them in sync");
         }
         if self.client == crate::ClientKind::Stock && self.transactions.is_some() {
-            return wrong("client", "`stock` has no transactions; want `tuned`".to_owned());
+            return wrong("client", "`stock` has no transactions; want `tuned`");
         }
         // librdkafka's own bound on message.max.bytes is 1,000,000,000.
         within("max_payload_bytes", self.max_payload_bytes, 900_000_000)?;
         within("max_in_flight", self.max_in_flight, 1_000_000)?;
         if self.max_in_flight_bytes < 2 * (self.max_payload_bytes + ENVELOPE_BYTES) {
-            return wrong("max_in_flight_bytes", "want room for two of the largest messages".to_owned());
+            return wrong("max_in_flight_bytes", "want room for two of the largest messages");
         }
         if self.linger_ms >= self.delivery_timeout_ms {
-            return wrong("linger_ms", "want less than delivery_timeout_ms".to_owned());
+            return wrong("linger_ms", "want less than delivery_timeout_ms");
         }
         within("batch_bytes", self.batch_bytes, i32::MAX as usize)?;
         within("batch_messages", self.batch_messages as usize, 1_000_000)?;
         within("request_timeout_ms", self.request_timeout_ms as usize, 900_000)?;
         if self.session_timeout_ms < 6_000 {
-            return wrong("session_timeout_ms", "brokers accept 6000 and more".to_owned());
+            return wrong("session_timeout_ms", "brokers accept 6000 and more");
         }
         if self.connect_timeout_ms == 0 {
-            return wrong("connect_timeout_ms", "want 1 or more".to_owned());
+            return wrong("connect_timeout_ms", "want 1 or more");
         }
         if let Some(transactions) = &self.transactions {
             if transactions.transactional_id.is_empty() {
-                return wrong("transactions.transactional_id", "want a name".to_owned());
+                return wrong("transactions.transactional_id", "want a name");
             }
             if transactions.max_messages == 0 || transactions.max_messages > self.max_in_flight {
                 return wrong(
                     "transactions.max_messages",
-                    "want 1 to max_in_flight: at most one transaction is in flight".to_owned(),
+                    "want 1 to max_in_flight: at most one transaction is in flight",
                 );
             }
             if transactions.interval_ms == 0 || transactions.interval_ms >= transactions.timeout_ms {
-                return wrong(
-                    "transactions.interval_ms",
-                    "want 1 or more and less than timeout_ms".to_owned(),
-                );
+                return wrong("transactions.interval_ms", "want 1 or more and less than timeout_ms");
             }
         }
         if let Some(name) = self.properties.keys().find(|name| RESERVED.contains(&name.as_str())) {
             return wrong(
                 "properties",
-                format!("`{name}` is set by this backend, whose guarantees depend on it"),
+                &format!("`{name}` is set by this backend, whose guarantees depend on it"),
             );
         }
         if self.properties.get("auto.commit.interval.ms").is_some_and(|interval| interval.trim() == "0") {
             let reason = "`auto.commit.interval.ms` of 0 would switch commits off; want 1 or more";
-            return wrong("properties", reason.to_owned());
+            return wrong("properties", reason);
         }
         self.validate_security()
     }
 
     /// Refuses security settings that this librdkafka build lacks. They would otherwise look like a silent broker.
     fn validate_security(&self) -> Result<(), QueueError> {
-        let needs_tls = |setting, what: &str| QueueError::Setting {
-            backend: BACKEND,
-            setting,
-            reason: format!(
-                "{what} needs a build with the cargo feature `kafka-tls`; this librdkafka has: {}",
-                builtin_features()
-            ),
+        let needs_tls = |setting, what: &str| {
+            let reason = format!("{what} needs a build with the cargo feature `kafka-tls`");
+            invalid(setting, &format!("{reason}; this librdkafka has: {}", builtin_features()))
         };
         let has = |feature: &str| builtin_features().split(',').any(|built_in| built_in == feature);
         if self.tls.is_some() && !has("ssl") {
