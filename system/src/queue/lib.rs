@@ -211,7 +211,7 @@ pub trait Subscriber: Send + 'static {
     type Delivery: Delivery;
 
     /// Waits for the next message. The default implementation receives a batch of one and allocates a `Vec` per
-    /// message. Every backend here overrides it with a cheaper one, and so should yours.
+    /// message. Override it if your consumers take one message at a time.
     ///
     /// # Errors
     /// [`SubscribeError::Closed`] when the queue was closed and nothing is left.

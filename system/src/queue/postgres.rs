@@ -195,12 +195,12 @@ impl Queue for Postgres {
                 }
             }
             let connection = connection::open(&self.config).await?;
-            let (context, answers) =
+            let (context, dispositions) =
                 DeliveryContext::new(BACKEND, true, Arc::clone(&self.connections.counters));
             let consumer = Consumer {
                 config: Arc::clone(&self.config),
                 context: Arc::downgrade(&context),
-                answers,
+                dispositions,
                 prefetch,
                 acks_on_receipt: acknowledge == Acknowledge::OnReceive,
                 closed: self.connections.closed.clone(),

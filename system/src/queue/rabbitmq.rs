@@ -126,14 +126,15 @@ impl Rabbitmq {
         let mut connection = Connection::open(&self.config).await?;
         let queue = self.declare(&mut connection, &options.group).await?;
         // Acknowledgements are the credit that bounds prefetching, so they are sent in either mode.
-        let (context, answers) = DeliveryContext::new(BACKEND, true, Arc::clone(&self.connections.counters));
+        let (context, dispositions) =
+            DeliveryContext::new(BACKEND, true, Arc::clone(&self.connections.counters));
         let consumer = Consumer {
             config: Arc::clone(&self.config),
             queue,
             prefetch: u16::try_from(options.prefetch).unwrap_or(u16::MAX),
             drops_redelivered: options.acknowledge == Acknowledge::OnReceive,
             context: Arc::downgrade(&context),
-            answers,
+            dispositions,
             unacknowledged: Arc::clone(&self.unacknowledged),
             stop: self.connections.stop.clone(),
             next_offset: 0,

@@ -26,7 +26,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 mod acknowledger;
@@ -46,7 +46,7 @@ pub use config::RedisConfig;
 pub use control::inspect;
 pub use subscriber::RedisSubscriber;
 
-use crate::connections::Connections;
+use crate::connections::{Connections, every};
 use crate::delivery::{DeliveryContext, TrackedDelivery};
 use crate::outbox::OutboxPublisher;
 use crate::{
@@ -100,7 +100,6 @@ impl Redis {
             config,
             control,
             created,
-
             groups: Mutex::default(),
             subscribers: AtomicUsize::new(0),
             connections: Connections::new(BACKEND),
@@ -113,8 +112,7 @@ impl Redis {
 }
 
 async fn trim(control: Arc<Control>, stop: CancellationToken) {
-    let mut due = interval(TRIM);
-    due.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut due = every(TRIM);
     while stop.run_until_cancelled(due.tick()).await.is_some() {
         if let Err(error) = control.trim().await {
             tracing::debug!(%error, "cannot trim processed messages yet");
@@ -176,20 +174,18 @@ impl Queue for Redis {
             let (connection, ack_connection) =
                 tokio::try_join!(Connection::open(&self.config), Connection::open(&self.config))?;
             let needs_acks = acknowledge == Acknowledge::Explicit;
-            let (context, answers) =
+            let (context, dispositions) =
                 DeliveryContext::new(BACKEND, needs_acks, Arc::clone(&self.connections.counters));
             let acknowledger = Acknowledger {
                 config: Arc::clone(&self.config),
                 group: group.clone(),
                 consumer: consumer.clone(),
                 context: Arc::downgrade(&context),
-                answers,
+                dispositions,
                 prefetch,
                 stop: self.connections.stop.clone(),
             };
             self.connections.spawn(acknowledger.run(ack_connection));
-            let mut check = interval(Duration::from_millis(250));
-            check.set_missed_tick_behavior(MissedTickBehavior::Delay);
             Ok(RedisSubscriber {
                 config: Arc::clone(&self.config),
                 group,
@@ -200,7 +196,7 @@ impl Queue for Redis {
                 fetched: VecDeque::new(),
                 prefetch,
                 waiting_since: Instant::now(),
-                check,
+                check: every(Duration::from_millis(250)),
                 closed: self.connections.closed.clone(),
             })
         })

@@ -61,27 +61,6 @@ impl Tls {
         Ok(Box::new(secured?))
     }
 
-    /// Like `secure`, but first sends `question` and expects the server to agree to TLS with the byte `yes`.
-    #[cfg(feature = "postgres")]
-    pub(crate) async fn secure_after(
-        &self,
-        mut stream: TcpStream,
-        address: &str,
-        question: &[u8],
-        yes: u8,
-    ) -> io::Result<Box<dyn Stream>> {
-        use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-
-        stream.write_all(question).await?;
-        if stream.read_u8().await? != yes {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidInput,
-                "the server does not encrypt connections",
-            ));
-        }
-        self.secure(stream, address).await
-    }
-
     fn client(&self) -> io::Result<ClientConfig> {
         let mut roots = RootCertStore::empty();
         match &self.ca {

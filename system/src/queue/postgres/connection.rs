@@ -6,10 +6,11 @@ use std::time::Duration;
 use postgres_protocol::authentication::md5_hash;
 use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
 use postgres_protocol::message::frontend;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::{Instant, sleep};
 
 use super::low_water::LowWaterMark;
-use super::protocol::{Connection, ConnectionError, malformed};
+use super::protocol::{Connection, ConnectionError, malformed, within};
 use super::{BACKEND, PostgresConfig, failed};
 use crate::wire::{self, Stream};
 use crate::{Durability, QueueError};
@@ -41,10 +42,9 @@ pub(super) fn open(config: &PostgresConfig) -> impl Future<Output = Result<Conne
         let deadline = Instant::now() + config.connect_timeout();
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
-            let failure = match timeout(left, connect(config)).await {
-                Ok(Ok(connection)) => return Ok(connection),
-                Ok(Err(failure)) => failure,
-                Err(_) => ConnectionError::TimedOut(left),
+            let failure = match within(left, connect(config)).await {
+                Ok(connection) => return Ok(connection),
+                Err(failure) => failure,
             };
             if failure.has_code(&[INVALID_PASSWORD, INVALID_AUTHORIZATION]) {
                 return Err(failed("the server refused the log-in"));
@@ -67,10 +67,17 @@ pub(super) fn open(config: &PostgresConfig) -> impl Future<Output = Result<Conne
 
 /// Connects once.
 pub(super) async fn connect(config: &PostgresConfig) -> Result<Connection, ConnectionError> {
-    let stream = wire::connect(&config.address).await?;
+    let mut stream = wire::connect(&config.address).await?;
     let low_water = LowWaterMark::of(&stream);
     let stream: Box<dyn Stream> = match &config.tls {
-        Some(tls) => tls.secure_after(stream, &config.address, &SSL_REQUEST, b'S').await?,
+        Some(tls) => {
+            stream.write_all(&SSL_REQUEST).await?;
+            if stream.read_u8().await? != b'S' {
+                let reason = "the server does not encrypt connections";
+                return Err(io::Error::new(io::ErrorKind::InvalidInput, reason).into());
+            }
+            tls.secure(stream, &config.address).await?
+        }
         None => Box::new(stream),
     };
     let mut connection = Connection::new(stream, low_water);

@@ -5,11 +5,12 @@ use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::protocol::{BIGINT, Connection, ConnectionError, Rows, malformed};
+use super::protocol::{BIGINT, Connection, ConnectionError, Rows, malformed, within};
 use super::{PostgresConfig, connection, sql};
+use crate::connections::every;
 use crate::delivery::{DeliveryContext, Disposition, Dispositions, Entry};
 use crate::message::{Message, MessageId};
 
@@ -26,7 +27,7 @@ const ACKNOWLEDGE: &str = "acknowledge";
 pub(super) struct Consumer {
     pub(super) config: Arc<PostgresConfig>,
     pub(super) context: Weak<DeliveryContext<i64>>,
-    pub(super) answers: Dispositions<i64>,
+    pub(super) dispositions: Dispositions<i64>,
     pub(super) prefetch: usize,
     /// Whether messages are acknowledged on receipt.
     pub(super) acks_on_receipt: bool,
@@ -49,7 +50,7 @@ impl Consumer {
                 return;
             }
             sleep(MAX_CHECK_INTERVAL / 10).await;
-            next = self.in_time(connection::connect(&self.config)).await.ok();
+            next = within(self.config.answer_timeout(), connection::connect(&self.config)).await.ok();
         }
     }
 
@@ -60,10 +61,9 @@ impl Consumer {
         mut connection: Connection,
         unsent: &mut Vec<Disposition<i64>>,
     ) -> Result<(), ConnectionError> {
-        self.in_time(self.prepare(&mut connection)).await?;
+        within(self.config.answer_timeout(), self.prepare(&mut connection)).await?;
         let ack_wait = Duration::from_millis(self.config.ack_wait_ms);
-        let mut check = interval((ack_wait / 4).clamp(Duration::from_millis(10), MAX_CHECK_INTERVAL));
-        check.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut check = every((ack_wait / 4).clamp(Duration::from_millis(10), MAX_CHECK_INTERVAL));
         let (mut may_be_more, mut is_over, mut is_ending) = (true, false, false);
         let most = self.config.batch_messages;
         let mut full_batches = 0;
@@ -77,22 +77,22 @@ impl Consumer {
             if unsent.is_empty() && (room == 0 || !may_be_more) {
                 drop(context);
                 tokio::select! {
-                    count = self.answers.recv_many(unsent, most) => is_over = count == 0,
+                    count = self.dispositions.recv_many(unsent, most) => is_over = count == 0,
                     exchanged = connection.exchange() => exchanged?,
                     _ = check.tick() => {
                         may_be_more = true;
                         self.renew_leases(&mut connection).await?;
                     }
                     () = self.stop.cancelled(), if !is_ending => {
-                        self.answers.close();
+                        self.dispositions.close();
                         is_ending = true;
                     }
                 }
                 continue;
             }
-            self.answers.take(unsent, most.saturating_sub(unsent.len()));
-            // Answers and the claim share one round trip and one commit.
-            may_be_more |= self.answer(&mut connection, unsent);
+            self.dispositions.take(unsent, most.saturating_sub(unsent.len()));
+            // Acknowledgements and the claim share one round trip and one commit.
+            may_be_more |= self.queue_dispositions(&mut connection, unsent);
             if room > 0 {
                 connection.execute(TAKE, 2, |parameters| {
                     parameters.bigint(i64::try_from(room).unwrap_or(i64::MAX));
@@ -101,9 +101,9 @@ impl Consumer {
             }
             connection.commit();
             let rows = if full_batches >= BACKLOG_BATCHES && room == most {
-                self.in_time(connection.long_response()).await?
+                within(self.config.answer_timeout(), connection.long_response()).await?
             } else {
-                self.in_time(connection.response()).await?
+                within(self.config.answer_timeout(), connection.response()).await?
             };
             unsent.clear();
             if let Some(context) = context.filter(|_| room > 0) {
@@ -127,10 +127,10 @@ impl Consumer {
         Ok(())
     }
 
-    /// Queues the statements for `answers`. Returns whether a message is released.
-    fn answer(&self, connection: &mut Connection, answers: &[Disposition<i64>]) -> bool {
+    /// Queues the statements for `dispositions`. Returns whether a message is released.
+    fn queue_dispositions(&self, connection: &mut Connection, dispositions: &[Disposition<i64>]) -> bool {
         let ids = |is_done: bool| {
-            answers.iter().filter_map(move |answer| match *answer {
+            dispositions.iter().filter_map(move |disposition| match *disposition {
                 Disposition::Done(id) => is_done.then_some(id),
                 Disposition::GivenUp(id) => (!is_done).then_some(id),
             })
@@ -154,17 +154,9 @@ impl Consumer {
         if !in_progress.is_empty() {
             hold(connection, in_progress.into_iter(), self.lease_ms());
             connection.commit();
-            self.in_time(connection.response()).await?;
+            within(self.config.answer_timeout(), connection.response()).await?;
         }
         Ok(())
-    }
-
-    async fn in_time<T>(
-        &self,
-        answer: impl Future<Output = Result<T, ConnectionError>>,
-    ) -> Result<T, ConnectionError> {
-        let limit = self.config.answer_timeout();
-        timeout(limit, answer).await.map_err(|_| ConnectionError::TimedOut(limit))?
     }
 
     fn lease_ms(&self) -> i64 {

@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tokio::sync::Mutex;
-use tokio::time::timeout;
 
-use super::protocol::{Connection, ConnectionError};
+use super::protocol::{Connection, ConnectionError, within};
 use super::{PostgresConfig, connection, failed};
 use crate::QueueError;
 
@@ -33,9 +32,7 @@ impl Control {
                 Some(connection) => connection,
                 None => connection::open(config).await?,
             };
-            let limit = config.answer_timeout();
-            let answer =
-                timeout(limit, connection.query(sql)).await.unwrap_or(Err(ConnectionError::TimedOut(limit)));
+            let answer = within(config.answer_timeout(), connection.query(sql)).await;
             *kept = answer.is_ok().then_some(connection);
             Ok(answer)
         })

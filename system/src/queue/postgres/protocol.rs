@@ -55,6 +55,14 @@ impl ConnectionError {
     }
 }
 
+/// Fails a request that takes longer than `limit`.
+pub(super) async fn within<T>(
+    limit: Duration,
+    request: impl Future<Output = Result<T, ConnectionError>>,
+) -> Result<T, ConnectionError> {
+    timeout(limit, request).await.map_err(|_| ConnectionError::TimedOut(limit))?
+}
+
 fn error_field(body: &[u8], kind: u8) -> &[u8] {
     body.split(|byte| *byte == 0).find_map(|field| field.strip_prefix(&[kind])).unwrap_or_default()
 }

@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
 
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::protocol::{BYTEA, Connection, ConnectionError, TEXT};
+use super::protocol::{BYTEA, Connection, ConnectionError, TEXT, within};
 use super::{PostgresConfig, connection, sql};
 use crate::message::Message;
 use crate::outbox::Outbox;
@@ -59,10 +59,7 @@ impl Sender {
         in_flight: &mut InFlight,
     ) -> Result<(), ConnectionError> {
         let (most, limit) = (self.config.batch_messages, self.config.answer_timeout());
-        let late = || ConnectionError::TimedOut(limit);
-        timeout(limit, connection.prepare(INSERT, &sql::insert(&self.config.table)))
-            .await
-            .map_err(|_| late())??;
+        within(limit, connection.prepare(INSERT, &sql::insert(&self.config.table))).await?;
         let mut taken = Vec::new();
         // One timer for all statements: setting a new one wakes the runtime with a system call.
         let mut timer = pin!(sleep(limit));
@@ -93,7 +90,7 @@ impl Sender {
                 }
                 () = &mut timer, if deadline.is_some() => match deadline {
                     Some(deadline) if deadline > Instant::now() => timer.as_mut().reset(deadline),
-                    _ => return Err(late()),
+                    _ => return Err(ConnectionError::TimedOut(limit)),
                 },
             }
         }

@@ -28,7 +28,7 @@ pub(super) struct Consumer {
     /// For delivery at most once.
     pub(super) drops_redelivered: bool,
     pub(super) context: Weak<DeliveryContext<u64>>,
-    pub(super) answers: Dispositions<u64>,
+    pub(super) dispositions: Dispositions<u64>,
     pub(super) unacknowledged: Arc<AtomicU64>,
     pub(super) stop: CancellationToken,
     /// The stream offset at which to resume after a reconnect.
@@ -91,7 +91,7 @@ impl Consumer {
         connection: &mut Connection,
         deliveries: &mut Deliveries,
     ) -> Result<(), ConnectionError> {
-        let (mut answers, mut entries) = (Vec::with_capacity(BATCH), Vec::new());
+        let (mut unsent, mut entries) = (Vec::with_capacity(BATCH), Vec::new());
         let (mut incoming, mut redelivered, mut is_ending) = (None, false, false);
         let mut stopped = std::pin::pin!(self.stop.clone().cancelled_owned());
         loop {
@@ -119,7 +119,7 @@ impl Consumer {
                 self.unacknowledged.fetch_add(1, Ordering::Relaxed);
                 next_offset = whole.offset.map_or(next_offset, |offset| offset.saturating_add(1));
                 if redelivered && self.drops_redelivered {
-                    answers.push(Disposition::Done(id));
+                    unsent.push(Disposition::Done(id));
                 } else {
                     entries.push(Entry::new(id, whole.message, (!redelivered).then_some(1)));
                 }
@@ -130,12 +130,12 @@ impl Consumer {
                 context.push(entries.drain(..));
                 self.next_offset = next_offset;
             }
-            self.answer(connection, deliveries, answers.drain(..));
+            self.send_dispositions(connection, deliveries, unsent.drain(..));
             tokio::select! {
                 biased;
-                count = self.answers.recv_many(&mut answers, BATCH) => if count == 0 { return Ok(()) },
+                count = self.dispositions.recv_many(&mut unsent, BATCH) => if count == 0 { return Ok(()) },
                 () = &mut stopped, if !is_ending => {
-                    self.answers.close();
+                    self.dispositions.close();
                     is_ending = true;
                 }
                 moved = connection.transfer() => moved?,
@@ -144,20 +144,20 @@ impl Consumer {
     }
 
     /// One frame acknowledges all deliveries that were processed in order.
-    fn answer(
+    fn send_dispositions(
         &self,
         connection: &mut Connection,
         deliveries: &mut Deliveries,
-        answers: impl Iterator<Item = Disposition<u64>>,
+        dispositions: impl Iterator<Item = Disposition<u64>>,
     ) {
         let before = deliveries.open.len();
         let mut in_order = None;
-        for answer in answers {
-            let (Disposition::Done(id) | Disposition::GivenUp(id)) = answer;
+        for disposition in dispositions {
+            let (Disposition::Done(id) | Disposition::GivenUp(id)) = disposition;
             let Ok(place) = deliveries.open.binary_search(&id) else { continue };
             deliveries.open.remove(place);
             let tag = id - deliveries.base;
-            match answer {
+            match disposition {
                 Disposition::Done(_) if place == 0 => in_order = Some(tag),
                 Disposition::Done(_) => connection.send(frame::BASIC_ACK, |to| to.u64(tag).u8(0)),
                 Disposition::GivenUp(_) => {

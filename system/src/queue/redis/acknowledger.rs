@@ -8,12 +8,13 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use tokio::time::{MissedTickBehavior, interval, sleep};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::connection::{Connection, ConnectionError, within};
 use super::entry::{self, EntryId};
 use super::{RedisConfig, resp};
+use crate::connections::every;
 use crate::delivery::{DeliveryContext, Disposition, Dispositions};
 
 /// The maximum number of messages in one command.
@@ -28,7 +29,7 @@ pub(super) struct Acknowledger {
     pub(super) group: String,
     pub(super) consumer: String,
     pub(super) context: Weak<DeliveryContext<EntryId>>,
-    pub(super) answers: Dispositions<EntryId>,
+    pub(super) dispositions: Dispositions<EntryId>,
     pub(super) prefetch: usize,
     pub(super) stop: CancellationToken,
 }
@@ -36,13 +37,12 @@ pub(super) struct Acknowledger {
 impl Acknowledger {
     pub(super) async fn run(mut self, mut connection: Connection) {
         let ack_wait = Duration::from_millis(self.config.ack_wait_ms);
-        let mut check = interval((ack_wait / 4).clamp(Duration::from_millis(10), MAX_CHECK_INTERVAL));
-        check.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut answers = Vec::with_capacity(BATCH);
+        let mut check = every((ack_wait / 4).clamp(Duration::from_millis(10), MAX_CHECK_INTERVAL));
+        let mut unsent = Vec::with_capacity(BATCH);
         let mut is_ending = false;
         loop {
             tokio::select! {
-                count = self.answers.recv_many(&mut answers, BATCH) => {
+                count = self.dispositions.recv_many(&mut unsent, BATCH) => {
                     if count == 0 {
                         return;
                     }
@@ -50,13 +50,13 @@ impl Acknowledger {
                 _ = check.tick() => {}
                 () = self.stop.cancelled(), if !is_ending => {
                     // Acknowledgements that are already queued are still sent.
-                    self.answers.close();
+                    self.dispositions.close();
                     is_ending = true;
                 }
             }
             // Every step is safe to retry.
             while let Err(error) =
-                within(self.config.answer_timeout(), self.send_answers(&mut connection, &answers)).await
+                within(self.config.answer_timeout(), self.send_dispositions(&mut connection, &unsent)).await
             {
                 tracing::debug!(group = self.group, %error, "cannot send acknowledgements yet");
                 if is_ending || self.stop.is_cancelled() {
@@ -66,7 +66,7 @@ impl Acknowledger {
                 let Some(new) = self.stop.run_until_cancelled(self.reconnect()).await else { return };
                 connection = new;
             }
-            answers.clear();
+            unsent.clear();
         }
     }
 
@@ -79,15 +79,15 @@ impl Acknowledger {
         }
     }
 
-    /// Sends `answers`. If there are none, renews the claims in progress and claims expired messages.
-    async fn send_answers(
+    /// Sends `dispositions`. If there are none, renews the claims in progress and claims expired messages.
+    async fn send_dispositions(
         &self,
         connection: &mut Connection,
-        answers: &[Disposition<EntryId>],
+        dispositions: &[Disposition<EntryId>],
     ) -> Result<(), ConnectionError> {
         let (mut done, mut given_up) = (Vec::new(), Vec::new());
-        for answer in answers {
-            match answer {
+        for disposition in dispositions {
+            match disposition {
                 Disposition::Done(id) => done.push(*id),
                 Disposition::GivenUp(id) => given_up.push(*id),
             }
@@ -99,7 +99,7 @@ impl Acknowledger {
             self.claim(connection, &given_up, &[b"IDLE", RELEASED_IDLE_MS, b"JUSTID"]).await?;
         }
         match self.context.upgrade() {
-            Some(context) if answers.is_empty() && context.needs_acks => {
+            Some(context) if dispositions.is_empty() && context.needs_acks => {
                 self.renew_claims(connection, &context).await?;
                 self.claim_expired(connection, &context).await
             }

@@ -38,10 +38,8 @@ impl Sender {
         let mut next = Some(connection);
         while let Some(connection) = next.take() {
             let mut pending = VecDeque::new();
-            let ended = match self.stop.run_until_cancelled(self.serve(connection, &mut pending)).await {
-                None => Ok(()),
-                Some(ended) => ended,
-            };
+            let ended =
+                self.stop.run_until_cancelled(self.serve(connection, &mut pending)).await.unwrap_or(Ok(()));
             let reason = match &ended {
                 Err(error) if error.kind() == io::ErrorKind::TimedOut => UnknownReason::TimedOut,
                 _ => UnknownReason::Disconnected,

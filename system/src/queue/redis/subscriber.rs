@@ -64,7 +64,7 @@ impl RedisSubscriber {
     /// Takes one step: reconnects, requests and reads messages, or waits for a change.
     async fn fetch(&mut self) -> Result<(), SubscribeError> {
         let context = Arc::clone(&self.context);
-        if self.connection.is_none() {
+        let Some(connection) = &mut self.connection else {
             let connection = tokio::select! {
                 () = self.closed.cancelled() => return Ok(()),
                 connection = Connection::connect(&self.config) => connection,
@@ -81,8 +81,7 @@ impl RedisSubscriber {
                 }
             }
             return Ok(());
-        }
-        let Some(connection) = &mut self.connection else { return Ok(()) };
+        };
         if !self.has_request {
             let room = context.room_or_wake(self.prefetch).min(BATCH);
             if room == 0 {
