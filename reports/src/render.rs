@@ -34,12 +34,14 @@ mod value_labels;
 pub use runs::RUNS_MAX;
 pub(crate) use stored::state;
 
-const PAGE: &str = include_str!("render/page.html");
-const RUNS: &str = include_str!("render/runs.html");
-const INDEX: &str = include_str!("render/index.html");
-const HISTORY: &str = include_str!("render/history.html");
-const HEAD: &str = include_str!("render/head.html");
-const MACROS: &str = include_str!("render/macros.html");
+const TEMPLATES: [(&str, &str); 6] = [
+    ("page.html", include_str!("render/page.html")),
+    ("runs.html", include_str!("render/runs.html")),
+    ("index.html", include_str!("render/index.html")),
+    ("history.html", include_str!("render/history.html")),
+    ("head.html", include_str!("render/head.html")),
+    ("macros.html", include_str!("render/macros.html")),
+];
 const EXPLORE: &str = include_str!("render/explore.js");
 const STYLE: &str = include_str!("render/page.css");
 const CHART_STYLE: &str = include_str!("render/chart.css");
@@ -48,7 +50,7 @@ const CHART_STYLE: &str = include_str!("render/chart.css");
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RenderError {
-    /// plotters returned an error.
+    /// An error of plotters. This crate's own charts never cause one.
     #[error("a chart could not be drawn: {0}")]
     Chart(String),
     /// The template failed.
@@ -74,7 +76,7 @@ impl<E: std::error::Error + Send + Sync> From<plotters::drawing::DrawingAreaErro
 /// Renders the report of a run whose statistics are filled in ([`crate::statistics::summarize`]).
 ///
 /// # Errors
-/// When a chart or the page fails to render, which does not happen for a record that was read successfully.
+/// When the page fails to render, which does not happen for a record that was read successfully.
 pub fn html(run: &Run, histograms: &Histograms) -> Result<String, RenderError> {
     let page = page::Page::of(run, histograms)?;
     Ok(templates()?.get_template("page.html")?.render(page)?)
@@ -103,7 +105,7 @@ pub fn html_index(runs: &[StoredRun]) -> Result<String, RenderError> {
 /// # Errors
 /// As [`html`].
 pub fn html_history(rows: &[Row]) -> Result<String, RenderError> {
-    Ok(templates()?.get_template("history.html")?.render(stored::History::of(rows)?)?)
+    Ok(templates()?.get_template("history.html")?.render(stored::History::of(rows))?)
 }
 
 /// Renders the charts of a run as standalone SVG files: name and content.
@@ -147,12 +149,10 @@ fn templates() -> Result<Environment<'static>, RenderError> {
     environment.set_auto_escape_callback(|_| AutoEscape::Html);
     environment.set_trim_blocks(true);
     environment.set_lstrip_blocks(true);
-    environment.add_template("page.html", PAGE)?;
-    environment.add_template("runs.html", RUNS)?;
-    environment.add_template("index.html", INDEX)?;
-    environment.add_template("history.html", HISTORY)?;
-    environment.add_template("head.html", HEAD)?;
-    environment.add_template("macros.html", MACROS)?;
+    environment.add_global("style", format!("{CHART_STYLE}{STYLE}"));
+    for (name, source) in TEMPLATES {
+        environment.add_template(name, source)?;
+    }
     Ok(environment)
 }
 

@@ -3,7 +3,6 @@
 use plotters::style::text_anchor::HPos;
 
 use super::{
-    RenderError,
     axis::{Axis, latency_tick, percent_tick, rate_tick},
     canvas::Ink,
     dots::shortened,
@@ -58,57 +57,47 @@ pub(super) struct Curve {
 }
 
 /// Latency against percentile; points are (quantile, µs).
-pub(super) fn percentiles(
-    caption: &Caption<'_>,
-    curves: &[Curve],
-    highest: f64,
-    width: Width,
-) -> Result<String, RenderError> {
+pub(super) fn percentiles(caption: &Caption<'_>, curves: &[Curve], highest: f64, width: Width) -> String {
     let y = Axis::decades(curves.iter().flat_map(|curve| &curve.points).map(|(_, us)| *us));
     let axes = (Axis::percentiles(highest), y);
     chart(caption, width.size(), margin(curves, width), axes, |sheet| {
-        sheet.x_axis(&sheet.x.ticks(8), percent_tick)?;
-        sheet.y_axis(&sheet.y.ticks(7), latency_tick)?;
+        sheet.x_axis(&sheet.x.ticks(8), percent_tick);
+        sheet.y_axis(&sheet.y.ticks(7), latency_tick);
         for curve in curves {
-            sheet.curve(curve.points.clone(), curve.ink, 2.0, curve.opacity)?;
+            sheet.curve(curve.points.clone(), curve.ink, 2.0, curve.opacity);
         }
-        labels(sheet, curves, width)
+        labels(sheet, curves, width);
     })
 }
 
 /// Latency against rate; points are (messages per second, µs). `limit_us` is drawn across, if given.
-pub(super) fn rates(
-    caption: &Caption<'_>,
-    curves: &[Curve],
-    limit_us: Option<f64>,
-    width: Width,
-) -> Result<String, RenderError> {
+pub(super) fn rates(caption: &Caption<'_>, curves: &[Curve], limit_us: Option<f64>, width: Width) -> String {
     let all = || curves.iter().flat_map(|curve| &curve.points);
     let latencies = all().map(|(_, us)| *us).chain(limit_us);
     let axes = (Axis::of(all().map(|(rate, _)| *rate)), Axis::decades(latencies));
     chart(caption, width.size(), margin(curves, width), axes, |sheet| {
         let most = if width == Width::Wide { 8 } else { 4 };
-        sheet.x_axis(&sheet.x.ticks(most), rate_tick)?;
-        sheet.y_axis(&sheet.y.ticks(7), latency_tick)?;
+        sheet.x_axis(&sheet.x.ticks(most), rate_tick);
+        sheet.y_axis(&sheet.y.ticks(7), latency_tick);
         if let Some(limit) = limit_us {
             let y = sheet.y_of(limit);
-            sheet.segment((sheet.left, y), (sheet.right, y), Ink::Neutral, 1.5)?;
+            sheet.segment((sheet.left, y), (sheet.right, y), Ink::Neutral, 1.5);
             let words = format!("objective {}", latency_tick(limit));
-            sheet.text((sheet.left + 6.0, y - 6.0), HPos::Left, Ink::Text, false, &words)?;
+            sheet.text((sheet.left + 6.0, y - 6.0), HPos::Left, Ink::Text, false, &words);
         }
         for curve in curves {
-            sheet.curve(curve.points.clone(), curve.ink, 1.5, 0.6)?;
+            sheet.curve(curve.points.clone(), curve.ink, 1.5, 0.6);
             // A curve with many points shows time windows and should read as one line.
             let radius = if curve.points.len() > MANY { 2.0 } else { 4.5 };
             for (point, hollow) in curve.points.iter().zip(&curve.hollow) {
                 if *hollow {
-                    sheet.ring(*point, radius, curve.ink)?;
+                    sheet.ring(*point, radius, curve.ink);
                 } else {
-                    sheet.dot(*point, radius, curve.ink)?;
+                    sheet.dot(*point, radius, curve.ink);
                 }
             }
         }
-        labels_at_points(sheet, curves, width)
+        labels_at_points(sheet, curves, width);
     })
 }
 
@@ -119,22 +108,21 @@ fn margin(curves: &[Curve], width: Width) -> Margin {
 
 /// Draws the names at the right edge, level with each curve's end and without overlap. A thin line connects a displaced
 /// name to its curve.
-fn labels(sheet: &Sheet<'_>, curves: &[Curve], width: Width) -> Result<(), RenderError> {
+fn labels(sheet: &Sheet<'_>, curves: &[Curve], width: Width) {
     let ends = ends(sheet, curves);
     let wished: Vec<f64> = ends.iter().map(|(_, _, y)| *y).collect();
     let placed = spread_labels(&wished, LABEL_GAP, sheet.top + 4.0, sheet.bottom);
     for ((curve, x, y), label) in ends.into_iter().zip(placed) {
         if (label - y).abs() > 3.0 {
-            sheet.segment_with((x + 2.0, y), (sheet.right + 7.0, label), curve.ink, 1.0, 0.5)?;
+            sheet.segment_with((x + 2.0, y), (sheet.right + 7.0, label), curve.ink, 1.0, 0.5);
         }
         let name = shortened(&curve.name, width.label_max());
-        sheet.text((sheet.right + 9.0, label + 4.0), HPos::Left, curve.ink, true, &name)?;
+        sheet.text((sheet.right + 9.0, label + 4.0), HPos::Left, curve.ink, true, &name);
     }
-    Ok(())
 }
 
 /// Names beside the last point of each curve, moved down where another name is in the way.
-fn labels_at_points(sheet: &Sheet<'_>, curves: &[Curve], width: Width) -> Result<(), RenderError> {
+fn labels_at_points(sheet: &Sheet<'_>, curves: &[Curve], width: Width) {
     let mut ends = ends(sheet, curves);
     sort_by(&mut ends, |a, b| a.2.total_cmp(&b.2));
     let mut taken: Vec<(f64, f64, f64)> = Vec::new();
@@ -148,9 +136,8 @@ fn labels_at_points(sheet: &Sheet<'_>, curves: &[Curve], width: Width) -> Result
             }
         }
         taken.push((from, to, label));
-        sheet.text((from, label + 4.0), HPos::Left, curve.ink, true, &name)?;
+        sheet.text((from, label + 4.0), HPos::Left, curve.ink, true, &name);
     }
-    Ok(())
 }
 
 /// Where each curve ends, in pixels.

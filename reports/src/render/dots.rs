@@ -3,7 +3,6 @@
 use plotters::style::text_anchor::HPos;
 
 use super::{
-    RenderError,
     axis::Axis,
     canvas::Ink,
     sheet::{Caption, Margin, Sheet, Size, bold_width, chart, text_width},
@@ -31,12 +30,7 @@ pub(super) fn extent(rows: &[Row]) -> impl Iterator<Item = f64> {
 }
 
 /// Draws the rows.
-pub(super) fn draw(
-    caption: &Caption<'_>,
-    rows: &[Row],
-    axis: Axis,
-    tick: fn(f64) -> String,
-) -> Result<String, RenderError> {
+pub(super) fn draw(caption: &Caption<'_>, rows: &[Row], axis: Axis, tick: fn(f64) -> String) -> String {
     let label = rows.iter().map(|row| bold_width(&row.name)).fold(0.0, f64::max).clamp(40.0, 140.0);
     #[expect(clippy::cast_precision_loss, reason = "a handful of subjects")]
     let rows_high = rows.len() as f64 * ROW;
@@ -49,13 +43,12 @@ pub(super) fn draw(
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a few hundred pixels")]
     let size = Size { width: WIDTH, height: (rows_high + margin.top + margin.bottom) as u32 };
     chart(caption, size, margin, (axis, Axis::linear(0.0, 1.0)), |sheet| {
-        sheet.x_axis(&sheet.x.ticks(4), tick)?;
+        sheet.x_axis(&sheet.x.ticks(4), tick);
         let mut y = margin.top + ROW / 2.0;
         for row in rows {
-            draw_row(sheet, row, figures, y)?;
+            draw_row(sheet, row, figures, y);
             y += ROW;
         }
-        Ok(())
     })
 }
 
@@ -65,21 +58,22 @@ fn reach(interval: &Interval) -> (f64, f64) {
     (low.min(median), high.max(median))
 }
 
-fn draw_row(sheet: &Sheet<'_>, row: &Row, figures: ValueLabels, y: f64) -> Result<(), RenderError> {
+fn draw_row(sheet: &Sheet<'_>, row: &Row, figures: ValueLabels, y: f64) {
     let fits = sheet.left - 10.0;
-    sheet.text((fits, y + 4.0), HPos::Right, Ink::Text, true, &shortened(&row.name, fits))?;
+    sheet.text((fits, y + 4.0), HPos::Right, Ink::Text, true, &shortened(&row.name, fits));
     let Some(interval) = row.interval else {
-        return sheet.text((sheet.left + 6.0, y + 4.0), HPos::Left, Ink::Dim, false, &row.text);
+        sheet.text((sheet.left + 6.0, y + 4.0), HPos::Left, Ink::Dim, false, &row.text);
+        return;
     };
     let [low, x, high] = interval.values().map(|value| sheet.x_of(value));
     if interval.ci95.is_some() {
-        sheet.segment_with((low, y), (high, y), row.ink, 4.0, 0.45)?;
+        sheet.segment_with((low, y), (high, y), row.ink, 4.0, 0.45);
         for end in [low, high] {
-            sheet.segment((end, y - 4.0), (end, y + 4.0), row.ink, 1.5)?;
+            sheet.segment((end, y - 4.0), (end, y + 4.0), row.ink, 1.5);
         }
     }
-    sheet.pixel_dot((x, y), 5.0, row.ink)?;
-    figures.write(sheet, (low.min(x), high.max(x)), y + 4.0, &row.text)
+    sheet.pixel_dot((x, y), 5.0, row.ink);
+    figures.write(sheet, (low.min(x), high.max(x)), y + 4.0, &row.text);
 }
 
 /// Shortens a name to a width by cutting out the middle, since related names differ at their ends.

@@ -3,7 +3,7 @@
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{CHART_STYLE, EXPLORE, RenderError, STYLE, curves::Width, sections, sheet::Caption, tables};
+use super::{EXPLORE, RenderError, curves::Width, sections, sheet::Caption, tables};
 use crate::{
     answer::{self, answer},
     histograms::Histograms,
@@ -47,7 +47,6 @@ pub(super) struct Page {
     /// Each subject's palette index, for the script.
     places: String,
     explore: &'static str,
-    style: String,
 }
 
 /// A warning as shown.
@@ -97,12 +96,12 @@ impl Variant {
     pub(super) fn for_widths(
         caption: &Caption<'_>,
         widths: &[Width],
-        draw: &dyn Fn(&Caption<'_>, Width) -> Result<String, RenderError>,
-    ) -> Result<Vec<Self>, RenderError> {
+        draw: &dyn Fn(&Caption<'_>, Width) -> String,
+    ) -> Vec<Self> {
         let variant = |width: &Width| {
             let id = format!("{}-{}", caption.id, width.suffix());
-            let svg = draw(&Caption { id: &id, ..*caption }, *width)?;
-            Ok(Self { id, class: if widths.len() == 1 { "any" } else { width.suffix() }, svg })
+            let svg = draw(&Caption { id: &id, ..*caption }, *width);
+            Self { id, class: if widths.len() == 1 { "any" } else { width.suffix() }, svg }
         };
         widths.iter().map(variant).collect()
     }
@@ -142,7 +141,7 @@ impl Page {
             interval_note: interval_note(run),
             limits,
             notes,
-            sections: sections::all(run, histograms, &palette)?,
+            sections: sections::all(run, histograms, &palette),
             gates: tables::gates(run),
             pairs: tables::pairs(run, &palette),
             ledger: tables::ledger(run, &palette),
@@ -164,7 +163,6 @@ impl Page {
                 .collect::<Vec<_>>()
                 .join(","),
             explore: EXPLORE,
-            style: format!("{CHART_STYLE}{STYLE}"),
         })
     }
 }

@@ -3,7 +3,6 @@
 use plotters::style::text_anchor::HPos;
 
 use super::{
-    RenderError,
     axis::{Axis, latency_tick},
     canvas::Ink,
     dots::shortened,
@@ -25,13 +24,7 @@ pub(super) struct Part {
 }
 
 /// Draws one subject's parts on an axis that it shares with the others.
-pub(super) fn draw(
-    caption: &Caption<'_>,
-    subject: &str,
-    ink: Ink,
-    parts: &[Part],
-    axis: Axis,
-) -> Result<String, RenderError> {
+pub(super) fn draw(caption: &Caption<'_>, subject: &str, ink: Ink, parts: &[Part], axis: Axis) -> String {
     let texts = parts.iter().map(|part| part.us.map(|[_, p95, _]| Scale::alone(Unit::Microseconds, p95)));
     let texts: Vec<Option<String>> = texts.collect();
     let marks = parts.iter().zip(&texts).filter_map(|(part, text)| {
@@ -41,21 +34,20 @@ pub(super) fn draw(
     let mut margin = MARGIN;
     let figures = ValueLabels::place(&axis, SIZE.width, &mut margin, marks);
     chart(caption, SIZE, margin, (axis, Axis::linear(0.0, 1.0)), |sheet| {
-        sheet.x_axis(&sheet.x.ticks(4), latency_tick)?;
-        sheet.text((MARGIN.left, 13.0), HPos::Left, ink, true, &shortened(subject, 190.0))?;
+        sheet.x_axis(&sheet.x.ticks(4), latency_tick);
+        sheet.text((MARGIN.left, 13.0), HPos::Left, ink, true, &shortened(subject, 190.0));
         let mut y = MARGIN.top + ROW / 2.0;
         for (part, text) in parts.iter().zip(&texts) {
-            sheet.text((MARGIN.left - 8.0, y + 4.0), HPos::Right, Ink::Dim, false, part.name)?;
+            sheet.text((MARGIN.left - 8.0, y + 4.0), HPos::Right, Ink::Dim, false, part.name);
             if let (Some([p50, p95, p99]), Some(text)) = (part.us, text) {
                 let [low, dot, high] = [p50, p95, p99].map(|us| sheet.x_of(us));
-                sheet.segment_with((low, y), (high, y), ink, 4.0, 0.4)?;
-                sheet.pixel_dot((dot, y), 4.0, ink)?;
-                figures.write(sheet, (low, high), y + 4.0, text)?;
+                sheet.segment_with((low, y), (high, y), ink, 4.0, 0.4);
+                sheet.pixel_dot((dot, y), 4.0, ink);
+                figures.write(sheet, (low, high), y + 4.0, text);
             } else {
-                sheet.text((MARGIN.left + 6.0, y + 4.0), HPos::Left, Ink::Dim, false, "not measured")?;
+                sheet.text((MARGIN.left + 6.0, y + 4.0), HPos::Left, Ink::Dim, false, "not measured");
             }
             y += ROW;
         }
-        Ok(())
     })
 }

@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use super::{
-    CHART_STYLE, RenderError, STYLE,
+    RenderError,
     axis::{Axis, latency_tick, rate_tick},
     canvas::Ink,
     curves::{self, Curve, Width},
@@ -47,7 +47,6 @@ pub(super) struct Page {
     tables: Vec<PhaseTable>,
     sections: Vec<Section>,
     records: Vec<String>,
-    style: String,
 }
 
 #[derive(Debug, Serialize)]
@@ -132,9 +131,8 @@ impl Page {
             differences: differences(&runs),
             unmatched: unmatched(&runs),
             tables,
-            sections: sections(&runs, &compared, &phases, &palette)?,
+            sections: sections(&runs, &compared, &phases, &palette),
             records: runs.iter().map(|one| embedded(one.run)).collect::<Result<_, _>>()?,
-            style: format!("{CHART_STYLE}{STYLE}"),
         })
     }
 }
@@ -204,7 +202,7 @@ fn sections(
     compared: &[Compared],
     phases: &[&str],
     palette: &Palette,
-) -> Result<Vec<Section>, RenderError> {
+) -> Vec<Section> {
     /// Id, title, explanation, metric and tick formatter.
     type SectionSpec = (&'static str, &'static str, &'static str, Metric, fn(f64) -> String);
     let wanted: [SectionSpec; 2] = [
@@ -233,7 +231,7 @@ fn sections(
                 .filter(|(_, c)| c.phase == *phase && c.metric == metric)
                 .collect();
             if !of_phase.is_empty() {
-                charts.push(dots_of(&format!("chart-{id}-{index}"), phase, &of_phase, palette, tick)?);
+                charts.push(dots_of(&format!("chart-{id}-{index}"), phase, &of_phase, palette, tick));
             }
         }
         let section = Section { id, title: title.to_owned(), text: text.to_owned(), layout: "three", charts };
@@ -241,7 +239,7 @@ fn sections(
     }
     let mut charts = Vec::new();
     for (index, phase) in phases.iter().enumerate() {
-        charts.extend(percentiles_of(index, phase, runs, palette)?);
+        charts.extend(percentiles_of(index, phase, runs, palette));
     }
     sections.push(Section {
         id: "percentiles",
@@ -251,7 +249,7 @@ fn sections(
         charts,
     });
     sections.retain(|section| !section.charts.is_empty());
-    Ok(sections)
+    sections
 }
 
 fn dots_of(
@@ -260,7 +258,7 @@ fn dots_of(
     compared: &[(&str, &RunComparison)],
     palette: &Palette,
     tick: fn(f64) -> String,
-) -> Result<Chart, RenderError> {
+) -> Chart {
     let medians = compared.iter().flat_map(|(_, c)| [c.first.median, c.second.median]);
     let metric = compared[0].1.metric;
     let scale = Scale::of(metric.unit(), medians);
@@ -285,18 +283,13 @@ fn dots_of(
     let title = format!("{}, {phase}, run by run", metric.title());
     let description = "A dot for each subject and run, with its interval.";
     let svg =
-        dots::draw(&Caption { id, title: &title, description }, &rows, Axis::of(dots::extent(&rows)), tick)?;
+        dots::draw(&Caption { id, title: &title, description }, &rows, Axis::of(dots::extent(&rows)), tick);
     let cells = rows.iter().map(|row| vec![row.name.clone(), row.text.clone()]);
     let table = Table::new(&title, &["Subject and run", "Median"], cells.collect());
-    Ok(Chart { caption: phase.to_owned(), variants: Variant::only(id.to_owned(), svg), table })
+    Chart { caption: phase.to_owned(), variants: Variant::only(id.to_owned(), svg), table }
 }
 
-fn percentiles_of(
-    index: usize,
-    phase: &str,
-    runs: &[LabelledRun<'_>],
-    palette: &Palette,
-) -> Result<Option<Chart>, RenderError> {
+fn percentiles_of(index: usize, phase: &str, runs: &[LabelledRun<'_>], palette: &Palette) -> Option<Chart> {
     let mut curves = Vec::new();
     let mut rows = Vec::new();
     let mut highest = 0.0_f64;
@@ -317,7 +310,7 @@ fn percentiles_of(
         opacity += step;
     }
     if curves.is_empty() {
-        return Ok(None);
+        return None;
     }
     let title = format!("Response time by percentile, {phase}, run by run");
     let id = format!("chart-percentiles-{index}");
@@ -326,7 +319,7 @@ fn percentiles_of(
         &Caption { id: &id, title: &title, description },
         &Width::BOTH,
         &|caption, width| curves::percentiles(caption, &curves, highest, width),
-    )?;
+    );
     let table = Table::new(&title, &["Subject and run", "Messages"], rows);
-    Ok(Some(Chart { caption: phase.to_owned(), variants, table }))
+    Some(Chart { caption: phase.to_owned(), variants, table })
 }

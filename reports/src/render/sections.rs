@@ -1,7 +1,6 @@
 //! The chart sections of the page, in reading order.
 
 use super::{
-    RenderError,
     axis::{Axis, latency_tick, mebibyte_tick, rate_tick},
     canvas::Ink,
     dots,
@@ -31,29 +30,25 @@ pub(super) use latency::{percentile_points, rarest};
 /// Formats a tick label.
 type Tick = fn(f64) -> String;
 
-pub(super) fn all(
-    run: &Run,
-    histograms: &Histograms,
-    palette: &Palette,
-) -> Result<Vec<Section>, RenderError> {
+pub(super) fn all(run: &Run, histograms: &Histograms, palette: &Palette) -> Vec<Section> {
     let sections = Sections { run, counted: Counted::of(run), histograms, palette };
     let mut drawn: Vec<Section> = Vec::new();
-    drawn.extend(sections.capacity()?);
-    drawn.extend(sections.response()?);
-    drawn.extend(sections.throughput()?);
-    drawn.extend(sections.failovers()?);
-    drawn.extend(sections.scaling()?);
-    drawn.extend(sections.over_time()?);
-    drawn.extend(sections.by_percentile()?);
-    drawn.extend(sections.parts()?);
+    drawn.extend(sections.capacity());
+    drawn.extend(sections.response());
+    drawn.extend(sections.throughput());
+    drawn.extend(sections.failovers());
+    drawn.extend(sections.scaling());
+    drawn.extend(sections.over_time());
+    drawn.extend(sections.by_percentile());
+    drawn.extend(sections.parts());
     if run.capacity.is_none() {
-        drawn.extend(sections.by_rate()?);
+        drawn.extend(sections.by_rate());
     }
-    drawn.extend(sections.cost()?);
-    drawn.extend(sections.cores()?);
-    drawn.extend(sections.backlog()?);
-    drawn.extend(sections.storage()?);
-    Ok(drawn)
+    drawn.extend(sections.cost());
+    drawn.extend(sections.cores());
+    drawn.extend(sections.backlog());
+    drawn.extend(sections.storage());
+    drawn
 }
 
 struct Sections<'a> {
@@ -77,7 +72,7 @@ impl Sections<'_> {
         metric: Metric,
         axis: Option<Axis>,
         tick: Tick,
-    ) -> Result<Option<Chart>, RenderError> {
+    ) -> Option<Chart> {
         let scale = column_scale(self.run, phase, metric);
         let rows: Vec<dots::Row> = self
             .run
@@ -94,7 +89,7 @@ impl Sections<'_> {
             })
             .collect();
         if rows.iter().all(|row| row.interval.is_none()) {
-            return Ok(None);
+            return None;
         }
         let axis = axis.unwrap_or_else(|| Axis::of(dots::extent(&rows)));
         let title = format!("{}, {caption}", self.counted.metric(metric));
@@ -103,7 +98,7 @@ impl Sections<'_> {
             &rows,
             axis,
             tick,
-        )?;
+        );
         let cells = rows.iter().zip(&self.run.subjects).map(|(row, subject)| {
             let interval = subject.figure(phase, metric);
             let bounds = interval.and_then(|interval| scale.figure(&interval).interval);
@@ -115,7 +110,7 @@ impl Sections<'_> {
             ]
         });
         let table = Table::new(&title, &["Subject", "Median", "Interval", "Trials"], cells.collect());
-        Ok(Some(Chart { caption, variants: Variant::only(id.to_owned(), svg), table }))
+        Some(Chart { caption, variants: Variant::only(id.to_owned(), svg), table })
     }
 
     /// The axis that some phases and metrics share.
@@ -127,7 +122,7 @@ impl Sections<'_> {
         Axis::of(intervals.flat_map(|interval| interval.values()))
     }
 
-    fn response(&self) -> Result<Option<Section>, RenderError> {
+    fn response(&self) -> Option<Section> {
         let phases = measured_phases(self.run);
         let axis = self.shared_axis(&phases, &[Metric::ResponseP95]);
         let mut charts = Vec::new();
@@ -135,9 +130,9 @@ impl Sections<'_> {
             let id = format!("chart-response-{index}");
             let caption = self.phase_caption(phase);
             let axis = Some(axis.clone());
-            charts.extend(self.dots(&id, caption, phase, Metric::ResponseP95, axis, latency_tick)?);
+            charts.extend(self.dots(&id, caption, phase, Metric::ResponseP95, axis, latency_tick));
         }
-        Ok(section(
+        section(
             "response",
             "Response time, p95",
             &format!(
@@ -148,10 +143,10 @@ impl Sections<'_> {
             ),
             "three",
             charts,
-        ))
+        )
     }
 
-    fn throughput(&self) -> Result<Option<Section>, RenderError> {
+    fn throughput(&self) -> Option<Section> {
         let measured = measured_phases(self.run);
         let saturated: Vec<String> = measured
             .iter()
@@ -176,7 +171,7 @@ impl Sections<'_> {
             let caption = self.phase_caption(phase);
             if self.counted == Counted::Operations {
                 let id = format!("chart-throughput-{index}");
-                charts.extend(self.dots(&id, caption, phase, Metric::Throughput, None, rate_tick)?);
+                charts.extend(self.dots(&id, caption, phase, Metric::Throughput, None, rate_tick));
                 continue;
             }
             let metrics = [(Metric::Throughput, "acknowledged"), (Metric::Received, "received")];
@@ -184,12 +179,12 @@ impl Sections<'_> {
             for (metric, word) in metrics {
                 let id = format!("chart-throughput-{index}-{word}");
                 let caption = format!("{caption}, {word}");
-                charts.extend(self.dots(&id, caption, phase, metric, Some(axis.clone()), rate_tick)?);
+                charts.extend(self.dots(&id, caption, phase, metric, Some(axis.clone()), rate_tick));
             }
         }
         // Put the acknowledged and received charts of a phase side by side.
         let layout = if self.counted == Counted::Messages { "two" } else { "three" };
-        Ok(section("throughput", "Throughput", &text, layout, charts))
+        section("throughput", "Throughput", &text, layout, charts)
     }
 
     fn phase_caption(&self, phase: &str) -> String {
@@ -208,8 +203,8 @@ impl Sections<'_> {
         if load.ends_with(phase) { phase.to_owned() } else { format!("{phase}: {load}") }
     }
 
-    fn cost(&self) -> Result<Option<Section>, RenderError> {
-        let Some(phase) = measured_phases(self.run).into_iter().next() else { return Ok(None) };
+    fn cost(&self) -> Option<Section> {
+        let Some(phase) = measured_phases(self.run).into_iter().next() else { return None };
         let mut charts = Vec::new();
         let cpu = format!("CPU per acknowledged {}", self.counted.one());
         let wanted: [(&str, String, Metric, Tick); 2] = [
@@ -217,16 +212,16 @@ impl Sections<'_> {
             ("chart-memory", "Highest resident memory".to_owned(), Metric::RssPeak, mebibyte_tick),
         ];
         for (id, caption, metric, tick) in wanted {
-            charts.extend(self.dots(id, caption, &phase, metric, None, tick)?);
+            charts.extend(self.dots(id, caption, &phase, metric, None, tick));
         }
-        Ok(section(
+        section(
             "cost",
             "What it costs",
             "CPU and memory of the subject's processes over a whole trial. Lower is better. An embedded subject's \
              figures include the harness.",
             "three",
             charts,
-        ))
+        )
     }
 }
 

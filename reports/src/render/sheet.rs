@@ -11,11 +11,13 @@ use plotters::{
 };
 
 use super::{
-    RenderError,
     axis::Axis,
     canvas::{Canvas, FINE, Ink, escape},
 };
 use crate::sort::sort_by;
+
+/// plotters fails only if its backend does or is borrowed twice, and neither happens with a [`Canvas`].
+const INFALLIBLE: &str = "drawing into a string cannot fail";
 
 /// Size of a chart in pixels.
 #[derive(Clone, Copy, Debug)]
@@ -61,8 +63,8 @@ pub(super) fn chart(
     size: Size,
     margin: Margin,
     (x, y): (Axis, Axis),
-    draw: impl FnOnce(&Sheet<'_>) -> Result<(), RenderError>,
-) -> Result<String, RenderError> {
+    draw: impl FnOnce(&Sheet<'_>),
+) -> String {
     let mut inside = String::new();
     {
         let root =
@@ -74,124 +76,99 @@ pub(super) fn chart(
         let coordinates =
             Cartesian2d::new(x.clone(), y.clone(), (fine(left)..fine(right), fine(bottom)..fine(top)));
         let plot = root.clone().apply_coord_spec(coordinates);
-        draw(&Sheet { root, plot, x, y, left, right, top, bottom })?;
+        draw(&Sheet { root, plot, x, y, left, right, top, bottom });
     }
     let Caption { id, title, description } = caption;
-    Ok(format!(
+    format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {} {}\" role=\"img\" \
          aria-labelledby=\"{id}-t {id}-d\"><title id=\"{id}-t\">{}</title><desc id=\"{id}-d\">{}</desc>{inside}</svg>",
         size.width,
         size.height,
         escape(title),
         escape(description),
-    ))
+    )
 }
 
 impl Sheet<'_> {
     /// Vertical grid lines with their labels below.
-    pub(super) fn x_axis(&self, ticks: &[f64], label: fn(f64) -> String) -> Result<(), RenderError> {
+    pub(super) fn x_axis(&self, ticks: &[f64], label: fn(f64) -> String) {
         let mut free_from = f64::NEG_INFINITY;
         for tick in ticks {
             let x = self.x_of(*tick);
-            self.segment((x, self.top), (x, self.bottom), Ink::Grid, 1.0)?;
+            self.segment((x, self.top), (x, self.bottom), Ink::Grid, 1.0);
             let label = label(*tick);
             // Keep the outermost labels inside the chart.
             let half = text_width(&label) / 2.0;
             let width = f64::from(self.root.dim_in_pixel().0) / f64::from(FINE);
             let at = x.clamp(half.min(width / 2.0), (width - half).max(width / 2.0));
             if at - half >= free_from {
-                self.text((at, self.bottom + 17.0), HPos::Center, Ink::Dim, false, &label)?;
+                self.text((at, self.bottom + 17.0), HPos::Center, Ink::Dim, false, &label);
                 free_from = at + half + 6.0;
             }
         }
-        Ok(())
     }
 
     /// Horizontal grid lines with their labels on the left.
-    pub(super) fn y_axis(&self, ticks: &[f64], label: fn(f64) -> String) -> Result<(), RenderError> {
+    pub(super) fn y_axis(&self, ticks: &[f64], label: fn(f64) -> String) {
         for tick in ticks {
             let y = self.y_of(*tick);
-            self.segment((self.left, y), (self.right, y), Ink::Grid, 1.0)?;
-            self.text((self.left - 6.0, y + 4.0), HPos::Right, Ink::Dim, false, &label(*tick))?;
+            self.segment((self.left, y), (self.right, y), Ink::Grid, 1.0);
+            self.text((self.left - 6.0, y + 4.0), HPos::Right, Ink::Dim, false, &label(*tick));
         }
-        Ok(())
     }
 
     /// A line through points in the units of the axes.
-    pub(super) fn curve(
-        &self,
-        points: Vec<(f64, f64)>,
-        ink: Ink,
-        width: f64,
-        opacity: f64,
-    ) -> Result<(), RenderError> {
+    pub(super) fn curve(&self, points: Vec<(f64, f64)>, ink: Ink, width: f64, opacity: f64) {
         let style = stroke(ink, width, opacity);
         if points.len() == 1 {
-            return Ok(self.plot.draw(&Circle::new(points[0], fine(width), style.filled()))?);
+            self.plot.draw(&Circle::new(points[0], fine(width), style.filled())).expect(INFALLIBLE);
+        } else {
+            self.plot.draw(&PathElement::new(points, style)).expect(INFALLIBLE);
         }
-        Ok(self.plot.draw(&PathElement::new(points, style))?)
     }
 
     /// A filled point in the units of the axes.
-    pub(super) fn dot(&self, at: (f64, f64), radius: f64, ink: Ink) -> Result<(), RenderError> {
-        Ok(self.plot.draw(&Circle::new(at, fine(radius), ShapeStyle::from(&ink.color()).filled()))?)
+    pub(super) fn dot(&self, at: (f64, f64), radius: f64, ink: Ink) {
+        self.plot
+            .draw(&Circle::new(at, fine(radius), ShapeStyle::from(&ink.color()).filled()))
+            .expect(INFALLIBLE);
     }
 
     /// A filled point at a pixel.
-    pub(super) fn pixel_dot(&self, (x, y): (f64, f64), radius: f64, ink: Ink) -> Result<(), RenderError> {
+    pub(super) fn pixel_dot(&self, (x, y): (f64, f64), radius: f64, ink: Ink) {
         let style = ShapeStyle::from(&ink.color()).filled();
-        Ok(self.root.draw(&Circle::new((fine(x), fine(y)), fine(radius), style))?)
+        self.root.draw(&Circle::new((fine(x), fine(y)), fine(radius), style)).expect(INFALLIBLE);
     }
 
     /// A hollow point in the units of the axes.
-    pub(super) fn ring(&self, at: (f64, f64), radius: f64, ink: Ink) -> Result<(), RenderError> {
+    pub(super) fn ring(&self, at: (f64, f64), radius: f64, ink: Ink) {
         let style = stroke(ink, 2.0, 1.0);
-        Ok(self.plot.draw(&Circle::new(at, fine(radius), style))?)
+        self.plot.draw(&Circle::new(at, fine(radius), style)).expect(INFALLIBLE);
     }
 
     /// A band over the whole height, between two values of the x axis.
-    pub(super) fn band(&self, from: f64, to: f64, ink: Ink) -> Result<(), RenderError> {
+    pub(super) fn band(&self, from: f64, to: f64, ink: Ink) {
         let corners = [
             (fine(self.x_of(from)), fine(self.top)),
             (fine(self.x_of(to).max(self.x_of(from) + 2.0)), fine(self.bottom)),
         ];
-        Ok(self.root.draw(&Rectangle::new(corners, ShapeStyle::from(&ink.color()).filled()))?)
+        self.root.draw(&Rectangle::new(corners, ShapeStyle::from(&ink.color()).filled())).expect(INFALLIBLE);
     }
 
     /// A straight line between two pixels.
-    pub(super) fn segment(
-        &self,
-        from: (f64, f64),
-        to: (f64, f64),
-        ink: Ink,
-        width: f64,
-    ) -> Result<(), RenderError> {
-        self.segment_with(from, to, ink, width, 1.0)
+    pub(super) fn segment(&self, from: (f64, f64), to: (f64, f64), ink: Ink, width: f64) {
+        self.segment_with(from, to, ink, width, 1.0);
     }
 
     /// A translucent straight line between two pixels.
-    pub(super) fn segment_with(
-        &self,
-        from: (f64, f64),
-        to: (f64, f64),
-        ink: Ink,
-        width: f64,
-        opacity: f64,
-    ) -> Result<(), RenderError> {
+    pub(super) fn segment_with(&self, from: (f64, f64), to: (f64, f64), ink: Ink, width: f64, opacity: f64) {
         let style = stroke(ink, width, opacity);
         let points = [from, to].map(|(x, y)| (fine(x), fine(y)));
-        Ok(self.root.draw(&PathElement::new(points, style))?)
+        self.root.draw(&PathElement::new(points, style)).expect(INFALLIBLE);
     }
 
     /// Draws text with its baseline at a pixel.
-    pub(super) fn text(
-        &self,
-        (x, y): (f64, f64),
-        anchor: HPos,
-        ink: Ink,
-        bold: bool,
-        text: &str,
-    ) -> Result<(), RenderError> {
+    pub(super) fn text(&self, (x, y): (f64, f64), anchor: HPos, ink: Ink, bold: bool, text: &str) {
         let color = ink.color();
         let style: TextStyle<'_> = ("sans-serif", 12).into_text_style(&self.root).color(&color);
         let style = TextStyle {
@@ -199,7 +176,7 @@ impl Sheet<'_> {
             pos: Pos::new(anchor, VPos::Bottom),
             ..style
         };
-        Ok(self.root.draw_text(text, &style, (fine(x), fine(y)))?)
+        self.root.draw_text(text, &style, (fine(x), fine(y))).expect(INFALLIBLE);
     }
 
     pub(super) fn x_of(&self, value: f64) -> f64 {

@@ -4,7 +4,6 @@ use plotters::style::text_anchor::HPos;
 use serde::Serialize;
 
 use super::{
-    CHART_STYLE, RenderError, STYLE,
     axis::{Axis, count_tick, latency_tick, rate_tick},
     canvas::Ink,
     page::{Chart, Table, Variant, when},
@@ -27,7 +26,6 @@ pub(super) struct Index {
     title: String,
     headline: String,
     runs: Vec<Listed>,
-    style: String,
 }
 
 #[derive(Debug, Serialize)]
@@ -60,7 +58,6 @@ impl Index {
             title: "Stored runs · queuebench".to_owned(),
             headline: plural(runs.len(), "stored run"),
             runs: runs.iter().map(listed).collect(),
-            style: format!("{CHART_STYLE}{STYLE}"),
         }
     }
 }
@@ -92,14 +89,13 @@ pub(super) struct History {
     title: String,
     headline: String,
     charts: Vec<Chart>,
-    style: String,
 }
 
 const SIZE: Size = Size { width: 560, height: 200 };
 const MARGIN: Margin = Margin { left: 56.0, right: 16.0, top: 24.0, bottom: 24.0 };
 
 impl History {
-    pub(super) fn of(rows: &[Row]) -> Result<Self, RenderError> {
+    pub(super) fn of(rows: &[Row]) -> Self {
         let metric = rows.first().map_or("Nothing", |row| row.metric.title());
         let changed: Vec<String> = rows
             .iter()
@@ -115,12 +111,11 @@ impl History {
         };
         let palette = Palette::of_names(rows.iter().map(|row| row.subject.as_str()));
         let charts = rows.iter().enumerate().map(|(at, row)| history_chart(at, row, &palette));
-        Ok(Self {
+        Self {
             title: format!("{metric} over time · queuebench"),
             headline: crate::words::capitalized(&headline),
-            charts: charts.collect::<Result<_, _>>()?,
-            style: format!("{CHART_STYLE}{STYLE}"),
-        })
+            charts: charts.collect(),
+        }
     }
 }
 
@@ -138,7 +133,7 @@ fn day_tick(days: f64) -> String {
     moment.map_or_else(|_| String::new(), |moment| moment.strftime("%-d %b").to_string())
 }
 
-fn history_chart(at: usize, row: &Row, palette: &Palette) -> Result<Chart, RenderError> {
+fn history_chart(at: usize, row: &Row, palette: &Palette) -> Chart {
     let tick = match row.metric.unit() {
         Unit::PerSecond => rate_tick,
         Unit::Microseconds => latency_tick,
@@ -154,24 +149,23 @@ fn history_chart(at: usize, row: &Row, palette: &Palette) -> Result<Chart, Rende
     let (id, title) = (format!("chart-history-{at}"), row.title());
     let description = "A dot for each run with its interval; a line marks a lasting change.";
     let svg = chart(&Caption { id: &id, title: &title, description }, SIZE, MARGIN, (x, y), |sheet| {
-        sheet.y_axis(&sheet.y.ticks(5), tick)?;
-        sheet.x_axis(&sheet.x.ticks(5), day_tick)?;
+        sheet.y_axis(&sheet.y.ticks(5), tick);
+        sheet.x_axis(&sheet.x.ticks(5), day_tick);
         for change in &row.changes {
             let x = f64::midpoint(sheet.x_of(days[change.at - 1]), sheet.x_of(days[change.at]));
-            sheet.segment((x, sheet.top), (x, sheet.bottom), Ink::Text, 1.0)?;
+            sheet.segment((x, sheet.top), (x, sheet.bottom), Ink::Text, 1.0);
             let beyond_middle = x > f64::midpoint(sheet.left, sheet.right);
             let (x, side) = if beyond_middle { (x - 4.0, HPos::Right) } else { (x + 4.0, HPos::Left) };
-            sheet.text((x, sheet.top - 6.0), side, Ink::Text, true, &ratio::against(change.ratio))?;
+            sheet.text((x, sheet.top - 6.0), side, Ink::Text, true, &ratio::against(change.ratio));
         }
         for (day, point) in days.iter().zip(&row.points) {
             if let Some([low, high]) = point.interval.ci95 {
                 let x = sheet.x_of(*day);
-                sheet.segment_with((x, sheet.y_of(low)), (x, sheet.y_of(high)), ink, 2.0, 0.5)?;
+                sheet.segment_with((x, sheet.y_of(low)), (x, sheet.y_of(high)), ink, 2.0, 0.5);
             }
-            sheet.dot((*day, point.interval.median), 3.0, ink)?;
+            sheet.dot((*day, point.interval.median), 3.0, ink);
         }
-        Ok(())
-    })?;
+    });
     let scale = row.scale();
     let cells = row.points.iter().enumerate().map(|(place, point)| {
         let change = row.changes.iter().find(|change| change.at == place);
@@ -184,5 +178,5 @@ fn history_chart(at: usize, row: &Row, palette: &Palette) -> Result<Chart, Rende
     });
     let table = Table::new(&title, &["Run", "Version", "Median", "Changed"], cells.collect());
     let caption = format!("{title} ({}; {})", row.profile, row.machine);
-    Ok(Chart { caption, variants: Variant::only(id, svg), table })
+    Chart { caption, variants: Variant::only(id, svg), table }
 }

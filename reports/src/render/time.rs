@@ -3,7 +3,6 @@
 use plotters::style::text_anchor::HPos;
 
 use super::{
-    RenderError,
     axis::{Axis, trimmed},
     canvas::Ink,
     dots::shortened,
@@ -68,61 +67,59 @@ pub(super) fn draw(
     end_s: f64,
     y: Axis,
     tick: fn(f64) -> String,
-) -> Result<String, RenderError> {
+) -> String {
     chart(caption, SIZE, MARGIN, (Axis::linear(0.0, end_s), y), |sheet| {
-        bands(sheet, panel)?;
-        sheet.y_axis(&sheet.y.ticks(5), tick)?;
+        bands(sheet, panel);
+        sheet.y_axis(&sheet.y.ticks(5), tick);
         for seconds in sheet.x.ticks(4) {
             let word = format!("{} s", trimmed(seconds));
             let x = sheet.x_of(seconds);
             let x = x.min(f64::from(SIZE.width) - text_width(&word) / 2.0);
-            sheet.text((x, sheet.bottom + 17.0), HPos::Center, Ink::Dim, false, &word)?;
+            sheet.text((x, sheet.bottom + 17.0), HPos::Center, Ink::Dim, false, &word);
         }
         for line in &panel.lines {
             for piece in &line.pieces {
-                sheet.curve(piece.clone(), line.ink, line.width, line.opacity)?;
+                sheet.curve(piece.clone(), line.ink, line.width, line.opacity);
             }
         }
-        fault_words(sheet, panel)?;
-        sheet.text((MARGIN.left, 12.0), HPos::Left, panel.ink, true, &shortened(panel.name, 200.0))
+        fault_words(sheet, panel);
+        sheet.text((MARGIN.left, 12.0), HPos::Left, panel.ink, true, &shortened(panel.name, 200.0));
     })
 }
 
 /// Draws the bands, and the phase names where they fit. Called first, so that lines run over the bands.
-fn bands(sheet: &Sheet<'_>, panel: &Panel<'_>) -> Result<(), RenderError> {
+fn bands(sheet: &Sheet<'_>, panel: &Panel<'_>) {
     let mut free_from = sheet.left;
     for phase in panel.phases {
         if !phase.measured {
-            sheet.band(phase.start_s, phase.end_s, Ink::Phase)?;
+            sheet.band(phase.start_s, phase.end_s, Ink::Phase);
         }
         let (from, to) = (sheet.x_of(phase.start_s), sheet.x_of(phase.end_s));
-        sheet.segment((from, sheet.top - 3.0), (from, sheet.bottom), Ink::Grid, 1.0)?;
+        sheet.segment((from, sheet.top - 3.0), (from, sheet.bottom), Ink::Grid, 1.0);
         let from = from.max(free_from) + 3.0;
         // A name cut any shorter is unreadable.
         if to - from >= text_width(&phase.name).min(44.0) {
             let word = shortened(&phase.name, to - from);
             free_from = from + text_width(&word);
-            sheet.text((from, sheet.top - 5.0), HPos::Left, Ink::Dim, false, &word)?;
+            sheet.text((from, sheet.top - 5.0), HPos::Left, Ink::Dim, false, &word);
         }
     }
     for fault in panel.faults {
-        sheet.band(fault.start_s, fault.end_s.unwrap_or(fault.start_s), Ink::Fault)?;
+        sheet.band(fault.start_s, fault.end_s.unwrap_or(fault.start_s), Ink::Fault);
     }
-    Ok(())
 }
 
 /// Labels each fault's band. Called last, so that no line runs through a label.
-fn fault_words(sheet: &Sheet<'_>, panel: &Panel<'_>) -> Result<(), RenderError> {
+fn fault_words(sheet: &Sheet<'_>, panel: &Panel<'_>) {
     for fault in panel.faults {
         let end_s = fault.end_s.unwrap_or(fault.start_s);
         let from = sheet.x_of(end_s).max(sheet.x_of(fault.start_s) + 2.0) + 3.0;
         let width = text_width(&fault.kind);
         if from + width <= sheet.right {
-            sheet.text((from, sheet.bottom - 6.0), HPos::Left, Ink::Text, false, &fault.kind)?;
+            sheet.text((from, sheet.bottom - 6.0), HPos::Left, Ink::Text, false, &fault.kind);
         } else {
             let left = sheet.x_of(fault.start_s) - 3.0;
-            sheet.text((left, sheet.bottom - 6.0), HPos::Right, Ink::Text, false, &fault.kind)?;
+            sheet.text((left, sheet.bottom - 6.0), HPos::Right, Ink::Text, false, &fault.kind);
         }
     }
-    Ok(())
 }

@@ -4,7 +4,6 @@
 use plotters::style::text_anchor::HPos;
 
 use super::{
-    RenderError,
     axis::Axis,
     canvas::Ink,
     sheet::{Margin, Sheet, text_width},
@@ -42,13 +41,7 @@ impl ValueLabels {
     }
 
     /// Draws the label of a mark that spans the pixels `low` to `high`.
-    pub(super) fn write(
-        self,
-        sheet: &Sheet<'_>,
-        (low, high): (f64, f64),
-        y: f64,
-        text: &str,
-    ) -> Result<(), RenderError> {
+    pub(super) fn write(self, sheet: &Sheet<'_>, (low, high): (f64, f64), y: f64, text: &str) {
         let (x, anchor) = if self.in_column {
             (sheet.right + GAP, HPos::Left)
         } else if fits_right(high, text_width(text), sheet.right) {
@@ -56,7 +49,7 @@ impl ValueLabels {
         } else {
             (low - GAP, HPos::Right)
         };
-        sheet.text((x, y), anchor, Ink::Text, false, text)
+        sheet.text((x, y), anchor, Ink::Text, false, text);
     }
 }
 

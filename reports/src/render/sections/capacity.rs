@@ -7,7 +7,6 @@ use crate::{
     gate::Slo,
     record::{CapacitySearch, Probe, ProbeKind},
     render::{
-        RenderError,
         canvas::Ink,
         curves::{self, Curve, Width},
         page::{Chart, Section, Table, Variant},
@@ -18,8 +17,8 @@ use crate::{
 };
 
 impl Sections<'_> {
-    pub(super) fn capacity(&self) -> Result<Option<Section>, RenderError> {
-        let Some(search) = &self.run.capacity else { return Ok(None) };
+    pub(super) fn capacity(&self) -> Option<Section> {
+        let Some(search) = &self.run.capacity else { return None };
         let (metric, limit_us) = shown(search);
         let curves: Vec<Curve> = search
             .subjects
@@ -37,7 +36,7 @@ impl Sections<'_> {
             .filter(|curve| !curve.points.is_empty())
             .collect();
         if curves.is_empty() {
-            return Ok(None);
+            return None;
         }
         let title = format!("{} against offered rate", metric.title());
         let description =
@@ -46,7 +45,7 @@ impl Sections<'_> {
             &Caption { id: "chart-capacity", title: &title, description },
             &Width::BOTH,
             &|caption, width| curves::rates(caption, &curves, limit_us, width),
-        )?;
+        );
         let charts = vec![Chart { caption: String::new(), variants, table: table(search, metric) }];
         let text = format!(
             "Each point is one trial at an offered rate, or the median if the rate was repeated. The objective: {}, \
@@ -55,7 +54,7 @@ impl Sections<'_> {
             slo_words(search),
             search.confirmations
         );
-        Ok(section("capacity", "Highest rate", &text, "one", charts))
+        section("capacity", "Highest rate", &text, "one", charts)
     }
 }
 

@@ -5,7 +5,6 @@ use crate::{
     figures::{Scale, count, significant},
     record::{Failover, Subject},
     render::{
-        RenderError,
         axis::{Axis, count_tick, latency_tick},
         dots,
         page::{Chart, Section, Table, Variant},
@@ -15,15 +14,12 @@ use crate::{
 };
 
 impl Sections<'_> {
-    pub(super) fn failovers(&self) -> Result<Option<Section>, RenderError> {
+    pub(super) fn failovers(&self) -> Option<Section> {
         if !self.run.subjects.iter().any(|subject| failovers(subject).next().is_some()) {
-            return Ok(None);
+            return None;
         }
-        let charts = FailoverFigure::ALL
-            .into_iter()
-            .map(|figure| self.failover_chart(figure))
-            .collect::<Result<_, _>>()?;
-        Ok(section(
+        let charts = FailoverFigure::ALL.into_iter().map(|figure| self.failover_chart(figure)).collect();
+        section(
             "deaths",
             "When a node dies",
             "The harness kills a node's process under load and restarts it later. The death is detected when the \
@@ -32,10 +28,10 @@ impl Sections<'_> {
              every 20 ms. Dots are medians over all deaths, bars their intervals.",
             "two",
             charts,
-        ))
+        )
     }
 
-    fn failover_chart(&self, figure: FailoverFigure) -> Result<Chart, RenderError> {
+    fn failover_chart(&self, figure: FailoverFigure) -> Chart {
         // Plot times in microseconds, the unit of the latency axes.
         let (factor, tick): (f64, Tick) =
             if figure == FailoverFigure::Moved { (1.0, count_tick) } else { (1e-6, latency_tick) };
@@ -61,8 +57,8 @@ impl Sections<'_> {
             &rows,
             Axis::linear(0.0, dots::extent(&rows).fold(0.0, f64::max) * 1.12),
             tick,
-        )?;
-        Ok(Chart { caption, variants: Variant::only(id, svg), table: self.failover_table(figure) })
+        );
+        Chart { caption, variants: Variant::only(id, svg), table: self.failover_table(figure) }
     }
 
     /// One row per death with the chart's figure. The last chart's table also has the hook counts.

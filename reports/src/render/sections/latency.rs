@@ -9,7 +9,6 @@ use crate::{
     histograms::Kind,
     record::Subject,
     render::{
-        RenderError,
         axis::{Axis, percent_tick},
         curves::{self, Curve, Width},
         page::{Chart, Section, Table, Variant},
@@ -27,7 +26,7 @@ const RAREST: f64 = 0.999_99;
 const STEPS_PER_DECADE: i32 = 24;
 
 impl Sections<'_> {
-    pub(super) fn by_percentile(&self) -> Result<Vec<Section>, RenderError> {
+    pub(super) fn by_percentile(&self) -> Vec<Section> {
         let phases = measured_phases(self.run);
         let first = headline_phase(self.run).or_else(|| phases.first().cloned());
         let first = first.and_then(|first| phases.iter().position(|phase| *phase == first)).unwrap_or(0);
@@ -36,9 +35,9 @@ impl Sections<'_> {
         for (index, phase) in phases.iter().enumerate() {
             // With two phases draw both large; a single small chart would look out of place.
             if index == first || phases.len() == 2 {
-                large.extend(self.percentiles_of(index, phase, &Width::BOTH)?);
+                large.extend(self.percentiles_of(index, phase, &Width::BOTH));
             } else {
-                small.extend(self.percentiles_of(index, phase, &[Width::Narrow])?);
+                small.extend(self.percentiles_of(index, phase, &[Width::Narrow]));
             }
         }
         let large = section(
@@ -53,15 +52,10 @@ impl Sections<'_> {
             large,
         );
         let small = section("percentiles-others", "", "", "three", small);
-        Ok(large.into_iter().chain(small).collect())
+        large.into_iter().chain(small).collect()
     }
 
-    fn percentiles_of(
-        &self,
-        index: usize,
-        phase: &str,
-        widths: &[Width],
-    ) -> Result<Option<Chart>, RenderError> {
+    fn percentiles_of(&self, index: usize, phase: &str, widths: &[Width]) -> Option<Chart> {
         let merged: Vec<(&Subject, Histogram<u64>)> = self
             .run
             .subjects
@@ -70,7 +64,7 @@ impl Sections<'_> {
                 Some((subject, self.histograms.merged(&subject.name, phase, Kind::Response)?))
             })
             .collect();
-        let Some(most) = merged.iter().map(|(_, histogram)| histogram.len()).max() else { return Ok(None) };
+        let Some(most) = merged.iter().map(|(_, histogram)| histogram.len()).max() else { return None };
         let highest = rarest(most);
         let curves: Vec<Curve> = merged
             .iter()
@@ -88,7 +82,7 @@ impl Sections<'_> {
             &Caption { id: &id, title: &title, description },
             widths,
             &|caption, width| curves::percentiles(caption, &curves, highest, width),
-        )?;
+        );
         let levels = [0.5, 0.75, 0.9, 0.95, 0.99, 0.999, 0.9999, 0.99999];
         let mut head = vec!["Subject".to_owned(), self.counted.title().to_owned()];
         head.extend(levels.iter().map(|level| format!("{} ms", percent_tick(*level))));
@@ -105,12 +99,12 @@ impl Sections<'_> {
                 row
             })
             .collect();
-        Ok(Some(Chart { caption, variants, table: Table { caption: title.clone(), head, rows } }))
+        Some(Chart { caption, variants, table: Table { caption: title.clone(), head, rows } })
     }
 
-    pub(super) fn parts(&self) -> Result<Option<Section>, RenderError> {
+    pub(super) fn parts(&self) -> Option<Section> {
         let Some(phase) = headline_phase(self.run).or_else(|| throughput_phase(self.run)) else {
-            return Ok(None);
+            return None;
         };
         let mut kinds =
             vec![("response", Kind::Response), ("service", Kind::Service), ("lag", Kind::ScheduleLag)];
@@ -148,7 +142,7 @@ impl Sections<'_> {
                 title: &title,
                 description: "One bar per kind of latency from p50 to p99 with a dot at p95.",
             };
-            let svg = parts::draw(&caption, &subject.name, self.ink(subject), parts, axis.clone())?;
+            let svg = parts::draw(&caption, &subject.name, self.ink(subject), parts, axis.clone());
             let rows = parts.iter().map(|part| {
                 let figures = part.us.map_or_else(
                     || vec!["–".to_owned(); 3],
@@ -159,13 +153,13 @@ impl Sections<'_> {
             let table = Table::new(&title, &["Latency", "p50 ms", "p95 ms", "p99 ms"], rows.collect());
             charts.push(Chart { caption: String::new(), variants: Variant::only(id, svg), table });
         }
-        Ok(section(
+        section(
             "parts",
             "Where the time goes",
             &format!("p50 to p99 with a dot at p95, {}. {explained}", load_of(self.run, &phase)),
             "four",
             charts,
-        ))
+        )
     }
 }
 

@@ -6,7 +6,6 @@ use crate::{
     figures::significant,
     record::{Subject, Trial, Window},
     render::{
-        RenderError,
         axis::{Axis, count_tick, latency_tick, trimmed},
         canvas::Ink,
         page::{Chart, Section, Table, Variant},
@@ -78,7 +77,7 @@ impl Sections<'_> {
         if self.run.subjects.len() > 2 { "four" } else { "two" }
     }
 
-    pub(super) fn over_time(&self) -> Result<Option<Section>, RenderError> {
+    pub(super) fn over_time(&self) -> Option<Section> {
         let shown = self.shown_trials();
         let theme = Theme {
             id: "time",
@@ -94,13 +93,13 @@ impl Sections<'_> {
                 Line::of(trial, figure, self.ink(subject), width, opacity)
             };
             LATENCIES.iter().zip(strokes).map(line).collect()
-        })?;
+        });
         let window = shown.iter().map(|(_, trial)| trial.series.window_s).fold(0.0, f64::max);
         let which = match shown.iter().map(|(subject, _)| subject.trials.len()).max() {
             Some(trials) if trials > 1 => " Each subject's trial with the median p95 is shown.",
             _ => "",
         };
-        Ok(section(
+        section(
             "time",
             "Over time",
             &format!(
@@ -110,10 +109,10 @@ impl Sections<'_> {
             ),
             self.multiples(),
             charts,
-        ))
+        )
     }
 
-    pub(super) fn cores(&self) -> Result<Option<Section>, RenderError> {
+    pub(super) fn cores(&self) -> Option<Section> {
         let theme = Theme {
             id: "cores",
             what: "cores in use over time",
@@ -127,8 +126,8 @@ impl Sections<'_> {
                 Line::of(trial, |window| window.harness_cpu_cores, Ink::Neutral, 1.5, 1.0),
                 Line::of(trial, |window| window.subject_cpu_cores, self.ink(subject), 1.8, 1.0),
             ]
-        })?;
-        Ok(section(
+        });
+        section(
             "cores",
             "Cores in use",
             &format!(
@@ -138,12 +137,12 @@ impl Sections<'_> {
             ),
             self.multiples(),
             charts,
-        ))
+        )
     }
 
-    pub(super) fn backlog(&self) -> Result<Option<Section>, RenderError> {
+    pub(super) fn backlog(&self) -> Option<Section> {
         if !self.run.subjects.iter().flat_map(|s| &s.trials).any(|trial| trial.backlog.is_some()) {
-            return Ok(None);
+            return None;
         }
         let theme = Theme {
             id: "backlog",
@@ -155,17 +154,17 @@ impl Sections<'_> {
         };
         let charts = self.panels(&theme, &self.shown_trials(), |subject, trial| {
             vec![Line::of(trial, waiting, self.ink(subject), 1.8, 1.0)]
-        })?;
-        Ok(section(
+        });
+        section(
             "backlog",
             "Backlog",
             "Messages sent and not yet received, while the consumers stand still and after they start.",
             self.multiples(),
             charts,
-        ))
+        )
     }
 
-    pub(super) fn storage(&self) -> Result<Vec<Section>, RenderError> {
+    pub(super) fn storage(&self) -> Vec<Section> {
         let mut shown = self.shown_trials();
         shown.retain(|(_, trial)| trial.series.windows.iter().any(|window| window.stored_bytes.is_some()));
         let mut sections = Vec::new();
@@ -181,10 +180,10 @@ impl Sections<'_> {
             };
             let charts = self.panels(&theme, &shown, |subject, trial| {
                 vec![Line::of(trial, column.1, self.ink(subject), 1.8, 1.0)]
-            })?;
+            });
             sections.extend(section(id, heading, text, self.multiples(), charts));
         }
-        Ok(sections)
+        sections
     }
 
     /// Each subject's trial with the median p95 in the headline phase.
@@ -213,7 +212,7 @@ impl Sections<'_> {
         theme: &Theme<'_>,
         shown: &[(&Subject, &Trial)],
         lines: impl Fn(&Subject, &Trial) -> Vec<Line>,
-    ) -> Result<Vec<Chart>, RenderError> {
+    ) -> Vec<Chart> {
         let panels: Vec<(&Trial, Panel<'_>)> = shown
             .iter()
             .map(|(subject, trial)| {
@@ -230,7 +229,7 @@ impl Sections<'_> {
         let values: Vec<f64> =
             panels.iter().flat_map(|(_, panel)| &panel.lines).flat_map(Line::values).collect();
         if values.is_empty() {
-            return Ok(Vec::new());
+            return Vec::new();
         }
         let axis = (theme.axis)(&values);
         let end_s = panels.iter().map(|(trial, _)| end_of(trial)).fold(0.0, f64::max);
@@ -238,9 +237,9 @@ impl Sections<'_> {
             let id = format!("chart-{}-{index}", theme.id);
             let title = format!("{}: {}", panel.name, theme.what);
             let caption = Caption { id: &id, title: &title, description: &band_words(panel) };
-            let svg = time::draw(&caption, panel, end_s, axis.clone(), theme.tick)?;
+            let svg = time::draw(&caption, panel, end_s, axis.clone(), theme.tick);
             let table = window_table(title, trial, theme);
-            Ok(Chart { caption: String::new(), variants: Variant::only(id, svg), table })
+            Chart { caption: String::new(), variants: Variant::only(id, svg), table }
         };
         panels.iter().enumerate().map(draw).collect()
     }

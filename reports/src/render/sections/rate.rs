@@ -6,7 +6,6 @@ use crate::{
     figures::significant,
     record::Model,
     render::{
-        RenderError,
         curves::{self, Curve, Width},
         page::{Chart, Section, Table, Variant},
         sheet::Caption,
@@ -18,20 +17,20 @@ use crate::{
 const TITLE: &str = "Response time p95 against rate";
 
 impl Sections<'_> {
-    pub(super) fn by_rate(&self) -> Result<Option<Section>, RenderError> {
+    pub(super) fn by_rate(&self) -> Option<Section> {
         let phases = measured_phases(self.run);
         let (varying, steady): (Vec<&String>, Vec<&String>) =
             phases.iter().partition(|phase| rate_varies(self.run, phase));
         let kinds = self.kinds(&steady);
         let mut charts = Vec::new();
         for phase in &varying {
-            charts.extend(self.rate_chart(charts.len(), phase, &Width::BOTH, self.within(phase))?);
+            charts.extend(self.rate_chart(charts.len(), phase, &Width::BOTH, self.within(phase)));
         }
         let windows = !charts.is_empty();
         let widths = if kinds.len() > 1 { &[Width::Narrow][..] } else { &Width::BOTH };
         let before = charts.len();
         for (kind, phases) in &kinds {
-            charts.extend(self.rate_chart(charts.len(), kind, widths, self.through(phases))?);
+            charts.extend(self.rate_chart(charts.len(), kind, widths, self.through(phases)));
         }
         let mut text = "p95 at the rate that was carried. Further right and lower is better.".to_owned();
         if charts.len() > before {
@@ -47,7 +46,7 @@ impl Sections<'_> {
             );
         }
         let layout = if kinds.len() > 1 && !windows { "three" } else { "one" };
-        Ok(section("rate", "Rate against response time", &text, layout, charts))
+        section("rate", "Rate against response time", &text, layout, charts)
     }
 
     /// Groups phases that differ only in their load. Each group is named after its operation; a sole group has no name.
@@ -124,10 +123,10 @@ impl Sections<'_> {
         caption: &str,
         widths: &[Width],
         mut curves: Vec<Curve>,
-    ) -> Result<Option<Chart>, RenderError> {
+    ) -> Option<Chart> {
         curves.retain(|curve| curve.points.len() > 1);
         if curves.is_empty() {
-            return Ok(None);
+            return None;
         }
         let title = if caption.is_empty() { TITLE.to_owned() } else { format!("{TITLE}, {caption}") };
         let id = format!("chart-rate-{index}");
@@ -136,7 +135,7 @@ impl Sections<'_> {
             &Caption { id: &id, title: &title, description },
             widths,
             &|caption, width| curves::rates(caption, &curves, None, width),
-        )?;
+        );
         let row = |name: &String, (rate, us): &(f64, f64)| {
             vec![name.clone(), crate::figures::rate(*rate), significant(us / 1e3, 3)]
         };
@@ -144,6 +143,6 @@ impl Sections<'_> {
             curves.iter().flat_map(|curve| curve.points.iter().map(move |point| row(&curve.name, point)));
         let head = vec!["Subject".to_owned(), format!("{}/s", self.counted.title()), "p95 ms".to_owned()];
         let table = Table { caption: title.clone(), head, rows: rows.collect() };
-        Ok(Some(Chart { caption: caption.to_owned(), variants, table }))
+        Some(Chart { caption: caption.to_owned(), variants, table })
     }
 }

@@ -7,7 +7,6 @@ use crate::{
     answer::load_of,
     figures::{rate, significant},
     render::{
-        RenderError,
         axis::{Axis, rate_tick, trimmed},
         canvas::Ink,
         curves::Width,
@@ -23,11 +22,11 @@ const STEPS: u32 = 60;
 const LABEL_HEIGHT: f64 = 14.0;
 
 impl Sections<'_> {
-    pub(super) fn scaling(&self) -> Result<Option<Section>, RenderError> {
+    pub(super) fn scaling(&self) -> Option<Section> {
         let scalings = scalings(self.run);
         let mut charts = Vec::new();
         for (index, scaling) in scalings.iter().enumerate() {
-            charts.push(self.scaling_chart(index, scaling)?);
+            charts.push(self.scaling_chart(index, scaling));
         }
         let mut text = format!(
             "Messages per second by number of processors that share the work, each with its p95 response time{}. ",
@@ -38,10 +37,10 @@ impl Sections<'_> {
             }
         );
         text.push_str(&scalings.iter().map(Scaling::words).collect::<Vec<_>>().join(" "));
-        Ok(section("scaling", "Scaling", &text, "one", charts))
+        section("scaling", "Scaling", &text, "one", charts)
     }
 
-    fn scaling_chart(&self, index: usize, scaling: &Scaling) -> Result<Chart, RenderError> {
+    fn scaling_chart(&self, index: usize, scaling: &Scaling) -> Chart {
         let last = scaling.points.last().map(|point| point.subject.clone()).unwrap_or_default();
         let ink = Ink::Subject(self.palette.place(&last));
         let title = format!("{}: throughput by processors", scaling.backend);
@@ -57,13 +56,13 @@ impl Sections<'_> {
             &Caption { id: &id, title: &title, description },
             &Width::BOTH,
             &|caption, width| draw(caption, scaling, ink, width),
-        )?;
+        );
         let caption = format!("{}, {}", scaling.backend, load_of(self.run, &scaling.phase));
-        Ok(Chart { caption, variants, table: table(scaling, &title) })
+        Chart { caption, variants, table: table(scaling, &title) }
     }
 }
 
-fn draw(caption: &Caption<'_>, scaling: &Scaling, ink: Ink, width: Width) -> Result<String, RenderError> {
+fn draw(caption: &Caption<'_>, scaling: &Scaling, ink: Ink, width: Width) -> String {
     let size = match width {
         Width::Wide => Size { width: 1080, height: 320 },
         Width::Narrow => Size { width: 344, height: 280 },
@@ -79,15 +78,15 @@ fn draw(caption: &Caption<'_>, scaling: &Scaling, ink: Ink, width: Width) -> Res
     let margin = Margin { left: 58.0, right: 24.0, top: 10.0, bottom: 24.0 };
     chart(caption, size, margin, axes, |sheet: &Sheet<'_>| {
         let counts: Vec<f64> = scaling.points.iter().map(|point| f64::from(point.processors)).collect();
-        sheet.x_axis(&counts, trimmed)?;
-        sheet.y_axis(&sheet.y.ticks(5), rate_tick)?;
+        sheet.x_axis(&counts, trimmed);
+        sheet.y_axis(&sheet.y.ticks(5), rate_tick);
         if !fitted.is_empty() {
-            sheet.curve(fitted, ink, 1.5, 0.6)?;
+            sheet.curve(fitted, ink, 1.5, 0.6);
         }
         let mut taken: Vec<(f64, f64, f64)> = Vec::new();
         for point in &scaling.points {
             let at = (f64::from(point.processors), point.per_s);
-            sheet.dot(at, 4.5, ink)?;
+            sheet.dot(at, 4.5, ink);
             let Some(p95_us) = point.p95_us else { continue };
             let ms = format!("{} ms", significant(p95_us / 1e3, 2));
             let text = if width == Width::Wide { format!("p95 {ms}") } else { ms };
@@ -100,11 +99,10 @@ fn draw(caption: &Caption<'_>, scaling: &Scaling, ink: Ink, width: Width) -> Res
             };
             // Above the point, or below it; where neither is free, the table has the figure.
             if let Some(label) = [y - 10.0, y + 19.0].into_iter().find(is_free) {
-                sheet.text((x, label), HPos::Center, Ink::Text, false, &text)?;
+                sheet.text((x, label), HPos::Center, Ink::Text, false, &text);
                 taken.push((x - half, x + half, label));
             }
         }
-        Ok(())
     })
 }
 
