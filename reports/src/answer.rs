@@ -14,11 +14,13 @@ mod ranking;
 
 pub(crate) use capacity::slo_words;
 pub(crate) use faults::describe_fault;
-pub(crate) use load::{headline_phase, load_of, phases_of, planned, rate_varies, throughput_phase};
+pub(crate) use load::{
+    headline_phase, latency_phase, load_of, phases_of, planned, rate_varies, throughput_phase,
+};
 
 use crate::{
     figures::count,
-    record::{DeliveryVerdict, LoadVerdict, Run, Subject},
+    record::{DeliveryVerdict, Run, Subject},
     statistics::{Metric, measured_phases},
     words::{Counted, and},
 };
@@ -62,12 +64,12 @@ pub fn answer(run: &Run) -> Answer {
     } else {
         details.push(statement);
     }
-    details.extend(faults::lines(run));
+    details.extend(run.subjects.iter().filter_map(|subject| faults::sentence(run, subject)));
     details.extend(main.into_iter().flat_map(|one| one.more));
     details.extend(others.into_iter().flat_map(|one| std::iter::once(one.headline).chain(one.more)));
     details.extend(run.subjects.iter().filter_map(|subject| failover::sentence(run, subject)));
     details.extend(clients::sentences(run));
-    details.extend(fell_behind(run));
+    details.extend(measured_phases(run).iter().filter_map(|phase| fell_behind(run, phase)));
     details.extend(headline_phase(run).and_then(|phase| refused(run, &phase)));
     details.extend(crate::scaling::scalings(run).iter().map(crate::scaling::Scaling::words));
     details.extend(skipped(run));
@@ -133,17 +135,10 @@ fn has_high_error_share(subject: &Subject, phase: &str) -> bool {
 
 fn broken_promises(run: &Run) -> String {
     let mut sentences = Vec::new();
-    for subject in &run.subjects {
-        let broken: Vec<_> = subject
-            .trials
-            .iter()
-            .map(|t| &t.delivery)
-            .filter(|d| d.verdict == DeliveryVerdict::Violated)
-            .collect();
-        if broken.is_empty() {
-            continue;
-        }
-        let lost: u64 = broken.iter().map(|delivery| delivery.lost).sum();
+    for subject in run.subjects.iter().filter(|subject| subject.broke_promise()) {
+        let broken =
+            subject.trials.iter().filter(|trial| trial.delivery.verdict == DeliveryVerdict::Violated);
+        let lost: u64 = broken.map(|trial| trial.delivery.lost).sum();
         let acknowledged = subject.total(|delivery| delivery.acknowledged);
         sentences.push(if lost > 0 {
             format!(
@@ -154,48 +149,30 @@ fn broken_promises(run: &Run) -> String {
                 Counted::of(run).many()
             )
         } else {
-            match Counted::of(run) {
-                Counted::Messages => format!("{} broke its delivery promise.", subject.name),
-                Counted::Operations => format!("{} broke its promise.", subject.name),
-            }
+            format!("{} broke its {}.", subject.name, Counted::of(run).promise())
         });
     }
     sentences.join(" ")
 }
 
-fn fell_behind(run: &Run) -> Vec<String> {
-    measured_phases(run)
-        .iter()
-        .filter_map(|phase| {
-            let behind: Vec<&str> = run
-                .subjects
-                .iter()
-                .filter(|subject| {
-                    let mut phases = subject.trials.iter().flat_map(|trial| &trial.phases);
-                    phases.any(|p| p.name == *phase && p.load_verdict == LoadVerdict::OfferedRateNotReached)
-                })
-                .map(|subject| subject.name.as_str())
-                .collect();
-            (!behind.is_empty()).then(|| format!("{} did not keep up {}.", and(&behind), load_of(run, phase)))
-        })
-        .collect()
+fn fell_behind(run: &Run, phase: &str) -> Option<String> {
+    let names = names_where(run, &|subject| subject.fell_behind(phase))?;
+    Some(format!("{names} did not keep up {}.", load_of(run, phase)))
 }
 
 fn refused(run: &Run, phase: &str) -> Option<String> {
-    let names: Vec<&str> = run
-        .subjects
-        .iter()
-        .filter(|s| has_high_error_share(s, phase))
-        .map(|subject| subject.name.as_str())
-        .collect();
-    let sentence = || {
-        format!(
-            "{} did not accept all requests {}: the response times cover only accepted requests and are not ranked.",
-            and(&names),
-            load_of(run, phase)
-        )
-    };
-    (!names.is_empty()).then(sentence)
+    let names = names_where(run, &|subject| has_high_error_share(subject, phase))?;
+    Some(format!(
+        "{names} did not accept all requests {}: the response times cover only accepted requests and are not ranked.",
+        load_of(run, phase)
+    ))
+}
+
+/// Names the subjects that meet a condition; `None` if none does.
+fn names_where(run: &Run, condition: &dyn Fn(&Subject) -> bool) -> Option<String> {
+    let matching = run.subjects.iter().filter(|subject| condition(subject));
+    let names: Vec<&str> = matching.map(|subject| subject.name.as_str()).collect();
+    (!names.is_empty()).then(|| and(&names))
 }
 
 /// Names the subjects that started but completed no trial.

@@ -5,7 +5,11 @@
 
 use std::{fmt, str::FromStr};
 
-use crate::{histograms::Histograms, record::Run};
+use crate::{
+    histograms::Histograms,
+    record::{Interval, Run, Subject},
+    statistics::{Direction, Metric},
+};
 
 mod bencher;
 mod csv;
@@ -138,18 +142,15 @@ pub fn to_string(run: &Run, histograms: &Histograms, format: Format) -> Result<S
         Format::Json => json::summary(run),
         Format::Hgrm => Ok(hgrm::all(histograms)),
         Format::OpenMetrics => Ok(openmetrics::exposition(run, histograms)),
-        Format::DashboardSmaller => dashboard::entries(run, crate::statistics::Direction::Lower),
-        Format::DashboardBigger => dashboard::entries(run, crate::statistics::Direction::Higher),
+        Format::DashboardSmaller => dashboard::entries(run, Direction::Lower),
+        Format::DashboardBigger => dashboard::entries(run, Direction::Higher),
         Format::Bencher => bencher::metrics(run),
         Format::Omb => omb::results(run, histograms),
     }
 }
 
 /// Every summarized figure: subject, phase, metric, interval.
-fn figures(
-    run: &Run,
-) -> impl Iterator<Item = (&crate::record::Subject, &str, crate::statistics::Metric, crate::record::Interval)>
-{
+fn figures(run: &Run) -> impl Iterator<Item = (&Subject, &str, Metric, Interval)> {
     run.subjects.iter().flat_map(|subject| {
         subject.summary.iter().flat_map(move |(phase, summary)| {
             summary.iter().filter_map(move |(key, interval)| {

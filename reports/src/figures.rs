@@ -36,6 +36,11 @@ impl Scale {
         with_unit(&significant(value / scale.factor, 3), scale.word)
     }
 
+    /// The median with this unit, rounded as in [`Self::figure`].
+    pub(crate) fn labelled(self, interval: &Interval) -> String {
+        with_unit(&self.figure(interval).value, self.word)
+    }
+
     /// A value and its interval in this unit.
     pub(crate) fn figure(self, interval: &Interval) -> Figure {
         let value = interval.median / self.factor;
@@ -90,6 +95,11 @@ pub(crate) fn significant(value: f64, digits: i32) -> String {
     if value == 0.0 { "0".to_owned() } else { rounded(value, digits - 1 - magnitude(value)) }
 }
 
+/// Formats microseconds as milliseconds with three significant digits, without the unit.
+pub(crate) fn millis(us: f64) -> String {
+    significant(us / 1e3, 3)
+}
+
 /// Formats a value with `decimals` decimals; a negative number rounds to tens, hundreds and so on.
 fn rounded(value: f64, decimals: i32) -> String {
     let unit = 10_f64.powi(-decimals);
@@ -122,7 +132,7 @@ pub(crate) fn rate(per_s: f64) -> String {
 
 fn grouped(number: &str) -> String {
     let (sign, digits) = number.strip_prefix('-').map_or(("", number), |rest| ("-", rest));
-    let (whole, fraction) = digits.split_once('.').map_or((digits, None), |(w, f)| (w, Some(f)));
+    let (whole, fraction) = digits.split_at(digits.find('.').unwrap_or(digits.len()));
     let mut out = String::from(sign);
     for (index, digit) in whole.chars().enumerate() {
         if index > 0 && (whole.len() - index).is_multiple_of(3) {
@@ -130,11 +140,7 @@ fn grouped(number: &str) -> String {
         }
         out.push(digit);
     }
-    if let Some(fraction) = fraction {
-        out.push('.');
-        out.push_str(fraction);
-    }
-    out
+    out + fraction
 }
 
 /// The exponent of the largest power of ten that does not exceed the absolute value.

@@ -239,15 +239,11 @@ impl Gate {
                 named.any(|name| phases.iter().any(|phase| matches_pair(pair, name, phase)))
             }
         };
-        if matches { Ok(()) } else { Err(self.matches_nothing(subjects, phases)) }
-    }
-
-    fn matches_nothing(&self, subjects: &[&str], phases: &[&str]) -> GateError {
-        GateError::MatchesNothing {
-            gate: self.text.clone(),
-            subjects: subjects.join(", "),
-            phases: phases.join(", "),
+        if matches {
+            return Ok(());
         }
+        let (subjects, phases) = (subjects.join(", "), phases.join(", "));
+        Err(GateError::MatchesNothing { gate: self.text.clone(), subjects, phases })
     }
 
     /// Whether it compares with a baseline.
@@ -264,7 +260,9 @@ impl Gate {
             return Err(GateError::NoBaseline { gate: self.text.clone() });
         }
         let phases = measured_phases(run);
-        let results: Vec<GateResult> = match &self.target {
+        let names: Vec<&str> = run.subjects.iter().map(|subject| subject.name.as_str()).collect();
+        self.check_names(&names, &phases.iter().map(String::as_str).collect::<Vec<_>>())?;
+        Ok(match &self.target {
             Target::Delivery(pattern, index) => {
                 let (key, count) = DELIVERY_COUNTS[*index];
                 let matching = run.subjects.iter().filter(|subject| matches_name(pattern, &subject.name));
@@ -281,13 +279,7 @@ impl Gate {
                     .map(|(subject, phase)| self.judge_phase(subject, phase, *metric, baseline))
                     .collect()
             }
-        };
-        if results.is_empty() {
-            let names: Vec<&str> = run.subjects.iter().map(|subject| subject.name.as_str()).collect();
-            let phases: Vec<&str> = phases.iter().map(String::as_str).collect();
-            return Err(self.matches_nothing(&names, &phases));
-        }
-        Ok(results)
+        })
     }
 
     fn judge_phase(
@@ -297,16 +289,16 @@ impl Gate {
         metric: Metric,
         baseline: Option<&Run>,
     ) -> GateResult {
-        let is_refusal = matches!(metric, Metric::Errors | Metric::ErrorShare);
+        let is_error_metric = matches!(metric, Metric::Errors | Metric::ErrorShare);
         let mut result = self.judge(subject, phase, metric.key(), baseline, |subject| {
-            if is_refusal {
+            if is_error_metric {
                 // Use the worst trial: a median would hide the errors of a single trial.
                 return by_round(subject, phase, metric).into_values().reduce(f64::max);
             }
             Some(subject.figure(phase, metric)?.median)
         });
         if let (Limit::Baseline(times), Some(other), false) =
-            (self.limit, baseline.and_then(|run| subject_of(run, subject)), is_refusal)
+            (self.limit, baseline.and_then(|run| run.subject(&subject.name)), is_error_metric)
             && let Some((ratio, ci95)) = ratio_across(other, subject, phase, metric)
         {
             let (holds, found) = AgainstBaseline::judge(self.operator, times, ratio, ci95);
@@ -327,14 +319,11 @@ impl Gate {
         let limit = match self.limit {
             Limit::Value(limit) => Some(limit),
             Limit::Baseline(times) => baseline
-                .and_then(|run| subject_of(run, subject))
+                .and_then(|run| run.subject(&subject.name))
                 .and_then(&figure)
                 .map(|figure| figure * times),
         };
-        let holds = match (value, limit) {
-            (Some(value), Some(limit)) => self.operator.holds(value, limit),
-            _ => false,
-        };
+        let holds = value.zip(limit).is_some_and(|(value, limit)| self.operator.holds(value, limit));
         GateResult {
             gate: self.text.clone(),
             subject: subject.name.clone(),
@@ -346,11 +335,6 @@ impl Gate {
             baseline: None,
         }
     }
-}
-
-/// The same subject in another run.
-fn subject_of<'r>(run: &'r Run, subject: &Subject) -> Option<&'r Subject> {
-    run.subjects.iter().find(|other| other.name == subject.name)
 }
 
 impl FromStr for Gate {

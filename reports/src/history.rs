@@ -2,10 +2,11 @@
 
 use std::fmt::Write as _;
 
+use indexmap::IndexMap;
 use serde::Serialize;
 
 use crate::{
-    figures::{Scale, with_unit},
+    figures::Scale,
     ratio,
     record::Interval,
     sort::sort_by,
@@ -76,7 +77,7 @@ pub struct Change {
 /// The rows of a metric, the longest first.
 pub fn history(runs: &[StoredRun], wanted: &HistoryQuery) -> Vec<Row> {
     let is = |wanted: &Option<String>, name: &str| wanted.as_deref().is_none_or(|wanted| wanted == name);
-    let mut rows: Vec<Row> = Vec::new();
+    let mut rows = IndexMap::new();
     let mut runs: Vec<&StoredRun> = runs.iter().collect();
     sort_by(&mut runs, |a, b| a.started_at.cmp(&b.started_at));
     for run in runs {
@@ -84,7 +85,8 @@ pub fn history(runs: &[StoredRun], wanted: &HistoryQuery) -> Vec<Row> {
             for (phase, summary) in subject.summary.iter().filter(|(phase, _)| is(&wanted.phase, phase)) {
                 let interval = summary.get(wanted.metric.key()).filter(|interval| interval.median > 0.0);
                 let Some(interval) = interval.copied() else { continue };
-                let row = Row {
+                let key = (run.profile(), run.machine(), &subject.name, phase);
+                let row = rows.entry(key).or_insert_with(|| Row {
                     profile: run.profile().to_owned(),
                     machine: run.machine(),
                     subject: subject.name.clone(),
@@ -92,12 +94,8 @@ pub fn history(runs: &[StoredRun], wanted: &HistoryQuery) -> Vec<Row> {
                     metric: wanted.metric,
                     points: Vec::new(),
                     changes: Vec::new(),
-                };
-                let at = rows.iter().position(|known| known.is_of(&row)).unwrap_or_else(|| {
-                    rows.push(row);
-                    rows.len() - 1
                 });
-                rows[at].points.push(Point {
+                row.points.push(Point {
                     id: run.id.clone(),
                     started_at: run.started_at.clone(),
                     version: subject.version.clone(),
@@ -106,17 +104,13 @@ pub fn history(runs: &[StoredRun], wanted: &HistoryQuery) -> Vec<Row> {
             }
         }
     }
+    let mut rows: Vec<Row> = rows.into_values().collect();
     rows.iter_mut().for_each(Row::find_changes);
     sort_by(&mut rows, |a, b| b.points.len().cmp(&a.points.len()));
     rows
 }
 
 impl Row {
-    fn is_of(&self, other: &Self) -> bool {
-        let key = |row: &Self| [&row.profile, &row.machine, &row.subject, &row.phase].map(Clone::clone);
-        key(self) == key(other)
-    }
-
     fn medians(&self) -> Vec<f64> {
         self.points.iter().map(|point| point.interval.median).collect()
     }
@@ -153,8 +147,7 @@ pub fn to_text(rows: &[Row]) -> String {
         let _ = writeln!(out, "{} ({}; {})", row.title(), row.profile, row.machine);
         let highest = row.medians().into_iter().fold(0.0, f64::max);
         for (at, point) in row.points.iter().enumerate() {
-            let figure = scale.figure(&point.interval);
-            let value = with_unit(&figure.value, scale.word);
+            let value = scale.labelled(&point.interval);
             #[expect(
                 clippy::cast_possible_truncation,
                 clippy::cast_sign_loss,

@@ -80,7 +80,7 @@ pub fn merge(shards: Vec<(Run, Histograms)>) -> Result<(Run, Histograms), MergeE
     }
     if several {
         recompute(&mut run, &histograms);
-        if run.subjects.iter().flat_map(|s| &s.trials).any(|trial| !trial.series.windows.is_empty())
+        if run.trials().any(|trial| !trial.series.windows.is_empty())
             && !run.warnings.iter().any(|warning| warning.code == WINDOW_BOUND)
         {
             run.warnings.push(Warning {

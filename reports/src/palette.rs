@@ -3,6 +3,8 @@
 //! The well-known queues have fixed palette indices; other subjects take the next free ones in record order. The
 //! colours are distinguishable for colour-blind readers and have AA contrast in both schemes (`render/page.css`).
 
+use indexmap::IndexMap;
+
 use crate::record::Run;
 
 /// Number of colours.
@@ -15,7 +17,7 @@ const FREE: u8 = 4;
 /// Maps subjects to palette indices.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Palette {
-    places: Vec<(String, u8)>,
+    places: IndexMap<String, u8>,
 }
 
 impl Palette {
@@ -28,9 +30,9 @@ impl Palette {
     pub(crate) fn of_names<'a>(names: impl IntoIterator<Item = &'a str>) -> Self {
         let mut palette = Self::default();
         for name in names {
-            if !palette.places.iter().any(|(known, _)| known == name) {
+            if !palette.places.contains_key(name) {
                 let place = palette.free_place(name);
-                palette.places.push((name.to_owned(), place));
+                palette.places.insert(name.to_owned(), place);
             }
         }
         palette
@@ -40,13 +42,13 @@ impl Palette {
         if let Some((place, _)) = KNOWN.iter().find(|(_, known)| *known == name) {
             return *place;
         }
-        let taken = |place: u8| self.places.iter().any(|(_, other)| *other == place);
+        let taken = |place: u8| self.places.values().any(|other| *other == place);
         // With more subjects than colours the last ones share the last colour; every mark has its name beside it.
         (FREE..PLACES).chain(0..FREE).find(|place| !taken(*place)).unwrap_or(PLACES - 1)
     }
 
     /// The palette index of a subject.
     pub(crate) fn place(&self, name: &str) -> u8 {
-        self.places.iter().find(|(known, _)| known == name).map_or(PLACES - 1, |(_, place)| *place)
+        self.places.get(name).copied().unwrap_or(PLACES - 1)
     }
 }

@@ -88,6 +88,16 @@ impl Run {
     pub fn profile_name(&self) -> &str {
         self.profile.get("name").and_then(serde_json::Value::as_str).unwrap_or("unnamed")
     }
+
+    /// The subject of that name.
+    pub(crate) fn subject(&self, name: &str) -> Option<&Subject> {
+        self.subjects.iter().find(|subject| subject.name == name)
+    }
+
+    /// The trials of all subjects.
+    pub(crate) fn trials(&self) -> impl Iterator<Item = &Trial> {
+        self.subjects.iter().flat_map(|subject| &subject.trials)
+    }
 }
 
 /// Ratio of two subjects on one metric, paired by round.

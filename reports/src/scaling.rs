@@ -73,8 +73,7 @@ pub(crate) fn scalings(run: &Run) -> Vec<Scaling> {
             let subjects = run.subjects.iter().filter(|subject| subject.backend == backend);
             let mut points: Vec<Point> = subjects.filter_map(|subject| point(subject, &phase)).collect();
             sort_by(&mut points, |a, b| a.processors.cmp(&b.processors));
-            let counts: Vec<u32> = points.iter().map(|point| point.processors).collect();
-            let counts_differ = counts.windows(2).all(|pair| pair[0] < pair[1]);
+            let counts_differ = points.is_sorted_by(|a, b| a.processors < b.processors);
             (counts_differ && points.len() >= 2).then(|| Scaling {
                 backend: backend.to_owned(),
                 phase: phase.clone(),
@@ -104,7 +103,7 @@ fn point(subject: &Subject, phase: &str) -> Option<Point> {
 
 /// The mean over the windows that lie within the phase.
 fn cores_used(trial: &Trial, phase: &str) -> Option<f64> {
-    let phase = trial.phases.iter().find(|candidate| candidate.name == phase)?;
+    let phase = trial.phase(phase)?;
     let harness = trial.resources.harness.cpu_s / trial.phases.last()?.end_s.max(1e-9);
     let used: Vec<f64> = trial
         .windows_within(phase)

@@ -8,7 +8,7 @@ use std::{
     collections::BTreeMap,
     fmt::Write as _,
     fs::{self, File},
-    io::{BufRead as _, BufReader},
+    io::{BufRead as _, BufReader, Read as _},
     path::{Path, PathBuf},
     sync::{Mutex, PoisonError, atomic::AtomicUsize, atomic::Ordering},
     time::UNIX_EPOCH,
@@ -29,7 +29,7 @@ pub const CACHE_FILE: &str = ".runs.json";
 /// A cache of another version is rebuilt.
 const CACHE_VERSION: u32 = 1;
 /// Most bytes read of the headline, which is the first line of a run's Markdown summary.
-const HEADLINE_BYTES_MAX: usize = 4_096;
+const HEADLINE_BYTES_MAX: u64 = 4_096;
 
 /// A stored run without its trials.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -197,9 +197,11 @@ pub fn stored(root: &Path) -> Result<Stored, FolderError> {
                 {
                     let entry = match is_known(name, *bytes, *changed_ns) {
                         Some(entry) => Ok(entry.clone()),
-                        None => {
-                            brief(path, name).map(|run| Entry { bytes: *bytes, changed_ns: *changed_ns, run })
-                        }
+                        None => read_digest(path, name).map(|run| Entry {
+                            bytes: *bytes,
+                            changed_ns: *changed_ns,
+                            run,
+                        }),
                     };
                     let mut read = read.lock().unwrap_or_else(PoisonError::into_inner);
                     match entry {
@@ -225,7 +227,7 @@ pub fn stored(root: &Path) -> Result<Stored, FolderError> {
 }
 
 /// Reads a record, skipping its trials.
-fn brief(folder: &Path, name: &str) -> Result<StoredRun, String> {
+fn read_digest(folder: &Path, name: &str) -> Result<StoredRun, String> {
     let text = fs::read_to_string(folder.join(RECORD_FILE)).map_err(|error| error.to_string())?;
     let mut run: StoredRun = serde_json::from_str(&text).map_err(|error| error.to_string())?;
     if run.format != FORMAT {
@@ -240,8 +242,7 @@ fn brief(folder: &Path, name: &str) -> Result<StoredRun, String> {
 fn headline(folder: &Path) -> Option<String> {
     let summary = File::open(folder.join("summary.md")).ok()?;
     let mut line = String::new();
-    let bound = u64::try_from(HEADLINE_BYTES_MAX).ok()?;
-    BufReader::new(std::io::Read::take(summary, bound)).read_line(&mut line).ok()?;
+    BufReader::new(summary.take(HEADLINE_BYTES_MAX)).read_line(&mut line).ok()?;
     Some(crate::export::markdown::unescape(line.trim().trim_start_matches("# ")))
 }
 

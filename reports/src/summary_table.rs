@@ -3,9 +3,9 @@
 use crate::{
     answer::load_of,
     figures::with_unit,
-    record::{DeliveryVerdict, Run, Subject},
+    record::{Run, Subject},
     statistics::Metric,
-    words::{Counted, answer_columns, column_scale, describe_permitted_loss, durability, provisioner},
+    words::{Counted, column_scale, describe_permitted_loss, durability, provisioner, summary_columns},
 };
 
 /// The table of the answer.
@@ -20,22 +20,18 @@ pub(crate) struct SummaryTable {
 impl SummaryTable {
     pub(crate) fn of(run: &Run) -> Self {
         let counted = Counted::of(run);
-        let mut columns = answer_columns(run);
+        let columns = summary_columns(run);
         let mut head = vec!["subject".to_owned()];
         let mut right_aligned = vec![false];
         if run.capacity.is_some() {
-            // The rate that the search found replaces the throughput column.
-            columns.retain(|(metric, _)| *metric != Metric::Throughput);
             head.push("highest messages/s".to_owned());
             right_aligned.push(true);
         }
         for (metric, phase) in &columns {
-            let unit = column_scale(run, phase, *metric).word;
+            let heading = counted.short_heading(*metric, column_scale(run, phase, *metric).word);
             head.push(match metric {
-                Metric::Throughput => format!("{}/s {}", counted.many(), load_of(run, phase)),
-                Metric::CpuPerMessage => format!("CPU {unit}/{}", counted.one()),
-                Metric::RssPeak => format!("memory {unit}"),
-                metric => format!("{} {unit} {}", short(*metric), load_of(run, phase)),
+                Metric::CpuPerMessage | Metric::RssPeak => heading,
+                _ => format!("{heading} {}", load_of(run, phase)),
             });
             right_aligned.push(true);
         }
@@ -46,16 +42,6 @@ impl SummaryTable {
         }
         let rows = run.subjects.iter().map(|subject| row(run, subject, &columns)).collect();
         Self { head, right_aligned, rows }
-    }
-}
-
-fn short(metric: Metric) -> &'static str {
-    match metric {
-        Metric::ResponseP95 => "p95",
-        Metric::ResponseP99 => "p99",
-        Metric::Recovery => "recovers in",
-        Metric::DrainTime => "drains in",
-        other => other.title(),
     }
 }
 
@@ -91,8 +77,7 @@ fn row(run: &Run, subject: &Subject, columns: &[(Metric, String)]) -> Vec<(Strin
 
 fn delivery(subject: &Subject) -> String {
     let lost = subject.total(|delivery| delivery.lost);
-    let violated = subject.trials.iter().any(|trial| trial.delivery.verdict == DeliveryVerdict::Violated);
-    match (subject.trials.is_empty(), violated, lost) {
+    match (subject.trials.is_empty(), subject.broke_promise(), lost) {
         (true, ..) => "not measured".to_owned(),
         (_, true, 0) => "✗ promise broken".to_owned(),
         (_, true, lost) => format!("✗ {} lost", crate::figures::count(lost)),

@@ -23,12 +23,8 @@ pub fn summary_within(run: &Run, report: Option<&Path>, width: usize) -> String 
     out.push('\n');
     push_table(&mut out, &SummaryTable::of(run), width);
     for skipped in &run.skipped {
-        push_wrapped(
-            &mut out,
-            width,
-            "  ",
-            &format!("– {} was skipped: {}", skipped.subject, skipped.reason),
-        );
+        let text = format!("– {} was skipped: {}", skipped.subject, skipped.reason);
+        push_wrapped(&mut out, width, "  ", &text);
     }
     if run.partial {
         out.push_str("\n△ incomplete: what was measured is kept\n");
@@ -138,20 +134,15 @@ fn wrap_cell(text: &str, width: usize) -> Vec<String> {
 
 fn push_lines(out: &mut String, cells: &[Vec<String>], widths: &[usize], right_aligned: &[bool]) {
     let height = cells.iter().map(Vec::len).max().unwrap_or(0);
-    for line in 0..height {
-        let row: Vec<String> =
-            cells.iter().map(|lines| lines.get(line).cloned().unwrap_or_default()).collect();
-        push_row(out, &row, widths, right_aligned);
+    for index in 0..height {
+        let mut line = String::new();
+        for ((lines, width), right) in cells.iter().zip(widths).zip(right_aligned) {
+            let cell = lines.get(index).map_or("", String::as_str);
+            let pad = " ".repeat(width.saturating_sub(cell.chars().count()));
+            let _ = if *right { write!(line, "  {pad}{cell}") } else { write!(line, "  {cell}{pad}") };
+        }
+        let _ = writeln!(out, "{}", line.trim_end());
     }
-}
-
-fn push_row(out: &mut String, cells: &[String], widths: &[usize], right_aligned: &[bool]) {
-    let mut line = String::new();
-    for ((cell, width), right) in cells.iter().zip(widths).zip(right_aligned) {
-        let pad = " ".repeat(width.saturating_sub(cell.chars().count()));
-        let _ = if *right { write!(line, "  {pad}{cell}") } else { write!(line, "  {cell}{pad}") };
-    }
-    let _ = writeln!(out, "{}", line.trim_end());
 }
 
 fn push_wrapped(out: &mut String, width: usize, indent: &str, text: &str) {

@@ -5,10 +5,10 @@ use std::borrow::Borrow;
 use indexmap::IndexSet;
 
 use crate::{
-    answer::{headline_phase, ranking_metrics, throughput_phase},
+    answer::{headline_phase, latency_phase, ranking_metrics, throughput_phase},
     figures::{Scale, count, rate},
     record::{Capacity, CapacityLimit, Durability, Provisioner, Run, Subject},
-    statistics::{Metric, Unit},
+    statistics::Metric,
 };
 
 /// What the load of a run consists of.
@@ -40,6 +40,20 @@ impl Counted {
         }
     }
 
+    /// A metric's heading for a narrow column, with its unit.
+    pub(crate) fn short_heading(self, metric: Metric, unit: &str) -> String {
+        match metric {
+            Metric::Throughput => format!("{}/s", self.many()),
+            Metric::CpuPerMessage => format!("CPU {unit}/{}", self.one()),
+            Metric::RssPeak => format!("memory {unit}"),
+            Metric::ResponseP95 => format!("p95 {unit}"),
+            Metric::ResponseP99 => format!("p99 {unit}"),
+            Metric::Recovery => format!("recovers in {unit}"),
+            Metric::DrainTime => format!("drains in {unit}"),
+            other => format!("{} {unit}", other.title()),
+        }
+    }
+
     /// A metric in words.
     pub(crate) fn metric(self, metric: Metric) -> &'static str {
         match (self, metric) {
@@ -53,6 +67,14 @@ impl Counted {
         match self {
             Self::Messages => "a message",
             Self::Operations => "an operation",
+        }
+    }
+
+    /// What a subject breaks when it violates a guarantee.
+    pub(crate) fn promise(self) -> &'static str {
+        match self {
+            Self::Messages => "delivery promise",
+            Self::Operations => "promise",
         }
     }
 
@@ -89,6 +111,16 @@ pub(crate) fn distinct<'a>(texts: impl IntoIterator<Item = &'a String>) -> Vec<&
 /// `1 trial`, `2 trials`.
 pub(crate) fn plural(count: usize, word: &str) -> String {
     if count == 1 { format!("1 {word}") } else { format!("{count} {word}s") }
+}
+
+/// The text, or a dash for a missing value.
+pub(crate) fn or_dash(text: Option<String>) -> String {
+    text.unwrap_or_else(|| "–".to_owned())
+}
+
+/// A string without its quotes, and any other value as JSON.
+pub(crate) fn unquoted(value: &serde_json::Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
 /// Capitalizes the first letter.
@@ -138,16 +170,22 @@ pub(crate) fn survives(durability: Durability) -> &'static str {
 
 /// The columns of the answer: a metric in the phase that shows it best.
 pub(crate) fn answer_columns(run: &Run) -> Vec<(Metric, String)> {
-    let latency = headline_phase(run).or_else(|| throughput_phase(run));
     let highest = throughput_phase(run).or_else(|| headline_phase(run));
     let (mut columns, _) = ranking_metrics(run);
-    if let Some(phase) = latency {
+    if let Some(phase) = latency_phase(run) {
         columns.extend([(Metric::ResponseP95, phase.clone()), (Metric::ResponseP99, phase)]);
     }
     if let Some(phase) = highest {
         columns.extend([(Metric::Throughput, phase.clone())]);
         columns.extend([(Metric::CpuPerMessage, phase.clone()), (Metric::RssPeak, phase)]);
     }
+    columns
+}
+
+/// The columns of the summary tables. After a capacity search, the rate that it found replaces the throughput.
+pub(crate) fn summary_columns(run: &Run) -> Vec<(Metric, String)> {
+    let mut columns = answer_columns(run);
+    columns.retain(|(metric, _)| run.capacity.is_none() || *metric != Metric::Throughput);
     columns
 }
 
@@ -185,20 +223,11 @@ pub(crate) fn capacity_flag(capacity: &Capacity) -> Option<&'static str> {
 /// The unit of a metric in every table, so that a figure is rounded the same everywhere. p95 and p99 share one unit,
 /// because readers compare them.
 pub(crate) fn column_scale(run: &Run, phase: &str, metric: Metric) -> Scale {
-    match metric {
-        Metric::ResponseP95 | Metric::ResponseP99 => {
-            scale(run, phase, &[Metric::ResponseP95, Metric::ResponseP99])
-        }
-        metric => scale(run, phase, &[metric]),
-    }
-}
-
-/// One unit for a metric over all subjects of a phase.
-fn scale(run: &Run, phase: &str, metrics: &[Metric]) -> Scale {
+    let tail = [Metric::ResponseP95, Metric::ResponseP99];
+    let metrics = if tail.contains(&metric) { &tail[..] } else { &[metric] };
     let figures = run
         .subjects
         .iter()
         .flat_map(|subject| metrics.iter().filter_map(|metric| subject.figure(phase, *metric)));
-    let values = figures.map(|interval| interval.median);
-    Scale::of(metrics.first().map_or(Unit::Messages, |metric| metric.unit()), values)
+    Scale::of(metric.unit(), figures.map(|interval| interval.median))
 }

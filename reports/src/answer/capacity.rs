@@ -17,7 +17,8 @@ pub(super) fn answer(run: &Run, search: &CapacitySearch) -> Answer {
     let mut found: Vec<(&Capacity, f64)> =
         search.subjects.iter().filter_map(|c| Some((c, c.highest_per_s?))).collect();
     sort_by(&mut found, |a, b| b.1.total_cmp(&a.1));
-    let clauses: Vec<String> = found.iter().map(|(capacity, highest)| carries(capacity, *highest)).collect();
+    let clauses: Vec<String> =
+        found.iter().map(|(capacity, highest)| rate_clause(capacity, *highest)).collect();
     let (unfinished, none): (Vec<&Capacity>, Vec<&Capacity>) =
         search.subjects.iter().filter(|c| c.highest_per_s.is_none()).partition(|c| is_unfinished(c));
     let (unsteady, none): (Vec<&Capacity>, Vec<&Capacity>) =
@@ -79,9 +80,9 @@ fn names<'c>(capacities: &[&'c Capacity]) -> Vec<&'c str> {
     capacities.iter().map(|capacity| capacity.subject.as_str()).collect()
 }
 
-fn carries(capacity: &Capacity, highest: f64) -> String {
+fn rate_clause(capacity: &Capacity, highest: f64) -> String {
     let at_least = if capacity.limited_by == CapacityLimit::Slo { "" } else { "at least " };
-    // A search that ran out of time has its doubt too. Any other interval would be that of the harness.
+    // Show the interval also if time ran out. After any other limit it would describe the harness.
     let is_of_subject = matches!(capacity.limited_by, CapacityLimit::Slo | CapacityLimit::Time);
     let interval = capacity.limit_ci95.filter(|_| is_of_subject);
     let interval = interval.map(|[low, high]| format!(" (limit between {} and {})", rate(low), rate(high)));

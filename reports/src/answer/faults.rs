@@ -36,7 +36,7 @@ impl PartialEq for FaultSet {
 pub(super) fn fault_set(subject: &Subject, phase: &str) -> FaultSet {
     let mut fault_set = FaultSet::default();
     for trial in &subject.trials {
-        let Some(phase) = trial.phases.iter().find(|candidate| candidate.name == phase) else { continue };
+        let Some(phase) = trial.phase(phase) else { continue };
         for fault in trial.faults.iter().filter(|fault| affects(trial, fault, phase)) {
             // A client is killed as soon as it has messages, so the start time differs between subjects.
             let start_s = if fault.hit_client() { 0.0 } else { fault.start_s };
@@ -95,12 +95,8 @@ pub(super) fn outage(run: &Run) -> Option<String> {
     (!outages.is_empty()).then(|| format!("After the fault, {}.", and(&outages)))
 }
 
-/// Returns one line for each subject that a fault hit.
-pub(super) fn lines(run: &Run) -> Vec<String> {
-    run.subjects.iter().filter_map(|subject| line(run, subject)).collect()
-}
-
-fn line(run: &Run, subject: &Subject) -> Option<String> {
+/// Describes the faults that hit a subject and their effect; `None` if none did.
+pub(super) fn sentence(run: &Run, subject: &Subject) -> Option<String> {
     // The `failover` module describes a cluster's node failures.
     if subject.trials.iter().any(|trial| !trial.deaths.is_empty()) {
         return None;

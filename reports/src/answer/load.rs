@@ -3,7 +3,7 @@
 use super::faults;
 use crate::{
     figures::rate,
-    record::{LoadVerdict, Model, Phase, Run, Subject},
+    record::{Model, Phase, Run},
     statistics::{is_limited, measured_phases},
     words::Counted,
 };
@@ -20,18 +20,17 @@ pub(crate) fn headline_phase(run: &Run) -> Option<String> {
     }
     candidates
         .iter()
-        .filter(|name| run.subjects.iter().all(|subject| kept_up(subject, name)))
+        .filter(|name| {
+            run.subjects.iter().all(|subject| !is_limited(subject, name) && !subject.fell_behind(name))
+        })
         .max_by(|a, b| offered(run, a).total_cmp(&offered(run, b)))
         .or(candidates.first())
         .cloned()
 }
 
-/// Whether a subject kept up in every trial that the harness did not disturb.
-fn kept_up(subject: &Subject, phase: &str) -> bool {
-    let mut phases =
-        subject.trials.iter().flat_map(|trial| &trial.phases).filter(|other| other.name == phase);
-    !is_limited(subject, phase)
-        && phases.all(|phase| phase.load_verdict != LoadVerdict::OfferedRateNotReached)
+/// Selects the phase whose latency is shown: the headline's, or else the one for throughput.
+pub(crate) fn latency_phase(run: &Run) -> Option<String> {
+    headline_phase(run).or_else(|| throughput_phase(run))
 }
 
 /// Selects the phase for comparing throughput: the first closed one, or else the last one in which a subject fell
@@ -48,15 +47,9 @@ pub(crate) fn throughput_phase(run: &Run) -> Option<String> {
         // On a tie, take the first.
         Counted::Operations => closed.iter().rev().max_by_key(|name| clients(name)),
     };
-    selected
-        .copied()
-        .or_else(|| {
-            // If all subjects kept up in an open phase, its throughput only reflects the offered rate.
-            measured.iter().rev().find(|name| {
-                phases_of(run, name).any(|phase| phase.load_verdict == LoadVerdict::OfferedRateNotReached)
-            })
-        })
-        .cloned()
+    // If all subjects kept up in an open phase, its throughput only reflects the offered rate.
+    let is_overloaded = |name: &&String| run.subjects.iter().any(|subject| subject.fell_behind(name));
+    selected.copied().or_else(|| measured.iter().rfind(is_overloaded)).cloned()
 }
 
 /// Describes a phase's load: "at 2,000 messages/s", "with 256 in flight", or the phase's name. A store's phases always
@@ -94,9 +87,5 @@ fn offered(run: &Run, phase: &str) -> f64 {
 
 /// Returns the phases of that name from all subjects and trials.
 pub(crate) fn phases_of<'a>(run: &'a Run, name: &'a str) -> impl Iterator<Item = &'a Phase> {
-    run.subjects
-        .iter()
-        .flat_map(|subject| &subject.trials)
-        .flat_map(|trial| &trial.phases)
-        .filter(move |phase| phase.name == name)
+    run.trials().flat_map(|trial| &trial.phases).filter(move |phase| phase.name == name)
 }

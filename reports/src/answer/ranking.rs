@@ -8,7 +8,6 @@ use std::cmp::Reverse;
 
 use super::{faults, has_high_error_share, load::load_of};
 use crate::{
-    figures::with_unit,
     ratio::{Amount, Ratio, Share},
     record::{Comparison, ComparisonVerdict, Durability, Interval, Provisioner, Run, Subject},
     sort::sort_by,
@@ -27,6 +26,8 @@ pub(super) struct Ranking {
 /// A subject with its figure.
 #[derive(Clone, Copy)]
 struct Entry<'r> {
+    /// Index into the run's subjects.
+    index: usize,
     subject: &'r Subject,
     interval: Interval,
     is_limited: bool,
@@ -91,14 +92,12 @@ pub(super) fn by_metric(run: &Run, phase: &str, metric: Metric) -> Ranking {
 /// Lists the undecided pairs of a group's best subject and another member, as indices into the run's subjects.
 pub(super) fn undecided(run: &Run, phase: &str, metric: Metric) -> Vec<[usize; 2]> {
     let ranker = Ranker { run, phase, metric };
-    let index_of =
-        |entry: &Entry<'_>| run.subjects.iter().position(|subject| std::ptr::eq(subject, entry.subject));
     let (groups, _) = ranker.groups();
     let mut open = Vec::new();
     for (_, group) in &groups {
         let Some((best, others)) = group.split_first() else { continue };
         for other in others.iter().filter(|other| !ranker.is_decided(best, other)) {
-            open.extend(index_of(best).zip(index_of(other)).map(|(best, other)| [best, other]));
+            open.push([best.index, other.index]);
         }
     }
     open
@@ -110,8 +109,7 @@ pub(super) fn imprecise(run: &Run, phase: &str, metric: Metric) -> Option<[usize
     let (groups, _) = ranker.groups();
     let [best, next, ..] = &groups.first()?.1[..] else { return None };
     let [low, high] = ranker.comparison(best.name(), next.name())?.ci95?;
-    let index_of = |entry: &Entry<'_>| run.subjects.iter().position(|subject| subject.name == entry.name());
-    (high >= 2.0 * low && !best.is_limited && !next.is_limited).then_some([index_of(best)?, index_of(next)?])
+    (high >= 2.0 * low && !best.is_limited && !next.is_limited).then_some([best.index, next.index])
 }
 
 impl Conditions {
@@ -133,12 +131,12 @@ impl<'r> Ranker<'r> {
         let Self { run, phase, metric } = *self;
         let mut groups: Vec<Group<'r>> = Vec::new();
         let mut unranked = Vec::new();
-        for subject in &run.subjects {
+        for (index, subject) in run.subjects.iter().enumerate() {
             let Some(interval) = subject.figure(phase, metric) else {
                 unranked.push(format!("{} ({})", subject.name, self.why_missing(subject)));
                 continue;
             };
-            let entry = Entry { subject, interval, is_limited: is_limited(subject, phase) };
+            let entry = Entry { index, subject, interval, is_limited: is_limited(subject, phase) };
             // Throughput and recovery count only acknowledgements, so rejections cannot improve them.
             if !matches!(metric, Metric::Throughput | Metric::Recovery)
                 && has_high_error_share(subject, phase)
@@ -189,8 +187,7 @@ impl<'r> Ranker<'r> {
     }
 
     fn figure(&self, entry: &Entry<'_>) -> String {
-        let scale = column_scale(self.run, self.phase, self.metric);
-        let figure = with_unit(&scale.figure(&entry.interval).value, scale.word);
+        let figure = column_scale(self.run, self.phase, self.metric).labelled(&entry.interval);
         match (entry.is_limited, self.metric.better()) {
             (false, _) => figure,
             (true, Direction::Lower) => format!("{figure} or less"),
@@ -358,24 +355,19 @@ impl<'r> Ranker<'r> {
     /// Describes a lead, like `answers 7 times faster than kafka at p95`.
     fn lead(&self, ratio: Ratio, other: &str) -> String {
         let share = if self.metric == Metric::Throughput { Share::More } else { Share::Less };
-        match (self.metric, ratio.amount(share)) {
-            (Metric::Throughput, Amount::Times(times)) => format!("carries {times} as much as {other}"),
-            (Metric::Throughput, Amount::Percent(percent)) => format!("carries {percent} more than {other}"),
-            (Metric::DrainTime, Amount::Times(times)) => {
-                format!("drains the backlog {times} faster than {other}")
-            }
-            (Metric::DrainTime, Amount::Percent(percent)) => {
-                format!("drains the backlog in {percent} less time than {other}")
-            }
-            (Metric::Recovery, Amount::Times(times)) => {
-                format!("recovers from the fault {times} faster than {other}")
-            }
-            (Metric::Recovery, Amount::Percent(percent)) => {
-                format!("recovers from the fault in {percent} less time than {other}")
-            }
-            (_, Amount::Times(times)) => format!("answers {times} faster than {other} at p95"),
-            (_, Amount::Percent(percent)) => format!("answers in {percent} less time than {other} at p95"),
-        }
+        let (verb, suffix) = match self.metric {
+            Metric::Throughput => ("carries", ""),
+            Metric::DrainTime => ("drains the backlog", ""),
+            Metric::Recovery => ("recovers from the fault", ""),
+            _ => ("answers", " at p95"),
+        };
+        let amount = match (share, ratio.amount(share)) {
+            (Share::More, Amount::Times(times)) => format!("{times} as much as"),
+            (Share::More, Amount::Percent(percent)) => format!("{percent} more than"),
+            (Share::Less, Amount::Times(times)) => format!("{times} faster than"),
+            (Share::Less, Amount::Percent(percent)) => format!("in {percent} less time than"),
+        };
+        format!("{verb} {amount} {other}{suffix}")
     }
 
     /// Describes one subject's figure, like `nats answers within 0.735 ms at p95`.

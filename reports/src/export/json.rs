@@ -16,12 +16,10 @@ pub(super) fn summary(run: &Run) -> Result<String, ExportError> {
     if let Some(Value::Array(subjects)) = summary.get_mut("subjects") {
         for (value, subject) in subjects.iter_mut().zip(&run.subjects) {
             let Value::Object(fields) = value else { continue };
-            let verdicts: Vec<_> = subject.trials.iter().map(|trial| &trial.delivery).collect();
+            let verdict =
+                if subject.broke_promise() { DeliveryVerdict::Violated } else { DeliveryVerdict::Kept };
             // A subject without trials gets no verdict; `kept` would be wrong.
-            let verdict = (!verdicts.is_empty()).then(|| {
-                let kept = verdicts.iter().all(|d| d.verdict == DeliveryVerdict::Kept);
-                if kept { DeliveryVerdict::Kept } else { DeliveryVerdict::Violated }
-            });
+            let verdict = (!subject.trials.is_empty()).then_some(verdict);
             let delivery = json!({
                 "attempted": subject.total(|d| d.attempted),
                 "acknowledged": subject.total(|d| d.acknowledged),

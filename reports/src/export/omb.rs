@@ -84,7 +84,7 @@ fn result(
 
     let mut lists: Map<String, Value> = Map::new();
     for trial in &subject.trials {
-        let Some(of_trial) = trial.phases.iter().find(|candidate| candidate.name == phase) else { continue };
+        let Some(of_trial) = trial.phase(phase) else { continue };
         let latencies: Vec<(String, Value)> = LATENCIES
             .into_iter()
             .flat_map(|(key, _, kind, unit)| {

@@ -2,10 +2,12 @@
 
 use std::{collections::BTreeSet, fmt::Write as _};
 
+use hdrhistogram::Histogram;
+
 use super::figures;
 use crate::{
     histograms::{Histograms, Kind},
-    record::{Count, Run, Subject},
+    record::{Count, Run},
     statistics::Metric,
 };
 
@@ -69,19 +71,17 @@ fn labels(pairs: &[(&str, &str)]) -> String {
 }
 
 fn ledger(out: &mut String, run: &Run) {
-    type Family = (&'static str, &'static str, &'static str, &'static str, Count);
-    let families: [Family; 7] = [
-        ("queuebench_messages_sent", "counter", "_total", "Messages tried.", |d| d.attempted),
-        ("queuebench_messages_acknowledged", "counter", "_total", "Messages acknowledged.", |d| {
-            d.acknowledged
-        }),
-        ("queuebench_messages_received", "counter", "_total", "Messages received.", |d| d.received),
-        ("queuebench_messages_lost", "gauge", "", "Acknowledged and never received.", |d| d.lost),
-        ("queuebench_messages_duplicated", "gauge", "", "Extra receipts.", |d| d.duplicated),
-        ("queuebench_messages_reordered", "gauge", "", "Receipts out of order.", |d| d.reordered),
-        ("queuebench_messages_unknown", "gauge", "", "Without a clear answer.", |d| d.unknown),
+    let families: [(&str, &str, &str, Count); 7] = [
+        ("queuebench_messages_sent", "counter", "Messages tried.", |d| d.attempted),
+        ("queuebench_messages_acknowledged", "counter", "Messages acknowledged.", |d| d.acknowledged),
+        ("queuebench_messages_received", "counter", "Messages received.", |d| d.received),
+        ("queuebench_messages_lost", "gauge", "Acknowledged and never received.", |d| d.lost),
+        ("queuebench_messages_duplicated", "gauge", "Extra receipts.", |d| d.duplicated),
+        ("queuebench_messages_reordered", "gauge", "Receipts out of order.", |d| d.reordered),
+        ("queuebench_messages_unknown", "gauge", "Without a clear answer.", |d| d.unknown),
     ];
-    for (name, kind, suffix, help, field) in families {
+    for (name, kind, help, field) in families {
+        let suffix = if kind == "counter" { "_total" } else { "" };
         family(out, name, kind, None, help);
         for subject in &run.subjects {
             let sum = subject.total(field);
@@ -114,36 +114,25 @@ fn latency(out: &mut String, run: &Run, histograms: &Histograms) {
     for subject in &run.subjects {
         for phase in &measured {
             for (kind, stage) in stages {
-                one_latency(out, name, subject, phase, stage, histograms, kind);
+                let Some(merged) = histograms.merged(&subject.name, phase, kind) else { continue };
+                let series = [("system", subject.name.as_str()), ("phase", phase), ("stage", stage)];
+                histogram(out, name, &series, &merged);
             }
         }
     }
 }
 
-fn one_latency(
-    out: &mut String,
-    name: &str,
-    subject: &Subject,
-    phase: &str,
-    stage: &str,
-    histograms: &Histograms,
-    kind: Kind,
-) {
-    let Some(merged) = histograms.merged(&subject.name, phase, kind) else { return };
-    let label = |le: Option<&str>| {
-        let mut pairs = vec![("system", subject.name.as_str()), ("phase", phase), ("stage", stage)];
-        pairs.extend(le.map(|le| ("le", le)));
-        labels(&pairs)
-    };
+fn histogram(out: &mut String, name: &str, series: &[(&str, &str)], merged: &Histogram<u64>) {
+    let bucket = |le: &str| labels(&[series, &[("le", le)]].concat());
     #[expect(clippy::cast_precision_loss, reason = "far below 2^53")]
     for bound in BUCKETS_NS {
         let seconds = bound as f64 / 1e9;
         let le = if seconds.fract() == 0.0 { format!("{seconds:.1}") } else { seconds.to_string() };
-        let _ = writeln!(out, "{name}_bucket{} {}", label(Some(&le)), merged.count_between(0, bound));
+        let _ = writeln!(out, "{name}_bucket{} {}", bucket(&le), merged.count_between(0, bound));
     }
-    let _ = writeln!(out, "{name}_bucket{} {}", label(Some("+Inf")), merged.len());
+    let _ = writeln!(out, "{name}_bucket{} {}", bucket("+Inf"), merged.len());
     #[expect(clippy::cast_precision_loss, reason = "fewer than 2^53 messages")]
     let sum = merged.mean() / 1e9 * merged.len() as f64;
-    let _ = writeln!(out, "{name}_count{} {}", label(None), merged.len());
-    let _ = writeln!(out, "{name}_sum{} {sum}", label(None));
+    let _ = writeln!(out, "{name}_count{} {}", labels(series), merged.len());
+    let _ = writeln!(out, "{name}_sum{} {sum}", labels(series));
 }

@@ -68,8 +68,7 @@ pub fn differences(run: &Run, baseline: &Run) -> Vec<String> {
         format!("{}, {cores}, {} MiB", environment.cpu_model, environment.memory_bytes >> 20)
     };
     #[expect(clippy::cast_precision_loss, reason = "bytes of memory")]
-    let memory = |bytes: u64| bytes as f64;
-    let same_memory = (memory(here.memory_bytes) / memory(there.memory_bytes) - 1.0).abs() <= SAME_MEMORY;
+    let same_memory = (here.memory_bytes as f64 / there.memory_bytes as f64 - 1.0).abs() <= SAME_MEMORY;
     let is_known = here.cores > 0 && there.cores > 0;
     if is_known && (here.cpu_model != there.cpu_model || here.cores != there.cores || !same_memory) {
         found.push(format!("it was made on another machine ({}, here {})", machine(there), machine(here)));

@@ -9,7 +9,7 @@ use super::Settings;
 pub struct Phase {
     /// From the profile.
     pub name: String,
-    /// Open, closed, backlog build or drain.
+    /// Open or closed.
     pub model: Model,
     /// Whether its figures count (a warm-up's do not).
     pub measured: bool,

@@ -53,7 +53,7 @@ pub struct Window {
     /// End-to-end latency of messages received in it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub end_to_end_p95_us: Option<f64>,
-    /// Sent and not yet received when it ended.
+    /// Acknowledged and not yet received when it ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backlog: Option<u64>,
     /// CPU of the subject in cores.

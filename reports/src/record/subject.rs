@@ -3,7 +3,7 @@
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
-use super::{Delivery, Failover, Phase, Series, Settings, Window};
+use super::{Delivery, DeliveryVerdict, Failover, LoadVerdict, Phase, Series, Settings, Window};
 use crate::statistics::Metric;
 
 /// One system under comparison with its settings.
@@ -37,6 +37,17 @@ impl Subject {
     /// A count of the ledger, summed over trials.
     pub(crate) fn total(&self, count: Count) -> u64 {
         self.trials.iter().map(|trial| count(&trial.delivery)).sum()
+    }
+
+    /// Whether any trial violated a guarantee.
+    pub(crate) fn broke_promise(&self) -> bool {
+        self.trials.iter().any(|trial| trial.delivery.verdict == DeliveryVerdict::Violated)
+    }
+
+    /// Whether the subject did not keep up with a phase's offered rate in some trial.
+    pub(crate) fn fell_behind(&self, phase: &str) -> bool {
+        let mut phases = self.trials.iter().flat_map(|trial| &trial.phases);
+        phases.any(|other| other.name == phase && other.load_verdict == LoadVerdict::OfferedRateNotReached)
     }
 }
 
@@ -93,6 +104,11 @@ pub struct Trial {
 }
 
 impl Trial {
+    /// The phase of that name.
+    pub(crate) fn phase(&self, name: &str) -> Option<&Phase> {
+        self.phases.iter().find(|phase| phase.name == name)
+    }
+
     /// The windows of the series that lie within a phase.
     pub fn windows_within(&self, phase: &Phase) -> impl Iterator<Item = &Window> {
         let Series { window_s, windows } = &self.series;

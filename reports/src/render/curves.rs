@@ -47,13 +47,27 @@ impl Width {
     }
 }
 
-/// One subject's curve; a point is hollow when it belongs to a closed phase.
+/// One subject's curve.
 pub(super) struct Curve {
     pub(super) name: String,
     pub(super) ink: Ink,
     pub(super) points: Vec<(f64, f64)>,
+    /// Whether each point is drawn as a ring.
     pub(super) hollow: Vec<bool>,
     pub(super) opacity: f64,
+}
+
+impl Curve {
+    /// An opaque curve with filled points.
+    pub(super) fn new(name: String, ink: Ink, points: Vec<(f64, f64)>) -> Self {
+        Self { name, ink, hollow: vec![false; points.len()], points, opacity: 1.0 }
+    }
+
+    /// An opaque curve through (x, y, hollow) points.
+    pub(super) fn with_hollow(name: String, ink: Ink, points: &[(f64, f64, bool)]) -> Self {
+        let (points, hollow) = points.iter().map(|&(x, y, hollow)| ((x, y), hollow)).unzip();
+        Self { name, ink, points, hollow, opacity: 1.0 }
+    }
 }
 
 /// Latency against percentile; points are (quantile, µs).
@@ -110,8 +124,8 @@ fn margin(curves: &[Curve], width: Width) -> Margin {
 /// name to its curve.
 fn labels(sheet: &Sheet<'_>, curves: &[Curve], width: Width) {
     let ends = ends(sheet, curves);
-    let wished: Vec<f64> = ends.iter().map(|(_, _, y)| *y).collect();
-    let placed = spread_labels(&wished, LABEL_GAP, sheet.top + 4.0, sheet.bottom);
+    let preferred: Vec<f64> = ends.iter().map(|(_, _, y)| *y).collect();
+    let placed = spread_labels(&preferred, LABEL_GAP, sheet.top + 4.0, sheet.bottom);
     for ((curve, x, y), label) in ends.into_iter().zip(placed) {
         if (label - y).abs() > 3.0 {
             sheet.segment_with((x + 2.0, y), (sheet.right + 7.0, label), curve.ink, 1.0, 0.5);

@@ -10,7 +10,7 @@ use crate::{
     palette::Palette,
     record::{DeliveryVerdict, Provisioner, Run},
     statistics::WarningCode,
-    words::{Counted, capitalized, plural},
+    words::{Counted, capitalized, plural, unquoted},
 };
 
 /// The page.
@@ -29,7 +29,7 @@ pub(super) struct Page {
     limits: Vec<Note>,
     notes: Vec<Note>,
     pub(super) sections: Vec<Section>,
-    gates: Option<tables::Gates>,
+    gates: Vec<tables::GateRow>,
     pairs: tables::Pairs,
     ledger: tables::Ledger,
     /// Whether the load consists of operations rather than messages.
@@ -204,8 +204,7 @@ fn load(run: &Run) -> String {
         Value::Number(number) => Some(number.to_string()),
         Value::Object(table) => {
             let parts = ["size", "count", "kind"].iter().filter_map(|key| table.get(*key));
-            let parts: Vec<String> =
-                parts.map(|part| part.as_str().map_or_else(|| part.to_string(), str::to_owned)).collect();
+            let parts: Vec<String> = parts.map(unquoted).collect();
             Some(parts.join(" ")).filter(|text| !text.is_empty())
         }
         _ => None,
@@ -250,29 +249,21 @@ fn trial_counts(run: &Run) -> (usize, usize, String) {
 }
 
 fn meta(run: &Run) -> Vec<String> {
-    let mut meta = Vec::new();
-    meta.push(match trial_counts(run) {
+    let trials = match trial_counts(run) {
         (_, most @ 0..2, _) => plural(most, "trial"),
         (.., trials) => format!("{trials} interleaved trials"),
-    });
-    meta.push(plural(run.subjects.len(), "subject"));
-    let environment = &run.environment;
-    meta.push(format!(
-        "{}, {}",
-        plural(environment.cores as usize, "core"),
-        tables::gib(environment.memory_bytes)
-    ));
-    meta.push(when(&run.started_at));
-    if let Some(took) = duration(run) {
-        meta.push(took);
-    }
+    };
+    let cores = plural(run.environment.cores as usize, "core");
+    let machine = format!("{cores}, {}", tables::gib(run.environment.memory_bytes));
+    let mut meta = vec![trials, plural(run.subjects.len(), "subject"), machine, when(&run.started_at)];
+    meta.extend(duration(run));
     meta.push(delivery_in_words(run));
     meta
 }
 
 fn delivery_in_words(run: &Run) -> String {
-    let lost: u64 = run.subjects.iter().flat_map(|s| &s.trials).map(|trial| trial.delivery.lost).sum();
-    if !run.subjects.iter().any(|subject| !subject.trials.is_empty()) {
+    let lost: u64 = run.trials().map(|trial| trial.delivery.lost).sum();
+    if run.trials().next().is_none() {
         return "nothing was measured".to_owned();
     }
     if lost == 0 {
@@ -280,8 +271,8 @@ fn delivery_in_words(run: &Run) -> String {
     }
     // If no guarantee was violated, the messages may only be late, or their loss was allowed.
     let violated = run.verdicts.delivery == Some(DeliveryVerdict::Violated);
-    let fate = if violated { "lost" } else { "not received" };
-    format!("{} acknowledged {} were {fate}", crate::figures::count(lost), Counted::of(run).many())
+    let outcome = if violated { "lost" } else { "not received" };
+    format!("{} acknowledged {} were {outcome}", crate::figures::count(lost), Counted::of(run).many())
 }
 
 /// `20 Nov 2026 10:42 UTC`, or the text as recorded if it is not a timestamp.

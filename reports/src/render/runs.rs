@@ -150,28 +150,23 @@ fn headline(letter: &str, compared: &[RunComparison]) -> String {
         let is_main = |c: &&RunComparison| matches!(c.metric, Metric::Throughput | Metric::ResponseP95);
         let (main, others): (Vec<_>, Vec<_>) =
             compared.iter().filter(|c| c.verdict == verdict).partition(is_main);
-        let mut named: Vec<String> = Vec::new();
-        for c in main.into_iter().chain(others) {
-            let name = match c.metric {
-                Metric::CpuPerMessage | Metric::RssPeak => format!("{} of {}", c.metric.title(), c.subject),
-                metric => format!("{} of {} in {}", metric.title(), c.subject, c.phase),
-            };
-            if !named.contains(&name) {
-                named.push(name);
-            }
-        }
-        named
+        let name = |c: &RunComparison| match c.metric {
+            Metric::CpuPerMessage | Metric::RssPeak => format!("{} of {}", c.metric.title(), c.subject),
+            metric => format!("{} of {} in {}", metric.title(), c.subject, c.phase),
+        };
+        main.into_iter().chain(others).map(name).collect()
     };
     let sentences = [(ComparisonVerdict::Worse, "worse"), (ComparisonVerdict::Better, "better")]
         .into_iter()
         .filter_map(|(verdict, word)| {
-            let found = of(verdict);
-            let shown: Vec<&str> = found.iter().take(3).map(String::as_str).collect();
-            let more = match found.len().saturating_sub(shown.len()) {
+            let names = of(verdict);
+            let found = distinct(&names);
+            let (shown, rest) = found.split_at(found.len().min(3));
+            let more = match rest.len() {
                 0 => String::new(),
                 more => format!(" ({more} more below)"),
             };
-            (!found.is_empty()).then(|| format!("{letter} is {word} in {}{more}.", and(&shown)))
+            (!found.is_empty()).then(|| format!("{letter} is {word} in {}{more}.", and(shown)))
         })
         .collect::<Vec<_>>();
     if sentences.is_empty() {
@@ -265,20 +260,14 @@ fn dots_of(
     let row = |letter: &str, interval: Interval, subject: &str| dots::Row {
         name: format!("{subject} {letter}"),
         ink: Ink::Subject(palette.place(subject)),
-        text: tables::labelled(scale, &interval),
+        text: scale.labelled(&interval),
         interval: Some(interval),
     };
     let mut rows: Vec<dots::Row> = Vec::new();
-    let mut subjects: Vec<&str> = Vec::new();
-    for (_, comparison) in compared {
-        let subject = comparison.subject.as_str();
-        if subjects.contains(&subject) {
-            continue;
-        }
-        subjects.push(subject);
-        rows.push(row("A", comparison.first, subject));
-        let of_subject = compared.iter().filter(|(_, c)| c.subject == subject);
-        rows.extend(of_subject.map(|(letter, c)| row(letter, c.second, subject)));
+    for subject in distinct(compared.iter().map(|(_, c)| &c.subject)) {
+        let of_subject: Vec<_> = compared.iter().filter(|(_, c)| c.subject == subject).collect();
+        rows.push(row("A", of_subject[0].1.first, subject));
+        rows.extend(of_subject.iter().map(|(letter, c)| row(letter, c.second, subject)));
     }
     let title = format!("{}, {phase}, run by run", metric.title());
     let description = "A dot for each subject and run, with its interval.";
@@ -305,7 +294,7 @@ fn percentiles_of(index: usize, phase: &str, runs: &[LabelledRun<'_>], palette: 
             let name = format!("{} {letter}", subject.name);
             rows.push(vec![name.clone(), crate::figures::count(merged.len())]);
             let ink = Ink::Subject(palette.place(&subject.name));
-            curves.push(Curve { name, ink, hollow: vec![false; points.len()], points, opacity });
+            curves.push(Curve { opacity, ..Curve::new(name, ink, points) });
         }
         opacity += step;
     }

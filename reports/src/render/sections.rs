@@ -6,7 +6,6 @@ use super::{
     dots,
     page::{Chart, Section, Table, Variant},
     sheet::Caption,
-    tables,
 };
 use crate::{
     answer::{load_of, phases_of},
@@ -15,7 +14,7 @@ use crate::{
     palette::Palette,
     record::{Interval, Model, Run, Subject},
     statistics::{Metric, Unit, measured_phases},
-    words::{Counted, column_scale, plural},
+    words::{Counted, column_scale, or_dash, plural},
 };
 
 mod capacity;
@@ -80,8 +79,8 @@ impl Sections<'_> {
             .iter()
             .map(|subject| {
                 let interval = subject.figure(phase, metric);
-                let text = interval
-                    .map_or_else(|| "not measured".to_owned(), |interval| tables::labelled(scale, &interval));
+                let text =
+                    interval.map_or_else(|| "not measured".to_owned(), |interval| scale.labelled(&interval));
                 // Plot bytes in the displayed unit, so that the ticks are round numbers.
                 let interval =
                     interval.map(|i| if metric.unit() == Unit::Bytes { in_unit(i, scale) } else { i });
@@ -105,7 +104,7 @@ impl Sections<'_> {
             vec![
                 row.name.clone(),
                 row.text.clone(),
-                bounds.unwrap_or_else(|| "–".to_owned()),
+                or_dash(bounds),
                 interval.map_or(0, |interval| interval.trials).to_string(),
             ]
         });
@@ -204,7 +203,7 @@ impl Sections<'_> {
     }
 
     fn cost(&self) -> Option<Section> {
-        let Some(phase) = measured_phases(self.run).into_iter().next() else { return None };
+        let phase = measured_phases(self.run).into_iter().next()?;
         let mut charts = Vec::new();
         let cpu = format!("CPU per acknowledged {}", self.counted.one());
         let wanted: [(&str, String, Metric, Tick); 2] = [

@@ -205,10 +205,10 @@ pub(super) fn bold_width(text: &str) -> f64 {
 /// Moves labels apart so that none overlaps another and all stay between two bounds.
 ///
 /// Takes the preferred positions in any order and returns the adjusted ones in the same order.
-pub(super) fn spread_labels(wished: &[f64], gap: f64, low: f64, high: f64) -> Vec<f64> {
-    let mut order: Vec<usize> = (0..wished.len()).collect();
-    sort_by(&mut order, |a, b| wished[*a].total_cmp(&wished[*b]));
-    let mut placed = wished.to_vec();
+pub(super) fn spread_labels(preferred: &[f64], gap: f64, low: f64, high: f64) -> Vec<f64> {
+    let mut order: Vec<usize> = (0..preferred.len()).collect();
+    sort_by(&mut order, |a, b| preferred[*a].total_cmp(&preferred[*b]));
+    let mut placed = preferred.to_vec();
     let mut floor = low;
     for index in &order {
         placed[*index] = placed[*index].max(floor);

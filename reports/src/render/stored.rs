@@ -8,7 +8,6 @@ use super::{
     canvas::Ink,
     page::{Chart, Table, Variant, when},
     sheet::{Caption, Margin, Size, chart},
-    tables::labelled,
 };
 use crate::{
     history::Row,
@@ -123,8 +122,8 @@ impl History {
 fn day(started_at: &str) -> f64 {
     let moment = started_at.parse::<jiff::Timestamp>().map_or(0, jiff::Timestamp::as_second);
     #[expect(clippy::cast_precision_loss, reason = "seconds since 1970")]
-    let days = moment as f64 / 86_400.0;
-    days
+    moment as f64
+        / 86_400.0
 }
 
 fn day_tick(days: f64) -> String {
@@ -172,7 +171,7 @@ fn history_chart(at: usize, row: &Row, palette: &Palette) -> Chart {
         vec![
             point.id.clone(),
             point.version.clone(),
-            labelled(scale, &point.interval),
+            scale.labelled(&point.interval),
             change.map_or_else(String::new, |change| ratio::against(change.ratio)),
         ]
     });

@@ -4,12 +4,12 @@ use serde::Serialize;
 
 use crate::{
     answer::{load_of, phases_of, rate_varies},
-    figures::{Figure, Scale, count, with_unit},
+    figures::{Figure, count},
     palette::Palette,
-    record::{Delivery, DeliveryVerdict, LoadVerdict, Provisioner, Run, Subject},
+    record::{Provisioner, Run, Subject},
     statistics::{Metric, is_limited, measured_phases},
     words::{
-        Counted, answer_columns, capitalized, column_scale, describe_permitted_loss, durability, provisioner,
+        Counted, capitalized, column_scale, describe_permitted_loss, durability, provisioner, summary_columns,
     },
 };
 
@@ -21,7 +21,7 @@ mod settings;
 mod trials;
 
 pub(super) use faults::faults;
-pub(super) use gates::{Gates, gates};
+pub(super) use gates::{GateRow, gates};
 pub(super) use ledger::{Ledger, backlog, ledger};
 pub(super) use pairs::{Pairs, comparison_state, pairs};
 pub(super) use settings::{Settings, environment, gib, harness_overhead, settings};
@@ -130,10 +130,7 @@ pub(super) fn answer(run: &Run, palette: &Palette) -> AnswerTable {
 
 fn measured(run: &Run, palette: &Palette) -> AnswerTable {
     let counted = Counted::of(run);
-    let columns: Vec<(Metric, String)> = answer_columns(run)
-        .into_iter()
-        .filter(|(metric, _)| run.capacity.is_none() || *metric != Metric::Throughput)
-        .collect();
+    let columns = summary_columns(run);
     let heads = columns
         .iter()
         .map(|(metric, phase)| {
@@ -146,17 +143,7 @@ fn measured(run: &Run, palette: &Palette) -> AnswerTable {
                 Metric::RssPeak => ("Memory".to_owned(), format!("{word} at peak")),
                 metric => (capitalized(metric.title()), format!("{word} {}", short_load(run, phase))),
             };
-            let brief = match metric {
-                Metric::Throughput => format!("{}/s", counted.many()),
-                Metric::CpuPerMessage => format!("CPU {word}/{}", counted.one()),
-                Metric::RssPeak => format!("memory {word}"),
-                Metric::ResponseP95 => format!("p95 {word}"),
-                Metric::ResponseP99 => format!("p99 {word}"),
-                Metric::Recovery => format!("recovers in {word}"),
-                Metric::DrainTime => format!("drains in {word}"),
-                other => other.title().to_owned(),
-            };
-            Column { title, unit, brief }
+            Column { title, unit, brief: counted.short_heading(*metric, word) }
         })
         .collect();
     let rows = run
@@ -199,11 +186,9 @@ fn short_load(run: &Run, phase: &str) -> String {
 
 /// A warning label for the figures of a phase, if they need one.
 fn load_flag(subject: &Subject, phase: &str) -> Option<&'static str> {
-    let phases = subject.trials.iter().flat_map(|trial| &trial.phases);
-    let mut verdicts = phases.filter(|p| p.name == phase).map(|p| p.load_verdict);
     if is_limited(subject, phase) {
         Some("△ harness was the limit")
-    } else if verdicts.any(|verdict| verdict == LoadVerdict::OfferedRateNotReached) {
+    } else if subject.fell_behind(phase) {
         Some("△ fell behind the plan")
     } else {
         None
@@ -211,12 +196,11 @@ fn load_flag(subject: &Subject, phase: &str) -> Option<&'static str> {
 }
 
 fn verdict(run: &Run, subject: &Subject) -> State {
-    let deliveries: Vec<&Delivery> = subject.trials.iter().map(|trial| &trial.delivery).collect();
-    if deliveries.is_empty() {
+    if subject.trials.is_empty() {
         return State::plain("–", "not measured");
     }
-    let lost: u64 = deliveries.iter().map(|delivery| delivery.lost).sum();
-    if deliveries.iter().any(|delivery| delivery.verdict == DeliveryVerdict::Violated) {
+    let lost = subject.total(|delivery| delivery.lost);
+    if subject.broke_promise() {
         return State::bad(if lost > 0 {
             format!("{} lost", count(lost))
         } else {
@@ -251,9 +235,4 @@ fn promise(subject: &Subject) -> String {
 fn row_id(run: &Run, subject: usize, phase: &str) -> String {
     let phase = measured_phases(run).iter().position(|name| name == phase).unwrap_or(0);
     format!("data-{subject}-{phase}")
-}
-
-/// A figure with its unit for a chart's label.
-pub(super) fn labelled(scale: Scale, interval: &crate::record::Interval) -> String {
-    with_unit(&scale.figure(interval).value, scale.word)
 }

@@ -39,7 +39,7 @@ pub fn compare_runs(first: &Run, second: &Run) -> Vec<RunComparison> {
     let metrics = if searched { &[Metric::Throughput][..] } else { &KEY_METRICS };
     for phase in measured_phases(first).iter().filter(|phase| phases.contains(phase)) {
         for a in &first.subjects {
-            let Some(b) = second.subjects.iter().find(|b| b.name == a.name) else { continue };
+            let Some(b) = second.subject(&a.name) else { continue };
             found.extend(metrics.iter().filter_map(|metric| compare(first.seed, a, b, phase, *metric)));
         }
     }

@@ -38,12 +38,11 @@ pub(super) fn find(run: &Run) -> Vec<Warning> {
 
 /// `violated` if any trial's promise was broken, `None` when nothing was measured.
 pub(super) fn delivery_verdict(run: &Run) -> Option<DeliveryVerdict> {
-    let mut trials = run.subjects.iter().flat_map(|subject| &subject.trials).peekable();
-    trials.peek()?;
+    run.trials().next()?;
     let mut probes =
         run.capacity.iter().flat_map(|search| &search.subjects).flat_map(|subject| &subject.probes);
-    let violated = trials.any(|trial| trial.delivery.verdict == DeliveryVerdict::Violated)
-        || probes.any(|probe| !probe.violations.is_empty());
+    let violated =
+        run.subjects.iter().any(Subject::broke_promise) || probes.any(|probe| !probe.violations.is_empty());
     Some(if violated { DeliveryVerdict::Violated } else { DeliveryVerdict::Kept })
 }
 
@@ -60,61 +59,46 @@ impl Warnings {
 
     fn about_run(&mut self, run: &Run) {
         if run.partial {
-            self.push(
-                WarningCode::Partial,
-                None,
-                "The run ended early, or a part of it failed. The report has the trials that finished."
-                    .to_owned(),
-            );
+            let text =
+                "The run ended early, or a part of it failed. The report has the trials that finished.";
+            self.push(WarningCode::Partial, None, text.to_owned());
         }
         self.about_differences(run);
         self.about_cpu_steal(run);
         let trials = run.subjects.iter().map(|subject| subject.trials.len()).min().unwrap_or(0);
         if trials < TRIALS_MIN && !run.subjects.is_empty() {
-            self.push(
-                WarningCode::TooFewTrials,
-                None,
-                format!(
-                    "{}: intervals and verdicts need at least {TRIALS_MIN} trials of each subject.",
-                    plural(trials, "trial")
-                ),
+            let text = format!(
+                "{}: intervals and verdicts need at least {TRIALS_MIN} trials of each subject.",
+                plural(trials, "trial")
             );
+            self.push(WarningCode::TooFewTrials, None, text);
         }
         if run.subjects.iter().flat_map(measured_of).any(|phase| phase.model == Model::Closed) {
-            self.push(
-                WarningCode::ClosedModelPercentiles,
-                None,
-                format!(
-                    "In a closed phase each {} waits for an earlier response. Its latencies therefore depend on the \
-                     number in flight, and do not show what a client with its own schedule would see.",
-                    Counted::of(run).one()
-                ),
+            let text = format!(
+                "In a closed phase each {} waits for an earlier response. Its latencies therefore depend on the \
+                 number in flight, and do not show what a client with its own schedule would see.",
+                Counted::of(run).one()
             );
+            self.push(WarningCode::ClosedModelPercentiles, None, text);
         }
         let environment = &run.environment;
         if environment.cores > 0 && environment.cores < CORES_TO_SHARE {
-            self.push(
-                WarningCode::CoresShared,
-                None,
-                format!(
-                    "Subjects, load generator and consumers share {}: expect higher figures where each has \
-                     its own.",
-                    plural(environment.cores as usize, "core")
-                ),
+            let text = format!(
+                "Subjects, load generator and consumers share {}: expect higher figures where each has \
+                 its own.",
+                plural(environment.cores as usize, "core")
             );
+            self.push(WarningCode::CoresShared, None, text);
         }
         if let Some(load) = environment.load_average_1m
             && load > BUSY_SHARE * f64::from(environment.cores.max(1))
         {
-            self.push(
-                WarningCode::MachineBusy,
-                None,
-                format!(
-                    "The load average was {load:.1} on {} before the first trial: something else was running or had \
-                     just finished, such as a build.",
-                    plural(environment.cores as usize, "core")
-                ),
+            let text = format!(
+                "The load average was {load:.1} on {} before the first trial: something else was running or had \
+                 just finished, such as a build.",
+                plural(environment.cores as usize, "core")
             );
+            self.push(WarningCode::MachineBusy, None, text);
         }
     }
 
@@ -122,15 +106,12 @@ impl Warnings {
         if let Some(share) = run.environment.cpu_stolen_share
             && share > STOLEN_SHARE
         {
-            self.push(
-                WarningCode::CpuStolen,
-                None,
-                format!(
-                    "This virtual machine was refused {:.0} % of the CPU time it wanted: figures are lower, and differ \
-                     more, than on a machine of its own.",
-                    share * 100.0
-                ),
+            let text = format!(
+                "This virtual machine was refused {:.0} % of the CPU time it wanted: figures are lower, and differ \
+                 more, than on a machine of its own.",
+                share * 100.0
             );
+            self.push(WarningCode::CpuStolen, None, text);
         }
     }
 
@@ -156,14 +137,11 @@ impl Warnings {
         if by_provisioner.len() > 1 {
             let parts: Vec<String> =
                 by_provisioner.iter().map(|(way, names)| format!("{} {way}", and(names))).collect();
-            self.push(
-                WarningCode::ProvisionerDiffers,
-                None,
-                format!(
-                    "Started differently: {}. Containers and native processes differ in network and file system.",
-                    parts.join("; ")
-                ),
+            let text = format!(
+                "Started differently: {}. Containers and native processes differ in network and file system.",
+                parts.join("; ")
             );
+            self.push(WarningCode::ProvisionerDiffers, None, text);
         }
     }
 
@@ -175,45 +153,30 @@ impl Warnings {
             let why =
                 if violations.is_empty() { String::new() } else { format!(": {}", violations.join("; ")) };
             let trials = plural(subject.trials.len(), "trial");
-            self.push(
-                WarningCode::DeliveryViolated,
-                Some(subject),
-                format!(
-                    "{} broke its {}promise in {broken} of {trials}{why}.",
-                    subject.name,
-                    match counted {
-                        Counted::Messages => "delivery ",
-                        Counted::Operations => "",
-                    }
-                ),
-            );
+            let text =
+                format!("{} broke its {} in {broken} of {trials}{why}.", subject.name, counted.promise());
+            self.push(WarningCode::DeliveryViolated, Some(subject), text);
         }
         let late = subject.trials.iter().filter(|trial| trial.delivery.drain_deadline_passed).count();
         if late > 0 {
-            self.push(
-                WarningCode::DrainDeadlinePassed,
-                Some(subject),
-                format!(
-                    "{} still had messages to deliver when the drain deadline passed in {late} of {}: what is \
-                     counted as lost may only be late.",
-                    subject.name,
-                    plural(subject.trials.len(), "trial")
-                ),
+            let text = format!(
+                "{} still had messages to deliver when the drain deadline passed in {late} of {}: what is \
+                 counted as lost may only be late.",
+                subject.name,
+                plural(subject.trials.len(), "trial")
             );
+            self.push(WarningCode::DrainDeadlinePassed, Some(subject), text);
         }
         let errors = subject.total(|delivery| delivery.rejected);
         let unknown = subject.total(|delivery| delivery.unknown);
         if errors + unknown > 0 {
-            self.push(
-                WarningCode::ErrorsSeen,
-                Some(subject),
-                format!(
-                    "{} rejected {errors} {} and left {unknown} without a clear answer; neither has a response \
-                     time.",
-                    subject.name,
-                    counted.many()
-                ),
+            let text = format!(
+                "{} rejected {errors} {} and left {unknown} without a clear answer; neither has a response \
+                 time.",
+                subject.name,
+                counted.many()
             );
+            self.push(WarningCode::ErrorsSeen, Some(subject), text);
         }
     }
 
@@ -222,42 +185,35 @@ impl Warnings {
             let trials: Vec<&Phase> = measured_of(subject).filter(|other| other.name == phase).collect();
             let limited =
                 trials.iter().filter(|phase| phase.load_verdict == LoadVerdict::GeneratorLimited).count();
-            let fate = if super::has_enough_unlimited_trials(subject, phase) {
+            let effect = if super::has_enough_unlimited_trials(subject, phase) {
                 "which the figures leave out"
             } else {
                 "where the subject may be better than its figures"
             };
             let of = plural(trials.len(), "trial");
-            let text = format!("the harness itself did not keep up in {limited} of {of}, {fate}");
-            self.push(
-                WarningCode::GeneratorLimited,
-                Some(subject),
-                format!("{} in {phase}: {text}.", subject.name),
+            let text = format!(
+                "{} in {phase}: the harness itself did not keep up in {limited} of {of}, {effect}.",
+                subject.name
             );
+            self.push(WarningCode::GeneratorLimited, Some(subject), text);
         }
         let behind = phases_of(subject, LoadVerdict::OfferedRateNotReached);
         if !behind.is_empty() {
-            self.push(
-                WarningCode::OfferedRateNotReached,
-                Some(subject),
-                format!(
-                    "{} fell behind the offered rate in {}, so its response times grow with the length of the phase.",
-                    subject.name,
-                    and(&behind)
-                ),
+            let text = format!(
+                "{} fell behind the offered rate in {}, so its response times grow with the length of the phase.",
+                subject.name,
+                and(&behind)
             );
+            self.push(WarningCode::OfferedRateNotReached, Some(subject), text);
         }
         let unsent: u64 = measured_of(subject).filter_map(|phase| phase.extra.get("unsent")?.as_u64()).sum();
         if unsent > 0 {
-            self.push(
-                WarningCode::OfferedRateNotReached,
-                Some(subject),
-                format!(
-                    "{}: {unsent} of the scheduled sends were still waiting when their phase gave up. They have no \
-                     response time, so the high percentiles are lower bounds.",
-                    subject.name
-                ),
+            let text = format!(
+                "{}: {unsent} of the scheduled sends were still waiting when their phase gave up. They have no \
+                 response time, so the high percentiles are lower bounds.",
+                subject.name
             );
+            self.push(WarningCode::OfferedRateNotReached, Some(subject), text);
         }
     }
 
@@ -290,11 +246,8 @@ impl Warnings {
                 }
             }
             if !unstable.is_empty() {
-                self.push(
-                    WarningCode::UnstableTrials,
-                    Some(subject),
-                    format!("Trials of {} differ: {}.", subject.name, and(&unstable)),
-                );
+                let text = format!("Trials of {} differ: {}.", subject.name, and(&unstable));
+                self.push(WarningCode::UnstableTrials, Some(subject), text);
             }
         }
     }

@@ -7,7 +7,7 @@ use super::LabelledRun;
 use crate::{
     record::Subject,
     render::tables,
-    words::{self, and},
+    words::{self, and, or_dash, unquoted},
 };
 
 /// Setup differences that may explain different results. Each row has a name and each run's value.
@@ -18,11 +18,10 @@ pub(super) fn differences(runs: &[LabelledRun<'_>]) -> Vec<Vec<String>> {
         let mut there = values.iter().flatten();
         let first = there.next();
         if there.any(|value| Some(value) != first) {
-            let shown = values.into_iter().map(|value| value.unwrap_or_else(|| "–".to_owned()));
+            let shown = values.into_iter().map(or_dash);
             found.push(std::iter::once(key).chain(shown).collect());
         }
     };
-    let none = || "–".to_owned();
     // The run id always differs.
     let environment = |one: &LabelledRun<'_>| -> IndexMap<String, String> {
         tables::environment(one.run).into_iter().filter(|(key, _)| key != "Run").collect()
@@ -32,14 +31,13 @@ pub(super) fn differences(runs: &[LabelledRun<'_>]) -> Vec<Vec<String>> {
     for (part, facts) in [("", environments), ("Profile: ", profiles)] {
         let keys: IndexSet<&String> = facts.iter().flat_map(IndexMap::keys).collect();
         for key in keys {
-            let of = |run: &IndexMap<String, String>| Some(run.get(key).cloned().unwrap_or_else(none));
+            let of = |run: &IndexMap<String, String>| Some(or_dash(run.get(key).cloned()));
             differ(format!("{part}{key}"), facts.iter().map(of).collect());
         }
     }
     for first in &runs[0].run.subjects {
         let name = &first.name;
-        let subjects: Vec<Option<&Subject>> =
-            runs.iter().map(|one| one.run.subjects.iter().find(|subject| subject.name == *name)).collect();
+        let subjects: Vec<Option<&Subject>> = runs.iter().map(|one| one.run.subject(name)).collect();
         let of = |fact: &dyn Fn(&Subject) -> String| subjects.iter().map(|one| one.map(fact)).collect();
         differ(format!("{name}: version"), of(&|subject| subject.version.clone()));
         differ(format!("{name}: started"), of(&|subject| words::provisioner(subject.provisioner).to_owned()));
@@ -47,7 +45,7 @@ pub(super) fn differences(runs: &[LabelledRun<'_>]) -> Vec<Vec<String>> {
         let keys: IndexSet<&String> =
             subjects.iter().flatten().flat_map(|subject| subject.settings.keys()).collect();
         for key in keys {
-            let value = |subject: &Subject| subject.settings.get(key).map_or_else(none, ToString::to_string);
+            let value = |subject: &Subject| or_dash(subject.settings.get(key).map(ToString::to_string));
             differ(format!("{name}: {key}"), of(&value));
         }
     }
@@ -70,8 +68,7 @@ fn values(profile: &Value) -> IndexMap<String, String> {
                 }
             }
             single => {
-                let text = single.as_str().map_or_else(|| single.to_string(), str::to_owned);
-                found.insert(path.to_owned(), text);
+                found.insert(path.to_owned(), unquoted(single));
             }
         }
     }
@@ -85,7 +82,7 @@ pub(super) fn unmatched(runs: &[LabelledRun<'_>]) -> Vec<String> {
     let subjects = runs.iter().flat_map(|one| &one.run.subjects);
     let names: IndexSet<&String> = subjects.map(|subject| &subject.name).collect();
     let partly = names.into_iter().filter_map(|name| {
-        let with = runs.iter().filter(|one| one.run.subjects.iter().any(|subject| subject.name == *name));
+        let with = runs.iter().filter(|one| one.run.subject(name).is_some());
         let letters: Vec<&str> = with.map(|one| one.letter).collect();
         (letters.len() < runs.len()).then(|| format!("{name} is only in {}", and(&letters)))
     });

@@ -3,7 +3,7 @@
 use super::{Sections, section};
 use crate::{
     answer::slo_words,
-    figures::{count, significant},
+    figures::{count, millis},
     gate::Slo,
     record::{CapacitySearch, Probe, ProbeKind},
     render::{
@@ -13,25 +13,20 @@ use crate::{
         sheet::Caption,
     },
     sort::sort_by,
-    statistics::{Metric, Unit},
+    statistics::Metric,
+    words::or_dash,
 };
 
 impl Sections<'_> {
     pub(super) fn capacity(&self) -> Option<Section> {
-        let Some(search) = &self.run.capacity else { return None };
+        let search = self.run.capacity.as_ref()?;
         let (metric, limit_us) = shown(search);
         let curves: Vec<Curve> = search
             .subjects
             .iter()
             .map(|capacity| {
-                let points = points(&capacity.probes, metric);
-                Curve {
-                    name: capacity.subject.clone(),
-                    ink: Ink::Subject(self.palette.place(&capacity.subject)),
-                    hollow: points.iter().map(|(_, _, holds)| !holds).collect(),
-                    points: points.into_iter().map(|(rate, us, _)| (rate, us)).collect(),
-                    opacity: 1.0,
-                }
+                let ink = Ink::Subject(self.palette.place(&capacity.subject));
+                Curve::with_hollow(capacity.subject.clone(), ink, &points(&capacity.probes, metric))
             })
             .filter(|curve| !curve.points.is_empty())
             .collect();
@@ -64,7 +59,7 @@ fn shown(search: &CapacitySearch) -> (Metric, Option<f64>) {
         .slo
         .iter()
         .filter_map(|text| text.parse::<Slo>().ok())
-        .find(|slo| slo.metric().unit() == Unit::Microseconds && latency(slo.metric()).is_some())
+        .find(|slo| latency(slo.metric()).is_some())
         .map_or((Metric::ResponseP95, None), |slo| (slo.metric(), Some(slo.limit())))
 }
 
@@ -82,8 +77,8 @@ fn latency(metric: Metric) -> Option<fn(&Probe) -> f64> {
     })
 }
 
-/// (rate, latency, held), sorted by rate. A rate that was tried more than once gets the median latency and the majority
-/// result.
+/// (rate, latency, failed), sorted by rate. A rate that was tried more than once gets the median latency and the
+/// majority result.
 fn points(probes: &[Probe], metric: Metric) -> Vec<(f64, f64, bool)> {
     let Some(latency) = latency(metric) else { return Vec::new() };
     let mut probes: Vec<&Probe> = probes.iter().filter(|probe| latency(probe) > 0.0).collect();
@@ -94,7 +89,7 @@ fn points(probes: &[Probe], metric: Metric) -> Vec<(f64, f64, bool)> {
         .chunk_by(|a, b| a.offered_per_s.total_cmp(&b.offered_per_s).is_eq())
         .map(|same| {
             let held = same.iter().filter(|probe| probe.holds).count();
-            (same[0].offered_per_s, latency(same[same.len() / 2]), held * 2 > same.len())
+            (same[0].offered_per_s, latency(same[same.len() / 2]), held * 2 <= same.len())
         })
         .collect()
 }
@@ -107,7 +102,7 @@ fn table(search: &CapacitySearch, metric: Metric) -> Table {
                 kind(probe.kind).to_owned(),
                 crate::figures::rate(probe.offered_per_s),
                 crate::figures::rate(probe.achieved_per_s),
-                latency(metric).map_or_else(|| "–".to_owned(), |of| significant(of(probe) / 1e3, 3)),
+                or_dash(latency(metric).map(|of| millis(of(probe)))),
                 count(probe.lost),
                 if probe.holds { "held".to_owned() } else { probe.reason.clone().unwrap_or_default() },
             ]

@@ -11,6 +11,7 @@ use crate::{
         sheet::Caption,
     },
     statistics::{FailoverFigure, failover_median, failovers},
+    words::or_dash,
 };
 
 impl Sections<'_> {
@@ -75,7 +76,7 @@ impl Sections<'_> {
                 failover.node.clone(),
                 if failover.was_leader { "leader" } else { "follower" }.to_owned(),
                 format!("{} s", significant(failover.at_s, 3)),
-                figure.of(failover).map_or_else(|| "–".to_owned(), |value| words(figure, value)),
+                or_dash(figure.of(failover).map(|value| words(figure, value))),
             ];
             if moved {
                 row[5].push_str(&format!(" of {}", count(u64::from(failover.partitions))));

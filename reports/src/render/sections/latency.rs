@@ -4,8 +4,8 @@ use hdrhistogram::Histogram;
 
 use super::Sections;
 use crate::{
-    answer::{headline_phase, load_of, throughput_phase},
-    figures::significant,
+    answer::{headline_phase, latency_phase, load_of},
+    figures::{millis, significant},
     histograms::Kind,
     record::Subject,
     render::{
@@ -17,7 +17,7 @@ use crate::{
         sheet::Caption,
     },
     statistics::measured_phases,
-    words::{Counted, and},
+    words::{Counted, and, or_dash},
 };
 
 /// Highest quantile that the percentile curve shows, given enough samples.
@@ -64,14 +64,11 @@ impl Sections<'_> {
                 Some((subject, self.histograms.merged(&subject.name, phase, Kind::Response)?))
             })
             .collect();
-        let Some(most) = merged.iter().map(|(_, histogram)| histogram.len()).max() else { return None };
-        let highest = rarest(most);
+        let highest = rarest(merged.iter().map(|(_, histogram)| histogram.len()).max()?);
         let curves: Vec<Curve> = merged
             .iter()
             .map(|(subject, histogram)| {
-                let points = percentile_points(histogram, highest);
-                let hollow = vec![false; points.len()];
-                Curve { name: subject.name.clone(), ink: self.ink(subject), points, hollow, opacity: 1.0 }
+                Curve::new(subject.name.clone(), self.ink(subject), percentile_points(histogram, highest))
             })
             .collect();
         let caption = self.phase_caption(phase);
@@ -93,7 +90,8 @@ impl Sections<'_> {
                 let mut row = vec![subject.name.clone(), crate::figures::count(histogram.len())];
                 row.extend(levels.iter().map(|level| {
                     // Omit percentiles that there are too few samples for.
-                    if *level > rarest(histogram.len()) { "–".to_owned() } else { ms_at(histogram, *level) }
+                    let is_resolved = *level <= rarest(histogram.len());
+                    or_dash(is_resolved.then(|| ms(histogram.value_at_quantile(*level))))
                 }));
                 row.push(ms(histogram.max()));
                 row
@@ -103,20 +101,16 @@ impl Sections<'_> {
     }
 
     pub(super) fn parts(&self) -> Option<Section> {
-        let Some(phase) = headline_phase(self.run).or_else(|| throughput_phase(self.run)) else {
-            return None;
-        };
+        let phase = latency_phase(self.run)?;
         let mut kinds =
             vec![("response", Kind::Response), ("service", Kind::Service), ("lag", Kind::ScheduleLag)];
-        let mut explained =
-            "Response = due to answered; service = sent to answered; lag = due to sent, the harness's \
-                             own share."
-                .to_owned();
-        if self.counted == Counted::Messages {
+        let explained = if self.counted == Counted::Messages {
             kinds.push(("end to end", Kind::EndToEnd));
-            explained = explained.replace("answered", "acknowledged");
-            explained = explained.replace("share.", "share; end to end = due to received by the consumer.");
-        }
+            "Response = due to acknowledged; service = sent to acknowledged; lag = due to sent, the harness's own \
+             share; end to end = due to received by the consumer."
+        } else {
+            "Response = due to answered; service = sent to answered; lag = due to sent, the harness's own share."
+        };
         let all: Vec<(&Subject, Vec<Part>)> = self
             .run
             .subjects
@@ -144,10 +138,7 @@ impl Sections<'_> {
             };
             let svg = parts::draw(&caption, &subject.name, self.ink(subject), parts, axis.clone());
             let rows = parts.iter().map(|part| {
-                let figures = part.us.map_or_else(
-                    || vec!["–".to_owned(); 3],
-                    |us| us.map(|us| significant(us / 1e3, 3)).to_vec(),
-                );
+                let figures = [0, 1, 2].map(|index| or_dash(part.us.map(|us| millis(us[index])))).to_vec();
                 [vec![part.name.to_owned()], figures].concat()
             });
             let table = Table::new(&title, &["Latency", "p50 ms", "p95 ms", "p99 ms"], rows.collect());
@@ -183,10 +174,6 @@ pub(in crate::render) fn percentile_points(histogram: &Histogram<u64>, highest: 
 #[expect(clippy::cast_precision_loss, reason = "a latency past 2^53 ns is 104 days")]
 fn us_at(histogram: &Histogram<u64>, quantile: f64) -> f64 {
     histogram.value_at_quantile(quantile) as f64 / 1_000.0
-}
-
-fn ms_at(histogram: &Histogram<u64>, quantile: f64) -> String {
-    ms(histogram.value_at_quantile(quantile))
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a latency past 2^53 ns is 104 days")]

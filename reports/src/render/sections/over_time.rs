@@ -2,7 +2,7 @@
 
 use super::Sections;
 use crate::{
-    answer::{headline_phase, throughput_phase},
+    answer::latency_phase,
     figures::significant,
     record::{Subject, Trial, Window},
     render::{
@@ -14,7 +14,7 @@ use crate::{
         time::{self, Line, Panel},
     },
     sort::sort_by,
-    words::plural,
+    words::{or_dash, plural},
 };
 
 /// A figure of a window.
@@ -59,12 +59,7 @@ const STORAGE: [(&str, &str, (&str, Figure), &str); 2] = [
         "Deleted and replaced rows. Consumers pass over them until a vacuum removes them.",
     ),
 ];
-const WAITING: [(&str, Figure); 1] = [("waiting", waiting)];
-
-#[expect(clippy::cast_precision_loss, reason = "messages of one run")]
-fn waiting(window: &Window) -> Option<f64> {
-    window.backlog.map(|messages| messages as f64)
-}
+const WAITING: (&str, Figure) = ("waiting", |window| Some(window.backlog? as f64));
 
 /// From zero to a little above the highest value, and at least to `least`.
 fn from_zero(values: &[f64], least: f64) -> Axis {
@@ -141,20 +136,11 @@ impl Sections<'_> {
     }
 
     pub(super) fn backlog(&self) -> Option<Section> {
-        if !self.run.subjects.iter().flat_map(|s| &s.trials).any(|trial| trial.backlog.is_some()) {
+        if !self.run.trials().any(|trial| trial.backlog.is_some()) {
             return None;
         }
-        let theme = Theme {
-            id: "backlog",
-            what: "messages waiting over time",
-            axis: |values| from_zero(values, 1.0),
-            tick: count_tick,
-            columns: &WAITING,
-            factor: 1.0,
-        };
-        let charts = self.panels(&theme, &self.shown_trials(), |subject, trial| {
-            vec![Line::of(trial, waiting, self.ink(subject), 1.8, 1.0)]
-        });
+        let charts =
+            self.count_panels("backlog", "messages waiting over time", WAITING, &self.shown_trials());
         section(
             "backlog",
             "Backlog",
@@ -170,17 +156,7 @@ impl Sections<'_> {
         let mut sections = Vec::new();
         for (id, heading, column, text) in STORAGE {
             let what = format!("{} over time", heading.to_lowercase());
-            let theme = Theme {
-                id,
-                what: &what,
-                axis: |values| from_zero(values, 1.0),
-                tick: count_tick,
-                columns: &[column],
-                factor: 1.0,
-            };
-            let charts = self.panels(&theme, &shown, |subject, trial| {
-                vec![Line::of(trial, column.1, self.ink(subject), 1.8, 1.0)]
-            });
+            let charts = self.count_panels(id, &what, column, &shown);
             sections.extend(section(id, heading, text, self.multiples(), charts));
         }
         sections
@@ -188,9 +164,9 @@ impl Sections<'_> {
 
     /// Each subject's trial with the median p95 in the headline phase.
     pub(super) fn shown_trials(&self) -> Vec<(&Subject, &Trial)> {
-        let phase = headline_phase(self.run).or_else(|| throughput_phase(self.run));
+        let phase = latency_phase(self.run);
         let p95 = |trial: &Trial| {
-            let found = trial.phases.iter().find(|p| Some(&p.name) == phase.as_ref());
+            let found = phase.as_ref().and_then(|name| trial.phase(name));
             found.map_or(0.0, |phase| phase.response_us.p95)
         };
         self.run
@@ -204,6 +180,21 @@ impl Sections<'_> {
                 Some((subject, trials[last / 2]))
             })
             .collect()
+    }
+
+    /// Small multiples of one count, on an axis from zero.
+    fn count_panels(
+        &self,
+        id: &str,
+        what: &str,
+        column: (&str, Figure),
+        shown: &[(&Subject, &Trial)],
+    ) -> Vec<Chart> {
+        let axis: fn(&[f64]) -> Axis = |values| from_zero(values, 1.0);
+        let theme = Theme { id, what, axis, tick: count_tick, columns: &[column], factor: 1.0 };
+        self.panels(&theme, shown, |subject, trial| {
+            vec![Line::of(trial, column.1, self.ink(subject), 1.8, 1.0)]
+        })
     }
 
     /// Small multiples over time on one scale; none when no window has the figure.
@@ -274,7 +265,7 @@ fn window_table(caption: String, trial: &Trial, theme: &Theme<'_>) -> Table {
         .map(|window| {
             let mut row = vec![trimmed(window.start_s)];
             row.extend(theme.columns.iter().map(|(_, figure)| {
-                figure(window).map_or_else(|| "–".to_owned(), |value| significant(value / theme.factor, 3))
+                or_dash(figure(window).map(|value| significant(value / theme.factor, 3)))
             }));
             row
         })

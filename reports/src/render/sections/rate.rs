@@ -3,7 +3,7 @@
 use super::{Sections, section};
 use crate::{
     answer::{phases_of, planned, rate_varies},
-    figures::significant,
+    figures::millis,
     record::Model,
     render::{
         curves::{self, Curve, Width},
@@ -86,13 +86,7 @@ impl Sections<'_> {
                 .filter(|(rate, us, _)| *rate > 0.0 && *us > 0.0)
                 .collect();
             sort_by(&mut points, |a, b| a.0.total_cmp(&b.0));
-            Curve {
-                name: subject.name.clone(),
-                ink: self.ink(subject),
-                points: points.iter().map(|(rate, us, _)| (*rate, *us)).collect(),
-                hollow: points.iter().map(|(_, _, closed)| *closed).collect(),
-                opacity: 1.0,
-            }
+            Curve::with_hollow(subject.name.clone(), self.ink(subject), &points)
         };
         self.run.subjects.iter().map(curve).collect()
     }
@@ -101,7 +95,7 @@ impl Sections<'_> {
     fn within(&self, phase: &str) -> Vec<Curve> {
         let shown = self.shown_trials().into_iter();
         let curves = shown.filter_map(|(subject, trial)| {
-            let phase = trial.phases.iter().find(|candidate| candidate.name == phase)?;
+            let phase = trial.phase(phase)?;
             let points: Vec<(f64, f64)> = trial
                 .windows_within(phase)
                 .filter(|window| window.acknowledged > 0)
@@ -111,8 +105,7 @@ impl Sections<'_> {
                     Some((per_s, window.response_p95_us.filter(|us| *us > 0.0)?))
                 })
                 .collect();
-            let hollow = vec![false; points.len()];
-            Some(Curve { name: subject.name.clone(), ink: self.ink(subject), points, hollow, opacity: 1.0 })
+            Some(Curve::new(subject.name.clone(), self.ink(subject), points))
         });
         curves.collect()
     }
@@ -137,7 +130,7 @@ impl Sections<'_> {
             &|caption, width| curves::rates(caption, &curves, None, width),
         );
         let row = |name: &String, (rate, us): &(f64, f64)| {
-            vec![name.clone(), crate::figures::rate(*rate), significant(us / 1e3, 3)]
+            vec![name.clone(), crate::figures::rate(*rate), millis(*us)]
         };
         let rows =
             curves.iter().flat_map(|curve| curve.points.iter().map(move |point| row(&curve.name, point)));

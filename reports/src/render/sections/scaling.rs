@@ -5,7 +5,7 @@ use plotters::style::text_anchor::HPos;
 use super::{Sections, section};
 use crate::{
     answer::load_of,
-    figures::{rate, significant},
+    figures::{millis, rate, significant},
     render::{
         axis::{Axis, rate_tick, trimmed},
         canvas::Ink,
@@ -14,6 +14,7 @@ use crate::{
         sheet::{Caption, Margin, Sheet, Size, chart, text_width},
     },
     scaling::{Scaling, scalings},
+    words::or_dash,
 };
 
 /// Number of segments in the fitted curve.
@@ -24,10 +25,8 @@ const LABEL_HEIGHT: f64 = 14.0;
 impl Sections<'_> {
     pub(super) fn scaling(&self) -> Option<Section> {
         let scalings = scalings(self.run);
-        let mut charts = Vec::new();
-        for (index, scaling) in scalings.iter().enumerate() {
-            charts.push(self.scaling_chart(index, scaling));
-        }
+        let charts =
+            scalings.iter().enumerate().map(|(index, scaling)| self.scaling_chart(index, scaling)).collect();
         let mut text = format!(
             "Messages per second by number of processors that share the work, each with its p95 response time{}. ",
             if scalings.iter().any(|scaling| scaling.law.is_some()) {
@@ -112,13 +111,12 @@ fn table(scaling: &Scaling, caption: &str) -> Table {
         let n = f64::from(point.processors);
         // Relative to linear scaling from the smallest processor count.
         let efficiency = one.map_or(1.0, |(per_s, count)| point.per_s / per_s / (n / count));
-        let or_dash = |text: Option<String>| text.unwrap_or_else(|| "–".to_owned());
         vec![
             point.processors.to_string(),
             rate(point.per_s),
             or_dash(scaling.law.map(|law| rate(law.at(n)))),
             format!("{:.0} %", efficiency * 100.0),
-            or_dash(point.p95_us.map(|us| format!("{} ms", significant(us / 1e3, 3)))),
+            or_dash(point.p95_us.map(|us| format!("{} ms", millis(us)))),
             or_dash(point.cores_used.map(|used| significant(used, 2))),
         ]
     });

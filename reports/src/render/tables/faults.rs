@@ -2,10 +2,11 @@
 
 use crate::{
     answer::describe_fault,
-    figures::{count, significant},
+    figures::{count, millis},
     record::{Count, Fault, Run, Trial, Window},
     render::page::Table,
     statistics::{median, phase_of, recovery_after},
+    words::or_dash,
 };
 
 /// A heading, the figure for one fault in one trial, and its formatter.
@@ -57,10 +58,6 @@ fn seconds(value: f64) -> String {
     format!("{value:.1}")
 }
 
-fn millis(us: f64) -> String {
-    significant(us / 1e3, 3)
-}
-
 #[expect(clippy::cast_possible_truncation, reason = "a median of counts")]
 fn whole(value: f64) -> String {
     count(value.ceil() as u64)
@@ -109,9 +106,7 @@ pub(in crate::render) fn faults(run: &Run) -> Option<Table> {
                     .iter()
                     .filter_map(|trial| figure(trial, trial.faults.get(index)?))
                     .collect();
-                median(&values)
-                    .filter(|_| values.len() * 2 > subject.trials.len())
-                    .map_or("–".to_owned(), written)
+                or_dash(median(&values).filter(|_| values.len() * 2 > subject.trials.len()).map(written))
             });
             let counts = COUNTS.map(|(_, of)| match index {
                 0 => count(subject.total(of)),

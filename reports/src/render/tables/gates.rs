@@ -9,8 +9,8 @@ use crate::{
     record::Run,
 };
 
-/// One row per gate result; `None` if no gates were given.
-pub(in crate::render) fn gates(run: &Run) -> Option<Gates> {
+/// One row per gate result.
+pub(in crate::render) fn gates(run: &Run) -> Vec<GateRow> {
     let row = |result: &GateResult| {
         let [value, limit] = result.figures();
         GateRow {
@@ -30,17 +30,11 @@ pub(in crate::render) fn gates(run: &Run) -> Option<Gates> {
             },
         }
     };
-    (!run.gates.is_empty()).then(|| Gates { rows: run.gates.iter().map(row).collect() })
-}
-
-/// The gate results.
-#[derive(Debug, Serialize)]
-pub(in crate::render) struct Gates {
-    rows: Vec<GateRow>,
+    run.gates.iter().map(row).collect()
 }
 
 #[derive(Debug, Serialize)]
-struct GateRow {
+pub(in crate::render) struct GateRow {
     gate: String,
     subject: String,
     phase: String,

@@ -6,7 +6,7 @@ use super::{Name, State, name, promise};
 use crate::{
     figures::{count, significant},
     palette::Palette,
-    record::{Count, DeliveryVerdict, Run},
+    record::{Count, Run},
     render::page::Table,
     words::{Counted, distinct},
 };
@@ -59,11 +59,10 @@ pub(in crate::render) fn ledger(run: &Run, palette: &Palette) -> Ledger {
         ("Corrupted", |d| d.corrupted),
         ("Stray", |d| d.stray),
     ];
-    let deliveries = || run.subjects.iter().flat_map(|subject| &subject.trials).map(|trial| &trial.delivery);
-    if deliveries().any(|delivery| delivery.resurrected > 0) {
+    if run.trials().any(|trial| trial.delivery.resurrected > 0) {
         fields.push(("Resurrected", |d| d.resurrected));
     }
-    if deliveries().any(|delivery| delivery.reordered_redelivered > 0) {
+    if run.trials().any(|trial| trial.delivery.reordered_redelivered > 0) {
         let place = fields.iter().position(|(name, _)| *name == "Reordered").map_or(fields.len(), |i| i + 1);
         fields.insert(place, ("of these, redelivered", |d| d.reordered_redelivered));
     }
@@ -77,12 +76,11 @@ fn ledger_of(run: &Run, palette: &Palette, fields: &[Field]) -> Ledger {
         .filter(|subject| !subject.trials.is_empty())
         .map(|subject| {
             let violations = distinct(subject.trials.iter().flat_map(|trial| &trial.delivery.violations));
-            let kept = subject.trials.iter().all(|trial| trial.delivery.verdict == DeliveryVerdict::Kept);
             LedgerRow {
                 subject: name(subject, palette),
                 counts: fields.iter().map(|(_, field)| count(subject.total(*field))).collect(),
                 promise: promise(subject),
-                verdict: if kept { State::good("kept") } else { State::bad("broken") },
+                verdict: if subject.broke_promise() { State::bad("broken") } else { State::good("kept") },
                 violations: violations.into_iter().map(str::to_owned).collect(),
             }
         })

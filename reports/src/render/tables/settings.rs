@@ -8,7 +8,7 @@ use crate::{
     palette::Palette,
     record::Run,
     statistics::Unit,
-    words::plural,
+    words::{plural, unquoted},
 };
 
 /// The settings of one subject.
@@ -36,7 +36,7 @@ pub(in crate::render) fn settings(run: &Run, palette: &Palette) -> Vec<Settings>
                 .iter()
                 .map(|(key, value)| Setting {
                     key: key.strip_prefix("server.").unwrap_or(key).to_owned(),
-                    value: value.as_str().map_or_else(|| value.to_string(), str::to_owned),
+                    value: unquoted(value),
                     quoted: key.starts_with("server."),
                 })
                 .collect(),

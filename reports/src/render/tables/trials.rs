@@ -5,10 +5,10 @@ use serde::Serialize;
 
 use super::{Name, name, row_id};
 use crate::{
-    figures::{count, significant},
+    figures::{count, millis},
     palette::Palette,
     record::{LoadVerdict, Model, Run},
-    words::Counted,
+    words::{Counted, or_dash},
 };
 
 /// Every measured phase of every trial.
@@ -36,9 +36,7 @@ pub(in crate::render) fn trials(run: &Run, palette: &Palette) -> Trials {
         let mut by_phase: IndexMap<&str, Vec<Vec<String>>> = IndexMap::new();
         for trial in &subject.trials {
             for phase in trial.phases.iter().filter(|phase| phase.measured) {
-                let ms = |us: f64, count: u64| {
-                    if count == 0 { "–".to_owned() } else { significant(us / 1e3, 3) }
-                };
+                let ms = |us: f64, count: u64| or_dash((count > 0).then(|| millis(us)));
                 let response = &phase.response_us;
                 let load = match (phase.model, phase.load_verdict) {
                     (_, LoadVerdict::GeneratorLimited) => "harness-limited",
@@ -48,7 +46,7 @@ pub(in crate::render) fn trials(run: &Run, palette: &Palette) -> Trials {
                 };
                 by_phase.entry(&phase.name).or_default().push(vec![
                     (trial.index + 1).to_string(),
-                    phase.offered_per_s.map_or_else(|| "–".to_owned(), crate::figures::rate),
+                    or_dash(phase.offered_per_s.map(crate::figures::rate)),
                     crate::figures::rate(phase.achieved_per_s),
                     crate::figures::rate(phase.received_per_s),
                     ms(response.p50, response.count),
