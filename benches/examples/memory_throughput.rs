@@ -129,7 +129,5 @@ where
             scope.spawn(move || (0..MESSAGES / THREADS).for_each(|_| assert!(receive(), "it is open")));
         }
     });
-    #[expect(clippy::cast_precision_loss, reason = "a million")]
-    let messages = MESSAGES as f64;
-    messages / started.elapsed().as_secs_f64() / 1e6
+    MESSAGES as f64 / started.elapsed().as_secs_f64() / 1e6
 }

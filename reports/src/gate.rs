@@ -352,7 +352,6 @@ impl fmt::Display for Gate {
 }
 
 /// The count summed over trials; `None` if the subject was not measured.
-#[expect(clippy::cast_precision_loss, reason = "messages of one run")]
 fn ledger(subject: &Subject, count: Count) -> Option<f64> {
     (!subject.trials.is_empty()).then(|| subject.total(count) as f64)
 }

@@ -148,12 +148,7 @@ pub fn to_text(rows: &[Row]) -> String {
         let highest = row.medians().into_iter().fold(0.0, f64::max);
         for (at, point) in row.points.iter().enumerate() {
             let value = scale.labelled(&point.interval);
-            #[expect(
-                clippy::cast_possible_truncation,
-                clippy::cast_sign_loss,
-                clippy::cast_precision_loss,
-                reason = "a share of a short bar"
-            )]
+            #[expect(clippy::cast_possible_truncation, reason = "a share of a short bar")]
             let length = ((point.interval.median / highest * BAR as f64).round() as usize).clamp(1, BAR);
             let day = point.started_at.get(..16).unwrap_or(&point.started_at).replace('T', " ");
             let change = row.changes.iter().find(|change| change.at == at);

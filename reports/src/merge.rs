@@ -291,7 +291,6 @@ fn merge_resources(resources: &mut Resources, shard: Resources, acknowledged: u6
         network_bytes: mine.network_bytes.max(theirs.network_bytes),
     };
     resources.subject_observed |= shard.subject_observed;
-    #[expect(clippy::cast_precision_loss, reason = "messages of one run")]
     let per_message = |cpu_s: f64| if acknowledged == 0 { 0.0 } else { cpu_s * 1e6 / acknowledged as f64 };
     resources.harness.cpu_us_per_message = per_message(resources.harness.cpu_s);
     resources.subject.cpu_us_per_message = per_message(resources.subject.cpu_s);

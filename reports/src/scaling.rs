@@ -109,9 +109,7 @@ fn cores_used(trial: &Trial, phase: &str) -> Option<f64> {
         .windows_within(phase)
         .filter_map(|window| Some(window.subject_cpu_cores? + window.harness_cpu_cores.unwrap_or(harness)))
         .collect();
-    #[expect(clippy::cast_precision_loss, reason = "windows of one phase")]
-    let count = used.len() as f64;
-    (!used.is_empty()).then(|| used.iter().sum::<f64>() / count)
+    (!used.is_empty()).then(|| used.iter().sum::<f64>() / used.len() as f64)
 }
 
 impl Law {

@@ -40,7 +40,6 @@ pub fn percentile_distribution(
     scaling: f64,
 ) -> String {
     let digits = usize::from(histogram.sigfig());
-    #[expect(clippy::cast_precision_loss, reason = "a latency past 2^53 ns is 104 days")]
     let scaled = |value: u64| value as f64 / scaling;
     let mut out =
         format!("{:>12} {:>14} {:>10} {:>14}\n\n", "Value", "Percentile", "TotalCount", "1/(1-Percentile)");

@@ -122,7 +122,6 @@ fn periods(trial: &Trial, phase: &Phase) -> Vec<Vec<(String, Value)>> {
             ("backlog".to_owned(), json!(backlog)),
         ]
     };
-    #[expect(clippy::cast_precision_loss, reason = "fewer than 2^53 messages")]
     let rate = |messages: u64, seconds: f64| messages as f64 / seconds;
     let windows: Vec<&Window> = trial.windows_within(phase).collect();
     if windows.is_empty() {
@@ -161,7 +160,6 @@ fn figures(key: &str, histogram: &Histogram, unit: Unit) -> Vec<(String, Value)>
 }
 
 fn stated(ns: u64, unit: Unit) -> Value {
-    #[expect(clippy::cast_precision_loss, reason = "a latency past 2^53 ns is 104 days")]
     match unit {
         Unit::Milliseconds => json!(ns as f64 / 1e6),
         Unit::Microseconds => json!(ns / 1_000),

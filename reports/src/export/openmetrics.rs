@@ -124,14 +124,12 @@ fn latency(out: &mut String, run: &Run, histograms: &Histograms) {
 
 fn histogram(out: &mut String, name: &str, series: &[(&str, &str)], merged: &Histogram<u64>) {
     let bucket = |le: &str| labels(&[series, &[("le", le)]].concat());
-    #[expect(clippy::cast_precision_loss, reason = "far below 2^53")]
     for bound in BUCKETS_NS {
         let seconds = bound as f64 / 1e9;
         let le = if seconds.fract() == 0.0 { format!("{seconds:.1}") } else { seconds.to_string() };
         let _ = writeln!(out, "{name}_bucket{} {}", bucket(&le), merged.count_between(0, bound));
     }
     let _ = writeln!(out, "{name}_bucket{} {}", bucket("+Inf"), merged.len());
-    #[expect(clippy::cast_precision_loss, reason = "fewer than 2^53 messages")]
     let sum = merged.mean() / 1e9 * merged.len() as f64;
     let _ = writeln!(out, "{name}_count{} {}", labels(series), merged.len());
     let _ = writeln!(out, "{name}_sum{} {sum}", labels(series));

@@ -67,7 +67,6 @@ pub fn differences(run: &Run, baseline: &Run) -> Vec<String> {
         let cores = plural(environment.cores as usize, "core");
         format!("{}, {cores}, {} MiB", environment.cpu_model, environment.memory_bytes >> 20)
     };
-    #[expect(clippy::cast_precision_loss, reason = "bytes of memory")]
     let same_memory = (here.memory_bytes as f64 / there.memory_bytes as f64 - 1.0).abs() <= SAME_MEMORY;
     let is_known = here.cores > 0 && there.cores > 0;
     if is_known && (here.cpu_model != there.cpu_model || here.cores != there.cores || !same_memory) {

@@ -114,7 +114,6 @@ impl Latency {
         if histogram.is_empty() {
             return Self::default();
         }
-        #[expect(clippy::cast_precision_loss, reason = "a latency past 2^53 ns is 104 days")]
         let us = |ns: u64| ns as f64 / 1_000.0;
         let at = |q: f64| us(histogram.value_at_quantile(q));
         Self {

@@ -81,18 +81,13 @@ impl Axis {
     }
 
     fn linear_ticks(&self, most: usize) -> Vec<f64> {
-        #[expect(clippy::cast_precision_loss, reason = "a handful of ticks")]
         let raw = (self.high - self.low) / most.max(1) as f64;
         let unit = 10_f64.powi(magnitude(raw));
         let step =
             [1.0, 2.0, 5.0, 10.0].into_iter().map(|m| m * unit).find(|s| *s >= raw * 0.999).unwrap_or(raw);
         let first = (self.low / step).ceil();
         (0..=most + 1)
-            .map(|index| {
-                #[expect(clippy::cast_precision_loss, reason = "a handful of ticks")]
-                let index = index as f64;
-                (first + index) * step
-            })
+            .map(|index| (first + index as f64) * step)
             .take_while(|tick| *tick <= self.high * 1.000_001)
             .collect()
     }

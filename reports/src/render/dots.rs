@@ -32,7 +32,6 @@ pub(super) fn extent(rows: &[Row]) -> impl Iterator<Item = f64> {
 /// Draws the rows.
 pub(super) fn draw(caption: &Caption<'_>, rows: &[Row], axis: Axis, tick: fn(f64) -> String) -> String {
     let label = rows.iter().map(|row| bold_width(&row.name)).fold(0.0, f64::max).clamp(40.0, 140.0);
-    #[expect(clippy::cast_precision_loss, reason = "a handful of subjects")]
     let rows_high = rows.len() as f64 * ROW;
     let mut margin = Margin { left: label + 12.0, right: 14.0, top: 4.0, bottom: 24.0 };
     let marks = rows.iter().filter_map(|row| {

@@ -282,7 +282,6 @@ fn percentiles_of(index: usize, phase: &str, runs: &[LabelledRun<'_>], palette: 
     let mut curves = Vec::new();
     let mut rows = Vec::new();
     let mut highest = 0.0_f64;
-    #[expect(clippy::cast_precision_loss, reason = "a handful of runs")]
     let step = (1.0 - PALEST) / (runs.len() - 1).max(1) as f64;
     let mut opacity = PALEST;
     for LabelledRun { letter, run, histograms } in runs {

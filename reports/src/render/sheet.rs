@@ -192,7 +192,6 @@ impl Sheet<'_> {
 
 /// Estimates the width of a text in pixels for the usual sans-serif fonts at 12 px. It errs on the wide side, because
 /// the reader's machine may have none of the narrow fonts.
-#[expect(clippy::cast_precision_loss, reason = "a few words")]
 pub(super) fn text_width(text: &str) -> f64 {
     text.chars().count() as f64 * 6.6
 }

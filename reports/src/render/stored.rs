@@ -121,9 +121,7 @@ impl History {
 /// A timestamp as days since 1970; 0 if it cannot be parsed.
 fn day(started_at: &str) -> f64 {
     let moment = started_at.parse::<jiff::Timestamp>().map_or(0, jiff::Timestamp::as_second);
-    #[expect(clippy::cast_precision_loss, reason = "seconds since 1970")]
-    moment as f64
-        / 86_400.0
+    moment as f64 / 86_400.0
 }
 
 fn day_tick(days: f64) -> String {

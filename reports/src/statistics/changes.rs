@@ -27,7 +27,6 @@ fn cut(values: &[f64], from: usize, found: &mut Vec<usize>) {
     let strength = |(at, (reach, margin)): (usize, (usize, f64))| -> Option<(f64, usize)> {
         let (before, after) =
             (&values[at.saturating_sub(reach)..at], &values[at..values.len().min(at + reach)]);
-        #[expect(clippy::cast_precision_loss, reason = "runs of a history")]
         let mean = |values: &[f64]| values.iter().sum::<f64>() / values.len() as f64;
         let matters = (mean(after) - mean(before)).abs() > NOISE_THRESHOLD.ln_1p();
         difference::significant_difference(before, after, margin)

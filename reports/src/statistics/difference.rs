@@ -55,7 +55,6 @@ fn around(middle: f64, half_width: f64) -> Interval {
 }
 
 /// Count, mean and variance.
-#[expect(clippy::cast_precision_loss, reason = "trials of a run")]
 fn moments(values: &[f64]) -> (f64, f64, f64) {
     let n = values.len() as f64;
     let mean = values.iter().sum::<f64>() / n;

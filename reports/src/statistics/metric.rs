@@ -168,7 +168,6 @@ impl Metric {
     /// is embedded in it, and absent otherwise.
     pub fn of(self, provisioner: Provisioner, trial: &Trial, phase: &Phase) -> Option<f64> {
         let latency = |of: &Latency, pick: fn(&Latency) -> f64| (of.count > 0).then(|| pick(of));
-        #[expect(clippy::cast_precision_loss, reason = "counts and bytes past 2^53 do not occur")]
         match self {
             Self::Throughput => Some(phase.achieved_per_s),
             Self::Received => Some(phase.received_per_s),

@@ -80,7 +80,6 @@ pub(crate) fn recovery_after(trial: &Trial, fault: &Fault) -> Option<FaultRecove
     Some(FaultRecovery { unavailable_s, rate_back_s, p95_back_s })
 }
 
-#[expect(clippy::cast_precision_loss, reason = "messages of one window")]
 fn answered(window: &Window) -> f64 {
     window.acknowledged as f64
 }

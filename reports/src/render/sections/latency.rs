@@ -155,7 +155,6 @@ impl Sections<'_> {
 }
 
 /// The highest quantile that `count` samples can resolve.
-#[expect(clippy::cast_precision_loss, reason = "fewer than 2^53 messages")]
 pub(in crate::render) fn rarest(count: u64) -> f64 {
     (1.0 - 1.0 / count.max(2) as f64).min(RAREST)
 }
@@ -171,12 +170,10 @@ pub(in crate::render) fn percentile_points(histogram: &Histogram<u64>, highest: 
     points
 }
 
-#[expect(clippy::cast_precision_loss, reason = "a latency past 2^53 ns is 104 days")]
 fn us_at(histogram: &Histogram<u64>, quantile: f64) -> f64 {
     histogram.value_at_quantile(quantile) as f64 / 1_000.0
 }
 
-#[expect(clippy::cast_precision_loss, reason = "a latency past 2^53 ns is 104 days")]
 fn ms(ns: u64) -> String {
     significant(ns as f64 / 1e6, 3)
 }

@@ -100,7 +100,6 @@ impl Sections<'_> {
                 .windows_within(phase)
                 .filter(|window| window.acknowledged > 0)
                 .filter_map(|window| {
-                    #[expect(clippy::cast_precision_loss, reason = "messages of one window")]
                     let per_s = window.acknowledged as f64 / trial.series.window_s;
                     Some((per_s, window.response_p95_us.filter(|us| *us > 0.0)?))
                 })

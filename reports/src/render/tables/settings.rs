@@ -45,7 +45,6 @@ pub(in crate::render) fn settings(run: &Run, palette: &Palette) -> Vec<Settings>
 }
 
 pub(in crate::render) fn gib(bytes: u64) -> String {
-    #[expect(clippy::cast_precision_loss, reason = "memory is below 2^53 bytes")]
     let gib = bytes as f64 / 1_073_741_824.0;
     format!("{} GiB", crate::render::axis::trimmed((gib * 10.0).round() / 10.0))
 }
