@@ -47,8 +47,8 @@ fn a_stored_record_of_format_1_is_read_and_written_without_loss() {
 fn without_nulls(value: serde_json::Value) -> serde_json::Value {
     match value {
         serde_json::Value::Object(entries) => {
-            let told = entries.into_iter().filter(|(_, value)| !value.is_null());
-            told.map(|(key, value)| (key, without_nulls(value))).collect()
+            let present = entries.into_iter().filter(|(_, value)| !value.is_null());
+            present.map(|(key, value)| (key, without_nulls(value))).collect()
         }
         serde_json::Value::Array(items) => items.into_iter().map(without_nulls).collect(),
         other => other,

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::{
-    record::{ComparisonVerdict, Durability, Fault, Provisioner},
+    record::{ComparisonVerdict, Durability, LoadVerdict, Provisioner},
     sample,
     statistics::summarize,
 };
@@ -20,6 +20,12 @@ fn with_p95(figures: &[(usize, [f64; 3])]) -> Run {
     }
     summarize(&mut run);
     run
+}
+
+/// Fills in the statistics and returns the headline.
+fn headline_of(mut run: Run) -> String {
+    summarize(&mut run);
+    answer(&run).headline
 }
 
 /// The whole answer: the headline, then one line per detail.
@@ -43,8 +49,7 @@ fn pair(trials: u32) -> Run {
 /// Adds a fault: the server is killed at 14 s and responds again a second later.
 fn kill(subject: &mut Subject) {
     for trial in &mut subject.trials {
-        let target = subject.name.clone();
-        trial.faults.push(Fault { kind: "kill".into(), target, start_s: 14.0, end_s: Some(15.0) });
+        trial.faults.push(sample::fault("kill", &subject.name, 14.0, 15.0));
         let late_us = 900_000.0 + 10_000.0 * f64::from(trial.index);
         for window in &mut trial.series.windows {
             if (14.0..15.0).contains(&window.start_s) {
@@ -78,8 +83,7 @@ fn the_outage_is_the_headline_if_p95_never_recovers() {
             trial.series.windows.iter_mut().filter(|window| window.start_s >= trial.faults[0].start_s);
         later.for_each(|window| window.response_p95_us = Some(800_000.0));
     }
-    summarize(&mut run);
-    assert_eq!(answer(&run).headline, "After the fault, nats was unavailable for 1.0 s.");
+    assert_eq!(headline_of(run), "After the fault, nats was unavailable for 1.0 s.");
 }
 
 #[test]
@@ -91,8 +95,7 @@ fn one_trial_of_three_that_recovers_is_no_recovery() {
             window.response_p95_us = Some(900_000.0);
         }
     }
-    summarize(&mut run);
-    assert_eq!(answer(&run).headline, "After the fault, nats was unavailable for 1.0 s.");
+    assert_eq!(headline_of(run), "After the fault, nats was unavailable for 1.0 s.");
 }
 
 #[test]
@@ -100,8 +103,7 @@ fn after_a_consumer_died_the_slowest_delivery_decides() {
     let mut run = pair(3);
     for (subject, (start_s, waited_us)) in run.subjects.iter_mut().zip([(13.0, 30e6), (16.0, 10e6)]) {
         for trial in &mut subject.trials {
-            let (kind, target) = ("kill-consumer".into(), "client".into());
-            trial.faults.push(Fault { kind, target, start_s, end_s: Some(start_s) });
+            trial.faults.push(sample::fault("kill-consumer", "client", start_s, start_s));
             trial.phases[2].end_to_end_us.max = waited_us * f64::from(trial.index + 1);
         }
     }
@@ -116,8 +118,7 @@ fn refusals_during_an_outage_do_not_hide_the_recovery() {
     let mut run = pair(3);
     kill(&mut run.subjects[0]);
     run.subjects[0].trials.iter_mut().for_each(|trial| trial.phases[2].errors = 10_000);
-    summarize(&mut run);
-    assert_eq!(answer(&run).headline, "At 10,000 messages/s nats recovers from the fault in 2.00 s.");
+    assert_eq!(headline_of(run), "At 10,000 messages/s nats recovers from the fault in 2.00 s.");
 }
 
 #[test]
@@ -137,9 +138,7 @@ fn subjects_with_the_same_fault_are_ranked_by_recovery() {
 
 #[test]
 fn an_uncertain_lead_names_the_other_subject() {
-    let mut run = pair(1);
-    summarize(&mut run);
-    let headline = answer(&run).headline;
+    let headline = headline_of(pair(1));
     assert!(headline.contains("nats is ahead of kafka in p95"), "{headline}");
 }
 
@@ -238,8 +237,7 @@ fn where_all_subjects_refuse_the_headline_says_so() {
     for trial in run.subjects.iter_mut().flat_map(|subject| &mut subject.trials) {
         trial.phases[2].errors = trial.phases[2].response_us.count;
     }
-    summarize(&mut run);
-    let headline = answer(&run).headline;
+    let headline = headline_of(run);
     assert!(headline.starts_with("At 10,000 messages/s no subject accepted all requests"), "{headline}");
 }
 
@@ -261,8 +259,7 @@ fn quick_refusals_do_not_win() {
 
 #[test]
 fn a_varying_rate_is_described_by_its_phase_name() {
-    let (mut run, _) = sample::raw(3);
-    summarize(&mut run);
+    let (mut run, _) = sample::run();
     let phase = headline_phase(&run).unwrap();
     run.profile =
         serde_json::json!({ "phase": [{ "name": phase, "rate": { "from": "1k/s", "to": "30k/s" } }] });
@@ -271,9 +268,7 @@ fn a_varying_rate_is_described_by_its_phase_name() {
 
 #[test]
 fn two_trials_do_not_make_a_winner() {
-    let (mut run, _) = sample::raw(2);
-    summarize(&mut run);
-    let headline = answer(&run).headline;
+    let headline = headline_of(sample::raw(2).0);
     assert!(headline.contains("but there are too few trials to tell"), "{headline}");
     assert!(!headline.contains("times"), "{headline}");
 }
@@ -295,8 +290,7 @@ fn a_broken_promise_comes_before_any_figure() {
 fn subjects_of_unequal_durability_are_not_ranked() {
     let mut run = pair(3);
     run.subjects[1].durability = Durability::PowerLoss;
-    summarize(&mut run);
-    let headline = answer(&run).headline;
+    let headline = headline_of(run);
     assert!(
         headline.contains("They are not ranked, as their acknowledgements survive different"),
         "{headline}"
@@ -325,8 +319,7 @@ fn harness_limited_subjects_are_not_beaten_and_lagging_ones_are_named() {
 fn runs_with_one_or_no_subject_have_a_headline() {
     let mut run = pair(3);
     run.subjects.truncate(1);
-    summarize(&mut run);
-    let headline = answer(&run).headline;
+    let headline = headline_of(run.clone());
     assert!(headline.starts_with("At 10,000 messages/s nats answers within "), "{headline}");
     run.subjects.clear();
     assert_eq!(answer(&run).headline, "Nothing was measured.");

@@ -4,7 +4,7 @@ use pretty_assertions::assert_eq;
 
 use super::*;
 use crate::{
-    record::{Backlog, Capacity, CapacityLimit, CapacitySearch, Failover, Fault, Probe, ProbeKind},
+    record::{Backlog, Capacity, CapacityLimit, CapacitySearch, Failover, Probe, ProbeKind},
     sample,
     statistics::summarize,
 };
@@ -129,7 +129,7 @@ fn record_contents_are_escaped() {
     let trial = &mut subject.trials[0];
     trial.phases.iter_mut().for_each(|phase| phase.name.push_str(hostile));
     trial.delivery.violations.push(hostile.to_owned());
-    trial.faults.push(Fault { kind: hostile.into(), target: hostile.into(), start_s: 5.0, end_s: Some(7.0) });
+    trial.faults.push(sample::fault(hostile, hostile, 5.0, 7.0));
     run.profile["name"] = hostile.into();
     run.command = hostile.to_owned();
     run.id = hostile.to_owned();
@@ -185,12 +185,7 @@ fn sparse_records_still_render() {
 fn faults_and_backlogs_are_drawn() {
     let (mut run, histograms) = sample::raw(3);
     for trial in run.subjects.iter_mut().flat_map(|subject| &mut subject.trials) {
-        trial.faults.push(Fault {
-            kind: "restart".into(),
-            target: "broker".into(),
-            start_s: 14.0,
-            end_s: Some(16.0),
-        });
+        trial.faults.push(sample::fault("restart", "broker", 14.0, 16.0));
         trial.backlog =
             Some(Backlog { messages: 120_000, build_s: 8.0, drain_per_s: 41_000.0, time_to_parity_s: 3.4 });
     }

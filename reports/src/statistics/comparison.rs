@@ -152,10 +152,11 @@ pub(crate) fn verdict([low, high]: [f64; 2], better: Direction, threshold: f64) 
 
 #[cfg(test)]
 mod tests {
-    use rand::{RngExt as _, SeedableRng as _};
+    use rand::SeedableRng as _;
     use rand_pcg::Pcg64;
 
     use super::*;
+    use crate::sample::normal;
 
     /// Outcomes of simulated sequential comparisons.
     #[derive(Default)]
@@ -171,11 +172,9 @@ mod tests {
         let mut tally = Tally::default();
         for seed in 0..RUNS {
             let mut rng = Pcg64::seed_from_u64(seed as u64);
-            // Twelve uniforms are near enough to a normal deviate.
-            let mut normal = || (0..12).map(|_| rng.random::<f64>()).sum::<f64>() - 6.0;
             let mut log_ratios: Vec<f64> = Vec::new();
             let verdict = loop {
-                log_ratios.push(ratio.ln() + spread * normal());
+                log_ratios.push(ratio.ln() + spread * normal(&mut rng));
                 let (_, ci95, verdict) = judge(&log_ratios, Direction::Lower, Rule::Sequential).unwrap();
                 if is_decided(ci95, verdict) || log_ratios.len() == most {
                     break (is_decided(ci95, verdict), verdict);

@@ -125,15 +125,11 @@ fn point(points: &Points, freedom: f64) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use rand::{RngExt as _, SeedableRng as _};
+    use rand::SeedableRng as _;
     use rand_pcg::Pcg64;
 
     use super::*;
-
-    /// Twelve uniforms are near enough to a normal deviate.
-    fn normal(rng: &mut Pcg64) -> f64 {
-        (0..12).map(|_| rng.random::<f64>()).sum::<f64>() - 6.0
-    }
+    use crate::sample::normal;
 
     #[test]
     fn student_t_quantiles_match_the_tables() {

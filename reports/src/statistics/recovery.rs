@@ -101,10 +101,7 @@ mod tests {
                 window.response_p95_us = (*share > 0.0).then_some(*p95);
             }
         }
-        recovery_after(
-            trial,
-            &Fault { kind: "kill".into(), target: "nats".into(), start_s: 5.2, end_s: Some(6.2) },
-        )
+        recovery_after(trial, &sample::fault("kill", "nats", 5.2, 6.2))
     }
 
     #[test]
@@ -132,12 +129,7 @@ mod tests {
             (window.acknowledged, window.response_p95_us) =
                 if is_down { (0, None) } else { (1_000, Some(900.0)) };
         }
-        let kill = |start_s| Fault {
-            kind: "kill".into(),
-            target: "nats".into(),
-            start_s,
-            end_s: Some(start_s + 1.0),
-        };
+        let kill = |start_s| sample::fault("kill", "nats", start_s, start_s + 1.0);
         trial.faults = vec![kill(4.0), kill(8.0)];
         let found = trial.faults.iter().map(|fault| recovery_after(trial, fault).unwrap());
         let found: Vec<_> = found.map(|after| (after.unavailable_s, after.recovery_s())).collect();

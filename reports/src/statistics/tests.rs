@@ -3,7 +3,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::{
-    record::{ComparisonVerdict, DeliveryVerdict, Durability, LoadVerdict, Provisioner},
+    record::{Comparison, ComparisonVerdict, DeliveryVerdict, Durability, LoadVerdict, Provisioner},
     sample,
 };
 
@@ -23,11 +23,13 @@ fn with_p95(nats: &[f64], kafka: &[f64]) -> Run {
     run
 }
 
-fn p95_of_pair(run: &Run) -> &crate::record::Comparison {
-    run.comparisons
-        .iter()
-        .find(|c| c.a == "nats" && c.b == "kafka" && c.metric == "response_p95_us" && c.phase == "steady-2k")
-        .unwrap()
+fn nats_against_kafka<'r>(run: &'r Run, metric: &str, phase: &str) -> &'r Comparison {
+    let mut of_pair = run.comparisons.iter().filter(|c| c.a == "nats" && c.b == "kafka");
+    of_pair.find(|c| c.metric == metric && c.phase == phase).unwrap()
+}
+
+fn p95_of_pair(run: &Run) -> &Comparison {
+    nats_against_kafka(run, "response_p95_us", "steady-2k")
 }
 
 #[test]
@@ -85,13 +87,7 @@ fn a_verdict_needs_an_interval_beyond_the_noise() {
 #[test]
 fn more_throughput_is_better() {
     let (run, _) = sample::run();
-    let found = run
-        .comparisons
-        .iter()
-        .find(|c| {
-            c.metric == "throughput_per_s" && c.phase == "saturation" && c.a == "nats" && c.b == "kafka"
-        })
-        .unwrap();
+    let found = nats_against_kafka(&run, "throughput_per_s", "saturation");
     assert_eq!(found.verdict, ComparisonVerdict::Worse);
     assert!((found.ratio - 61_800.0 / 118_200.0).abs() < 0.05);
 }

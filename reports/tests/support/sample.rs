@@ -333,10 +333,19 @@ pub(crate) fn delivery(messages: u64) -> Delivery {
     }
 }
 
+/// A fault that lasts from `start_s` to `end_s`.
+pub(crate) fn fault(kind: &str, target: &str, start_s: f64, end_s: f64) -> Fault {
+    Fault { kind: kind.to_owned(), target: target.to_owned(), start_s, end_s: Some(end_s) }
+}
+
+/// The sum of twelve uniforms, which is near enough to a normal deviate.
+pub(crate) fn normal(rng: &mut Pcg64) -> f64 {
+    (0..12).map(|_| rng.random::<f64>()).sum::<f64>() - 6.0
+}
+
 /// Log-normal with a share of slow ones, around one.
 fn tail(rng: &mut Pcg64) -> f64 {
-    // The sum of twelve uniforms is near enough to a normal deviate.
-    let normal: f64 = (0..12).map(|_| rng.random::<f64>()).sum::<f64>() - 6.0;
+    let normal = normal(rng);
     let slow = if rng.random::<f64>() < 0.004 { 4.0 } else { 1.0 };
     (normal * 0.35).exp() * slow
 }

@@ -138,12 +138,7 @@ mod tests {
         let (mut run, _) = crate::sample::raw(1);
         assert!(faults(&run).is_none());
         let trial = &mut run.subjects[1].trials[0];
-        trial.faults.push(Fault {
-            kind: "power-cut".into(),
-            target: "nats".into(),
-            start_s: 5.0,
-            end_s: Some(6.0),
-        });
+        trial.faults.push(crate::sample::fault("power-cut", "nats", 5.0, 6.0));
         trial.delivery.lost = 1_234;
         for window in &mut trial.series.windows {
             (window.acknowledged, window.response_p95_us) = match window.start_s {
