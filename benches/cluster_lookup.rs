@@ -39,17 +39,17 @@ fn lookup(c: &mut Criterion) {
     for partitions in [64, 16_384] {
         for writing in [false, true] {
             let cell = TopologyCell::new(topology(1, partitions));
-            let pictures = [topology(2, partitions), topology(3, partitions)];
+            let replacements = [topology(2, partitions), topology(3, partitions)];
             let stop = AtomicBool::new(false);
             let name = if writing { "while_replaced" } else { "quiet" };
             thread::scope(|scope| {
                 if writing {
                     scope.spawn(|| {
-                        for picture in pictures.iter().cycle() {
+                        for replacement in replacements.iter().cycle() {
                             if stop.load(Ordering::Relaxed) {
                                 break;
                             }
-                            cell.publish(picture.clone());
+                            cell.publish(replacement.clone());
                             thread::sleep(Duration::from_millis(5));
                         }
                     });
@@ -58,8 +58,8 @@ fn lookup(c: &mut Criterion) {
                 group.bench_function(BenchmarkId::new(name, partitions), |b| {
                     b.iter(|| {
                         at = (at + 1) % keys.len();
-                        let picture = cell.read();
-                        let located = picture.locate(black_box(keys[at].as_bytes()));
+                        let current = cell.read();
+                        let located = current.locate(black_box(keys[at].as_bytes()));
                         located.map_or(0, |found| found.nodes().map(|node| node.ip.len()).sum())
                     });
                 });

@@ -53,47 +53,25 @@ fn once(name: &str) -> f64 {
     match name {
         "kanal" => {
             let (sender, receiver) = kanal::bounded::<Item>(CAPACITY);
-            pass(
-                || {
-                    let sender = sender.clone();
-                    move || sender.send(item).is_ok()
-                },
-                || {
-                    let receiver = receiver.clone();
-                    move || receiver.recv().is_ok()
-                },
-            )
+            channel(move || sender.send(item).is_ok(), move || receiver.recv().is_ok())
         }
         "crossfire" => {
             let (sender, receiver) = crossfire::mpmc::bounded_blocking::<Item>(CAPACITY);
-            pass(
-                || {
-                    let sender = sender.clone();
-                    move || sender.send(item).is_ok()
-                },
-                || {
-                    let receiver = receiver.clone();
-                    move || receiver.recv().is_ok()
-                },
-            )
+            channel(move || sender.send(item).is_ok(), move || receiver.recv().is_ok())
         }
         "crossbeam" => {
             let (sender, receiver) = crossbeam_channel::bounded::<Item>(CAPACITY);
-            pass(
-                || {
-                    let sender = sender.clone();
-                    move || sender.send(item).is_ok()
-                },
-                || {
-                    let receiver = receiver.clone();
-                    move || receiver.recv().is_ok()
-                },
-            )
+            channel(move || sender.send(item).is_ok(), move || receiver.recv().is_ok())
         }
         "memory" => memory(Acknowledge::OnReceive),
         "memory-ack" => memory(Acknowledge::Explicit),
         other => panic!("`{other}` is none of {}", QUEUES.join(", ")),
     }
+}
+
+/// One pass over a raw channel. Each thread gets a clone of the closure, and so of its end of the channel.
+fn channel(send: impl FnMut() -> bool + Clone + Send, receive: impl FnMut() -> bool + Clone + Send) -> f64 {
+    pass(|| send.clone(), || receive.clone())
 }
 
 fn memory(acknowledge: Acknowledge) -> f64 {

@@ -66,7 +66,7 @@ struct Bench {
 #[derive(Default)]
 struct Row(Vec<[f64; 2]>);
 
-/// What one run of ours says.
+/// The figures of one run of the harness.
 struct Ours {
     messages: u32,
     publish_per_s: f64,
@@ -81,7 +81,7 @@ impl Bench {
         let file = self.scratch.join("profile.toml");
         std::fs::write(&file, profile)?;
         let out = self.scratch.join("runs");
-        let mut run = Command::new(beside("queuebench")?);
+        let mut run = Command::new(sibling_program("queuebench")?);
         run.arg("run").arg(format!("--at={system}={}", self.address));
         output_of(run.arg(&file).arg("--out").arg(&out))?;
         let trial = trial(&out)?;
@@ -105,7 +105,7 @@ impl Bench {
 }
 
 /// A program of the same build.
-fn beside(name: &str) -> Result<PathBuf, BoxError> {
+fn sibling_program(name: &str) -> Result<PathBuf, BoxError> {
     let me = std::env::current_exe()?;
     let program = me.ancestors().nth(2).unwrap_or(Path::new(".")).join(name);
     if program.exists() { Ok(program) } else { Err("first: cargo build --release -p queuebench".into()) }
@@ -155,14 +155,14 @@ duration = "1s"
     )
 }
 
-/// A tool that is given up after a while: the consumers among them wait for ever for a message too few.
+/// A tool with a timeout: a consuming tool would wait forever for a missing message.
 fn tool(program: &str) -> Command {
     let mut command = Command::new("timeout");
     command.args(["120", program]);
     command
 }
 
-/// What a program printed, if it ended well.
+/// What a program printed, if it succeeded.
 fn output_of(command: &mut Command) -> Result<String, BoxError> {
     let output = command.output().map_err(|error| format!("{}: {error}", command.get_program().display()))?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
