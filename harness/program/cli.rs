@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use crate::exit::Exit;
 use crate::own_servers;
 use crate::profile::{Profile, ProfileError};
+use crate::ui::with_causes;
 use crate::units::Span;
 
 mod backends;
@@ -260,7 +261,7 @@ impl Cli {
             Command::Clusternode(args) => Ok(exit_of_server(Node::Cluster(args).run())),
         };
         result.unwrap_or_else(|error| {
-            say(&format!("error: {error:#}"));
+            say(&format!("error: {}", with_causes(&error)));
             exit_of(&error)
         })
     }

@@ -21,7 +21,7 @@ use crate::consistency::Verdict;
 use crate::plan::mix;
 use crate::profile::Profile;
 use crate::subject::{Deployment, SubjectConfig, SubjectRequest, configure_at};
-use crate::ui::Ui;
+use crate::ui::{Ui, with_causes};
 
 mod calibrate;
 mod capacity;
@@ -254,7 +254,7 @@ impl ActiveRun {
     async fn calibrate(&mut self) {
         match calibrate::calibrate(self.folder.path(), self.spec.seed, &self.ui, &self.stop).await {
             Ok(calibration) => self.record.calibration = calibration,
-            Err(failure) => self.failures.push(format!("calibration: {failure:#}")),
+            Err(failure) => self.failures.push(format!("calibration: {}", with_causes(&failure))),
         }
     }
 

@@ -291,7 +291,6 @@ pub enum SettingsError {
         /// The subject's name.
         subject: String,
         /// The queue's error.
-        // The raw name keeps thiserror from returning it from `source()`: the message has it already.
-        r#source: QueueError,
+        source: QueueError,
     },
 }

@@ -14,6 +14,7 @@ use super::trial_process::TrialParams;
 use crate::capacity::{Bounds, Search, Verdict};
 use crate::profile::{Consumers, Model, Phase, Profile, RateShape};
 use crate::subject::SubjectRequest;
+use crate::ui::with_causes;
 use crate::units::{Rate, Span};
 
 /// What a search looks for, and how.
@@ -109,10 +110,11 @@ impl ActiveRun {
                         searches[at].take(probe, verdict, finished);
                     }
                     Err(failure) => {
-                        bar.fail(&format!("{failure:#}"));
+                        let failure = with_causes(&failure);
+                        bar.fail(&failure);
                         searches[at].failures += 1;
                         if searches[at].failures >= FAILURES_MAX {
-                            self.failures.push(format!("{} at {rate}/s: {failure:#}", request.name));
+                            self.failures.push(format!("{} at {rate}/s: {failure}", request.name));
                         }
                     }
                 }

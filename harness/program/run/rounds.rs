@@ -10,6 +10,7 @@ use super::ActiveRun;
 use super::trial_process::TrialParams;
 use crate::profile::Profile;
 use crate::subject::SubjectRequest;
+use crate::ui::with_causes;
 
 /// Upper bound on the rounds of `auto`, whatever the time budget.
 const ROUNDS_MAX: u32 = 100;
@@ -125,8 +126,9 @@ impl ActiveRun {
                 }
             }
             Err(failure) => {
-                bar.fail(&format!("{failure:#}"));
-                self.failures.push(format!("{} trial {}: {failure:#}", request.name, round + 1));
+                let failure = with_causes(&failure);
+                bar.fail(&failure);
+                self.failures.push(format!("{} trial {}: {failure}", request.name, round + 1));
             }
         }
         self.save()

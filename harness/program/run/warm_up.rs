@@ -13,6 +13,7 @@ use super::ActiveRun;
 use super::trial_process::TrialParams;
 use crate::profile::{Consumers, Model, Phase, Profile, RateShape};
 use crate::subject::SubjectRequest;
+use crate::ui::with_causes;
 use crate::units::Span;
 
 /// Time that the phases of a pass share. In a shorter pass, the new topic's start-up would dominate the p95.
@@ -105,7 +106,7 @@ impl ActiveRun {
                 }
                 Err(failure) => {
                     // The trials will hit the same failure and report it.
-                    bar.fail(&format!("{failure:#}"));
+                    bar.fail(&with_causes(&failure));
                     return None;
                 }
             }
