@@ -299,6 +299,16 @@ impl<Q: Queue> Queue for Composite<Q> {
         }
     }
 
+    /// Declares the group on every child. As with a subscription, one child that answers is enough.
+    async fn declare_group(&self, group: &str) -> Result<(), QueueError> {
+        let inner = &self.inner;
+        let declare =
+            |queue| tokio::time::timeout(inner.settings.answer_timeout, Q::declare_group(queue, group));
+        let results = join_all(inner.children.iter().map(|(_, queue)| declare(queue))).await;
+        let answered = results.into_iter().flatten().reduce(Result::or);
+        answered.unwrap_or_else(|| Err(inner.unreachable("no child declared the group in time")))
+    }
+
     /// Logical messages; `deduplicated` counts copies that were not delivered.
     fn statistics(&self) -> Statistics {
         let Inner { children, common, .. } = &*self.inner;

@@ -29,6 +29,7 @@ struct Child {
     queue: Memory<Message>,
     mode: Arc<AtomicU8>,
     unacknowledged: Unacknowledged,
+    declared: Arc<Mutex<Vec<String>>>,
 }
 
 impl std::fmt::Debug for Child {
@@ -50,7 +51,12 @@ impl Child {
     }
 
     fn open(config: MemoryConfig) -> Self {
-        Self { queue: Memory::open(config).unwrap(), mode: Arc::default(), unacknowledged: Arc::default() }
+        Self {
+            queue: Memory::open(config).unwrap(),
+            mode: Arc::default(),
+            unacknowledged: Arc::default(),
+            declared: Arc::default(),
+        }
     }
 
     fn set(&self, mode: u8) {
@@ -113,6 +119,14 @@ impl Queue for Child {
 
     async fn depth(&self) -> Result<Depth, QueueError> {
         self.queue.depth().await
+    }
+
+    async fn declare_group(&self, group: &str) -> Result<(), QueueError> {
+        if self.mode.load(Ordering::SeqCst) != UP {
+            return Err(QueueError::Failed { backend: "child", reason: "broken".to_owned() });
+        }
+        self.declared.lock().push(group.to_owned());
+        Ok(())
     }
 
     fn statistics(&self) -> Statistics {

@@ -146,3 +146,15 @@ async fn prefetch_bounds_what_a_subscriber_holds() {
     first.ack().await.unwrap();
     assert_eq!(subscriber.recv().await.unwrap().message().id.as_str(), "b");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_group_is_declared_on_every_child_that_answers() {
+    let ([first, second], queue, _producer) = setup(Strategy::BestEffort, [1, 1]).await;
+    queue.declare_group("both").await.unwrap();
+    first.set(FAILING);
+    queue.declare_group("one").await.unwrap();
+    second.set(FAILING);
+    queue.declare_group("none").await.unwrap_err();
+    assert_eq!(*first.declared.lock(), ["both"]);
+    assert_eq!(*second.declared.lock(), ["both", "one"]);
+}
