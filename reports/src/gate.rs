@@ -183,7 +183,7 @@ impl fmt::Display for GateResult {
         let Self { gate, subject, phase, metric, .. } = self;
         write!(f, "{sign} {gate}: {subject}.{phase}.{metric} is {value}, held against {limit}")?;
         if let Some(baseline) = &self.baseline {
-            write!(f, " ({} than the baseline", ratio::against(baseline.ratio))?;
+            write!(f, " ({} the baseline", ratio::compared_to(baseline.ratio))?;
             if let Some(ci95) = baseline.ci95 {
                 write!(f, ", 95 % interval {}", ratio::between(ci95))?;
             }

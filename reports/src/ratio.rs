@@ -76,6 +76,15 @@ pub(crate) fn against(ratio: f64) -> String {
     if side.is_empty() { amount } else { format!("{amount} {side}") }
 }
 
+/// The same before a noun: `20 % higher than`, `equal to`.
+pub(crate) fn compared_to(ratio: f64) -> String {
+    match side(ratio) {
+        (amount, "") if amount == "equal" => "equal to".to_owned(),
+        (amount, "") => format!("{amount} in"),
+        (amount, side) => format!("{amount} {side} than"),
+    }
+}
+
 /// The interval of such a ratio: `5 to 9 times lower`, `10 % lower to 30 % higher`.
 pub(crate) fn between([low, high]: [f64; 2]) -> String {
     if low <= 1.0 / UNINFORMATIVE_FACTOR && high >= UNINFORMATIVE_FACTOR {

@@ -23,8 +23,8 @@ pub(crate) use failover::{FailoverFigure, failover_median, failovers};
 pub(crate) use queuebench_numerics::bootstrap::{self, median};
 pub(crate) use recovery::{FaultRecovery, phase_of, recovery_after};
 
-pub(crate) use comparison::is_decided;
 pub use comparison::{AUTO, KEY_METRICS, NOISE_THRESHOLD};
+pub(crate) use comparison::{Rule, is_decided};
 pub use metric::{Direction, Metric, Unit};
 pub(crate) use run_comparison::ratio_across;
 pub use run_comparison::{RunComparison, compare_runs};

@@ -216,7 +216,7 @@ pub fn stored(root: &Path) -> Result<Stored, FolderError> {
     sort_by(&mut unreadable, Ord::cmp);
     let cache = Cache { version: CACHE_VERSION, runs };
     let same = known.runs.len() == cache.runs.len()
-        && found.iter().all(|(name, _, bytes, changed_ns)| is_known(name, *bytes, *changed_ns).is_some());
+        && cache.runs.iter().all(|(name, entry)| is_known(name, entry.bytes, entry.changed_ns).is_some());
     if !same && let Ok(json) = serde_json::to_vec(&cache) {
         // If this fails, the next listing is only slower.
         let _ = crate::folder::write_whole(&root.join(CACHE_FILE), &json);
@@ -293,8 +293,10 @@ mod tests {
         // A cached record is not read again unless it has changed.
         let cache =
             fs::read_to_string(root.path().join(CACHE_FILE)).unwrap().replace("nats wins", "kafka wins");
-        fs::write(root.path().join(CACHE_FILE), cache).unwrap();
+        fs::write(root.path().join(CACHE_FILE), cache + "\n").unwrap();
         assert_eq!(stored(root.path()).unwrap().runs[0].headline, "kafka wins.");
+        let cache = fs::read_to_string(root.path().join(CACHE_FILE)).unwrap();
+        assert!(cache.ends_with('\n'), "an unreadable run is no reason to write the cache again");
         let record = root.path().join("20261109-standard").join(RECORD_FILE);
         let changed = fs::read_to_string(&record).unwrap() + "\n";
         fs::write(&record, changed).unwrap();

@@ -159,7 +159,7 @@ fn push_wrapped(out: &mut String, width: usize, indent: &str, text: &str) {
 pub(crate) fn wrap(text: &str, width: usize, hanging: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in text.split_whitespace() {
-        let width = if lines.len() > 1 { width - hanging } else { width };
+        let width = if lines.len() > 1 { width.saturating_sub(hanging) } else { width };
         let line = lines.last_mut().expect("never empty");
         if !line.is_empty() && line.chars().count() + 1 + word.chars().count() > width {
             lines.push(word.to_owned());

@@ -160,6 +160,7 @@ fn no_line_of_a_terminal_is_wider_than_a_hundred_columns() {
         subject.durability = queuebench_reports::record::Durability::ProcessCrash;
     }
     run.skipped[0].reason = "a reason in many words ".repeat(20);
+    assert!(terminal::summary_within(&run, None, 1).contains("delivery:"), "any width will do");
     for (text, columns) in
         [(terminal::summary(&run, None), 100), (terminal::summary_within(&run, None, 60), 60)]
     {

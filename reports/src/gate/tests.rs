@@ -89,7 +89,9 @@ const NO_SLOWER: &str = "nats.steady-2k.response_p95_us <= 1.1x baseline";
 #[test]
 fn a_gate_against_a_baseline_fails_only_when_the_interval_excludes_the_bound() {
     let baseline = slower(1.0, 3);
-    assert_eq!(against(&baseline, &baseline, NO_SLOWER).outcome(), GateOutcome::Holds);
+    let same = against(&baseline, &baseline, NO_SLOWER);
+    assert_eq!(same.outcome(), GateOutcome::Holds);
+    assert!(same.to_string().contains("(equal to the baseline"), "{same}");
     let found = against(&baseline, &slower(1.12, 3), NO_SLOWER);
     assert_eq!(found.outcome(), GateOutcome::Holds, "trials differ by as much: {found}");
     let found = against(&baseline, &slower(1.5, 3), NO_SLOWER);

@@ -72,6 +72,14 @@ fn assert_sound(html: &str) {
 }
 
 #[test]
+fn the_pairs_name_the_rule_that_judged_them() {
+    let (mut run, histograms) = sample::run();
+    assert!(html(&run, &histograms).unwrap().contains("lies more than 5 % beyond equality"));
+    run.profile["trials"] = "auto".into();
+    assert!(html(&run, &histograms).unwrap().contains("lies beyond equality"));
+}
+
+#[test]
 fn a_report_is_one_sound_page() {
     let (run, histograms) = sample::run();
     let html = html(&run, &histograms).unwrap();

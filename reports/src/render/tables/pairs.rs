@@ -7,7 +7,7 @@ use crate::{
     palette::Palette,
     ratio,
     record::{ComparisonVerdict, Run, Subject},
-    statistics::Metric,
+    statistics::{Metric, Rule},
     words::{Counted, answer_columns, capitalized},
 };
 
@@ -16,6 +16,8 @@ use crate::{
 pub(in crate::render) struct Pairs {
     columns: Vec<Column>,
     rows: Vec<PairRow>,
+    /// Whether a verdict needs an interval beyond the noise threshold, and not only beyond equality.
+    has_threshold: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -56,7 +58,7 @@ pub(in crate::render) fn pairs(run: &Run, palette: &Palette) -> Pairs {
             brief: String::new(),
         })
         .collect();
-    Pairs { columns: heads, rows }
+    Pairs { has_threshold: Rule::of(run) == Rule::Fixed, columns: heads, rows }
 }
 
 fn pair_cell(run: &Run, a: &Subject, b: &Subject, metric: Metric, phase: &str) -> Option<PairCell> {
