@@ -276,9 +276,9 @@ impl KvClient {
             }
             match self.backup_of(seed, &unfinished).await {
                 Ok(()) => {
-                    let named = std::fs::rename(&unfinished, path);
-                    return named
-                        .map_err(|error| KvClientError::NoLeader(format!("{}: {error}", path.display())));
+                    let Err(error) = std::fs::rename(&unfinished, path) else { return Ok(()) };
+                    reason = format!("{}: {error}", path.display());
+                    break;
                 }
                 Err(error) => reason = format!("{seed}: {error}"),
             }

@@ -47,7 +47,7 @@ impl<M: Machine> Node<M> {
             Ok(Err(WriteError::Stopped(_))) => Err(WriteError::NotLeader(None)),
             Ok(answer) => answer,
             Err(error) => {
-                Err(WriteError::Unknown(format!("the write was forwarded to the leader:  {error}")))
+                Err(WriteError::Unknown(format!("the write was forwarded to the leader: {error}")))
             }
         }
     }
