@@ -28,7 +28,7 @@ use super::span::TraceSpan;
 use super::stream;
 use super::stream::frame::RequestFrame;
 use super::stream::server::{ResponseSender, StreamLimits, StreamService};
-use super::upstream::{CallError, SharedPermit, Upstream};
+use super::upstream::{SharedPermit, Upstream};
 use super::validation;
 use super::wire::{IngestRequest, unix_seconds, write_message};
 use queuebench_service::telemetry::metrics::Registry;
@@ -312,7 +312,7 @@ impl StreamService for Inner {
                 span.answered(response.status);
                 continue;
             };
-            let Some((lane, target)) = self.processor.lane() else {
+            let Some((client, target)) = self.processor.open_stream() else {
                 // No stream to the processor is open, so a separate task sends this request and waits for it.
                 drop(parsed);
                 let (inner, answers) = (Arc::clone(self), answers.clone());
@@ -327,13 +327,13 @@ impl StreamService for Inner {
             self.counters.received.increment();
             let id = new_id();
             let (inner, answers) = (Arc::clone(self), answers.clone());
-            let reply = Box::new(move |answer: Result<_, _>| {
-                target.record(answer.as_ref().err().map(|error| CallError::from(*error)).as_ref());
+            let callback = Box::new(move |answer: Result<_, _>| {
+                target.record(answer.as_ref().err());
                 let response = match answer {
                     Ok(stream::frame::AnswerFrame { status, retry_after_s, .. }) => {
                         Reply::of_processor(status, retry_after_s, &id)
                     }
-                    Err(error) => Reply::failed(u16::from(CallError::from(error).is_unsent())),
+                    Err(error) => Reply::failed(u16::from(error.is_unsent())),
                 };
                 inner.counters.record_message(response.outcome == RequestStatus::Success);
                 inner.count(&Method::POST, &response, started.elapsed());
@@ -341,7 +341,7 @@ impl StreamService for Inner {
                 span.answered(response.status);
                 drop(permit);
             });
-            lane.call(&request.context, |into| write(into, &id, &parsed), reply);
+            client.call(&request.context, |into| write(into, &id, &parsed), callback);
         }
     }
 }

@@ -9,6 +9,7 @@
 
 mod admission;
 pub mod breaker;
+mod call_error;
 pub mod config;
 mod context;
 pub mod embedded;

@@ -8,8 +8,8 @@
 //! Before a service stops, it sends a farewell frame, like HTTP/2's GOAWAY. The client then starts no new request, and
 //! the service still answers those already sent.
 
+pub(crate) mod client;
 pub(crate) mod frame;
-pub(crate) mod lane;
 pub(crate) mod outbox;
 pub(crate) mod pending;
 pub(crate) mod server;

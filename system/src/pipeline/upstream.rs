@@ -21,10 +21,11 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::admission::Permit;
+use super::call_error::CallError;
 use super::config::UpstreamConfig;
 use super::context::RequestContext;
+use super::stream::client::{StreamClient, connection_lost};
 use super::stream::frame::AnswerFrame;
-use super::stream::lane::{self, Lane, LaneError};
 use queuebench_service::telemetry::metrics::Registry;
 
 mod endpoint;
@@ -35,51 +36,6 @@ use endpoint::Endpoint;
 use plain::PlainClient;
 pub(crate) use target::Target;
 use target::Transport;
-
-/// Why a call has no answer.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum CallError {
-    #[error("upstream URL cannot be parsed")]
-    InvalidUrl,
-    #[error("upstream URL has no http:// host")]
-    UnusableUrl,
-    #[error("circuit breaker is open for {0:?}")]
-    BreakerOpen(Duration),
-    #[error("cannot connect: {0}")]
-    Unreachable(String),
-    #[error("no answer in time")]
-    TimedOut,
-    #[error("connection lost: {0}")]
-    Lost(String),
-    #[error("too many calls without an answer")]
-    Busy,
-}
-
-impl CallError {
-    /// Whether nothing was sent, so that another address may be tried, or the same one later.
-    pub(crate) fn is_unsent(&self) -> bool {
-        matches!(self, Self::BreakerOpen(_) | Self::Unreachable(_) | Self::Busy)
-    }
-
-    /// How long to wait before a retry.
-    pub(crate) fn retry_after(&self) -> Duration {
-        match self {
-            Self::BreakerOpen(wait) => *wait,
-            _ => Duration::from_secs(1),
-        }
-    }
-}
-
-impl From<LaneError> for CallError {
-    fn from(error: LaneError) -> Self {
-        match error {
-            LaneError::TimedOut => Self::TimedOut,
-            LaneError::Lost => Self::Lost(error.to_string()),
-            LaneError::Closed => Self::Unreachable(error.to_string()),
-            LaneError::Busy => Self::Busy,
-        }
-    }
-}
 
 /// What the next service answered to a posted body.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -146,10 +102,10 @@ impl Upstream {
 
     /// The fast path: returns an open stream whose breaker admits a call, without waiting. Addresses that it skips for
     /// lack of a stream are connected in the background.
-    pub(crate) fn lane(&self) -> Option<(Arc<Lane>, Arc<Target>)> {
+    pub(crate) fn open_stream(&self) -> Option<(Arc<StreamClient>, Arc<Target>)> {
         let targets = self.targets.load();
-        let found = self.rotation(&targets).find_map(|target| match target.open_lane() {
-            Some(lane) => target.admit().is_ok().then(|| (lane, Arc::clone(target))),
+        let found = self.rotation(&targets).find_map(|target| match target.open_stream() {
+            Some(stream) => target.admit().is_ok().then(|| (stream, Arc::clone(target))),
             None => {
                 // A single address is connected by the call that needs it.
                 if targets.len() > 1 {
@@ -171,11 +127,11 @@ impl Upstream {
         }
         let (target, until) = (Arc::clone(target), self.deadline());
         self.tasks.spawn(async move {
-            let watched = target.watch();
-            match target.link(until).await {
-                // `connect` has already reported a response to the breaker.
-                Ok(_) => {}
-                Err(error) => watched.record(Some(&error)),
+            let cancelled = target.report_if_cancelled();
+            // `connect` has already reported a response to the breaker.
+            if let Err(error) = target.transport(until).await {
+                cancelled.disarm();
+                target.record(Some(&error));
             }
         });
     }
@@ -223,9 +179,9 @@ impl Upstream {
         deadline: Instant,
     ) -> Result<UpstreamResponse, CallError> {
         if let Some(context) = streamed
-            && let Some((lane, target)) = self.lane()
+            && let Some((stream, target)) = self.open_stream()
         {
-            return over(&lane, target, context, body, permit, deadline).await;
+            return send_over(&stream, target, context, body, permit, deadline).await;
         }
         let (targets, mut last) = (self.targets.load_full(), CallError::InvalidUrl);
         for target in self.rotation(&targets) {
@@ -247,19 +203,19 @@ impl Upstream {
         permit: SharedPermit,
         deadline: Instant,
     ) -> Result<UpstreamResponse, CallError> {
-        let watched = target.watch();
-        let linked = match streamed {
+        let cancelled = target.report_if_cancelled();
+        let admitted = match streamed {
             None => target.admit().map(|()| None),
             Some(context) => {
-                let link = tokio::time::timeout_at(deadline, target.link(deadline)).await;
-                link.unwrap_or(Err(CallError::TimedOut)).map(|link| Some((link, context)))
+                let transport = tokio::time::timeout_at(deadline, target.transport(deadline)).await;
+                transport.unwrap_or(Err(CallError::TimedOut)).map(|transport| Some((transport, context)))
             }
         };
-        if let Ok(Some((Transport::Stream(lane), context))) = linked {
-            watched.hand_over();
-            return over(&lane, Arc::clone(target), context, body, permit, deadline).await;
+        if let Ok(Some((Transport::Stream(stream), context))) = admitted {
+            cancelled.disarm();
+            return send_over(&stream, Arc::clone(target), context, body, permit, deadline).await;
         }
-        let request = linked.and_then(|_| {
+        let request = admitted.and_then(|_| {
             let (method, path, headers) = head();
             target.request(method, &path, headers, body)
         });
@@ -267,7 +223,8 @@ impl Upstream {
             Ok(request) => self.plain.send(request, deadline).await,
             Err(error) => Err(error),
         };
-        watched.record(answer.as_ref().err());
+        cancelled.disarm();
+        target.record(answer.as_ref().err());
         answer.map(UpstreamResponse::Plain)
     }
 
@@ -284,34 +241,32 @@ impl Upstream {
 
     /// Succeeds if any address has ever responded to a health probe, with any status. Otherwise returns the last error.
     pub(crate) async fn has_ever_responded(&self, limit: Duration) -> Result<(), String> {
-        if self.has_responded.load(Ordering::Relaxed) {
-            return Ok(());
+        if !self.has_responded.load(Ordering::Relaxed) {
+            self.probe_any("/health", limit, |_| true).await?;
+            self.has_responded.store(true, Ordering::Relaxed);
         }
-        let (targets, deadline) = (self.targets.load_full(), Instant::now() + limit);
-        let mut answers: FuturesUnordered<_> =
-            targets.iter().map(|target| self.probe(target, "/health", deadline)).collect();
-        let mut reason = String::new();
-        while let Some(answer) = answers.next().await {
-            match answer {
-                Ok(_) => {
-                    self.has_responded.store(true, Ordering::Relaxed);
-                    return Ok(());
-                }
-                Err(error) => reason = format!("{}: {error}", self.service),
-            }
-        }
-        Err(reason)
+        Ok(())
     }
 
     /// Succeeds if any address is ready. Otherwise returns the last reason.
     pub(crate) async fn ready(&self, limit: Duration) -> Result<(), String> {
+        self.probe_any("/ready", limit, |status| status == StatusCode::OK).await
+    }
+
+    /// Probes all addresses at once, until one responds with a status that `passes`.
+    async fn probe_any(
+        &self,
+        path: &'static str,
+        limit: Duration,
+        passes: fn(StatusCode) -> bool,
+    ) -> Result<(), String> {
         let (targets, deadline) = (self.targets.load_full(), Instant::now() + limit);
         let mut answers: FuturesUnordered<_> =
-            targets.iter().map(|target| self.probe(target, "/ready", deadline)).collect();
+            targets.iter().map(|target| self.probe(target, path, deadline)).collect();
         let mut reason = String::new();
         while let Some(answer) = answers.next().await {
             reason = match answer {
-                Ok((StatusCode::OK, _)) => return Ok(()),
+                Ok((status, _)) if passes(status) => return Ok(()),
                 Ok((status, _)) => format!("{} answered {status}", self.service),
                 Err(error) => format!("{}: {error}", self.service),
             };
@@ -334,7 +289,8 @@ impl Upstream {
 
     /// Every address once, beginning with the one whose turn it is.
     fn rotation<'t>(&self, targets: &'t [Arc<Target>]) -> impl Iterator<Item = &'t Arc<Target>> + use<'t> {
-        beginning_at(self.next.fetch_add(1, Ordering::Relaxed), targets)
+        let start = self.next.fetch_add(1, Ordering::Relaxed);
+        (0..targets.len()).map(move |offset| &targets[start.wrapping_add(offset) % targets.len()])
     }
 
     /// Closes the streams. Pending calls have until `deadline` to get their responses.
@@ -344,10 +300,6 @@ impl Upstream {
         // Remaining tasks end with the runtime, and each of their calls has its own timeout.
         let _ = tokio::time::timeout_at(deadline, self.tasks.wait()).await;
     }
-}
-
-fn beginning_at(start: usize, targets: &[Arc<Target>]) -> impl Iterator<Item = &Arc<Target>> {
-    (0..targets.len()).map(move |offset| &targets[start.wrapping_add(offset) % targets.len()])
 }
 
 /// Resolves the hosts periodically until the upstream is dropped.
@@ -367,20 +319,25 @@ async fn look_up(upstream: Weak<Upstream>, every: Duration) {
 
 /// Sends a body over a stream. Reports the outcome to the breaker and holds `permit` until then, even if the caller
 /// cancels.
-async fn over(
-    lane: &Lane,
+async fn send_over(
+    stream: &StreamClient,
     target: Arc<Target>,
     context: &RequestContext,
     body: Bytes,
     permit: SharedPermit,
     deadline: Instant,
 ) -> Result<UpstreamResponse, CallError> {
-    let ended = move |answer: &Result<AnswerFrame, LaneError>| {
-        target.record(answer.as_ref().err().map(|error| CallError::from(*error)).as_ref());
+    let (sender, receiver) = tokio::sync::oneshot::channel();
+    let callback = Box::new(move |answer: Result<AnswerFrame, CallError>| {
+        target.record(answer.as_ref().err());
         drop(permit);
-    };
-    let answer = tokio::time::timeout_at(deadline, lane::call(lane, context, body, ended)).await;
-    let AnswerFrame { status, retry_after_s, body, .. } = answer.unwrap_or(Err(LaneError::TimedOut))?;
+        // Fails only if the caller has gone.
+        let _ = sender.send(answer);
+    });
+    // The closure drops the body once it is copied into the outbox, so a pending call holds no second copy.
+    stream.call(context, move |into| into.extend_from_slice(&body), callback);
+    let answer = tokio::time::timeout_at(deadline, receiver).await.map_err(|_| CallError::TimedOut)?;
+    let AnswerFrame { status, retry_after_s, body, .. } = answer.map_err(|_| connection_lost())??;
     Ok(UpstreamResponse::OverStream(PostResponse { status, retry_after_s, body }))
 }
 

@@ -12,13 +12,14 @@ use hyper::body::Incoming;
 use super::counters::UpstreamCounters;
 use super::route::{API_INGEST, Route};
 use super::{Inner, fits_a_stream, headers};
+use crate::call_error::CallError;
 use crate::context::RequestContext;
 use crate::http::abandoned::Abandoned;
 use crate::http::body::{self, BodyError};
 use crate::http::listener::OverTls;
 use crate::http::respond::{self, HttpResponse, X_REQUEST_ID};
 use crate::span::TraceSpan;
-use crate::upstream::{CallError, PostResponse, UpstreamResponse};
+use crate::upstream::{PostResponse, UpstreamResponse};
 
 /// The suffix of a success response on the route whose clients expect a `message` field.
 const MESSAGE: &[u8] = b",\"message\":\"Data ingested successfully\"}";

@@ -13,8 +13,9 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::{Inner, merge_stats};
+use crate::call_error::CallError;
 use crate::http::respond::{self, HttpResponse};
-use crate::upstream::{CallError, Upstream};
+use crate::upstream::Upstream;
 
 const LIMIT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(100);

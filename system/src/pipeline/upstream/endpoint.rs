@@ -7,12 +7,12 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use http::Uri;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::target::{Base, Target};
+use crate::call_error::CallError;
 use crate::config::UpstreamConfig;
 use queuebench_service::telemetry::metrics::{Counter, Registry};
 
@@ -23,7 +23,7 @@ const MAX_ADDRESSES: usize = 64;
 pub(super) struct Endpoint {
     service: &'static str,
     url: String,
-    base: Base,
+    base: Result<Base, CallError>,
     /// The host, unless it is an IP address.
     name: Option<String>,
     targets: Mutex<Vec<Arc<Target>>>,
@@ -43,14 +43,15 @@ impl Endpoint {
         tasks: &TaskTracker,
         stop: &CancellationToken,
     ) -> Arc<Self> {
-        let base = Base::of(url);
-        if let Base::Invalid | Base::Unusable = base {
+        let base = Base::parse(url);
+        if base.is_err() {
             tracing::warn!(service, url, "upstream URL cannot be used");
         }
+        let host = base.as_ref().ok().map(Base::host);
         let labels = [("service", service), ("target", url)];
         let endpoint = Arc::new(Self {
             service,
-            name: base.host().filter(|host| host.parse::<IpAddr>().is_err()).map(str::to_owned),
+            name: host.filter(|host| host.parse::<IpAddr>().is_err()).map(str::to_owned),
             base,
             url: url.to_owned(),
             targets: Mutex::default(),
@@ -123,29 +124,6 @@ fn wanted(mut found: Vec<IpAddr>) -> Vec<Option<IpAddr>> {
     let mut several = if six.len() > four.len() { six } else { four };
     several.truncate(MAX_ADDRESSES);
     if several.len() < 2 { vec![None] } else { several.into_iter().map(Some).collect() }
-}
-
-impl Base {
-    fn of(url: &str) -> Self {
-        match url.parse::<Uri>() {
-            Err(_) => Self::Invalid,
-            Ok(uri) => match (uri.scheme_str(), uri.authority()) {
-                (Some("http"), Some(authority)) => Self::Usable {
-                    authority: authority.clone(),
-                    prefix: uri.path().trim_end_matches('/').to_owned(),
-                },
-                _ => Self::Unusable,
-            },
-        }
-    }
-
-    /// Without the brackets of an IPv6 address.
-    pub(super) fn host(&self) -> Option<&str> {
-        match self {
-            Self::Usable { authority, .. } => Some(authority.host().trim_matches(['[', ']'])),
-            Self::Unusable | Self::Invalid => None,
-        }
-    }
 }
 
 #[cfg(test)]

@@ -17,7 +17,8 @@ use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use tokio::time::Instant;
 
-use super::{CallError, PlainRequest};
+use super::PlainRequest;
+use crate::call_error::CallError;
 use crate::config::{Resolver, UpstreamConfig};
 
 /// Largest answer that is taken.

@@ -17,11 +17,13 @@ use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-use super::{CallError, PlainRequest};
+use super::PlainRequest;
 use crate::breaker::SharedBreaker;
-use crate::config::{Resolver, UpstreamConfig};
+use crate::call_error::CallError;
+use crate::config::UpstreamConfig;
+use crate::http::abandoned::Abandoned;
 use crate::stream;
-use crate::stream::lane::Lane;
+use crate::stream::client::StreamClient;
 use queuebench_service::telemetry::metrics::Counter;
 
 /// How long to use plain HTTP after a declined upgrade before trying the upgrade again.
@@ -36,37 +38,50 @@ const WRITE_LIMIT: Duration = Duration::from_secs(10);
 /// The transport currently used for an address.
 #[derive(Clone, Debug)]
 pub(super) enum Transport {
-    Stream(Arc<Lane>),
+    Stream(Arc<StreamClient>),
     Plain,
 }
 
 /// A parsed base URL.
 #[derive(Clone, Debug)]
-pub(super) enum Base {
-    Usable {
-        authority: Authority,
-        prefix: String,
-    },
-    /// Parses, but is not an `http://` URL with a host.
-    Unusable,
-    Invalid,
+pub(super) struct Base {
+    authority: Authority,
+    prefix: String,
+}
+
+impl Base {
+    /// Accepts only an `http://` URL with a host.
+    pub(super) fn parse(url: &str) -> Result<Self, CallError> {
+        let uri: Uri = url.parse().map_err(|_| CallError::InvalidUrl)?;
+        let (Some("http"), Some(authority)) = (uri.scheme_str(), uri.authority()) else {
+            return Err(CallError::UnusableUrl);
+        };
+        Ok(Self { authority: authority.clone(), prefix: uri.path().trim_end_matches('/').to_owned() })
+    }
+
+    /// Without the brackets of an IPv6 address.
+    pub(super) fn host(&self) -> &str {
+        self.authority.host().trim_matches(['[', ']'])
+    }
+
+    fn port(&self) -> u16 {
+        self.authority.port_u16().unwrap_or(80)
+    }
 }
 
 /// One address.
 #[derive(Debug)]
 pub(crate) struct Target {
-    base: Base,
+    /// If the URL cannot be used, every call fails with its error.
+    base: Result<Base, CallError>,
     /// The resolved address. `None` connects by host name to any address that is reachable.
     address: Option<IpAddr>,
     breaker: SharedBreaker,
-    link: Mutex<Option<(Transport, Instant)>>,
+    transport: Mutex<Option<(Transport, Instant)>>,
     connecting: tokio::sync::Mutex<Option<(Instant, CallError)>>,
-    timeout: Duration,
-    connect_timeout: Duration,
-    always_plain: bool,
+    config: UpstreamConfig,
     /// When it was last connected in the background.
     last_try: Mutex<Option<Instant>>,
-    resolver: Resolver,
     tasks: TaskTracker,
     stop: CancellationToken,
     /// Cancels `stop` on drop, so the stream closes once the address is removed and no call uses it.
@@ -77,7 +92,7 @@ impl Target {
     /// `name` is for the log. `stop` must not be shared, because dropping the target cancels it.
     pub(super) fn new(
         name: String,
-        base: Base,
+        base: Result<Base, CallError>,
         address: Option<IpAddr>,
         config: &UpstreamConfig,
         opened: Counter,
@@ -88,13 +103,10 @@ impl Target {
             base,
             address,
             breaker: SharedBreaker::new(name, config.breaker(), config.timeout(), opened),
-            link: Mutex::new(None),
+            transport: Mutex::new(None),
             connecting: tokio::sync::Mutex::new(None),
-            timeout: config.timeout(),
-            connect_timeout: config.connect_timeout(),
-            always_plain: config.plain,
+            config: config.clone(),
             last_try: Mutex::new(None),
-            resolver: config.resolver.clone(),
             tasks,
             _in_use: stop.clone().drop_guard(),
             stop,
@@ -127,15 +139,16 @@ impl Target {
         }
     }
 
-    /// Tracks a call until its outcome is [recorded](BreakerCall::record). An earlier drop counts as a cancelled call.
-    pub(super) fn watch(self: &Arc<Self>) -> BreakerCall {
-        BreakerCall { target: Some(Arc::clone(self)), since: Instant::now() }
+    /// A guard that reports a cancelled call to the breaker, unless it is disarmed.
+    pub(super) fn report_if_cancelled(&self) -> Abandoned<impl FnOnce() + Send> {
+        let started = Instant::now();
+        Abandoned::new(move || self.breaker.abandoned(started.elapsed()))
     }
 
     /// The stream, if it is open.
-    pub(super) fn open_lane(&self) -> Option<Arc<Lane>> {
-        match &*self.link.lock() {
-            Some((Transport::Stream(lane), _)) if lane.is_open() => Some(Arc::clone(lane)),
+    pub(super) fn open_stream(&self) -> Option<Arc<StreamClient>> {
+        match &*self.transport.lock() {
+            Some((Transport::Stream(client), _)) if client.is_open() => Some(Arc::clone(client)),
             _ => None,
         }
     }
@@ -154,15 +167,15 @@ impl Target {
     }
 
     /// Returns the current transport, or connects.
-    pub(super) async fn link(&self, deadline: Instant) -> Result<Transport, CallError> {
+    pub(super) async fn transport(&self, deadline: Instant) -> Result<Transport, CallError> {
         self.admit()?;
-        if let Some(link) = self.current() {
-            return Ok(link);
+        if let Some(transport) = self.current() {
+            return Ok(transport);
         }
         let asked = Instant::now();
         let mut last_failure = self.connecting.lock().await;
-        if let Some(link) = self.current() {
-            return Ok(link);
+        if let Some(transport) = self.current() {
+            return Ok(transport);
         }
         // A request that waited while an attempt failed shares that failure instead of repeating it.
         if let Some((at, error)) = &*last_failure
@@ -171,10 +184,10 @@ impl Target {
             return Err(error.clone());
         }
         match self.connect(deadline).await {
-            Ok(link) => {
-                *self.link.lock() = Some((link.clone(), Instant::now()));
+            Ok(transport) => {
+                *self.transport.lock() = Some((transport.clone(), Instant::now()));
                 *last_failure = None;
-                Ok(link)
+                Ok(transport)
             }
             Err(error) => {
                 *last_failure = Some((Instant::now(), error.clone()));
@@ -184,20 +197,22 @@ impl Target {
     }
 
     fn current(&self) -> Option<Transport> {
-        if self.always_plain {
+        if self.config.plain {
             return Some(Transport::Plain);
         }
-        match &*self.link.lock() {
-            Some((Transport::Stream(lane), _)) if lane.is_open() => Some(Transport::Stream(Arc::clone(lane))),
+        match &*self.transport.lock() {
+            Some((Transport::Stream(client), _)) if client.is_open() => {
+                Some(Transport::Stream(Arc::clone(client)))
+            }
             Some((Transport::Plain, since)) if since.elapsed() < PLAIN_FOR => Some(Transport::Plain),
             _ => None,
         }
     }
 
     async fn connect(&self, deadline: Instant) -> Result<Transport, CallError> {
-        let (authority, prefix) = self.usable()?;
-        let until = deadline.min(Instant::now() + self.connect_timeout);
-        let connecting = async { TcpStream::connect(&self.addresses(authority).await?[..]).await };
+        let base = self.base.as_ref().map_err(CallError::clone)?;
+        let until = deadline.min(Instant::now() + self.config.connect_timeout());
+        let connecting = async { TcpStream::connect(&self.addresses(base).await?[..]).await };
         let stream = tokio::time::timeout_at(until, connecting)
             .await
             .map_err(|_| CallError::Unreachable("no connection in time".into()))?
@@ -205,14 +220,14 @@ impl Target {
         // Frames are written whole; waiting to fill a packet would only add delay.
         let _ = stream.set_nodelay(true);
         let until = deadline.min(Instant::now() + HANDSHAKE);
-        match tokio::time::timeout_at(until, handshake(stream, authority, prefix)).await {
+        match tokio::time::timeout_at(until, handshake(stream, base)).await {
             Ok(Ok(Some(upgraded))) => {
                 self.breaker.answered();
-                let lane = Lane::new(self.timeout);
+                let client = StreamClient::new(self.config.timeout());
                 let (reader, writer) = tokio::io::split(TokioIo::new(upgraded));
-                let running = Arc::clone(&lane).run(reader, writer, WRITE_LIMIT, self.stop.clone());
+                let running = Arc::clone(&client).run(reader, writer, WRITE_LIMIT, self.stop.clone());
                 self.tasks.spawn(running);
-                Ok(Transport::Stream(lane))
+                Ok(Transport::Stream(client))
             }
             Ok(Ok(None)) => {
                 self.breaker.answered();
@@ -224,22 +239,13 @@ impl Target {
     }
 
     /// The socket addresses to try, in order.
-    async fn addresses(&self, authority: &Authority) -> io::Result<Vec<SocketAddr>> {
-        let host = self.base.host().unwrap_or_default();
+    async fn addresses(&self, base: &Base) -> io::Result<Vec<SocketAddr>> {
+        let host = base.host();
         let addresses = match self.address.or_else(|| host.parse().ok()) {
             Some(address) => vec![address],
-            None => self.resolver.resolve(host).await?,
+            None => self.config.resolver.resolve(host).await?,
         };
-        let port = port(authority);
-        Ok(addresses.into_iter().map(|address| SocketAddr::new(address, port)).collect())
-    }
-
-    fn usable(&self) -> Result<(&Authority, &str), CallError> {
-        match &self.base {
-            Base::Usable { authority, prefix } => Ok((authority, prefix)),
-            Base::Unusable => Err(CallError::UnusableUrl),
-            Base::Invalid => Err(CallError::InvalidUrl),
-        }
+        Ok(addresses.into_iter().map(|address| SocketAddr::new(address, base.port())).collect())
     }
 
     /// A request to `path` on it.
@@ -250,22 +256,22 @@ impl Target {
         mut headers: HeaderMap,
         body: Bytes,
     ) -> Result<PlainRequest, CallError> {
-        let (authority, prefix) = self.usable()?;
+        let base = self.base.as_ref().map_err(CallError::clone)?;
         headers.remove(HOST);
         let reached_at = match self.address {
-            None => authority.clone(),
+            None => base.authority.clone(),
             Some(address) => {
-                if let Ok(host) = HeaderValue::from_str(authority.as_str()) {
+                if let Ok(host) = HeaderValue::from_str(base.authority.as_str()) {
                     headers.insert(HOST, host);
                 }
-                let address = SocketAddr::new(address, port(authority)).to_string();
+                let address = SocketAddr::new(address, base.port()).to_string();
                 Authority::try_from(address).map_err(|_| CallError::UnusableUrl)?
             }
         };
         let uri = Uri::builder()
             .scheme("http")
             .authority(reached_at)
-            .path_and_query(format!("{prefix}{path}"))
+            .path_and_query(format!("{}{path}", base.prefix))
             .build()
             .map_err(|_| CallError::UnusableUrl)?;
         let mut request = Request::new(Full::new(body));
@@ -276,48 +282,15 @@ impl Target {
     }
 }
 
-/// A call whose outcome must be reported to the breaker.
-#[derive(Debug)]
-pub(super) struct BreakerCall {
-    target: Option<Arc<Target>>,
-    since: Instant,
-}
-
-impl BreakerCall {
-    pub(super) fn record(mut self, failure: Option<&CallError>) {
-        if let Some(target) = self.target.take() {
-            target.record(failure);
-        }
-    }
-
-    /// Stops tracking, because other code reports the outcome.
-    pub(super) fn hand_over(mut self) {
-        self.target = None;
-    }
-}
-
-impl Drop for BreakerCall {
-    fn drop(&mut self) {
-        if let Some(target) = &self.target {
-            target.breaker.abandoned(self.since.elapsed());
-        }
-    }
-}
-
-fn port(authority: &Authority) -> u16 {
-    authority.port_u16().unwrap_or(80)
-}
-
 /// Requests the upgrade to a stream. Returns `None` if the service declines.
 async fn handshake(
     stream: TcpStream,
-    authority: &Authority,
-    prefix: &str,
+    base: &Base,
 ) -> Result<Option<hyper::upgrade::Upgraded>, Box<dyn std::error::Error + Send + Sync>> {
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     let request = Request::builder()
-        .uri(format!("{prefix}{}", stream::PATH))
-        .header(HOST, authority.as_str())
+        .uri(format!("{}{}", base.prefix, stream::PATH))
+        .header(HOST, base.authority.as_str())
         .header(CONNECTION, HeaderValue::from_static("upgrade"))
         .header(UPGRADE, HeaderValue::from_static(stream::PROTOCOL))
         .body(Empty::<Bytes>::new())?;

@@ -8,7 +8,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tokio::time::Instant;
@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::frame::{self, AnswerFrame, FAREWELL};
 use super::outbox::Outbox;
 use super::pending::Pending;
+use crate::call_error::CallError;
 use crate::context::RequestContext;
 
 /// Calls without an answer on one connection.
@@ -26,38 +27,25 @@ const SWEEP: Duration = Duration::from_millis(50);
 /// Answers are small; a larger one is a broken peer.
 const MAX_ANSWER_BYTES: usize = 1 << 20;
 
-/// Why a call got no response. The peer may still have executed a request that was sent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum LaneError {
-    #[error("no answer in time")]
-    TimedOut,
-    #[error("connection lost")]
-    Lost,
-    #[error("the connection closed before the request was sent")]
-    Closed,
-    #[error("too many calls without an answer")]
-    Busy,
-}
-
 /// Callback for the outcome of one call.
-pub(crate) type Reply = Box<dyn FnOnce(Result<AnswerFrame, LaneError>) + Send>;
+pub(crate) type Callback = Box<dyn FnOnce(Result<AnswerFrame, CallError>) + Send>;
 
-/// One stream.
-pub(crate) struct Lane {
+/// The client of one stream.
+pub(crate) struct StreamClient {
     outbox: Outbox,
-    pending: Mutex<Pending<Reply>>,
+    pending: Mutex<Pending<Callback>>,
     timeout: Duration,
     /// Cancelled once no new call may start: the peer sent its farewell, or the connection closed.
     closed: CancellationToken,
 }
 
-impl std::fmt::Debug for Lane {
+impl std::fmt::Debug for StreamClient {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Lane").field("pending", &self.pending.lock().len()).finish_non_exhaustive()
+        f.debug_struct("StreamClient").field("pending", &self.pending.lock().len()).finish_non_exhaustive()
     }
 }
 
-impl Lane {
+impl StreamClient {
     pub(crate) fn new(timeout: Duration) -> Arc<Self> {
         Arc::new(Self {
             outbox: Outbox::default(),
@@ -72,17 +60,19 @@ impl Lane {
         !self.closed.is_cancelled()
     }
 
-    /// Sends one request; `reply` is called exactly once, possibly before this returns.
-    pub(crate) fn call(&self, context: &RequestContext, body: impl FnOnce(&mut Vec<u8>), reply: Reply) {
-        let number = self.pending.lock().insert(Instant::now() + self.timeout, reply);
+    /// Sends one request; `callback` is called exactly once, possibly before this returns.
+    pub(crate) fn call(&self, context: &RequestContext, body: impl FnOnce(&mut Vec<u8>), callback: Callback) {
+        let number = self.pending.lock().insert(Instant::now() + self.timeout, callback);
         let number = match number {
             Ok(number) => number,
-            Err(reply) => return reply(Err(LaneError::Busy)),
+            Err(callback) => return callback(Err(CallError::Busy)),
         };
         let sent =
             self.is_open() && self.outbox.push(|into| frame::write_request(into, number, context, body));
-        if !sent && let Some(reply) = self.take(number) {
-            reply(Err(LaneError::Closed));
+        if !sent && let Some(callback) = self.take(number) {
+            callback(Err(CallError::Unreachable(
+                "the connection closed before the request was sent".to_owned(),
+            )));
         }
     }
 
@@ -106,8 +96,8 @@ impl Lane {
         self.closed.cancel();
         self.outbox.abandon();
         let waiting = self.pending.lock().clear();
-        for reply in waiting {
-            reply(Err(LaneError::Lost));
+        for callback in waiting {
+            callback(Err(connection_lost()));
         }
     }
 
@@ -115,7 +105,7 @@ impl Lane {
         let mut buffer = BytesMut::with_capacity(16 * 1024);
         let mut sweep = tokio::time::interval(SWEEP);
         sweep.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut last_reply = Instant::now();
+        let mut last_response = Instant::now();
         loop {
             tokio::select! {
                 read = reader.read_buf(&mut buffer) => {
@@ -127,14 +117,14 @@ impl Lane {
                     {
                         self.answered(answer);
                     }
-                    last_reply = Instant::now();
+                    last_response = Instant::now();
                 }
                 _ = sweep.tick() => {
                     let now = Instant::now();
                     let expired = self.pending.lock().expire(now);
-                    let silent = !expired.is_empty() && now - last_reply >= self.timeout;
-                    for reply in expired {
-                        reply(Err(LaneError::TimedOut));
+                    let silent = !expired.is_empty() && now - last_response >= self.timeout;
+                    for callback in expired {
+                        callback(Err(CallError::TimedOut));
                     }
                     if silent {
                         return Err(io::ErrorKind::TimedOut.into());
@@ -151,46 +141,32 @@ impl Lane {
     fn answered(&self, answer: AnswerFrame) {
         if answer.id == FAREWELL {
             self.closed.cancel();
-        } else if let Some(reply) = self.take(answer.id) {
-            reply(Ok(answer));
+        } else if let Some(callback) = self.take(answer.id) {
+            callback(Ok(answer));
         }
     }
 
-    fn take(&self, number: u64) -> Option<Reply> {
+    fn take(&self, number: u64) -> Option<Callback> {
         self.pending.lock().take(number)
     }
 }
 
-/// Sends a request and awaits its response. `ended` always gets the outcome, even if this future is dropped.
-pub(crate) async fn call(
-    lane: &Lane,
-    context: &RequestContext,
-    body: Bytes,
-    ended: impl FnOnce(&Result<AnswerFrame, LaneError>) + Send + 'static,
-) -> Result<AnswerFrame, LaneError> {
-    let (sender, receiver) = tokio::sync::oneshot::channel();
-    let reply: Reply = Box::new(move |answer| {
-        ended(&answer);
-        // Fails only if the caller has gone.
-        let _ = sender.send(answer);
-    });
-    // The closure drops the body once it is copied into the outbox, so a pending call holds no second copy.
-    lane.call(context, move |into| into.extend_from_slice(&body), reply);
-    receiver.await.unwrap_or(Err(LaneError::Lost))
+/// The failure of a call that was pending when its connection closed.
+pub(crate) fn connection_lost() -> CallError {
+    CallError::Lost("connection lost".to_owned())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::upstream::CallError;
 
     #[tokio::test]
     async fn a_call_that_finds_the_connection_closed_may_be_retried() {
-        let lane = Lane::new(Duration::from_secs(1));
-        lane.closed.cancel();
+        let client = StreamClient::new(Duration::from_secs(1));
+        client.closed.cancel();
         let (sender, outcome) = tokio::sync::oneshot::channel();
         let context = RequestContext::of_headers(&http::HeaderMap::new());
-        lane.call(&context, |_| {}, Box::new(|result| sender.send(result.err()).unwrap()));
-        assert!(CallError::from(outcome.await.unwrap().unwrap()).is_unsent());
+        client.call(&context, |_| {}, Box::new(|result| sender.send(result.err()).unwrap()));
+        assert!(outcome.await.unwrap().unwrap().is_unsent());
     }
 }
