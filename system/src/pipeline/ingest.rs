@@ -9,7 +9,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
 use tokio::time::Instant;
@@ -22,7 +21,7 @@ use super::http::abandoned::{self, Abandoned};
 use super::http::body::{self, BodyError};
 use super::http::listener::{self, HttpApi, Lifecycle};
 use super::http::metrics::{RequestMetrics, UNMATCHED};
-use super::http::respond::{self, HttpResponse, X_REQUEST_ID};
+use super::http::respond::{self, HttpResponse, Reply, X_REQUEST_ID};
 use super::http::{cannot_listen, service_metrics};
 use super::span::TraceSpan;
 use super::stream;
@@ -35,7 +34,7 @@ use queuebench_service::telemetry::metrics::Registry;
 
 mod counters;
 
-use counters::{Counters, RequestStatus};
+use counters::Counters;
 
 const ROUTE: &str = "/ingest";
 
@@ -94,50 +93,23 @@ impl Ingest {
     }
 }
 
-/// The response to an ingest request.
-struct Reply {
-    status: StatusCode,
-    retry_after_s: u16,
-    body: Bytes,
-    outcome: RequestStatus,
+fn accepted(id: &Id) -> Reply {
+    let body = [&b"{\"messageId\":\""[..], id, b"\",\"status\":\"accepted\"}"].concat();
+    Reply { status: StatusCode::OK, retry_after_s: 0, body: body.into() }
 }
 
-impl Reply {
-    fn accepted(id: &[u8]) -> Self {
-        let mut body = Vec::with_capacity(75);
-        body.extend_from_slice(b"{\"messageId\":\"");
-        body.extend_from_slice(id);
-        body.extend_from_slice(b"\",\"status\":\"accepted\"}");
-        Self { status: StatusCode::OK, retry_after_s: 0, body: body.into(), outcome: RequestStatus::Success }
-    }
+/// `retry_after_s` is 0 unless the message is certainly not in the queue.
+fn failed(retry_after_s: u16) -> Reply {
+    Reply::unavailable("Failed to process message\n", retry_after_s)
+}
 
-    /// `retry_after_s` is 0 unless the message is certainly not in the queue.
-    fn failed(retry_after_s: u16) -> Self {
-        Self {
-            status: StatusCode::SERVICE_UNAVAILABLE,
-            retry_after_s,
-            body: Bytes::from_static(b"Failed to process message\n"),
-            outcome: RequestStatus::ServiceUnavailable,
-        }
-    }
-
-    fn invalid() -> Self {
-        Self::bad_request(StatusCode::BAD_REQUEST, "Invalid request body\n")
-    }
-
-    fn bad_request(status: StatusCode, text: &'static str) -> Self {
-        Self { status, retry_after_s: 0, body: text.into(), outcome: RequestStatus::BadRequest }
-    }
-
-    fn of_processor(status: u16, retry_after_s: u16, id: &[u8]) -> Self {
-        match StatusCode::from_u16(status) {
-            Ok(StatusCode::ACCEPTED) => Self::accepted(id),
-            // The message is within this service's limit but too large for the queue, so a retry will not help.
-            Ok(status @ StatusCode::PAYLOAD_TOO_LARGE) => {
-                Self::bad_request(status, "Request body too large\n")
-            }
-            _ => Self::failed(retry_after_s),
-        }
+/// The client's reply, given the processor's response.
+fn reply_for(status: u16, retry_after_s: u16, id: &Id) -> Reply {
+    match StatusCode::from_u16(status) {
+        Ok(StatusCode::ACCEPTED) => accepted(id),
+        // The message is within this service's limit but too large for the queue, so a retry will not help.
+        Ok(StatusCode::PAYLOAD_TOO_LARGE) => Reply::too_large(),
+        _ => failed(retry_after_s),
     }
 }
 
@@ -189,20 +161,21 @@ impl Inner {
                 if answer.status != StatusCode::ACCEPTED.as_u16() {
                     tracing::debug!(status = answer.status, "message not taken by the processor");
                 }
-                Reply::of_processor(answer.status, answer.retry_after_s, &id)
+                reply_for(answer.status, answer.retry_after_s, &id)
             }
             Err(error) => {
                 tracing::debug!(%error, "message not handed to the processor");
-                Reply::failed(u16::from(error.is_unsent()))
+                failed(u16::from(error.is_unsent()))
             }
         };
-        self.counters.record_message(response.outcome == RequestStatus::Success);
+        self.counters.record_message(response.status == StatusCode::OK);
         response
     }
 
-    fn count(&self, method: &Method, response: &Reply, took: Duration) {
-        self.counters.record(response.outcome, took);
-        self.http.record(method, ROUTE, response.status, took);
+    /// Counts a finished `POST`.
+    fn count(&self, status: StatusCode, took: Duration) {
+        self.counters.record(status, took);
+        self.http.record(&Method::POST, ROUTE, status, took);
     }
 
     async fn post(
@@ -213,26 +186,11 @@ impl Inner {
     ) -> HttpResponse {
         let mut context = RequestContext::of_headers(request.headers());
         let span = TraceSpan::of_request("ingest", &Method::POST, ROUTE, &mut context);
-        let gone = Abandoned::new(|| {
-            self.counters.record(RequestStatus::ClientGone, started.elapsed());
-            self.http.record(&Method::POST, ROUTE, abandoned::status(), started.elapsed());
-        });
-        let response = self.read_and_ingest(request, client, &context).await;
+        let gone = Abandoned::new(|| self.count(abandoned::status(), started.elapsed()));
+        let reply = self.read_and_ingest(request, client, &context).await;
         gone.disarm();
-        let took = started.elapsed();
-        let mut answer = match response {
-            Ok(response) => {
-                self.counters.record(response.outcome, took);
-                respond::reply(response.status, response.retry_after_s, response.body)
-            }
-            Err(error) => {
-                let busy = error == BodyError::Busy;
-                let outcome =
-                    if busy { RequestStatus::ServiceUnavailable } else { RequestStatus::BadRequest };
-                self.counters.record(outcome, took);
-                error.answer()
-            }
-        };
+        let mut answer = reply.map_or_else(BodyError::answer, Reply::into_http);
+        self.counters.record(answer.status(), started.elapsed());
         span.answered(answer.status());
         answer.headers_mut().insert(X_REQUEST_ID, context.request_id_header());
         answer
@@ -246,7 +204,7 @@ impl Inner {
     ) -> Result<Reply, BodyError> {
         let Some(mut permit) = self.admission.admit(0) else {
             self.counters.overloaded.increment();
-            return Err(BodyError::Busy);
+            return Err(BodyError::Overloaded);
         };
         let server = &self.config.server;
         let (limit, timeout) = (server.max_body_bytes, server.body_timeout());
@@ -269,7 +227,7 @@ impl HttpApi for Inner {
         let (route, answer) = match request.uri().path() {
             ROUTE if method == Method::POST => (ROUTE, self.post(request, client, started).await),
             ROUTE => {
-                self.counters.record(RequestStatus::MethodNotAllowed, started.elapsed());
+                self.counters.record(StatusCode::METHOD_NOT_ALLOWED, started.elapsed());
                 (ROUTE, respond::method_not_allowed())
             }
             "/health" => ("/health", respond::healthy()),
@@ -296,19 +254,19 @@ impl StreamService for Inner {
         for mut request in requests.drain(..) {
             let started = Instant::now();
             let id_on_stream = request.id;
-            let finish = |inner: &Self, response: &Reply| {
-                inner.count(&Method::POST, response, started.elapsed());
-                answers.send(id_on_stream, response.status, response.retry_after_s, &response.body);
+            let finish = move |inner: &Self, answers: &ResponseSender, response: &Reply| {
+                inner.count(response.status, started.elapsed());
+                answers.send(id_on_stream, response);
             };
             let Some(permit) = self.admission.admit(request.body.len()) else {
                 self.counters.overloaded.increment();
-                finish(self, &Reply::failed(1));
+                finish(self, answers, &failed(1));
                 continue;
             };
             let span = TraceSpan::of_request("ingest", &Method::POST, ROUTE, &mut request.context);
             let Some(parsed) = self.parse(&request.body) else {
                 let response = Reply::invalid();
-                finish(self, &response);
+                finish(self, answers, &response);
                 span.answered(response.status);
                 continue;
             };
@@ -318,8 +276,7 @@ impl StreamService for Inner {
                 let (inner, answers) = (Arc::clone(self), answers.clone());
                 self.lifecycle.tasks.spawn(async move {
                     let response = inner.ingest(&request.body, &request.context, permit.into()).await;
-                    inner.count(&Method::POST, &response, started.elapsed());
-                    answers.send(id_on_stream, response.status, response.retry_after_s, &response.body);
+                    finish(&inner, &answers, &response);
                     span.answered(response.status);
                 });
                 continue;
@@ -331,13 +288,12 @@ impl StreamService for Inner {
                 target.record(answer.as_ref().err());
                 let response = match answer {
                     Ok(stream::frame::AnswerFrame { status, retry_after_s, .. }) => {
-                        Reply::of_processor(status, retry_after_s, &id)
+                        reply_for(status, retry_after_s, &id)
                     }
-                    Err(error) => Reply::failed(u16::from(error.is_unsent())),
+                    Err(error) => failed(u16::from(error.is_unsent())),
                 };
-                inner.counters.record_message(response.outcome == RequestStatus::Success);
-                inner.count(&Method::POST, &response, started.elapsed());
-                answers.send(id_on_stream, response.status, response.retry_after_s, &response.body);
+                inner.counters.record_message(response.status == StatusCode::OK);
+                finish(&inner, &answers, &response);
                 span.answered(response.status);
                 drop(permit);
             });

@@ -17,7 +17,7 @@ use crate::context::RequestContext;
 use crate::http::abandoned::Abandoned;
 use crate::http::body::{self, BodyError};
 use crate::http::listener::OverTls;
-use crate::http::respond::{self, HttpResponse, X_REQUEST_ID};
+use crate::http::respond::{self, HttpResponse, Reply, X_REQUEST_ID};
 use crate::span::TraceSpan;
 use crate::upstream::{PostResponse, UpstreamResponse};
 
@@ -39,9 +39,9 @@ impl Inner {
             Ok(answer) => answer,
             Err(error) => {
                 match error {
-                    BodyError::Busy => self.counters.overloaded.increment(),
+                    BodyError::Overloaded => self.counters.overloaded.increment(),
                     BodyError::TooLarge => self.counters.too_large.increment(),
-                    BodyError::TimedOut | BodyError::Broken => {}
+                    BodyError::TimedOut | BodyError::Incomplete => {}
                 }
                 error.answer()
             }
@@ -59,7 +59,7 @@ impl Inner {
         origin: IpAddr,
         context: &RequestContext,
     ) -> Result<HttpResponse, BodyError> {
-        let mut permit = self.admission.admit(0).ok_or(BodyError::Busy)?;
+        let mut permit = self.admission.admit(0).ok_or(BodyError::Overloaded)?;
         let streamable = fits_a_stream(&request);
         let (head, body) = request.into_parts();
         let server = &self.config.server;
@@ -102,7 +102,7 @@ fn over_stream(counters: &UpstreamCounters, posted: PostResponse) -> HttpRespons
     let PostResponse { status, retry_after_s, body } = posted;
     counters.record(Some(status));
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY);
-    respond::reply(status, retry_after_s, body)
+    Reply { status, retry_after_s, body }.into_http()
 }
 
 /// Converts a plain HTTP response into the client's response.

@@ -9,7 +9,7 @@ use http::header::{CONNECTION, HeaderValue};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
 
-use super::respond::{self, HttpResponse};
+use super::respond::{self, HttpResponse, Reply};
 use crate::admission::Permit;
 
 /// How many bytes of a body are discarded after its response, and for how long. Beyond that the connection closes.
@@ -17,29 +17,23 @@ const DISCARDED_BYTES: usize = 16 << 20;
 const DISCARDING: Duration = Duration::from_secs(2);
 
 /// Why a body could not be read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) enum BodyError {
-    #[error("request body is over the limit")]
     TooLarge,
-    #[error("request body did not arrive in time")]
     TimedOut,
-    #[error("request body is incomplete")]
-    Broken,
-    #[error("too many bytes are in flight")]
-    Busy,
+    Incomplete,
+    /// Too many requests or bytes are in flight.
+    Overloaded,
 }
 
 impl BodyError {
     /// The error response. It closes the connection, because the rest of the body may still be arriving.
     pub(crate) fn answer(self) -> HttpResponse {
         let mut answer = match self {
-            Self::TooLarge => respond::plain(StatusCode::PAYLOAD_TOO_LARGE, "Request body too large"),
+            Self::TooLarge => Reply::too_large().into_http(),
             Self::TimedOut => respond::plain(StatusCode::REQUEST_TIMEOUT, "Request body timed out"),
-            Self::Broken => respond::plain(StatusCode::BAD_REQUEST, "Invalid request body"),
-            Self::Busy => respond::retry_after(
-                respond::plain(StatusCode::SERVICE_UNAVAILABLE, "Service overloaded"),
-                Duration::from_secs(1),
-            ),
+            Self::Incomplete => Reply::invalid().into_http(),
+            Self::Overloaded => Reply::overloaded().into_http(),
         };
         answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         answer
@@ -63,14 +57,14 @@ pub(crate) async fn read(
         let mut rest = BytesMut::new();
         let mut arriving = None;
         while let Some(frame) = body.frame().await {
-            let Ok(data) = frame.map_err(|_| BodyError::Broken)?.into_data() else { continue };
+            let Ok(data) = frame.map_err(|_| BodyError::Incomplete)?.into_data() else { continue };
             if first.len() + rest.len() + data.len() > max_bytes {
                 return Err(BodyError::TooLarge);
             }
             let in_share = body.is_end_stream()
                 || arriving.get_or_insert_with(|| permit.arriving(client)).grow(data.len());
             if !in_share || !permit.grow(data.len()) {
-                return Err(BodyError::Busy);
+                return Err(BodyError::Overloaded);
             }
             // A body that came in one piece, as nearly all do, is not copied.
             if first.is_empty() && rest.is_empty() {

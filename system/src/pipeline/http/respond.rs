@@ -17,10 +17,7 @@ pub(crate) const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-i
 
 /// A message as plain text with a line end.
 pub(crate) fn plain(status: StatusCode, message: &'static str) -> HttpResponse {
-    let mut body = Vec::with_capacity(message.len() + 1);
-    body.extend_from_slice(message.as_bytes());
-    body.push(b'\n');
-    plain_bytes(status, body.into())
+    plain_bytes(status, format!("{message}\n").into())
 }
 
 /// A plain-text body that already ends as it should.
@@ -45,17 +42,45 @@ fn response(status: StatusCode, body: Bytes) -> HttpResponse {
     answer
 }
 
-/// The HTTP form of a reply to one message, from the fields that a stream would carry. A `retry_after_s` of 0 adds no
-/// header.
-pub(crate) fn reply(status: StatusCode, retry_after_s: u16, body: Bytes) -> HttpResponse {
-    let answer = match status {
-        StatusCode::OK => json(status, body),
-        StatusCode::ACCEPTED => response(status, Bytes::new()),
-        _ => plain_bytes(status, body),
-    };
-    match retry_after_s {
-        0 => answer,
-        seconds => retry_after(answer, Duration::from_secs(seconds.into())),
+/// The response to one message, sent over a stream or in plain HTTP.
+pub(crate) struct Reply {
+    pub(crate) status: StatusCode,
+    /// 0 means no `Retry-After`. Set it only if a retry cannot create a duplicate.
+    pub(crate) retry_after_s: u16,
+    pub(crate) body: Bytes,
+}
+
+impl Reply {
+    pub(crate) fn new(status: StatusCode, body: &'static str) -> Self {
+        Self { status, retry_after_s: 0, body: body.into() }
+    }
+
+    pub(crate) fn unavailable(body: &'static str, retry_after_s: u16) -> Self {
+        Self { status: StatusCode::SERVICE_UNAVAILABLE, retry_after_s, body: body.into() }
+    }
+
+    pub(crate) fn invalid() -> Self {
+        Self::new(StatusCode::BAD_REQUEST, "Invalid request body\n")
+    }
+
+    pub(crate) fn too_large() -> Self {
+        Self::new(StatusCode::PAYLOAD_TOO_LARGE, "Request body too large\n")
+    }
+
+    pub(crate) fn overloaded() -> Self {
+        Self::unavailable("Service overloaded\n", 1)
+    }
+
+    pub(crate) fn into_http(self) -> HttpResponse {
+        let answer = match self.status {
+            StatusCode::OK => json(self.status, self.body),
+            StatusCode::ACCEPTED => response(self.status, Bytes::new()),
+            _ => plain_bytes(self.status, self.body),
+        };
+        match self.retry_after_s {
+            0 => answer,
+            seconds => retry_after(answer, Duration::from_secs(seconds.into())),
+        }
     }
 }
 

@@ -2,26 +2,10 @@
 
 use std::time::Duration;
 
+use http::StatusCode;
+
+use crate::http::abandoned;
 use queuebench_service::telemetry::metrics::{Counter, Histogram, Registry};
-
-/// How a request ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RequestStatus {
-    Success,
-    BadRequest,
-    MethodNotAllowed,
-    ServiceUnavailable,
-    /// The client disconnected before the response.
-    ClientGone,
-}
-
-const OUTCOMES: [(RequestStatus, &str); 5] = [
-    (RequestStatus::Success, "success"),
-    (RequestStatus::BadRequest, "bad_request"),
-    (RequestStatus::MethodNotAllowed, "method_not_allowed"),
-    (RequestStatus::ServiceUnavailable, "service_unavailable"),
-    (RequestStatus::ClientGone, "client_gone"),
-];
 
 #[derive(Debug)]
 pub(super) struct Counters {
@@ -29,8 +13,11 @@ pub(super) struct Counters {
     sent: Counter,
     failed: Counter,
     pub(super) overloaded: Counter,
-    /// In the order of [`OUTCOMES`].
-    by_outcome: Vec<(Counter, Histogram)>,
+    success: (Counter, Histogram),
+    bad_request: (Counter, Histogram),
+    method_not_allowed: (Counter, Histogram),
+    service_unavailable: (Counter, Histogram),
+    client_gone: (Counter, Histogram),
 }
 
 impl Counters {
@@ -38,13 +25,13 @@ impl Counters {
         let message = |status| {
             registry.counter("ingest_messages_processed_total", "Messages by outcome.", &[("status", status)])
         };
-        let by_outcome = OUTCOMES.map(|(_, status)| {
+        let requests = |status| {
             let labels = [("status", status)];
             (
                 registry.counter("ingest_requests_total", "Ingest requests by outcome.", &labels),
                 registry.histogram("ingest_request_duration_seconds", "Response time.", &labels),
             )
-        });
+        };
         Self {
             received: message("received"),
             sent: message("sent"),
@@ -54,14 +41,23 @@ impl Counters {
                 "Requests refused because too many were in flight.",
                 &[],
             ),
-            by_outcome: by_outcome.into(),
+            success: requests("success"),
+            bad_request: requests("bad_request"),
+            method_not_allowed: requests("method_not_allowed"),
+            service_unavailable: requests("service_unavailable"),
+            client_gone: requests("client_gone"),
         }
     }
 
     /// Counts one finished request.
-    pub(super) fn record(&self, outcome: RequestStatus, took: Duration) {
-        let index = OUTCOMES.iter().position(|(known, _)| *known == outcome).unwrap_or_default();
-        let (counter, histogram) = &self.by_outcome[index];
+    pub(super) fn record(&self, status: StatusCode, took: Duration) {
+        let (counter, histogram) = match status {
+            StatusCode::OK => &self.success,
+            StatusCode::METHOD_NOT_ALLOWED => &self.method_not_allowed,
+            StatusCode::SERVICE_UNAVAILABLE => &self.service_unavailable,
+            _ if status == abandoned::status() => &self.client_gone,
+            _ => &self.bad_request,
+        };
         counter.increment();
         histogram.observe(took);
     }

@@ -24,6 +24,7 @@ const MAX_WAITING: usize = 65_536;
 /// Why a message is not in the queue, or not known to be.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum EnqueueError {
+    /// The queue is full, or too many messages wait for an outcome.
     #[error("queue is full")]
     Full,
     #[error("message is larger than the queue takes")]
@@ -58,32 +59,32 @@ impl From<PublishError> for EnqueueError {
 }
 
 /// Callback for the outcome of one message.
-pub(super) type Reply = Box<dyn FnOnce(Result<(), EnqueueError>) + Send>;
+pub(super) type Callback = Box<dyn FnOnce(Result<(), EnqueueError>) + Send>;
 
 /// Messages that wait for their outcome, by token.
-struct PendingReplies {
-    replies: Mutex<Pending<Reply>>,
+struct PendingMessages {
+    callbacks: Mutex<Pending<Callback>>,
     breaker: SharedBreaker,
 }
 
-impl PendingReplies {
+impl PendingMessages {
     fn settle(&self, token: Token, result: Result<(), EnqueueError>) {
-        let reply = self.replies.lock().take(token.0);
-        if let Some(reply) = reply {
-            self.report(reply, result);
+        let callback = self.callbacks.lock().take(token.0);
+        if let Some(callback) = callback {
+            self.report(callback, result);
         }
     }
 
-    fn report(&self, reply: Reply, result: Result<(), EnqueueError>) {
+    fn report(&self, callback: Callback, result: Result<(), EnqueueError>) {
         match &result {
             Err(error @ (EnqueueError::NotTaken(_) | EnqueueError::Failed(_))) => self.breaker.failed(error),
             _ => self.breaker.answered(),
         }
-        reply(result);
+        callback(result);
     }
 }
 
-impl Completions for PendingReplies {
+impl Completions for PendingMessages {
     fn complete(&self, token: Token, outcome: Outcome) {
         let result = match outcome {
             Outcome::Acknowledged => Ok(()),
@@ -102,7 +103,7 @@ impl Completions for PendingReplies {
 /// The processor's publisher and its pending messages.
 pub(super) struct Enqueuer<P> {
     publisher: P,
-    waiting: Arc<PendingReplies>,
+    waiting: Arc<PendingMessages>,
     timeout: Duration,
 }
 
@@ -112,8 +113,8 @@ impl<P: Publisher> Enqueuer<P> {
         timeout: Duration,
         breaker: SharedBreaker,
     ) -> Result<Self, QueueError> {
-        let replies = Mutex::new(Pending::new(MAX_WAITING));
-        let waiting = Arc::new(PendingReplies { replies, breaker });
+        let callbacks = Mutex::new(Pending::new(MAX_WAITING));
+        let waiting = Arc::new(PendingMessages { callbacks, breaker });
         let publisher = queue.publisher(Arc::clone(&waiting) as Arc<dyn Completions>).await?;
         Ok(Self { publisher, waiting, timeout })
     }
@@ -121,24 +122,26 @@ impl<P: Publisher> Enqueuer<P> {
     /// Publishes one message and waits for its outcome.
     pub(super) async fn enqueue(&self, message: Message) -> Result<(), EnqueueError> {
         let (sender, receiver) = tokio::sync::oneshot::channel();
-        let reply: Reply = Box::new(move |result| {
+        let callback: Callback = Box::new(move |result| {
             // Fails only if the caller has gone.
             let _ = sender.send(result);
         });
-        let Some(token) = self.register(reply) else { return receiver.await.unwrap_or_else(|_| Err(busy())) };
+        let Some(token) = self.register(callback) else {
+            return receiver.await.unwrap_or(Err(EnqueueError::Full));
+        };
         match tokio::time::timeout(self.timeout, self.publisher.publish(message, token)).await {
             Ok(Ok(Submitted::Acknowledged)) => self.waiting.settle(token, Ok(())),
             Ok(Ok(Submitted::Pending)) => {}
             Ok(Err(error)) => self.waiting.settle(token, Err(error.into())),
-            Err(_) => self.waiting.settle(token, Err(late())),
+            Err(_) => self.waiting.settle(token, Err(timed_out())),
         }
-        receiver.await.unwrap_or_else(|_| Err(late()))
+        receiver.await.unwrap_or_else(|_| Err(timed_out()))
     }
 
     /// Publishes messages in order. Returns once the queue's client has accepted or refused all of them.
-    pub(super) async fn enqueue_all(&self, messages: impl Iterator<Item = (Message, Reply)>) {
+    pub(super) async fn enqueue_all(&self, messages: impl Iterator<Item = (Message, Callback)>) {
         let mut batch: VecDeque<(Message, Token)> =
-            messages.filter_map(|(message, reply)| Some((message, self.register(reply)?))).collect();
+            messages.filter_map(|(message, callback)| Some((message, self.register(callback)?))).collect();
         let publishing = async {
             while !batch.is_empty() {
                 if let Err(error) = self.publisher.publish_batch(&mut batch).await
@@ -150,45 +153,40 @@ impl<P: Publisher> Enqueuer<P> {
         };
         if tokio::time::timeout(self.timeout, publishing).await.is_err() {
             for (_, token) in batch {
-                self.waiting.settle(token, Err(late()));
+                self.waiting.settle(token, Err(timed_out()));
             }
         }
     }
 
     /// Fails the messages whose outcome is overdue. Call it periodically.
     pub(super) fn expire(&self) {
-        let expired = self.waiting.replies.lock().expire(Instant::now());
-        for reply in expired {
-            self.waiting.report(reply, Err(late()));
+        let expired = self.waiting.callbacks.lock().expire(Instant::now());
+        for callback in expired {
+            self.waiting.report(callback, Err(timed_out()));
         }
     }
 
     /// Whether no message waits for its outcome.
     pub(super) fn is_idle(&self) -> bool {
-        self.waiting.replies.lock().len() == 0
+        self.waiting.callbacks.lock().len() == 0
     }
 
-    fn register(&self, reply: Reply) -> Option<Token> {
+    fn register(&self, callback: Callback) -> Option<Token> {
         if self.waiting.breaker.admit().is_err() {
-            reply(Err(EnqueueError::NotTaken("the queue does not answer".to_owned())));
+            callback(Err(EnqueueError::NotTaken("the queue does not answer".to_owned())));
             return None;
         }
-        let inserted = self.waiting.replies.lock().insert(Instant::now() + self.timeout, reply);
+        let inserted = self.waiting.callbacks.lock().insert(Instant::now() + self.timeout, callback);
         match inserted {
             Ok(number) => Some(Token(number)),
-            Err(reply) => {
-                reply(Err(busy()));
+            Err(callback) => {
+                callback(Err(EnqueueError::Full));
                 None
             }
         }
     }
 }
 
-fn late() -> EnqueueError {
+fn timed_out() -> EnqueueError {
     EnqueueError::Failed("the queue did not answer in time".to_owned())
-}
-
-/// Too many messages wait for the broker. The client should retry later.
-fn busy() -> EnqueueError {
-    EnqueueError::Full
 }

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::depth::KnownDepth;
-use super::enqueuer::{EnqueueError, Enqueuer, Reply};
+use super::enqueuer::{Callback, EnqueueError, Enqueuer};
 use super::feed::{self, Feed};
 use super::pool::Pool;
 use super::processing::{Processing, ResultSink};
@@ -23,7 +23,7 @@ use crate::http::abandoned::{self, Abandoned};
 use crate::http::body::{self, BodyError};
 use crate::http::listener::{self, HttpApi, Lifecycle};
 use crate::http::metrics::{RequestMetrics, UNMATCHED};
-use crate::http::respond::{self, HttpResponse, X_REQUEST_ID};
+use crate::http::respond::{self, HttpResponse, Reply, X_REQUEST_ID};
 use crate::http::service_metrics;
 use crate::span::TraceSpan;
 use crate::stream;
@@ -179,16 +179,15 @@ impl<Q: Queue> Inner<Q> {
     ) -> Result<HttpResponse, BodyError> {
         let Some(mut permit) = self.admission.admit(0) else {
             self.overloaded.increment();
-            return Err(BodyError::Busy);
+            return Err(BodyError::Overloaded);
         };
         let (limit, timeout) = (self.max_message_bytes(), self.config.server.body_timeout());
         let body = body::read(request.into_body(), client.ip(), limit, timeout, &mut permit).await?;
-        let result = match self.read(&body, context) {
-            Some(message) => self.enqueuer.enqueue(message).await,
-            None => return Ok(respond::plain(StatusCode::BAD_REQUEST, "Invalid request body")),
+        let reply = match self.read(&body, context) {
+            Some(message) => self.reply_for(&self.enqueuer.enqueue(message).await),
+            None => Reply::invalid(),
         };
-        let response = self.response_for(&result);
-        Ok(respond::reply(response.status, response.retry_after_s, response.body.into()))
+        Ok(reply.into_http())
     }
 
     /// The size limit of a message, over plain HTTP and over a stream. The gRPC server accepts four times as much as
@@ -201,22 +200,19 @@ impl<Q: Queue> Inner<Q> {
         message::of_body(body, context).inspect_err(|error| tracing::debug!(%error, "refused")).ok()
     }
 
-    fn response_for(&self, result: &Result<(), EnqueueError>) -> EnqueueAnswer {
+    fn reply_for(&self, result: &Result<(), EnqueueError>) -> Reply {
         match result {
-            Ok(()) => EnqueueAnswer::new(StatusCode::ACCEPTED, ""),
+            Ok(()) => Reply::new(StatusCode::ACCEPTED, ""),
             Err(EnqueueError::Full) => {
                 self.full.increment();
-                EnqueueAnswer::unavailable("Queue is full\n")
+                Reply::unavailable("Queue is full\n", 1)
             }
-            Err(EnqueueError::TooLarge) => {
-                EnqueueAnswer::new(StatusCode::PAYLOAD_TOO_LARGE, "Request body too large\n")
-            }
+            Err(EnqueueError::TooLarge) => Reply::too_large(),
             Err(error) => {
                 tracing::debug!(%error, "cannot enqueue the message");
-                let body = "Failed to enqueue message\n";
-                // Send `Retry-After` only if a retry cannot create a duplicate.
+                let body = "Failed to enqueue message\n".into();
                 let retry_after_s = u16::from(error.can_be_sent_again());
-                EnqueueAnswer { status: StatusCode::INTERNAL_SERVER_ERROR, retry_after_s, body }
+                Reply { status: StatusCode::INTERNAL_SERVER_ERROR, retry_after_s, body }
             }
         }
     }
@@ -233,23 +229,6 @@ impl<Q: Queue> Inner<Q> {
         let depth = self.depth.refresh(&*self.queue).await.ok().flatten();
         let (backend, counted) = (self.queue.backend(), self.queue.statistics());
         stats::body(backend, &counted, depth, self.pool.counters(), self.config.workers)
-    }
-}
-
-/// The response to one enqueue request.
-struct EnqueueAnswer {
-    status: StatusCode,
-    retry_after_s: u16,
-    body: &'static str,
-}
-
-impl EnqueueAnswer {
-    fn new(status: StatusCode, body: &'static str) -> Self {
-        Self { status, retry_after_s: 0, body }
-    }
-
-    fn unavailable(body: &'static str) -> Self {
-        Self { status: StatusCode::SERVICE_UNAVAILABLE, retry_after_s: 1, body }
     }
 }
 
@@ -343,32 +322,32 @@ impl<Q: Queue> StreamService for Inner<Q> {
 
     async fn take(self: &Arc<Self>, requests: &mut Vec<RequestFrame>, answers: &ResponseSender) {
         let started = Instant::now();
-        let finish = move |inner: &Self, answers: &ResponseSender, id, response: &EnqueueAnswer| {
+        let finish = move |inner: &Self, answers: &ResponseSender, id, response: &Reply| {
             inner.http.record(&Method::POST, ROUTE, response.status, started.elapsed());
-            answers.send(id, response.status, response.retry_after_s, response.body.as_bytes());
+            answers.send(id, response);
         };
         let messages = requests.drain(..).filter_map(|mut request| {
             let id = request.id;
             let Some(permit) = self.admission.admit(request.body.len()) else {
                 self.overloaded.increment();
-                finish(self, answers, id, &EnqueueAnswer::unavailable("Service overloaded\n"));
+                finish(self, answers, id, &Reply::overloaded());
                 return None;
             };
             let span = TraceSpan::of_request("processor", &Method::POST, ROUTE, &mut request.context);
             let Some(message) = self.read(&request.body, &request.context) else {
-                let status = StatusCode::BAD_REQUEST;
-                finish(self, answers, id, &EnqueueAnswer::new(status, "Invalid request body\n"));
-                span.answered(status);
+                let response = Reply::invalid();
+                finish(self, answers, id, &response);
+                span.answered(response.status);
                 return None;
             };
             let (inner, answers) = (Arc::clone(self), answers.clone());
-            let reply: Reply = Box::new(move |result| {
-                let response = inner.response_for(&result);
+            let callback: Callback = Box::new(move |result| {
+                let response = inner.reply_for(&result);
                 finish(&inner, &answers, id, &response);
                 span.answered(response.status);
                 drop(permit);
             });
-            Some((message, reply))
+            Some((message, callback))
         });
         self.enqueuer.enqueue_all(messages).await;
     }

@@ -15,8 +15,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf as _, BytesMut};
+use http::Request;
 use http::header::UPGRADE;
-use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
@@ -28,7 +28,7 @@ use super::{KEEP_BUFFER_BYTES, PROTOCOL};
 use crate::admission::Admission;
 use crate::config::ServerConfig;
 use crate::http::listener::Lifecycle;
-use crate::http::respond::{self, HttpResponse};
+use crate::http::respond::{self, HttpResponse, Reply};
 
 /// Most bytes of responses that a peer may leave unread. The responses to all its pending calls need less.
 const MAX_UNREAD_BYTES: usize = 16 << 20;
@@ -56,9 +56,9 @@ pub(crate) struct ResponseSender(Arc<Outbox>);
 
 impl ResponseSender {
     /// Sends the response to one request, or drops it if the connection has closed.
-    pub(crate) fn send(&self, id: u64, status: StatusCode, retry_after_s: u16, body: &[u8]) {
+    pub(crate) fn send(&self, id: u64, reply: &Reply) {
         self.0.push_within(MAX_UNREAD_BYTES, |into| {
-            frame::write_answer(into, id, status.as_u16(), retry_after_s, body);
+            frame::write_answer(into, id, reply.status.as_u16(), reply.retry_after_s, &reply.body);
         });
     }
 }
@@ -185,7 +185,7 @@ async fn read<S: StreamService>(
                     requests.push(request);
                 }
                 NextFrame::TooLarge { id, rest } => {
-                    answers.send(id, StatusCode::PAYLOAD_TOO_LARGE, 0, b"Request body too large\n");
+                    answers.send(id, &Reply::too_large());
                     unwanted = rest;
                 }
                 NextFrame::Part => break,
@@ -197,7 +197,7 @@ async fn read<S: StreamService>(
         {
             arriving = service.admission().admit(length);
             if arriving.is_none() {
-                answers.send(id, StatusCode::SERVICE_UNAVAILABLE, 1, b"Service overloaded\n");
+                answers.send(id, &Reply::overloaded());
                 unwanted = length - buffer.len();
                 buffer.clear();
             }
