@@ -10,13 +10,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 
+use crate::config::ServerConfig;
 use queuebench_service::telemetry::metrics::Registry;
 
 /// One client's incomplete bodies may use the byte limit divided by this.
 const CLIENT_SHARE: usize = 2;
 
 /// The in-flight limits of one service and their current use.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Admission {
     max_requests: usize,
     max_bytes: usize,
@@ -33,30 +34,25 @@ pub(crate) struct Permit {
 }
 
 impl Admission {
-    /// Starts with no request in flight.
-    pub(crate) fn new(max_requests: usize, max_bytes: usize) -> Arc<Self> {
-        Arc::new(Self {
-            max_requests,
-            max_bytes,
-            requests: AtomicUsize::new(0),
-            bytes: AtomicUsize::new(0),
-            arriving: Mutex::default(),
-        })
-    }
-
-    /// Registers gauges for the requests and bytes in flight.
-    pub(crate) fn register_gauges(self: &Arc<Self>, registry: &Registry) {
+    /// Takes the limits of `server`, and registers gauges for the requests and bytes in flight.
+    pub(crate) fn new(server: &ServerConfig, registry: &Registry) -> Arc<Self> {
+        let admission = Arc::new(Self {
+            max_requests: server.max_in_flight,
+            max_bytes: server.max_in_flight_bytes,
+            ..Self::default()
+        });
         for (name, help, bytes) in [
             ("requests_in_flight", "Requests in flight, limited by MAX_IN_FLIGHT.", false),
             ("requests_in_flight_bytes", "Body bytes in flight, limited by MAX_IN_FLIGHT_BYTES.", true),
         ] {
-            let shown = Arc::clone(self);
+            let admission = Arc::clone(&admission);
             #[expect(clippy::cast_precision_loss, reason = "Prometheus numbers are floats")]
             registry.gauge_fn(name, help, &[], move || {
-                let count = if bytes { &shown.bytes } else { &shown.requests };
+                let count = if bytes { &admission.bytes } else { &admission.requests };
                 Some(count.load(Ordering::Relaxed) as f64)
             });
         }
+        admission
     }
 
     /// A permit for one request of `bytes`, if both bounds allow it.
@@ -146,7 +142,7 @@ mod tests {
 
     #[test]
     fn both_limits_hold_and_permits_are_released() {
-        let admission = Admission::new(2, 100);
+        let admission = Arc::new(Admission { max_requests: 2, max_bytes: 100, ..Admission::default() });
         let first = admission.admit(60).unwrap();
         assert!(admission.admit(41).is_none());
         assert_eq!(admission.in_flight(), 1);
@@ -163,7 +159,7 @@ mod tests {
 
     #[test]
     fn incomplete_bodies_are_limited_to_a_share_per_client() {
-        let admission = Admission::new(9, 100);
+        let admission = Arc::new(Admission { max_requests: 9, max_bytes: 100, ..Admission::default() });
         let permit = admission.admit(0).unwrap();
         let [one, two] = [1, 2].map(|last| IpAddr::from([10, 0, 0, last]));
         let (mut first, mut second) = (permit.arriving(one), permit.arriving(one));

@@ -93,8 +93,8 @@ impl Settings {
     pub(super) fn load_part<P: ProgramSettings>(file: Option<&Path>, env: &Env) -> Result<P, ConfigError> {
         let mut part = P::of(Self::read(file)?);
         let applied = part.apply(env);
-        for complaint in env.warnings(&Self::names()) {
-            tracing::warn!("{complaint}");
+        for warning in env.warnings(&Self::names()) {
+            tracing::warn!("{warning}");
         }
         applied.map(|()| part)
     }

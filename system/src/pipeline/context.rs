@@ -30,7 +30,8 @@ impl RequestContext {
     pub(crate) fn of_headers(headers: &HeaderMap) -> Self {
         let request_id = headers
             .get(X_REQUEST_ID)
-            .and_then(|value| kept(value.as_bytes()))
+            .map(HeaderValue::as_bytes)
+            .filter(|id| is_valid_id(id))
             .map_or_else(new_request_id, Bytes::copy_from_slice);
         let trace = headers.get(TRACEPARENT).and_then(|value| TraceContext::parse(value.as_bytes()));
         let trace_state = if trace.is_some() { trace_state(headers) } else { Bytes::new() };
@@ -39,7 +40,7 @@ impl RequestContext {
 
     /// Builds the context from the fields of a stream frame.
     pub(crate) fn of_parts(request_id: Bytes, trace: Option<TraceContext>, trace_state: Bytes) -> Self {
-        let request_id = if kept(&request_id).is_some() { request_id } else { new_request_id() };
+        let request_id = if is_valid_id(&request_id) { request_id } else { new_request_id() };
         Self { request_id, trace, trace_state }
     }
 
@@ -64,9 +65,8 @@ impl RequestContext {
     }
 }
 
-fn kept(id: &[u8]) -> Option<&[u8]> {
-    let printable = |byte: &u8| byte.is_ascii_graphic();
-    (!id.is_empty() && id.len() <= MAX_REQUEST_ID && id.iter().all(printable)).then_some(id)
+fn is_valid_id(id: &[u8]) -> bool {
+    !id.is_empty() && id.len() <= MAX_REQUEST_ID && id.iter().all(u8::is_ascii_graphic)
 }
 
 /// Joins the entries of all `tracestate` headers, up to the size limit.

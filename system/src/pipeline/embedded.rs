@@ -53,7 +53,7 @@ pub struct Embedded {
 pub async fn start(mut settings: Settings) -> Result<Embedded, StartError> {
     on_loopback(&mut settings);
     let processor = processor::start(settings.processor.clone()).await?;
-    front(settings, processor).await
+    start_front(settings, processor).await
 }
 
 /// Starts all four services over the caller's queue and processing.
@@ -66,7 +66,7 @@ pub async fn start_with<Q: Queue, P: Processing>(
 ) -> Result<Embedded, StartError> {
     on_loopback(&mut settings);
     let processor = processor::start_with(settings.processor.clone(), parts).await?;
-    front(settings, processor).await
+    start_front(settings, processor).await
 }
 
 /// Starts all four services over the caller's queue, with the standard processing.
@@ -77,14 +77,15 @@ pub async fn start_over<Q: Queue>(settings: Settings, queue: Q) -> Result<Embedd
     start_with::<Q, Prefix>(settings, Parts::over(queue)).await
 }
 
-async fn front(mut settings: Settings, processor: Processor) -> Result<Embedded, StartError> {
+/// Starts the other three services in front of `processor`.
+async fn start_front(mut settings: Settings, processor: Processor) -> Result<Embedded, StartError> {
     let url = |address: SocketAddr| format!("http://{address}");
     settings.ingest.processor.url = url(processor.address());
     let failed = |service| move |source| StartError::Front { service, source };
     let ingest = match ingest::start(settings.ingest).await {
         Ok(ingest) => ingest,
         Err(error) => {
-            end(&processor).await;
+            stop_processor(&processor).await;
             return Err(failed("ingest service")(error));
         }
     };
@@ -105,13 +106,13 @@ async fn front(mut settings: Settings, processor: Processor) -> Result<Embedded,
         Ok((gateway, grpc)) => Ok(Embedded { gateway, grpc, ingest, processor }),
         Err(error) => {
             ingest.shutdown(SHUTDOWN_DEADLINE).await;
-            end(&processor).await;
+            stop_processor(&processor).await;
             Err(error)
         }
     }
 }
 
-async fn end(processor: &Processor) {
+async fn stop_processor(processor: &Processor) {
     if let Err(error) = processor.shutdown(SHUTDOWN_DEADLINE).await {
         tracing::warn!(%error, "cannot stop the processor after a failed start");
     }

@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{Method, Request};
+use http::Request;
 use hyper::body::Incoming;
 use tokio::time::Instant;
 
@@ -73,7 +73,7 @@ pub async fn start(config: GatewayConfig) -> io::Result<Gateway> {
     let inner = Arc::new(Inner {
         ingest: Upstream::new("ingest", &config.ingest, &registry),
         processor: Upstream::new("processor", &config.processor, &registry),
-        admission: Admission::new(config.server.max_in_flight, config.server.max_in_flight_bytes),
+        admission: Admission::new(&config.server, &registry),
         guard: Guard::new(config.guard()),
         http,
         gateway: RequestMetrics::new(
@@ -87,7 +87,6 @@ pub async fn start(config: GatewayConfig) -> io::Result<Gateway> {
         registry,
         config,
     });
-    inner.admission.register_gauges(&inner.registry);
     let tls = match &inner.config.tls {
         Some(config) => {
             Some((config.port, tls::server_config(config, &["h2", "http/1.1"], &inner.registry)?))
@@ -98,7 +97,7 @@ pub async fn start(config: GatewayConfig) -> io::Result<Gateway> {
     let server = &inner.config.server;
     let listening = listener::listen(server, None, &inner, registry, lifecycle).await;
     let address = listening.map_err(cannot_listen(server.address()))?;
-    let further = async {
+    let other_ports = async {
         let tls_address = match tls {
             Some((port, tls)) => {
                 let server = ServerConfig { port, ..server.clone() };
@@ -109,7 +108,8 @@ pub async fn start(config: GatewayConfig) -> io::Result<Gateway> {
         };
         let metrics_address = match inner.config.metrics_port {
             Some(port) => {
-                let server = admin_port::server(port, server);
+                let server =
+                    ServerConfig { port, max_connections: admin_port::MAX_CONNECTIONS, ..server.clone() };
                 let service = Arc::new(AdminPort(Arc::clone(&inner)));
                 // A separate registry keeps admin connections out of the gateway's connection count.
                 let registry = Registry::default();
@@ -120,7 +120,7 @@ pub async fn start(config: GatewayConfig) -> io::Result<Gateway> {
         };
         Ok::<_, io::Error>((tls_address, metrics_address))
     };
-    match further.await {
+    match other_ports.await {
         Ok((tls_address, metrics_address)) => Ok(Gateway { address, tls_address, metrics_address, inner }),
         Err(error) => {
             // The first listener has no clients yet.
@@ -218,9 +218,4 @@ impl Inner {
         // `Retry-After` instead of a refused connection.
         self.ingest.has_ever_responded(Duration::from_millis(1_500)).await
     }
-}
-
-/// Whether the request can go over a stream: only a POST without a query can. Others are forwarded as plain HTTP.
-fn fits_a_stream(request: &Request<&mut Incoming>) -> bool {
-    request.method() == Method::POST && request.uri().query().is_none()
 }

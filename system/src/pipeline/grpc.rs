@@ -16,7 +16,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use http::Request;
 use hyper::body::Incoming;
 use tokio::time::Instant;
@@ -39,7 +38,6 @@ use queuebench_service::telemetry::metrics::Registry;
 mod arriving;
 mod auth;
 mod incoming;
-mod metrics;
 mod service;
 
 /// The generated messages, client and server of `diplom.v1`.
@@ -58,7 +56,6 @@ pub mod proto {
 }
 
 use auth::Authenticator;
-use metrics::CallMetrics;
 use proto::ingest_service_server::IngestServiceServer;
 use service::IngestHandler;
 
@@ -138,14 +135,13 @@ pub async fn start(config: GrpcConfig) -> Result<GrpcServer, StartError> {
     let guard = Arc::new(Guard::new(config.guard()));
     let asks_for_token = guard.asks_for_token();
     let authenticator = Authenticator::new(&guard, &inner.registry);
-    let admission = Admission::new(config.http.max_in_flight, config.http.max_in_flight_bytes);
-    admission.register_gauges(&inner.registry);
+    let admission = Admission::new(&config.http, &inner.registry);
     let bounded = arriving::bounded(Arc::clone(&guard), Arc::clone(&admission), config.http.body_timeout());
     let calls = IngestHandler {
         guard,
         processor: Arc::clone(&inner.processor),
         admission,
-        metrics: CallMetrics::new(Arc::clone(&inner.registry)),
+        registry: Arc::clone(&inner.registry),
         validate: config.validate,
     };
     health.set_serving::<IngestServiceServer<IngestHandler>>().await;
@@ -247,11 +243,4 @@ impl HttpApi for Inner {
         self.http.record(request.method(), route, answer.status(), started.elapsed());
         answer
     }
-}
-
-/// Encodes a message as a request body for the processor.
-fn wire(message: &crate::wire::DataMessage) -> Bytes {
-    let mut body = Vec::with_capacity(message.payload.len() * 2 + 256);
-    message.write(&mut body);
-    body.into()
 }

@@ -64,14 +64,13 @@ pub async fn start(config: IngestConfig) -> io::Result<Ingest> {
     let (registry, http) = service_metrics();
     let inner = Arc::new(Inner {
         processor: Upstream::new("processor", &config.processor, &registry),
-        admission: Admission::new(config.server.max_in_flight, config.server.max_in_flight_bytes),
+        admission: Admission::new(&config.server, &registry),
         http,
         counters: Counters::new(&registry),
         lifecycle: Lifecycle::default(),
         registry,
         config,
     });
-    inner.admission.register_gauges(&inner.registry);
     let server = &inner.config.server;
     let listening = listener::listen(server, None, &inner, &inner.registry, &inner.lifecycle).await;
     let address = listening.map_err(cannot_listen(server.address()))?;
@@ -270,7 +269,7 @@ impl StreamService for Inner {
                 span.answered(response.status);
                 continue;
             };
-            let Some((client, target)) = self.processor.open_stream() else {
+            let Some((client, target)) = self.processor.current_stream() else {
                 // No stream to the processor is open, so a separate task sends this request and waits for it.
                 drop(parsed);
                 let (inner, answers) = (Arc::clone(self), answers.clone());

@@ -187,10 +187,9 @@ impl<Q: Queue> Control for Inner<Q> {
             self.pool.stop(until).await;
             if self.config.ephemeral {
                 let left = until.saturating_duration_since(Instant::now());
-                match tokio::time::timeout(left, self.queue.remove()).await {
-                    Ok(removed) => removed?,
-                    Err(_) => return Err(ShutdownError::Removal),
-                }
+                tokio::time::timeout(left, self.queue.remove())
+                    .await
+                    .map_err(|_| ShutdownError::Removal)??;
             }
             closed?;
             if answered { Ok(()) } else { Err(ShutdownError::Requests) }
@@ -198,6 +197,6 @@ impl<Q: Queue> Control for Inner<Q> {
     }
 
     fn dead_letters(&self) -> Vec<DeadLetter> {
-        self.pool.dead_letters().recent()
+        self.pool.dead_letters.recent()
     }
 }

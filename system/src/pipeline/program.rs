@@ -211,10 +211,8 @@ fn run<C: ProgramSettings, R: Running, E: Display>(
         .about(program.about)
         .version(env!("CARGO_PKG_VERSION"))
         .after_help(program.environment);
-    let arguments = match Arguments::from_arg_matches(&command.get_matches_from(arguments)) {
-        Ok(arguments) => arguments,
-        Err(error) => error.exit(),
-    };
+    let arguments = Arguments::from_arg_matches(&command.get_matches_from(arguments))
+        .unwrap_or_else(|error| error.exit());
     // A single thread needs no work stealing. Tasks that are ready together run one after another, which lets their
     // frames share one write.
     let runtime = if arguments.threads == 1 {
@@ -257,7 +255,7 @@ async fn serve<C: ProgramSettings, R: Running, E: Display>(
     };
     let started = tokio::select! {
         started = start(config) => started,
-        () = either(&mut interrupt, &mut terminate) => {
+        () = next_signal(&mut interrupt, &mut terminate) => {
             tracing::info!(service = program.name, "ended before it was ready");
             return ExitCode::SUCCESS;
         }
@@ -271,7 +269,7 @@ async fn serve<C: ProgramSettings, R: Running, E: Display>(
     }
     announce(program, &running.listens());
     tracing::info!(service = program.name, address = running.listens(), "ready");
-    either(&mut interrupt, &mut terminate).await;
+    next_signal(&mut interrupt, &mut terminate).await;
     let deadline = Duration::from_secs(arguments.shutdown_deadline.unwrap_or(program.shutdown_s));
     let until = Instant::now() + deadline;
     tracing::info!(service = program.name, ?deadline, "shutting down");
@@ -283,9 +281,7 @@ async fn serve<C: ProgramSettings, R: Running, E: Display>(
             }
             Err(reason) => fail(program, &reason),
         },
-        () = either(&mut interrupt, &mut terminate) => {
-            return cut_short(program);
-        }
+        () = next_signal(&mut interrupt, &mut terminate) => return cut_short(program),
     };
     // Trace export gets only the rest of the deadline, so an unreachable collector cannot prolong shutdown.
     let left = until.saturating_duration_since(Instant::now()).min(MAX_EXPORT);
@@ -297,7 +293,7 @@ async fn serve<C: ProgramSettings, R: Running, E: Display>(
             }
             code
         }
-        () = either(&mut interrupt, &mut terminate) => cut_short(program),
+        () = next_signal(&mut interrupt, &mut terminate) => cut_short(program),
     }
 }
 
@@ -306,7 +302,7 @@ fn cut_short(program: Program) -> ExitCode {
     ExitCode::from(130)
 }
 
-async fn either(interrupt: &mut Signal, terminate: &mut Signal) {
+async fn next_signal(interrupt: &mut Signal, terminate: &mut Signal) {
     tokio::select! {
         _ = interrupt.recv() => {}
         _ = terminate.recv() => {}

@@ -126,8 +126,8 @@ impl RateLimiter {
             if total_per_s > 0.0 {
                 let share = total_per_s / f64::from(active.now.max(active.before));
                 let is_within = check(&client.share, share, burst_s, now).is_ok();
-                let kept_back = if is_within { 0.0 } else { size(total_per_s, burst_s) * RESERVED_FRACTION };
-                check_above(&total, kept_back, total_per_s, burst_s, now)?;
+                let reserve = if is_within { 0.0 } else { size(total_per_s, burst_s) * RESERVED_FRACTION };
+                check_above(&total, reserve, total_per_s, burst_s, now)?;
                 // A client that uses spare capacity is not charged for it later.
                 if is_within {
                     take(&mut client.share, share, burst_s, now);
@@ -184,15 +184,9 @@ fn check(bucket: &Bucket, rate: f64, burst_s: f64, now: Instant) -> Result<(), D
     check_above(bucket, 0.0, rate, burst_s, now)
 }
 
-/// Checks that a token is available above the reserve of `kept_back` tokens.
-fn check_above(
-    bucket: &Bucket,
-    kept_back: f64,
-    rate: f64,
-    burst_s: f64,
-    now: Instant,
-) -> Result<(), Duration> {
-    let level = bucket.level(rate, size(rate, burst_s), now) - kept_back;
+/// Checks that a token is available above `reserve` tokens.
+fn check_above(bucket: &Bucket, reserve: f64, rate: f64, burst_s: f64, now: Instant) -> Result<(), Duration> {
+    let level = bucket.level(rate, size(rate, burst_s), now) - reserve;
     if level >= 1.0 { Ok(()) } else { Err(Duration::from_secs_f64(((1.0 - level) / rate).min(3_600.0))) }
 }
 

@@ -102,9 +102,9 @@ impl Upstream {
 
     /// The fast path: returns an open stream whose breaker admits a call, without waiting. Addresses that it skips for
     /// lack of a stream are connected in the background.
-    pub(crate) fn open_stream(&self) -> Option<(Arc<StreamClient>, Arc<Target>)> {
+    pub(crate) fn current_stream(&self) -> Option<(Arc<StreamClient>, Arc<Target>)> {
         let targets = self.targets.load();
-        let found = self.rotation(&targets).find_map(|target| match target.open_stream() {
+        let found = self.rotation(&targets).find_map(|target| match target.current_stream() {
             Some(stream) => target.admit().is_ok().then(|| (stream, Arc::clone(target))),
             None => {
                 // A single address is connected by the call that needs it.
@@ -179,7 +179,7 @@ impl Upstream {
         deadline: Instant,
     ) -> Result<UpstreamResponse, CallError> {
         if let Some(context) = streamed
-            && let Some((stream, target)) = self.open_stream()
+            && let Some((stream, target)) = self.current_stream()
         {
             return send_over(&stream, target, context, body, permit, deadline).await;
         }

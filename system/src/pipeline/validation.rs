@@ -1,21 +1,12 @@
 //! Rules that a deployment may switch on; off by default, because existing clients send empty fields.
 
-/// What is wrong with a record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Invalid {
-    #[error("source is empty: name the origin of the record")]
-    EmptySource,
-    #[error("data is empty: send a payload")]
-    EmptyData,
-}
-
-/// Checks one record.
-pub(crate) fn check(source: &str, data: &[u8]) -> Result<(), Invalid> {
+/// Checks one record. The error tells the client what is wrong.
+pub(crate) fn check(source: &str, data: &[u8]) -> Result<(), &'static str> {
     if source.is_empty() {
-        return Err(Invalid::EmptySource);
+        return Err("source is empty: name the origin of the record");
     }
     if data.is_empty() {
-        return Err(Invalid::EmptyData);
+        return Err("data is empty: send a payload");
     }
     Ok(())
 }

@@ -26,10 +26,10 @@ const OTHERS: [&str; 4] = ["SERVICE_THREADS", "SHUTDOWN_DEADLINE_S", "RUST_LOG",
 #[derive(Clone, Default)]
 pub struct Env {
     variables: BTreeMap<String, String>,
-    notes: Arc<Mutex<ReadLog>>,
+    log: Arc<Mutex<ReadLog>>,
 }
 
-// The lock hides these auto traits, which users may rely on. A panic cannot leave the notes half-written.
+// The lock hides these auto traits, which users may rely on. A panic cannot leave the log half-written.
 impl std::panic::UnwindSafe for Env {}
 impl std::panic::RefUnwindSafe for Env {}
 
@@ -43,8 +43,7 @@ impl std::fmt::Debug for Env {
 /// Which variables were read, and warnings about ignored values.
 #[derive(Debug, Default)]
 struct ReadLog {
-    /// Names that were looked up.
-    asked: BTreeSet<&'static str>,
+    looked_up: BTreeSet<&'static str>,
     ignored: Vec<String>,
 }
 
@@ -64,25 +63,25 @@ impl Env {
 
     /// The value, unless it is unset or empty.
     pub(super) fn get(&self, name: &'static str) -> Option<&str> {
-        self.notes.lock().asked.insert(name);
+        self.log.lock().looked_up.insert(name);
         self.variables.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
     /// Records a warning that `value` is ignored and `fallback` is used instead.
     fn ignore(&self, name: &str, value: &str, wanted: &str, fallback: &dyn Display) {
-        let complaint = format!("{name} is `{value}`, which is not {wanted}: using {fallback}");
-        self.notes.lock().ignored.push(complaint);
+        let warning = format!("{name} is `{value}`, which is not {wanted}: using {fallback}");
+        self.log.lock().ignored.push(warning);
     }
 
     /// Warnings about ignored values, and about variables that look like misspellings of a name looked up in `all`.
     pub(super) fn warnings(&self, all: &Self) -> Vec<String> {
-        let known: Vec<_> = all.notes.lock().asked.iter().copied().chain(OTHERS).collect();
+        let known: Vec<_> = all.log.lock().looked_up.iter().copied().chain(OTHERS).collect();
         let mistyped = self.variables.keys().filter(|name| !known.contains(&name.as_str()));
         let mistyped = mistyped.filter_map(|name| {
             let meant = known.iter().find(|known| is_misspelling_of(name, known))?;
             Some(format!("{name} is not a known variable: did you mean {meant}?"))
         });
-        self.notes.lock().ignored.iter().cloned().chain(mistyped).collect()
+        self.log.lock().ignored.iter().cloned().chain(mistyped).collect()
     }
 
     pub(super) fn text(&self, name: &'static str, into: &mut String) {

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-use super::super::breaker::BreakerConfig;
 use super::{ConfigError, Resolver};
+use crate::breaker::BreakerConfig;
 
 /// Settings for calls to an upstream service.
 #[derive(Clone, Debug, Deserialize)]

@@ -7,20 +7,14 @@ use http::Request;
 use hyper::body::Incoming;
 
 use super::Inner;
-use crate::config::ServerConfig;
 use crate::http::listener::HttpApi;
 use crate::http::respond::{self, HttpResponse};
 
 /// Scrapers and probes are few.
-const MAX_CONNECTIONS: usize = 64;
+pub(super) const MAX_CONNECTIONS: usize = 64;
 
 #[derive(Debug)]
 pub(super) struct AdminPort(pub(super) Arc<Inner>);
-
-/// The gateway's server settings with the admin port and its lower connection limit.
-pub(super) fn server(port: u16, gateway: &ServerConfig) -> ServerConfig {
-    ServerConfig { port, max_connections: MAX_CONNECTIONS, ..gateway.clone() }
-}
 
 impl HttpApi for AdminPort {
     async fn respond(self: Arc<Self>, request: Request<&mut Incoming>, _client: SocketAddr) -> HttpResponse {

@@ -4,27 +4,27 @@ use serde_json::Value;
 use serde_json::map::Entry;
 
 /// Figures that describe a shared broker queue, so every processor reports the same quantity.
-const SEEN_BY_ALL: [&str; 3] = ["CurrentSize", "size", "capacity"];
+const SHARED_FIGURES: [&str; 3] = ["CurrentSize", "size", "capacity"];
 
 /// Adds `more` to `total`. Figures of memory queues are summed; those of a shared broker queue take the maximum.
 pub(super) fn add(total: &mut Value, more: Value) {
-    let is_own = total["queue"]["backend"] == "memory";
-    merge(total, more, is_own);
+    let is_local = total["queue"]["backend"] == "memory";
+    merge(total, more, is_local);
 }
 
-fn merge(total: &mut Value, more: Value, is_own: bool) {
+fn merge(total: &mut Value, more: Value, is_local: bool) {
     let (Value::Object(total), Value::Object(more)) = (total, more) else { return };
     for (key, value) in more {
-        let is_sum = is_own || !SEEN_BY_ALL.contains(&key.as_str());
+        let is_sum = is_local || !SHARED_FIGURES.contains(&key.as_str());
         match total.entry(key) {
-            Entry::Vacant(place) => {
-                place.insert(value);
+            Entry::Vacant(entry) => {
+                entry.insert(value);
             }
-            Entry::Occupied(mut place) => match (place.get().as_u64(), value.as_u64()) {
+            Entry::Occupied(mut entry) => match (entry.get().as_u64(), value.as_u64()) {
                 (Some(a), Some(b)) => {
-                    place.insert(if is_sum { a.saturating_add(b) } else { a.max(b) }.into());
+                    entry.insert(if is_sum { a.saturating_add(b) } else { a.max(b) }.into());
                 }
-                _ => merge(place.get_mut(), value, is_own),
+                _ => merge(entry.get_mut(), value, is_local),
             },
         }
     }

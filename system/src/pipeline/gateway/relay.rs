@@ -5,13 +5,13 @@ use std::net::{IpAddr, SocketAddr};
 use bytes::Bytes;
 use http::header::CONTENT_LENGTH;
 use http::uri::PathAndQuery;
-use http::{Request, Response, StatusCode};
+use http::{Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
 
 use super::counters::UpstreamCounters;
 use super::route::{API_INGEST, Route};
-use super::{Inner, fits_a_stream, headers};
+use super::{Inner, headers};
 use crate::call_error::CallError;
 use crate::context::RequestContext;
 use crate::http::abandoned::Abandoned;
@@ -60,7 +60,8 @@ impl Inner {
         context: &RequestContext,
     ) -> Result<HttpResponse, BodyError> {
         let mut permit = self.admission.admit(0).ok_or(BodyError::Overloaded)?;
-        let streamable = fits_a_stream(&request);
+        // Only a POST without a query can go over a stream. Others are forwarded in plain HTTP.
+        let streamable = request.method() == Method::POST && request.uri().query().is_none();
         let (head, body) = request.into_parts();
         let server = &self.config.server;
         let (limit, timeout) = (server.max_body_bytes, server.body_timeout());
@@ -72,16 +73,16 @@ impl Inner {
         };
         let deadline = upstream.deadline();
         let plain = || {
-            let mut on = head.headers.clone();
-            headers::strip(&mut on);
-            headers::forward(&mut on, client, head.extensions.get::<OverTls>().is_some());
-            context.write(&mut on);
+            let mut forwarded = head.headers.clone();
+            headers::strip(&mut forwarded);
+            headers::forward(&mut forwarded, client, head.extensions.get::<OverTls>().is_some());
+            context.write(&mut forwarded);
             let path = match head.uri.query() {
                 None => PathAndQuery::from_static(path),
                 // The query was part of a valid URI before.
                 Some(query) => format!("{path}?{query}").parse().unwrap_or(PathAndQuery::from_static(path)),
             };
-            (head.method.clone(), path, on)
+            (head.method.clone(), path, forwarded)
         };
         let gone = Abandoned::new(|| counters.record(None));
         let sent = upstream.send(streamable.then_some(context), plain, body, permit.into(), deadline).await;
@@ -92,7 +93,7 @@ impl Inner {
             Err(error) => unavailable(counters, &error),
         };
         let accepted_api =
-            matches!(route, Route::Ingest { under: API_INGEST }) && answer.status() == StatusCode::OK;
+            matches!(route, Route::Ingest { path: API_INGEST }) && answer.status() == StatusCode::OK;
         Ok(if accepted_api { with_message(answer).await } else { answer })
     }
 }
@@ -145,8 +146,5 @@ async fn with_message(answer: HttpResponse) -> HttpResponse {
         return HttpResponse::from_parts(head, Full::new(body));
     };
     head.headers.remove(CONTENT_LENGTH);
-    let mut extended = Vec::with_capacity(object.len() + MESSAGE.len());
-    extended.extend_from_slice(object);
-    extended.extend_from_slice(MESSAGE);
-    HttpResponse::from_parts(head, Full::new(extended.into()))
+    HttpResponse::from_parts(head, Full::new([object, MESSAGE].concat().into()))
 }

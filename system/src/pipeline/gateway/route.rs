@@ -3,11 +3,11 @@
 /// The route that a path selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Route {
-    Ingest { under: &'static str },
+    Ingest { path: &'static str },
     Enqueue,
     Health,
     Ready,
-    Status { under: &'static str },
+    Status { path: &'static str },
     Metrics,
     Unmatched,
 }
@@ -18,14 +18,14 @@ pub(super) const API_INGEST: &str = "/api/ingest";
 impl Route {
     pub(super) fn of(path: &str) -> Self {
         match path {
-            "/ingest" => Self::Ingest { under: "/ingest" },
-            "/api/v1/ingest" => Self::Ingest { under: "/api/v1/ingest" },
-            API_INGEST => Self::Ingest { under: API_INGEST },
+            "/ingest" => Self::Ingest { path: "/ingest" },
+            "/api/v1/ingest" => Self::Ingest { path: "/api/v1/ingest" },
+            API_INGEST => Self::Ingest { path: API_INGEST },
             "/enqueue" => Self::Enqueue,
             "/health" => Self::Health,
             "/ready" => Self::Ready,
-            "/status" => Self::Status { under: "/status" },
-            "/api/v1/status" => Self::Status { under: "/api/v1/status" },
+            "/status" => Self::Status { path: "/status" },
+            "/api/v1/status" => Self::Status { path: "/api/v1/status" },
             "/metrics" => Self::Metrics,
             _ => Self::Unmatched,
         }
@@ -34,12 +34,12 @@ impl Route {
     /// Its name in metrics.
     pub(super) fn pattern(self) -> &'static str {
         match self {
-            Self::Ingest { under } | Self::Status { under } => under,
+            Self::Ingest { path } | Self::Status { path } => path,
             Self::Enqueue => "/enqueue",
             Self::Health => "/health",
             Self::Ready => "/ready",
             Self::Metrics => "/metrics",
-            Self::Unmatched => super::super::http::metrics::UNMATCHED,
+            Self::Unmatched => crate::http::metrics::UNMATCHED,
         }
     }
 

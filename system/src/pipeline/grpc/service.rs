@@ -1,6 +1,5 @@
 //! The two calls of `IngestService`.
 
-use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,10 +11,8 @@ use tonic::transport::server::TcpConnectInfo;
 use tonic::{Code, Request, Response, Status, Streaming};
 use uuid::Uuid;
 
-use super::metrics::CallMetrics;
 use super::proto::ingest_service_server::IngestService;
 use super::proto::{IngestRequest, IngestResponse};
-use super::wire;
 use crate::admission::Admission;
 use crate::context::RequestContext;
 use crate::guard::Guard;
@@ -24,6 +21,7 @@ use crate::span::TraceSpan;
 use crate::upstream::Upstream;
 use crate::validation;
 use crate::wire::{DataMessage, unix_seconds};
+use queuebench_service::telemetry::metrics::Registry;
 
 /// The standard gRPC trailer that tells a client how long to wait before it retries.
 const PUSHBACK: &str = "grpc-retry-pushback-ms";
@@ -33,7 +31,7 @@ pub(super) struct IngestHandler {
     pub(super) guard: Arc<Guard>,
     pub(super) processor: Arc<Upstream>,
     pub(super) admission: Arc<Admission>,
-    pub(super) metrics: CallMetrics,
+    pub(super) registry: Arc<Registry>,
     pub(super) validate: bool,
 }
 
@@ -48,6 +46,15 @@ impl IngestHandler {
         client(&self.guard, request.extensions(), request.metadata().as_ref())
     }
 
+    /// Counts a finished call.
+    fn record(&self, method: &'static str, code: Code, took: Duration) {
+        // Seventeen codes and two methods: the number of series is bounded by the protocol.
+        let code = format!("{code:?}");
+        let labels = [("method", method), ("code", code.as_str())];
+        self.registry.counter("grpc_requests_total", "Calls by method and code.", &labels).increment();
+        self.registry.histogram("grpc_request_duration_seconds", "Response time.", &labels).observe(took);
+    }
+
     /// Sends one message to the processor and returns its id.
     async fn enqueue(
         &self,
@@ -59,23 +66,24 @@ impl IngestHandler {
             Status::with_metadata(Code::ResourceExhausted, "too many requests", pushback(wait))
         })?;
         if self.validate {
-            validation::check(&request.source, &request.data)
-                .map_err(|error| Status::invalid_argument(error.to_string()))?;
+            validation::check(&request.source, &request.data).map_err(Status::invalid_argument)?;
         }
-        let Some(permit) = self.admission.admit(request.data.len()) else {
-            return Err(overloaded());
-        };
+        let permit = self.admission.admit(request.data.len()).ok_or_else(overloaded)?;
         let id = Uuid::new_v4().to_string();
 
-        let body = wire(&DataMessage {
+        let message = DataMessage {
             id: id.clone(),
             timestamp: unix_seconds(),
             source: request.source,
             payload: request.data,
-            metadata: request.metadata.into_iter().collect::<BTreeMap<_, _>>(),
-        });
+            metadata: request.metadata.into_iter().collect(),
+        };
+        let mut body = Vec::with_capacity(message.payload.len() * 2 + 256);
+        message.write(&mut body);
+        // A pending call holds no second copy of the payload.
+        drop(message);
         let deadline = self.processor.deadline();
-        match self.processor.post("/enqueue", context, body, permit.into(), deadline).await {
+        match self.processor.post("/enqueue", context, body.into(), permit.into(), deadline).await {
             Ok(answer) if answer.status == StatusCode::ACCEPTED.as_u16() => Ok(id),
             Ok(answer) => {
                 let text = String::from_utf8_lossy(&answer.body);
@@ -141,13 +149,13 @@ impl IngestService for IngestHandler {
         let started = Instant::now();
         let mut context = RequestContext::of_headers(request.metadata().as_ref());
         let span = TraceSpan::of_call("Ingest", &mut context);
-        let gone = Abandoned::new(|| self.metrics.record("Ingest", Code::Cancelled, started.elapsed()));
+        let gone = Abandoned::new(|| self.record("Ingest", Code::Cancelled, started.elapsed()));
         let origin = self.origin(&request);
         let result = self.enqueue(request.into_inner(), origin, &context).await;
         gone.disarm();
         let code = result.as_ref().map_or_else(Status::code, |_| Code::Ok);
         span.returned(code);
-        self.metrics.record("Ingest", code, started.elapsed());
+        self.record("Ingest", code, started.elapsed());
         result.map(|message_id| Response::new(IngestResponse { message_id, status: "accepted".to_owned() }))
     }
 
@@ -158,13 +166,13 @@ impl IngestService for IngestHandler {
         let started = Instant::now();
         let mut context = RequestContext::of_headers(request.metadata().as_ref());
         let span = TraceSpan::of_call("IngestStream", &mut context);
-        let gone = Abandoned::new(|| self.metrics.record("IngestStream", Code::Cancelled, started.elapsed()));
+        let gone = Abandoned::new(|| self.record("IngestStream", Code::Cancelled, started.elapsed()));
         let origin = self.origin(&request);
         let result = self.enqueue_all(request.into_inner(), origin, &context).await;
         gone.disarm();
         let code = result.as_ref().map_or_else(Status::code, |_| Code::Ok);
         span.returned(code);
-        self.metrics.record("IngestStream", code, started.elapsed());
+        self.record("IngestStream", code, started.elapsed());
         result.map(|sent| {
             Response::new(IngestResponse {
                 message_id: format!("batch-{sent}"),

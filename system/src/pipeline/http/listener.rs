@@ -151,11 +151,11 @@ impl<S: HttpApi> Handler for Port<S> {
         if self.tls {
             head.extensions.insert(OverTls);
         }
-        let asks_first = head.headers.contains_key(EXPECT);
+        let expects_continue = head.headers.contains_key(EXPECT);
         let mut response =
             self.service.respond(Request::from_parts(head, &mut body), peer.remote.address).await;
         if !body.is_end_stream() {
-            if asks_first {
+            if expects_continue {
                 // After `Expect` the client may never send the body, and its next request would be read as the body.
                 response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 
 use super::dead_letters::DeadLetterQueue;
-use super::partials::Reporter;
+use super::partials::PartialLogger;
 use super::{Parts, Prefix, StartError};
 use crate::config::{ConfigError, ProcessorConfig};
 use queuebench_queue::composite::Strategy;
@@ -48,7 +48,7 @@ const KINDS: &[(&str, Option<Kind>)] = &[
 /// Most dead letters in flight to their queue.
 const DEAD_IN_FLIGHT: usize = 256;
 /// How long a queue may take to close when another one could not be opened.
-const CLOSE: Duration = Duration::from_secs(5);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What this build can open.
 static QUEUE_TYPES: LazyLock<String> = LazyLock::new(|| with_kinds(" or composite"));
@@ -68,7 +68,7 @@ pub(super) async fn open(config: &ProcessorConfig) -> Result<Parts<AnyQueue, Pre
     let queue = messages.open().await?;
     if let AnyQueue::Composite(composite) = &queue {
         let children = composite.children().map(str::to_owned).collect();
-        composite.report_partials(Arc::new(Reporter::new(children)));
+        composite.report_partials(Arc::new(PartialLogger::new(children)));
     }
     // An ephemeral processor needs no durable dead-letter queue.
     let Some(dead_letters) = dead_letters.filter(|_| !config.ephemeral) else {
@@ -77,7 +77,7 @@ pub(super) async fn open(config: &ProcessorConfig) -> Result<Parts<AnyQueue, Pre
     match DeadLetterProducer::open(dead_letters).await {
         Ok(dead) => Ok(Parts { dead_letters: Some(Arc::new(dead)), ..Parts::over(queue) }),
         Err(error) => {
-            if let Err(close) = queue.close(CLOSE).await {
+            if let Err(close) = queue.close(CLOSE_TIMEOUT).await {
                 tracing::warn!(error = %close, "cannot close the queue after the dead-letter queue failed to open");
             }
             Err(error.into())

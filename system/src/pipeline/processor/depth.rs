@@ -19,19 +19,19 @@ type DepthResult = Result<Option<u64>, String>;
 
 /// The last known depth.
 #[derive(Debug)]
-pub(super) struct KnownDepth {
+pub(super) struct DepthCache {
     known: AtomicU64,
     /// The last result and when it arrived. Locked while a query runs.
     last: Mutex<Option<(Instant, DepthResult)>>,
 }
 
-impl Default for KnownDepth {
+impl Default for DepthCache {
     fn default() -> Self {
         Self { known: AtomicU64::new(UNKNOWN), last: Mutex::default() }
     }
 }
 
-impl KnownDepth {
+impl DepthCache {
     /// Queries the depth; `Ok(None)` if the queue does not know it.
     pub(super) async fn refresh<Q: Queue>(&self, queue: &Q) -> DepthResult {
         let asked = Instant::now();

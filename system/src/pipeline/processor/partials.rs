@@ -7,16 +7,16 @@ use parking_lot::Mutex;
 use queuebench_queue::composite::{ChildSet, Partial, Partials};
 
 /// A child that is down for long would fill the log; the metric counts every message.
-const AT_MOST_EVERY: Duration = Duration::from_secs(1);
+const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Writes to the log.
+/// Logs partial publishes, at most one per interval.
 #[derive(Debug)]
-pub(super) struct Reporter {
+pub(super) struct PartialLogger {
     children: Vec<String>,
     last: Mutex<Option<Instant>>,
 }
 
-impl Reporter {
+impl PartialLogger {
     pub(super) fn new(children: Vec<String>) -> Self {
         Self { children, last: Mutex::new(None) }
     }
@@ -30,11 +30,11 @@ impl Reporter {
     }
 }
 
-impl Partials for Reporter {
+impl Partials for PartialLogger {
     fn partial(&self, partial: &Partial) {
         {
             let mut last = self.last.lock();
-            if last.is_some_and(|at| at.elapsed() < AT_MOST_EVERY) {
+            if last.is_some_and(|at| at.elapsed() < LOG_INTERVAL) {
                 return;
             }
             *last = Some(Instant::now());

@@ -28,7 +28,7 @@ const BATCH_TIME: Duration = Duration::from_millis(1);
 const RESUBSCRIBE: Duration = Duration::from_millis(500);
 
 /// What the workers count.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(super) struct PoolCounters {
     pub(super) processed: Counter,
     pub(super) errors: Counter,
@@ -37,12 +37,12 @@ pub(super) struct PoolCounters {
     dead_letters: Counter,
     logical: Counter,
     active: Gauge,
-    succeeded: Option<Histogram>,
-    failed: Option<Histogram>,
+    succeeded: Histogram,
+    failed: Histogram,
 }
 
 impl PoolCounters {
-    fn new(registry: &Registry) -> Self {
+    pub(super) fn new(registry: &Registry) -> Self {
         let messages = "Messages by outcome.";
         let durations = "Time of one attempt.";
         let attempt = |status| {
@@ -56,16 +56,16 @@ impl PoolCounters {
             dead_letters: registry.counter("processor_dead_letters_total", "Dead-lettered messages.", &[]),
             logical: registry.counter("messages_processed_total", "Messages processed.", &[]),
             active: registry.gauge("worker_pool_active", "Busy workers.", &[]),
-            succeeded: Some(attempt("success")),
-            failed: Some(attempt("error")),
+            succeeded: attempt("success"),
+            failed: attempt("error"),
         }
     }
 }
 
 /// The workers of one processor.
 pub(super) struct Pool {
-    counters: PoolCounters,
-    dead_letters: Arc<DeadLetters>,
+    pub(super) counters: PoolCounters,
+    pub(super) dead_letters: Arc<DeadLetters>,
     lifecycle: Lifecycle,
 }
 
@@ -127,14 +127,6 @@ impl Pool {
         Ok(pool)
     }
 
-    pub(super) fn counters(&self) -> &PoolCounters {
-        &self.counters
-    }
-
-    pub(super) fn dead_letters(&self) -> &DeadLetters {
-        &self.dead_letters
-    }
-
     /// Lets the workers finish the messages that they hold, until `deadline`. Unfinished ones go back to the queue.
     pub(super) async fn stop(&self, deadline: Instant) {
         self.lifecycle.finish(deadline).await;
@@ -146,12 +138,12 @@ async fn work<Q: Queue, P: Processing>(shared: Arc<Shared<Q, P>>) {
     let mut mean = BATCH_TIME / 8;
     loop {
         let max = usize::try_from(BATCH_TIME.as_nanos() / mean.as_nanos().max(1)).unwrap_or(usize::MAX);
-        let is_over = tokio::select! {
+        let is_closed = tokio::select! {
             biased;
             () = shared.lifecycle.drain.cancelled() => return,
             taken = take(&shared, max.clamp(1, shared.batch), &mut batch) => taken.is_err(),
         };
-        if is_over {
+        if is_closed {
             return;
         }
         let (begun, count) = (Instant::now(), u32::try_from(batch.len()).unwrap_or(u32::MAX));
@@ -159,7 +151,7 @@ async fn work<Q: Queue, P: Processing>(shared: Arc<Shared<Q, P>>) {
         for delivery in batch.drain(..) {
             tokio::select! {
                 biased;
-                () = attempt::first(&shared, delivery) => {}
+                () = attempt::handle(&shared, delivery) => {}
                 // Dropped deliveries go back to the queue.
                 () = shared.lifecycle.abort.cancelled() => break,
             }

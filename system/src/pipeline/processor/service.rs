@@ -9,7 +9,7 @@ use hyper::body::Incoming;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::depth::KnownDepth;
+use super::depth::DepthCache;
 use super::enqueuer::{Callback, EnqueueError, Enqueuer};
 use super::feed::{self, Feed};
 use super::pool::Pool;
@@ -35,11 +35,11 @@ use queuebench_service::telemetry::metrics::{Counter, Registry};
 
 const ROUTE: &str = "/enqueue";
 /// How often overdue messages are answered.
-const EXPIRY: Duration = Duration::from_millis(100);
+const EXPIRY_INTERVAL: Duration = Duration::from_millis(100);
 /// How often the queue depth is polled.
-const DEPTH: Duration = Duration::from_secs(1);
+const DEPTH_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a queue may take to close when the service over it could not be started.
-const CLOSE: Duration = Duration::from_secs(5);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One processor, whatever its queue.
 pub(super) struct Inner<Q: Queue> {
@@ -51,7 +51,7 @@ pub(super) struct Inner<Q: Queue> {
     pub(super) enqueuer: Enqueuer<Q::Publisher>,
     pub(super) config: ProcessorConfig,
     feed: Option<Arc<Feed>>,
-    pub(super) depth: Arc<KnownDepth>,
+    pub(super) depth: Arc<DepthCache>,
     admission: Arc<Admission>,
     registry: Arc<Registry>,
     http: RequestMetrics,
@@ -82,7 +82,7 @@ impl<Q: Queue> Inner<Q> {
         let (enqueuer, pool) = match opened.await {
             Ok(opened) => opened,
             Err(error) => {
-                abandon(&*queue).await;
+                close_after_failed_start(&*queue).await;
                 return Err(StartError::Queue(error));
             }
         };
@@ -94,7 +94,7 @@ impl<Q: Queue> Inner<Q> {
             lifecycle: Lifecycle::default(),
             background: CancellationToken::new(),
             depth: Arc::default(),
-            admission: Admission::new(config.server.max_in_flight, config.server.max_in_flight_bytes),
+            admission: Admission::new(&config.server, &registry),
             http,
             full: refused("queue_full"),
             overloaded: refused("overloaded"),
@@ -104,13 +104,12 @@ impl<Q: Queue> Inner<Q> {
             config,
         });
         inner.register_gauges();
-        inner.admission.register_gauges(&inner.registry);
         let server = &inner.config.server;
         let address = match listener::listen(server, None, &inner, &inner.registry, &inner.lifecycle).await {
             Ok(address) => address,
             Err(source) => {
-                inner.pool.stop(Instant::now() + CLOSE).await;
-                abandon(&*inner.queue).await;
+                inner.pool.stop(Instant::now() + CLOSE_TIMEOUT).await;
+                close_after_failed_start(&*inner.queue).await;
                 return Err(StartError::Listen { address: server.address(), source });
             }
         };
@@ -228,7 +227,7 @@ impl<Q: Queue> Inner<Q> {
         // If the broker does not respond, omit the depth. The counters are local.
         let depth = self.depth.refresh(&*self.queue).await.ok().flatten();
         let (backend, counted) = (self.queue.backend(), self.queue.statistics());
-        stats::body(backend, &counted, depth, self.pool.counters(), self.config.workers)
+        stats::body(backend, &counted, depth, &self.pool.counters, self.config.workers)
     }
 }
 
@@ -239,15 +238,14 @@ fn queue_breaker(backend: &str, timeout: Duration, registry: &Registry) -> Share
     SharedBreaker::new(format!("queue {backend}"), config, timeout, opened)
 }
 
-/// Closes the queue after the service failed to start.
-async fn abandon<Q: Queue>(queue: &Q) {
-    if let Err(error) = queue.close(CLOSE).await {
+async fn close_after_failed_start<Q: Queue>(queue: &Q) {
+    if let Err(error) = queue.close(CLOSE_TIMEOUT).await {
         tracing::warn!(%error, "cannot close the queue after a failed start");
     }
 }
 
 async fn answer_overdue<Q: Queue>(inner: Arc<Inner<Q>>) {
-    let mut ticks = tokio::time::interval(EXPIRY);
+    let mut ticks = tokio::time::interval(EXPIRY_INTERVAL);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tokio::select! {
@@ -260,7 +258,7 @@ async fn answer_overdue<Q: Queue>(inner: Arc<Inner<Q>>) {
 }
 
 async fn watch_depth<Q: Queue>(inner: Arc<Inner<Q>>) {
-    let mut ticks = tokio::time::interval(DEPTH);
+    let mut ticks = tokio::time::interval(DEPTH_INTERVAL);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let queue = inner.queue.backend();
     let watching = async {
@@ -298,7 +296,7 @@ impl<Q: Queue> HttpApi for Inner<Q> {
             "/stats" => ("/stats", respond::json(StatusCode::OK, self.stats().await)),
             "/metrics" => ("/metrics", respond::metrics(self.registry.render())),
             "/dead-letters" => {
-                ("/dead-letters", respond::json(StatusCode::OK, self.pool.dead_letters().listing()))
+                ("/dead-letters", respond::json(StatusCode::OK, self.pool.dead_letters.listing()))
             }
             stream::PATH => {
                 let limits = StreamLimits::of(&self.config.server, self.max_message_bytes());

@@ -69,7 +69,7 @@ mod tests {
             children: vec![("nats".into(), child)],
             ..Statistics::default()
         };
-        let pool = PoolCounters::default();
+        let pool = PoolCounters::new(&Default::default());
         pool.processed.add(39);
         pool.duration_ns.add(41_250);
         let wanted = concat!(

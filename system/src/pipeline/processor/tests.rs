@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::Parts;
 use super::service::Inner;
-use super::{Parts, Prefix};
 use crate::config::{ProcessorConfig, ServerConfig};
 use queuebench_queue::message::Message;
 use queuebench_queue::{
@@ -116,14 +116,12 @@ impl Queue for Silent {
 
 #[tokio::test(start_paused = true)]
 async fn overdue_messages_are_answered_in_time_while_the_broker_does_not_tell_its_depth() {
-    let queue = Silent::new(0);
     let config = ProcessorConfig {
         server: ServerConfig::loopback(),
         publish_timeout_ms: 2_000,
         ..ProcessorConfig::default()
     };
-    let parts = Parts { queue, processing: Prefix, dead_letters: None, results: None };
-    let (_, inner) = Inner::start(config, parts).await.unwrap();
+    let (_, inner) = Inner::start(config, Parts::over(Silent::new(0))).await.unwrap();
     for _ in 0..5 {
         let begun = Instant::now();
         inner.enqueuer.enqueue(Message::new("x")).await.unwrap_err();
@@ -145,8 +143,7 @@ async fn overdue_messages_are_answered_in_time_while_the_broker_does_not_tell_it
 async fn a_failed_subscription_is_recreated_once_and_not_by_every_worker() {
     let config =
         ProcessorConfig { server: ServerConfig::loopback(), workers: 8, ..ProcessorConfig::default() };
-    let parts = Parts { queue: Silent::new(1), processing: Prefix, dead_letters: None, results: None };
-    let (_, inner) = Inner::start(config, parts).await.unwrap();
+    let (_, inner) = Inner::start(config, Parts::over(Silent::new(1))).await.unwrap();
     tokio::time::sleep(Duration::from_secs(30)).await;
     assert_eq!(inner.queue.subscriptions.load(Ordering::Relaxed), 2);
 }

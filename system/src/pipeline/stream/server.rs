@@ -35,7 +35,7 @@ const MAX_UNREAD_BYTES: usize = 16 << 20;
 /// An incomplete request up to this size does not count toward the bytes in flight.
 const FREE_BYTES: usize = 64 * 1024;
 /// How often a stream's timeouts are checked.
-const CHECK: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Answers the requests of a stream.
 pub(crate) trait StreamService: Send + Sync + 'static {
@@ -134,34 +134,34 @@ async fn read<S: StreamService>(
 ) -> io::Result<()> {
     let mut buffer = BytesMut::with_capacity(64 * 1024);
     let mut requests = Vec::new();
-    let mut said_farewell = false;
-    let mut unwanted = 0;
+    let mut farewell_sent = false;
+    let mut to_discard = 0;
     // The admission permit of a large, incomplete request.
     let mut arriving = None;
     // When the last complete request arrived, or the first bytes of the incomplete one.
     let mut since = Instant::now();
-    let mut check = tokio::time::interval(CHECK);
+    let mut check = tokio::time::interval(CHECK_INTERVAL);
     check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
-        let is_between = buffer.is_empty() && unwanted == 0;
+        let is_idle = buffer.is_empty() && to_discard == 0;
         buffer.reserve(16 * 1024);
         let read = tokio::select! {
             read = reader.read_buf(&mut buffer) => read?,
-            () = lifecycle.drain.cancelled(), if !said_farewell => {
-                said_farewell = true;
+            () = lifecycle.drain.cancelled(), if !farewell_sent => {
+                farewell_sent = true;
                 answers.0.push(|into| frame::write_answer(into, FAREWELL, 0, 0, &[]));
                 continue;
             }
             _ = check.tick() => {
-                let limit = if is_between { limits.idle_timeout } else { limits.body_timeout };
+                let limit = if is_idle { limits.idle_timeout } else { limits.body_timeout };
                 if since.elapsed() <= limit {
                     continue;
                 }
-                if !is_between || said_farewell {
+                if !is_idle || farewell_sent {
                     return Err(io::ErrorKind::TimedOut.into());
                 }
                 // The client reconnects when needed. A dead peer never closes, so time out once more.
-                said_farewell = true;
+                farewell_sent = true;
                 since = Instant::now();
                 answers.0.push(|into| frame::write_answer(into, FAREWELL, 0, 0, &[]));
                 continue;
@@ -173,11 +173,11 @@ async fn read<S: StreamService>(
         if answers.0.is_closed() {
             return Err(io::Error::other("the peer does not read responses"));
         }
-        let mut is_new = is_between;
+        let mut is_new = is_idle;
         loop {
-            let thrown_away = buffer.len().min(unwanted);
-            buffer.advance(thrown_away);
-            unwanted -= thrown_away;
+            let discarded = buffer.len().min(to_discard);
+            buffer.advance(discarded);
+            to_discard -= discarded;
             match frame::next_request(&mut buffer, limits.max_body_bytes).map_err(io::Error::other)? {
                 NextFrame::Request(request) => {
                     arriving = None;
@@ -186,7 +186,7 @@ async fn read<S: StreamService>(
                 }
                 NextFrame::TooLarge { id, rest } => {
                     answers.send(id, &Reply::too_large());
-                    unwanted = rest;
+                    to_discard = rest;
                 }
                 NextFrame::Part => break,
             }
@@ -198,7 +198,7 @@ async fn read<S: StreamService>(
             arriving = service.admission().admit(length);
             if arriving.is_none() {
                 answers.send(id, &Reply::overloaded());
-                unwanted = length - buffer.len();
+                to_discard = length - buffer.len();
                 buffer.clear();
             }
         }

@@ -146,7 +146,7 @@ impl Target {
     }
 
     /// The stream, if it is open.
-    pub(super) fn open_stream(&self) -> Option<Arc<StreamClient>> {
+    pub(super) fn current_stream(&self) -> Option<Arc<StreamClient>> {
         match &*self.transport.lock() {
             Some((Transport::Stream(client), _)) if client.is_open() => Some(Arc::clone(client)),
             _ => None,

@@ -33,7 +33,10 @@ struct Job<D> {
 }
 
 /// Makes the first attempt at a delivered message. Retries run in a separate task, so the worker can continue.
-pub(super) async fn first<Q: Queue, P: Processing, D: Delivery>(shared: &Arc<Shared<Q, P>>, mut delivery: D) {
+pub(super) async fn handle<Q: Queue, P: Processing, D: Delivery>(
+    shared: &Arc<Shared<Q, P>>,
+    mut delivery: D,
+) {
     let message = delivery.take_message();
     // A message that crashes the process must not be redelivered forever. But brokers count deliveries, not attempts: a
     // message that waited too long for a worker, or during a shutdown, was delivered and never tried.
@@ -49,12 +52,12 @@ pub(super) async fn first<Q: Queue, P: Processing, D: Delivery>(shared: &Arc<Sha
     }
     match run(shared, &data).await {
         Ok(result) => finish(shared, job, data.id, result).await,
-        Err(error) => again(shared, job, data, 1, error).await,
+        Err(error) => after_failure(shared, job, data, 1, error).await,
     }
 }
 
-/// Decides what follows a failed attempt.
-fn again<'s, Q: Queue, P: Processing, D: Delivery>(
+/// Schedules a retry, or makes the message a dead letter.
+fn after_failure<'s, Q: Queue, P: Processing, D: Delivery>(
     shared: &'s Arc<Shared<Q, P>>,
     job: Job<D>,
     data: DataMessage,
@@ -63,8 +66,7 @@ fn again<'s, Q: Queue, P: Processing, D: Delivery>(
 ) -> Pin<Box<dyn Future<Output = ()> + Send + 's>> {
     // Boxed because the future is recursive.
     Box::pin(async move {
-        let hopeless = matches!(error, ProcessingError::Fatal(_)) || attempts >= shared.max_attempts;
-        if hopeless {
+        if matches!(error, ProcessingError::Fatal(_)) || attempts >= shared.max_attempts {
             return dead_letter(shared, job, data.id, attempts, error.to_string()).await;
         }
         let pause = shared.retry_delay * (1 << (attempts - 1).min(31)).min(MAX_BACK_OFF);
@@ -75,7 +77,7 @@ fn again<'s, Q: Queue, P: Processing, D: Delivery>(
                 tokio::time::sleep(pause).await;
                 match run(&of_task, &data).await {
                     Ok(result) => finish(&of_task, job, data.id, result).await,
-                    Err(error) => again(&of_task, job, data, attempts + 1, error).await,
+                    Err(error) => after_failure(&of_task, job, data, attempts + 1, error).await,
                 }
             };
             tokio::select! {
@@ -106,9 +108,7 @@ async fn run<Q: Queue, P: Processing>(
     let counters = &shared.counters;
     counters.duration_ns.add(u64::try_from(took.as_nanos()).unwrap_or(u64::MAX));
     let histogram = if outcome.is_ok() { &counters.succeeded } else { &counters.failed };
-    if let Some(histogram) = histogram {
-        histogram.observe(took);
-    }
+    histogram.observe(took);
     outcome
 }
 
