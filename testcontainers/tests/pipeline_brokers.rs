@@ -33,9 +33,8 @@ use tokio::sync::{Semaphore, watch};
 use crate::skip::unless_unavailable;
 
 /// No single step takes this long unless it hangs: longer than a broker waits before it delivers again.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// The polling interval.
-const LOOK: Duration = Duration::from_millis(20);
+const STEP_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A broker of this test's own, since the pipeline's names are fixed.
 async fn broker(backend: Server) -> Option<Running> {
@@ -104,7 +103,7 @@ impl Subject {
     }
 
     async fn send(&self, request: http::Request<Full<Bytes>>) -> (u16, serde_json::Value) {
-        let answer = tokio::time::timeout(PATIENCE, self.http.request(request)).await.unwrap().unwrap();
+        let answer = tokio::time::timeout(STEP_TIMEOUT, self.http.request(request)).await.unwrap().unwrap();
         let status = answer.status().as_u16();
         let body = answer.into_body().collect().await.unwrap().to_bytes();
         (status, serde_json::from_slice(&body).unwrap_or_else(|_| panic!("{status} {body:?}")))
@@ -132,12 +131,12 @@ impl Subject {
     async fn until_processed(&self, at_least: usize) {
         let mut processed = self.processed.clone();
         let enough = processed.wait_for(|ids| ids.len() >= at_least);
-        tokio::time::timeout(PATIENCE, enough).await.expect("processed in time").unwrap();
+        tokio::time::timeout(STEP_TIMEOUT, enough).await.expect("processed in time").unwrap();
     }
 
     /// Asks for statistics until nothing is left in the queue and so many are counted.
     async fn until_empty(&self, at_least: usize) -> serde_json::Value {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + STEP_TIMEOUT;
         loop {
             let stats = self.stats().await;
             let counted = stats["pool"]["ProcessedCount"].as_u64().unwrap();
@@ -145,7 +144,7 @@ impl Subject {
                 return stats;
             }
             assert!(Instant::now() < until, "still in the queue: {stats}");
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -154,16 +153,16 @@ impl Subject {
     }
 
     async fn shutdown(&self) {
-        self.pipeline.shutdown(PATIENCE).await.unwrap();
+        self.pipeline.shutdown(STEP_TIMEOUT).await.unwrap();
     }
 }
 
 /// Waits until the address refuses connections.
 async fn until_refused(address: SocketAddr) {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + STEP_TIMEOUT;
     while TcpStream::connect(address).await.is_ok() {
         assert!(Instant::now() < until, "still listening");
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -207,7 +206,7 @@ async fn a_restart_midway_loses_nothing(environment: &[(&str, &str)]) {
     first.gate.add_permits(BEFORE);
     first.until_processed(BEFORE).await;
     let processor = first.pipeline.processor.address();
-    let let_go = async {
+    let release = async {
         until_refused(processor).await;
         loop {
             first.gate.add_permits(1);
@@ -216,7 +215,7 @@ async fn a_restart_midway_loses_nothing(environment: &[(&str, &str)]) {
     };
     tokio::select! {
         () = first.shutdown() => {}
-        () = let_go => {}
+        () = release => {}
     }
     let done = first.ids();
     assert!(done.len() >= BEFORE && done.len() < SENT, "{}", done.len());
@@ -232,7 +231,7 @@ async fn a_restart_midway_loses_nothing(environment: &[(&str, &str)]) {
 
 async fn two_processors_share_the_work(environment: &[(&str, &str)]) {
     let (one, two) = (Subject::start(environment, true).await, Subject::start(environment, true).await);
-    let (until, mut sent) = (Instant::now() + PATIENCE, BTreeSet::new());
+    let (until, mut sent) = (Instant::now() + STEP_TIMEOUT, BTreeSet::new());
     // Post all messages through the first pipeline.
     while one.ids().is_empty() || two.ids().is_empty() {
         assert!(Instant::now() < until, "{} and {} processed", one.ids().len(), two.ids().len());
@@ -241,7 +240,7 @@ async fn two_processors_share_the_work(environment: &[(&str, &str)]) {
     let processed = || -> BTreeSet<String> { one.ids().union(&two.ids()).cloned().collect() };
     while !sent.is_subset(&processed()) {
         assert!(Instant::now() < until, "not all of {} were processed", sent.len());
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     one.shutdown().await;
     two.shutdown().await;

@@ -10,8 +10,9 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use crate::client::{Client, Http, eventually, raw, read_to_end};
+use crate::client::{Client, Http, eventually, raw, raw_post, read_to_end};
 use crate::floods::flood;
+use crate::hostile::{endless_body, oversized_heads};
 use crate::programs::{Running, command};
 use crate::tls::Identity;
 
@@ -27,7 +28,7 @@ const HOSTILE: usize = 60;
 /// Pause between an attacker's requests, so that the test measures blocking and not CPU capacity.
 const PAUSE: Duration = Duration::from_millis(20);
 /// How long an attacker waits for an answer before it leaves.
-const PATIENCE: Duration = Duration::from_millis(300);
+const ATTACKER_TIMEOUT: Duration = Duration::from_millis(300);
 
 enum Attack {
     /// These bytes, one after the other, each on a connection of its own.
@@ -65,7 +66,7 @@ async fn attacker(edge: Arc<Edge>, attack: Arc<Attack>, progress: Arc<Progress>)
         match &*attack {
             Attack::Requests(kinds) => {
                 begun();
-                raw(edge.plain, &kinds[round % kinds.len()], PATIENCE).await;
+                raw(edge.plain, &kinds[round % kinds.len()], ATTACKER_TIMEOUT).await;
             }
             Attack::SlowHeads => {
                 let mut stream = TcpStream::connect(edge.plain).await.unwrap();
@@ -115,11 +116,7 @@ async fn p99(to: SocketAddr) -> Duration {
 }
 
 fn post(headers: &str, body: &[u8]) -> Vec<u8> {
-    let head = format!(
-        "POST /ingest HTTP/1.1\r\nhost: x\r\nconnection: close\r\n{headers}content-length: {}\r\n\r\n",
-        body.len()
-    );
-    [head.as_bytes(), body].concat()
+    raw_post(&format!("connection: close\r\n{headers}"), body)
 }
 
 /// A megabyte of gzip that unpacks to 155 MB.
@@ -132,11 +129,6 @@ fn bomb() -> Vec<u8> {
 
 fn attacks() -> Vec<(&'static str, usize, Arc<Attack>)> {
     let declared = format!("POST /ingest HTTP/1.1\r\nhost: x\r\ncontent-length: {}\r\n\r\n", u32::MAX);
-    let chunk = [&b"8000\r\n"[..], &[b'x'; 0x8000], b"\r\n"].concat();
-    let endless = b"POST /ingest HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\n";
-    let long = format!("GET /health HTTP/1.1\r\nhost: x\r\nx-long: {}\r\n\r\n", "y".repeat(200_000));
-    let many: String = (0..1_000).map(|index| format!("x-{index}: 1\r\n")).collect();
-    let many = format!("GET /health HTTP/1.1\r\nhost: x\r\n{many}\r\n");
     let nested = format!("{{\"data\":{}1{}}}", "[".repeat(100_000), "]".repeat(100_000));
     let nonsense = vec![
         post("", nested.as_bytes()),
@@ -148,8 +140,8 @@ fn attacks() -> Vec<(&'static str, usize, Arc<Attack>)> {
     let requests = |kinds| Arc::new(Attack::Requests(kinds));
     vec![
         ("bodies that are announced too large", 4, requests(vec![declared.into_bytes()])),
-        ("bodies without an end", 4, requests(vec![[&endless[..], &chunk.repeat(40)].concat()])),
-        ("heads that are too large", 4, requests(vec![long.into_bytes(), many.into_bytes()])),
+        ("bodies without an end", 4, requests(vec![endless_body()])),
+        ("heads that are too large", 4, requests(oversized_heads().into())),
         ("bodies that unpack to more", 4, requests(vec![bomb()])),
         ("nonsense", 4, requests(nonsense)),
         ("what is no HTTP", 12, requests(vec![b"\x16\x03\x01 no tls here".to_vec()])),
@@ -161,7 +153,7 @@ fn attacks() -> Vec<(&'static str, usize, Arc<Attack>)> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_healthy_client_is_served_as_before_and_memory_stays_flat_under_every_attack() {
     let folder = tempfile::tempdir().unwrap();
-    let identity = Identity::make(folder.path());
+    let identity = Identity::make();
     let config = folder.path().join("gateway.toml");
     // Short enough to see slow clients cut off.
     let settings = format!(

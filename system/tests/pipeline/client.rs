@@ -9,6 +9,7 @@ use http_body_util::{BodyExt as _, Full};
 use hyper_util::client::legacy::Client as Pool;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
+use queuebench_system::message::Message;
 use queuebench_system::pipeline::config::{
     GatewayConfig, IngestConfig, ProcessorConfig, ServerConfig, Settings, UpstreamConfig,
 };
@@ -37,6 +38,12 @@ pub(crate) async fn refusing_pipeline() -> Embedded {
     embedded::start_with(settings(), parts).await.expect("a pipeline")
 }
 
+/// Waits for the first message that a [`refusing_pipeline`] has taken from its queue.
+pub(crate) async fn first_dead_letter(pipeline: &Embedded) -> Message {
+    let letters = async || pipeline.processor.dead_letters();
+    eventually("a dead letter", letters, |letters| !letters.is_empty()).await.remove(0).message
+}
+
 /// A response.
 #[derive(Debug)]
 pub(crate) struct TestResponse {
@@ -48,6 +55,10 @@ pub(crate) struct TestResponse {
 impl TestResponse {
     pub(crate) fn json(&self) -> serde_json::Value {
         serde_json::from_str(&self.body).unwrap_or_else(|error| panic!("{error}: {self:?}"))
+    }
+
+    pub(crate) fn message_id(&self) -> String {
+        self.json()["messageId"].as_str().unwrap().to_owned()
     }
 
     pub(crate) fn header(&self, name: &str) -> &str {
@@ -194,6 +205,12 @@ pub(crate) async fn nowhere() -> String {
     listen().await.1
 }
 
+/// The bytes of a `POST /ingest`. Each of the extra `headers` ends with CRLF.
+pub(crate) fn raw_post(headers: &str, body: &[u8]) -> Vec<u8> {
+    let head = format!("POST /ingest HTTP/1.1\r\nhost: x\r\n{headers}content-length: {}\r\n\r\n", body.len());
+    [head.as_bytes(), body].concat()
+}
+
 /// Sends bytes as they are and reads until the server ends the connection or `limit` has passed.
 pub(crate) async fn raw(to: SocketAddr, bytes: &[u8], limit: Duration) -> (String, bool) {
     let mut stream = TcpStream::connect(to).await.unwrap();
@@ -204,16 +221,8 @@ pub(crate) async fn raw(to: SocketAddr, bytes: &[u8], limit: Duration) -> (Strin
 
 pub(crate) async fn read_to_end(stream: &mut TcpStream, limit: Duration) -> (String, bool) {
     let mut seen = Vec::new();
-    let reading = async {
-        let mut chunk = [0; 4096];
-        loop {
-            match stream.read(&mut chunk).await {
-                Ok(0) | Err(_) => return,
-                Ok(count) => seen.extend_from_slice(&chunk[..count]),
-            }
-        }
-    };
-    let ended = tokio::time::timeout(limit, reading).await.is_ok();
+    // A reset ends the connection too. The bytes read before it, or before the timeout, stay in `seen`.
+    let ended = tokio::time::timeout(limit, stream.read_to_end(&mut seen)).await.is_ok();
     (String::from_utf8_lossy(&seen).into_owned(), ended)
 }
 

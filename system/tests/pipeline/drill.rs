@@ -24,10 +24,9 @@ use crate::programs::{Running, command};
 const RATES: [u32; 2] = [200, 40];
 /// The gateway's upstream timeout, plus a margin for a busy machine.
 const DEADLINE: Duration = Duration::from_millis(3_000 + 1_000);
-/// Client timeout.
-const PATIENCE: Duration = Duration::from_secs(5);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long NATS is frozen.
-const AWAY: Duration = Duration::from_secs(10);
+const NATS_OUTAGE: Duration = Duration::from_secs(10);
 const SERVICES: [&str; 3] = ["processor", "ingest", "api-gateway"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +39,8 @@ enum Fault {
 
 /// The services, each on a fixed port.
 struct Services {
-    environment: BTreeMap<&'static str, Vec<(&'static str, String)>>,
+    /// The same for all: each program ignores the variables of the others.
+    environment: Vec<(&'static str, String)>,
     running: BTreeMap<&'static str, Running>,
 }
 
@@ -48,25 +48,15 @@ impl Services {
     fn start(nats: &Server) -> Self {
         let [processor, ingest, gateway] = [0; 3].map(|_| free_port());
         let url = |port: u16| format!("http://127.0.0.1:{port}");
-        let environment = BTreeMap::from([
-            (
-                "processor",
-                vec![
-                    ("PROCESSOR_PORT", processor.to_string()),
-                    ("QUEUE_TYPE", "nats".to_owned()),
-                    ("NATS_URL", nats.url()),
-                ],
-            ),
-            ("ingest", vec![("INGEST_PORT", ingest.to_string()), ("PROCESSOR_URL", url(processor))]),
-            (
-                "api-gateway",
-                vec![
-                    ("API_PORT", gateway.to_string()),
-                    ("INGEST_URL", url(ingest)),
-                    ("PROCESSOR_URL", url(processor)),
-                ],
-            ),
-        ]);
+        let environment = vec![
+            ("PROCESSOR_PORT", processor.to_string()),
+            ("PROCESSOR_URL", url(processor)),
+            ("INGEST_PORT", ingest.to_string()),
+            ("INGEST_URL", url(ingest)),
+            ("API_PORT", gateway.to_string()),
+            ("QUEUE_TYPE", "nats".to_owned()),
+            ("NATS_URL", nats.url()),
+        ];
         let mut services = Self { environment, running: BTreeMap::new() };
         for name in SERVICES {
             services.run(name);
@@ -75,9 +65,7 @@ impl Services {
     }
 
     fn run(&mut self, name: &'static str) {
-        let mut command = command(name);
-        command.envs(self.environment[name].iter().map(|(name, value)| (name, value)));
-        self.running.insert(name, Running::start(&mut command));
+        self.running.insert(name, Running::start(command(name).envs(self.environment.clone())));
     }
 
     fn gateway(&self) -> SocketAddr {
@@ -133,7 +121,7 @@ async fn load(to: SocketAddr, rate: u32, seen: &Shared, enough: impl Future<Outp
             let begun = Instant::now();
             let request =
                 http::Request::post(format!("http://{to}/ingest")).body(r#"{"source":"drill"}"#.into());
-            let answer = tokio::time::timeout(PATIENCE, http.try_send(request.unwrap())).await;
+            let answer = tokio::time::timeout(CLIENT_TIMEOUT, http.try_send(request.unwrap())).await;
             let mut seen = seen.lock();
             seen.streak += 1;
             let Ok(Ok(answer)) = answer else {
@@ -143,7 +131,7 @@ async fn load(to: SocketAddr, rate: u32, seen: &Shared, enough: impl Future<Outp
             seen.slowest = seen.slowest.max(begun.elapsed());
             *seen.by_status.entry(answer.status.as_u16()).or_default() += 1;
             if answer.status == 200 {
-                seen.accepted.insert(answer.json()["messageId"].as_str().unwrap().to_owned());
+                seen.accepted.insert(answer.message_id());
             } else {
                 seen.streak = 0;
             }
@@ -228,7 +216,7 @@ async fn drill_nothing_accepted_is_lost_whatever_happens_to_the_services() {
             tokio::time::sleep(time / 2).await;
             if name == "nats" {
                 nats.signal("-STOP");
-                tokio::time::sleep(AWAY).await;
+                tokio::time::sleep(NATS_OUTAGE).await;
                 nats.signal("-CONT");
             } else {
                 services.inject(name, fault, time).await;

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use queuebench_system::pipeline::grpc;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::client::Http;
+use crate::client::{Http, settings};
 use crate::tls::TlsEdge;
 
 const LIMIT: Duration = Duration::from_secs(20);
@@ -59,13 +58,11 @@ pub(crate) async fn flood(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> u3
 
 #[tokio::test]
 async fn streams_that_are_opened_and_reset_without_pause_end_the_connection_and_others_are_served() {
-    let folder = tempfile::tempdir().unwrap();
-    let edge = TlsEdge::start(folder.path()).await;
+    let edge = TlsEdge::start(settings()).await;
     let taken = flood(edge.connect(b"h2").await).await;
     assert!(taken < RESETS - 1, "{taken} resets were accepted");
 
-    let config = crate::grpc::config(&format!("http://{}", edge.pipeline.processor.address()));
-    let server = grpc::start(config).await.unwrap();
+    let server = &edge.pipeline.grpc;
     let taken = flood(TcpStream::connect(server.address()).await.unwrap()).await;
     assert!(taken < RESETS - 1, "{taken} resets were accepted");
 

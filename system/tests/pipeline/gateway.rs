@@ -11,7 +11,9 @@ use queuebench_system::pipeline::gateway;
 use queuebench_system::pipeline::wire::DataMessage;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::client::{Http, eventually, gateway_config as config, nowhere, pipeline, refusing_pipeline};
+use crate::client::{
+    Http, first_dead_letter, gateway_config as config, nowhere, pipeline, refusing_pipeline, settings,
+};
 use crate::common::listen;
 use crate::tls::TlsEdge;
 
@@ -243,13 +245,8 @@ async fn traces_reach_the_queue() {
     let http = Http::new();
     let state = "congo=t61rcWkgMzE,rojo=00f067aa0ba902b7";
     let headers = [("x-request-id", "abc-1"), ("traceparent", TRACE), ("tracestate", state)];
-    let id = http.ingest(pipeline.address(), &headers, BODY).await.json()["messageId"]
-        .as_str()
-        .unwrap()
-        .to_owned();
-    let letters =
-        eventually("a dead letter", async || pipeline.processor.dead_letters(), |l| !l.is_empty()).await;
-    let message = &letters[0].message;
+    let id = http.ingest(pipeline.address(), &headers, BODY).await.message_id();
+    let message = first_dead_letter(&pipeline).await;
     assert_eq!(message.id.as_str(), id);
     let header = |name: &str| message.headers.iter().find(|(n, _)| n == name).map(|(_, value)| value.clone());
     assert_eq!(header("traceparent").unwrap(), TRACE);
@@ -324,12 +321,12 @@ async fn metrics_can_be_read_on_a_port_of_their_own_without_the_token() {
         ..config(&nowhere, &nowhere)
     };
     let gateway = gateway::start(guarded).await.unwrap();
-    let inside = gateway.metrics_address().unwrap();
+    let admin = gateway.metrics_address().unwrap();
     http.post(gateway.address(), "/ingest", BODY).await.assert_plain(401, "Unauthorized");
-    assert_eq!(http.metric(inside, r#"gateway_refused_total{reason="unauthorized"}"#).await, Some(1.0));
-    assert_eq!(http.get(inside, "/health").await.status, 200);
-    assert_eq!(http.get(inside, "/ready").await.status, 503);
-    http.post(inside, "/ingest", BODY).await.assert_plain(404, "404 page not found");
+    assert_eq!(http.metric(admin, r#"gateway_refused_total{reason="unauthorized"}"#).await, Some(1.0));
+    assert_eq!(http.get(admin, "/health").await.status, 200);
+    assert_eq!(http.get(admin, "/ready").await.status, 503);
+    http.post(admin, "/ingest", BODY).await.assert_plain(404, "404 page not found");
     assert!(gateway.shutdown(Duration::from_secs(5)).await);
 }
 
@@ -367,7 +364,7 @@ async fn batched_responses_match_their_requests() {
             let answer = http.ingest(to, &[("x-request-id", &id)], body).await;
             assert_eq!(answer.header("x-request-id"), id);
             assert_eq!(answer.status.as_u16(), if index % 3 == 0 { 400 } else { 200 }, "{index}");
-            (answer.status == 200).then(|| answer.json()["messageId"].as_str().unwrap().to_owned())
+            (answer.status == 200).then(|| answer.message_id())
         });
     }
     let ids: Vec<_> = tasks.join_all().await.into_iter().flatten().collect();
@@ -378,8 +375,7 @@ async fn batched_responses_match_their_requests() {
 
 #[tokio::test]
 async fn tls_speaks_both_versions_of_http() {
-    let folder = tempfile::tempdir().unwrap();
-    let edge = TlsEdge::start(folder.path()).await;
+    let edge = TlsEdge::start(settings()).await;
     for alpn in [&b"h2"[..], b"http/1.1"] {
         let stream = edge.connect(alpn).await;
         assert_eq!(stream.get_ref().1.alpn_protocol(), Some(alpn));

@@ -13,7 +13,9 @@ use tokio::net::TcpStream;
 use tonic::transport::Channel;
 use tonic::{Code, Request};
 
-use crate::client::{Http, eventually, nowhere, pipeline, processor_config, read_to_end, refusing_pipeline};
+use crate::client::{
+    Http, eventually, first_dead_letter, nowhere, pipeline, processor_config, read_to_end, refusing_pipeline,
+};
 
 pub(crate) fn config(processor: &str) -> GrpcConfig {
     GrpcConfig {
@@ -224,9 +226,7 @@ async fn request_ids_and_traces_reach_the_queue() {
         call.metadata_mut().insert(name, value.parse().unwrap());
     }
     let id = IngestServiceClient::new(channel(&pipeline.grpc).await).ingest(call).await.unwrap();
-    let letters =
-        eventually("a dead letter", async || pipeline.processor.dead_letters(), |l| !l.is_empty()).await;
-    let message = &letters[0].message;
+    let message = first_dead_letter(&pipeline).await;
     assert_eq!(message.id.as_str(), id.into_inner().message_id);
     for (name, value) in sent {
         let header = message.headers.iter().find(|(known, _)| known == name);
@@ -275,8 +275,7 @@ async fn the_token_and_rate_limit_apply_to_grpc() {
 
 #[tokio::test]
 async fn a_second_port_speaks_tls() {
-    let folder = tempfile::tempdir().unwrap();
-    let identity = crate::tls::Identity::make(folder.path());
+    let identity = crate::tls::Identity::make();
     let pipeline = pipeline().await;
     let tls = Some(identity.server.clone());
     let config = GrpcConfig { tls, ..config(&format!("http://{}", pipeline.processor.address())) };

@@ -9,7 +9,7 @@ use queuebench_system::pipeline::{grpc, ingest};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::client::{Http, eventually, ingest_config, nowhere};
+use crate::client::{Http, eventually, ingest_config, nowhere, raw_post};
 use crate::common::listen;
 
 async fn gateway_to(ingest: UpstreamConfig, server: ServerConfig) -> Gateway {
@@ -38,10 +38,9 @@ async fn a_breaker_stays_open_until_a_probe_was_answered() {
 }
 
 /// Sends a request without reading the response. Dropping the stream abandons it.
-async fn post_raw(to: SocketAddr, body: &str) -> TcpStream {
+async fn send_without_reading(to: SocketAddr, body: &str) -> TcpStream {
     let mut stream = TcpStream::connect(to).await.unwrap();
-    let head = format!("POST /ingest HTTP/1.1\r\nhost: x\r\ncontent-length: {}\r\n\r\n", body.len());
-    stream.write_all(format!("{head}{body}").as_bytes()).await.unwrap();
+    stream.write_all(&raw_post("", body.as_bytes())).await.unwrap();
     stream
 }
 
@@ -58,7 +57,7 @@ async fn clients_who_give_up_are_counted() {
         (ingest.address(), r#"ingest_requests_total{status="client_gone"}"#),
     ] {
         let before = http.metric(service, series).await.unwrap_or(0.0);
-        let client = post_raw(service, "{}").await;
+        let client = send_without_reading(service, "{}").await;
         let waiting = || http.metric(service, "requests_in_flight_bytes");
         eventually("its request to wait", waiting, |bytes| *bytes == Some(2.0)).await;
         drop(client);
@@ -93,9 +92,9 @@ async fn queued_requests_stay_in_flight_after_their_client_disconnects() {
     let (http, body) = (Http::new(), "x".repeat(40_000));
     let gone = r#"http_requests_total{method="POST",endpoint="/ingest",status="499"}"#;
     for count in [1.0, 2.0] {
-        let client = post_raw(gateway.address(), &body).await;
-        let in_work = || http.metric(gateway.address(), "requests_in_flight_bytes");
-        eventually("the body to wait", in_work, |bytes| *bytes == Some(40_000.0 * count)).await;
+        let client = send_without_reading(gateway.address(), &body).await;
+        let in_flight = || http.metric(gateway.address(), "requests_in_flight_bytes");
+        eventually("the body to wait", in_flight, |bytes| *bytes == Some(40_000.0 * count)).await;
         drop(client);
         eventually("its client to leave", || http.metric(gateway.address(), gone), |n| *n == Some(count))
             .await;

@@ -8,13 +8,14 @@ use queuebench_system::pipeline::processor;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
 
-use crate::client::{Client, Http, pipeline, processor_config, raw, read_to_end, settings};
+use crate::client::{
+    Client, Http, eventually, pipeline, processor_config, raw, raw_post, read_to_end, settings,
+};
 use crate::tls::TlsEdge;
 
 const LIMIT: Duration = Duration::from_secs(8);
 
-/// Short timeouts, defaults otherwise.
-async fn guarded() -> Embedded {
+async fn with_short_timeouts() -> Embedded {
     let mut settings = settings();
     for server in [&mut settings.gateway.server, &mut settings.ingest.server, &mut settings.processor.server]
     {
@@ -25,6 +26,20 @@ async fn guarded() -> Embedded {
     embedded::start(settings).await.unwrap()
 }
 
+/// A chunked request of more than a megabyte, without its last chunk.
+pub(crate) fn endless_body() -> Vec<u8> {
+    let head = b"POST /ingest HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\n";
+    let chunk = [&b"8000\r\n"[..], &[b'x'; 0x8000], b"\r\n"].concat();
+    [&head[..], &chunk.repeat(40)].concat()
+}
+
+/// A request with one very long header, and one with too many headers.
+pub(crate) fn oversized_heads() -> [Vec<u8>; 2] {
+    let long = format!("x-long: {}\r\n", "y".repeat(200_000));
+    let many = (0..1_000).map(|index| format!("x-{index}: 1\r\n")).collect();
+    [long, many].map(|headers| format!("GET /health HTTP/1.1\r\nhost: x\r\n{headers}\r\n").into_bytes())
+}
+
 async fn serves_others(pipeline: &Embedded) {
     let answer = Http::new().post(pipeline.address(), "/ingest", "{}").await;
     assert_eq!(answer.status, 200, "{answer:?}");
@@ -32,7 +47,7 @@ async fn serves_others(pipeline: &Embedded) {
 
 #[tokio::test]
 async fn a_body_over_the_limit_is_413_with_any_framing() {
-    let pipeline = guarded().await;
+    let pipeline = with_short_timeouts().await;
     for to in [pipeline.address(), pipeline.ingest.address()] {
         let declared =
             format!("POST /ingest HTTP/1.1\r\nhost: x\r\ncontent-length: {}\r\n\r\n", (1 << 20) + 1);
@@ -40,12 +55,7 @@ async fn a_body_over_the_limit_is_413_with_any_framing() {
         assert!(answer.starts_with("HTTP/1.1 413"), "{answer}");
         assert!(ended, "the connection ends, since the body may still come");
 
-        let mut endless = b"POST /ingest HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\n".to_vec();
-        for _ in 0..40 {
-            endless.extend_from_slice(b"8000\r\n");
-            endless.extend(std::iter::repeat_n(b'x', 0x8000));
-            endless.extend_from_slice(b"\r\n");
-        }
+        let mut endless = endless_body();
         endless.extend_from_slice(b"0\r\n\r\n");
         assert!(after_all_is_sent(to, &endless).await.starts_with("HTTP/1.1 413"));
     }
@@ -90,15 +100,9 @@ async fn a_large_unread_body_does_not_lose_the_response() {
 
 #[tokio::test]
 async fn heads_over_the_limit_are_431() {
-    let pipeline = guarded().await;
-    let mut many = "GET /health HTTP/1.1\r\nhost: x\r\n".to_owned();
-    for index in 0..1_000 {
-        many.push_str(&format!("x-{index}: 1\r\n"));
-    }
-    many.push_str("\r\n");
-    let long = format!("GET /health HTTP/1.1\r\nhost: x\r\nx-long: {}\r\n\r\n", "y".repeat(200_000));
-    for head in [many, long] {
-        let (answer, ended) = raw(pipeline.address(), head.as_bytes(), LIMIT).await;
+    let pipeline = with_short_timeouts().await;
+    for head in oversized_heads() {
+        let (answer, ended) = raw(pipeline.address(), &head, LIMIT).await;
         assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 431"), "{answer}");
         assert!(ended);
     }
@@ -107,7 +111,7 @@ async fn heads_over_the_limit_are_431() {
 
 #[tokio::test]
 async fn clients_that_stall_are_cut_off_at_each_stage() {
-    let pipeline = guarded().await;
+    let pipeline = with_short_timeouts().await;
     for (stage, sent, wanted) in [
         ("nothing", &b""[..], ""),
         ("half a head", b"POST /ingest HTTP/1.1\r\nhost:", ""),
@@ -224,10 +228,9 @@ async fn clients_that_send_slowly_take_only_a_share_of_the_memory() {
 
 #[tokio::test]
 async fn a_client_that_says_nothing_over_tls_is_cut_off() {
-    let folder = tempfile::tempdir().unwrap();
     let mut settings = settings();
     settings.gateway.server.header_timeout_ms = 600;
-    let edge = TlsEdge::start_with(folder.path(), settings).await;
+    let edge = TlsEdge::start(settings).await;
     for (alpn, begins) in [(&b"http/1.1"[..], &b""[..]), (b"h2", b""), (b"h2", b"PRI * HTTP/2.0")] {
         let mut silent = edge.connect(alpn).await;
         silent.write_all(begins).await.unwrap();
@@ -242,10 +245,9 @@ async fn a_client_that_says_nothing_over_tls_is_cut_off() {
 
 #[tokio::test]
 async fn an_http2_connection_that_only_answers_pings_is_ended() {
-    let folder = tempfile::tempdir().unwrap();
     let mut settings = settings();
     settings.gateway.server.idle_timeout_ms = 600;
-    let edge = TlsEdge::start_with(folder.path(), settings).await;
+    let edge = TlsEdge::start(settings).await;
     let io = hyper_util::rt::TokioIo::new(edge.connect(b"h2").await);
     let executor = hyper_util::rt::TokioExecutor::new();
     let (sender, connection) =
@@ -259,18 +261,12 @@ async fn an_http2_connection_that_only_answers_pings_is_ended() {
 
 #[tokio::test]
 async fn a_client_that_never_reads_is_cut_off() {
-    let pipeline = guarded().await;
+    let pipeline = with_short_timeouts().await;
     let mut stream = TcpStream::connect(pipeline.address()).await.unwrap();
     let requests = b"GET /metrics HTTP/1.1\r\nhost: x\r\n\r\n".repeat(64);
     let begun = Instant::now();
     // Asks for far more than the socket buffers hold and reads none of it.
-    let cut_off = async {
-        loop {
-            if stream.write_all(&requests).await.is_err() {
-                return;
-            }
-        }
-    };
+    let cut_off = async { while stream.write_all(&requests).await.is_ok() {} };
     tokio::time::timeout(Duration::from_secs(20), cut_off).await.expect("cut off");
     assert!(begun.elapsed() >= Duration::from_millis(500));
     serves_others(&pipeline).await;
@@ -278,7 +274,7 @@ async fn a_client_that_never_reads_is_cut_off() {
 
 #[tokio::test]
 async fn malformed_requests_are_refused_and_others_served() {
-    let pipeline = guarded().await;
+    let pipeline = with_short_timeouts().await;
     for junk in [
         &b"\x00\x01\x02\x03\r\n\r\n"[..],
         b"GET\r\n\r\n",
@@ -299,13 +295,10 @@ async fn malformed_requests_are_refused_and_others_served() {
 
 #[tokio::test]
 async fn a_compressed_body_is_not_unpacked() {
-    let pipeline = guarded().await;
+    let pipeline = with_short_timeouts().await;
     let packed = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 3, 0xab, 0xae, 5, 0, 0x43, 0xbf, 0xa6, 0xa3, 2, 0, 0, 0];
-    let head = format!(
-        "POST /ingest HTTP/1.1\r\nhost: x\r\ncontent-encoding: gzip\r\ncontent-length: {}\r\nconnection: close\r\n\r\n",
-        packed.len()
-    );
-    let (answer, _) = raw(pipeline.address(), &[head.as_bytes(), &packed].concat(), LIMIT).await;
+    let request = raw_post("content-encoding: gzip\r\nconnection: close\r\n", &packed);
+    let (answer, _) = raw(pipeline.address(), &request, LIMIT).await;
     assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
 }
 
@@ -337,12 +330,8 @@ async fn requests_over_the_in_flight_limit_are_refused_with_503() {
     let mut stalled = TcpStream::connect(pipeline.address()).await.unwrap();
     stalled.write_all(b"POST /ingest HTTP/1.1\r\nhost: x\r\ncontent-length: 2\r\n\r\n{").await.unwrap();
     let http = Http::new();
-    let answer = crate::client::eventually(
-        "the stalled request to be in work",
-        || http.post(pipeline.address(), "/ingest", "{}"),
-        |answer| answer.status == 503,
-    )
-    .await;
+    let post = || http.post(pipeline.address(), "/ingest", "{}");
+    let answer = eventually("the stalled request to be in flight", post, |answer| answer.status == 503).await;
     answer.assert_plain(503, "Service overloaded");
     assert_eq!(answer.header("retry-after"), "1");
     stalled.write_all(b"}").await.unwrap();

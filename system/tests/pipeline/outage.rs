@@ -4,25 +4,20 @@ use std::time::{Duration, Instant};
 
 use crate::client::{Http, eventually};
 use crate::nats_server::Server;
-use crate::programs::{Running, command};
+use crate::programs::Running;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_its_queue_a_processor_fails_fast_logs_once_and_exits_promptly() {
     let Some(mut nats) = Server::start("") else { return };
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("log");
-    let mut command = command("processor");
-    command.env("PROCESSOR_PORT", "0").env("QUEUE_TYPE", "nats");
-    command.env("NATS_URL", nats.url());
-    command.stderr(std::fs::File::create(&path).unwrap());
-    let mut processor = Running::start(&mut command);
+    let environment = [("PROCESSOR_PORT", "0"), ("QUEUE_TYPE", "nats"), ("NATS_URL", &nats.url())];
+    let mut processor = Running::program("processor", &environment);
     let http = Http::new();
     let post = || http.post(processor.address(), "/enqueue", "{}");
     assert_eq!(post().await.status, 202);
     nats.kill();
     let refused = eventually("a refusal at once", post, |answer| answer.headers.contains_key("retry-after"));
     refused.await.assert_plain(500, "Failed to enqueue message");
-    let lines = async |text: &str| std::fs::read_to_string(&path).unwrap().matches(text).count();
+    let lines = async |text: &str| processor.log().matches(text).count();
     eventually("a line", || lines("the queue is lost"), |count| *count == 1).await;
     tokio::task::block_in_place(|| nats.run());
     eventually("its return", post, |answer| answer.status == 202).await;

@@ -8,9 +8,7 @@ use http::Method;
 use parking_lot::Mutex;
 use queuebench_system::pipeline::config::{ProcessorConfig, TlsConfig};
 use queuebench_system::pipeline::embedded;
-use queuebench_system::pipeline::processor::{
-    self, Parts, Prefix, Processing, ProcessingError, ProcessingResult,
-};
+use queuebench_system::pipeline::processor::{self, Parts, Processing, ProcessingError, ProcessingResult};
 use queuebench_system::pipeline::wire::DataMessage;
 use queuebench_system::queue::{
     Acknowledge, Delivery as _, Memory, MemoryConfig, Publisher as _, Queue as _, Submitted,
@@ -201,8 +199,7 @@ async fn failures_are_tried_again_and_end_as_dead_letters_without_holding_up_oth
 #[tokio::test]
 async fn an_unparsable_message_becomes_a_dead_letter_at_once() {
     let queue = memory(10);
-    let parts = Parts { queue: queue.clone(), processing: Prefix, dead_letters: None, results: None };
-    let processor = processor::start_with(processor_config(), parts).await.unwrap();
+    let processor = processor::start_with(processor_config(), Parts::over(queue.clone())).await.unwrap();
     let publisher = queue.publisher(Arc::new(())).await.unwrap();
     let junk = queuebench_system::message::Message::new(&b"\xff not json"[..]);
     assert_eq!(publisher.publish(junk, Token(1)).await.unwrap(), Submitted::Acknowledged);
@@ -232,8 +229,7 @@ async fn a_message_that_was_delivered_often_and_never_tried_is_processed() {
         delivery.nack(Duration::ZERO).await.unwrap();
     }
     drop(subscriber);
-    let parts = Parts { queue, processing: Prefix, dead_letters: None, results: None };
-    let processor = processor::start_with(config, parts).await.unwrap();
+    let processor = processor::start_with(config, Parts::over(queue)).await.unwrap();
     let (http, to) = (Http::new(), processor.address());
     let is_done = |stats: &serde_json::Value| stats["queue"]["CurrentSize"] == 0;
     let stats = eventually("an end", || http.json(to, "/stats"), is_done).await;
@@ -263,8 +259,8 @@ async fn a_start_that_fails_leaves_nothing_running() {
 async fn an_embedded_pipeline_takes_free_ports_whatever_its_settings_say() {
     let taken = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = taken.local_addr().unwrap().port();
-    let folder = tempfile::tempdir().unwrap();
-    let tls = TlsConfig { port, ..crate::tls::Identity::make(folder.path()).server };
+    let identity = crate::tls::Identity::make();
+    let tls = TlsConfig { port, ..identity.server.clone() };
     let mut settings = crate::client::settings();
     (settings.gateway.tls, settings.grpc.tls) = (Some(tls.clone()), Some(tls));
     settings.gateway.metrics_port = Some(port);

@@ -1,9 +1,11 @@
 //! The programs as a deployment starts them.
 
-use std::io::{BufRead as _, BufReader, Read as _};
+use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
+
+use tempfile::NamedTempFile;
 
 use crate::client::{Http, eventually};
 use crate::common::ChildProcess;
@@ -23,6 +25,15 @@ pub(crate) fn command(name: &str) -> Command {
     command
 }
 
+/// Asserts that the program exits with 1, and returns its error output, which must include `reason`.
+pub(crate) fn assert_start_fails(name: &str, environment: &[(&str, &str)], reason: &str) -> String {
+    let output = command(name).envs(environment.iter().copied()).stderr(Stdio::piped()).output().unwrap();
+    let text = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(1), "{text}");
+    assert!(text.contains(reason), "{text}");
+    text
+}
+
 /// The same program with a soft limit on open files, as most systems set one.
 fn command_with_open_files(name: &str, limit: u32) -> Command {
     let program = command(name);
@@ -37,6 +48,7 @@ pub(crate) struct Running {
     child: ChildProcess,
     address: SocketAddr,
     tls_address: Option<SocketAddr>,
+    stderr: NamedTempFile,
 }
 
 /// Whether the process has a handler for SIGTERM.
@@ -53,12 +65,13 @@ impl Running {
 
     /// Returns once the program has printed its address.
     pub(crate) fn start(command: &mut Command) -> Self {
-        let mut child = ChildProcess::spawn(command);
+        let stderr = NamedTempFile::new().unwrap();
+        let mut child = ChildProcess::spawn(command.stderr(stderr.reopen().unwrap()));
         let mut line = String::new();
         BufReader::new(child.0.stdout.take().unwrap()).read_line(&mut line).unwrap();
         let of = |scheme| line.split_whitespace().find_map(|word| word.strip_prefix(scheme)?.parse().ok());
         let address = of("http://").unwrap_or_else(|| panic!("{line:?}"));
-        Self { child, address, tls_address: of("https://") }
+        Self { child, address, tls_address: of("https://"), stderr }
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
@@ -68,6 +81,11 @@ impl Running {
     /// The gateway's TLS address, if it has one.
     pub(crate) fn tls_address(&self) -> Option<SocketAddr> {
         self.tls_address
+    }
+
+    /// What the program has logged so far.
+    pub(crate) fn log(&self) -> String {
+        std::fs::read_to_string(&self.stderr).unwrap()
     }
 
     pub(crate) fn resident_bytes(&self) -> u64 {
@@ -117,13 +135,9 @@ fn settings_that_cannot_work_exit_1_with_the_reason() {
         ("composite", "COMPOSITE_STRATEGY", "best"),
         ("composite", "COMPOSITE_PROVIDERS", "memory, rabbit"),
     ] {
-        let mut command = command("processor");
-        command.env("QUEUE_TYPE", queue_type).env(variable, value);
-        let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
-        let mut text = String::new();
-        child.stderr.take().unwrap().read_to_string(&mut text).unwrap();
-        assert_eq!(child.wait().unwrap().code(), Some(1));
-        assert!(text.contains(variable) && text.contains(value), "{text}");
+        let text =
+            assert_start_fails("processor", &[("QUEUE_TYPE", queue_type), (variable, value)], variable);
+        assert!(text.contains(value), "{text}");
     }
     for (name, variable) in [
         ("api-gateway", "INGEST_URL"),
@@ -131,28 +145,23 @@ fn settings_that_cannot_work_exit_1_with_the_reason() {
         ("grpc-server", "PROCESSOR_URL"),
         ("processor", "OTEL_EXPORTER_OTLP_ENDPOINT"),
     ] {
-        let output = command(name).env(variable, "https://b").stderr(Stdio::piped()).output();
-        let output = output.unwrap();
-        let text = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(1), "{text}");
-        assert!(text.contains(&format!("{variable} is https://b: an http:// URL")), "{text}");
+        let reason = format!("{variable} is https://b: an http:// URL");
+        assert_start_fails(name, &[(variable, "https://b")], &reason);
     }
     assert_eq!(command("ingest").arg("--no-such-flag").status().unwrap().code(), Some(2));
 }
 
 #[tokio::test]
 async fn an_empty_variable_is_an_unset_one() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("log");
     let mut command = command("ingest");
-    command.env("INGEST_PORT", "0").stderr(std::fs::File::create(&path).unwrap());
+    command.env("INGEST_PORT", "0");
     for name in ["SERVICE_THREADS", "SHUTDOWN_DEADLINE_S", "MAX_BODY_BYTES", "OTEL_EXPORTER_OTLP_ENDPOINT"] {
         command.env(name, "");
     }
     command.env("RUST_LOG", "").env("LOG_FORMAT", "");
     let mut ingest = Running::start(&mut command);
     ingest.stop().await;
-    let log = std::fs::read_to_string(&path).unwrap();
+    let log = ingest.log();
     assert!(log.contains("INFO") && log.contains("deadline=5s"), "{log}");
 }
 
@@ -188,7 +197,7 @@ async fn a_program_that_waits_for_its_broker_ends_when_asked() {
         let mut command = command("processor");
         command.env("PROCESSOR_PORT", "0").env("QUEUE_TYPE", queue_type).env(variable, value);
         let mut waiting = ChildProcess::spawn(&mut command);
-        eventually("a handler", async || handles_sigterm(waiting.0.id()), |heeds| *heeds).await;
+        eventually("a handler", async || handles_sigterm(waiting.0.id()), |handles| *handles).await;
         waiting.signal("-TERM");
         assert_eq!(waiting.ended(EXIT_TIMEOUT).await.code(), Some(0), "{queue_type}");
     }

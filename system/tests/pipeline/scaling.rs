@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use queuebench_system::pipeline::config::{
-    GatewayConfig, IngestConfig, ProcessorConfig, Resolver, ServerConfig, UpstreamConfig,
+    IngestConfig, ProcessorConfig, Resolver, ServerConfig, UpstreamConfig,
 };
 use queuebench_system::pipeline::processor::{self, Processor};
 use queuebench_system::pipeline::{gateway, ingest};
 
-use crate::client::{Http, eventually, processor_config};
+use crate::client::{Http, eventually, gateway_config, ingest_config, processor_config};
 
 /// Loopback addresses differ as those of pods do; the port is the same for all.
 async fn processor_at(host: IpAddr, port: u16) -> Processor {
@@ -37,22 +37,12 @@ async fn processors_that_are_added_under_one_name_share_the_work() {
             ..UpstreamConfig::to(&format!("http://processors.test:{port}"))
         }
     };
-    let ingest = ingest::start(IngestConfig {
-        server: ServerConfig::loopback(),
-        processor: to_processors(),
-        ..IngestConfig::default()
-    });
-    let ingest = ingest.await.unwrap();
-    let gateway = gateway::start(GatewayConfig {
-        server: ServerConfig::loopback(),
-        ingest: UpstreamConfig {
-            timeout_ms: 30_000,
-            ..UpstreamConfig::to(&format!("http://{}", ingest.address()))
-        },
-        processor: to_processors(),
-        ..GatewayConfig::default()
-    });
-    let (gateway, http) = (gateway.await.unwrap(), Http::new());
+    let config = IngestConfig { processor: to_processors(), ..ingest_config("") };
+    let ingest = ingest::start(config).await.unwrap();
+    let mut config = gateway_config(&format!("http://{}", ingest.address()), "");
+    config.ingest.timeout_ms = 30_000;
+    config.processor = to_processors();
+    let (gateway, http) = (gateway::start(config).await.unwrap(), Http::new());
     let mut sent = 0;
     let mut post = async |path| {
         let answer = http.post(gateway.address(), path, "{}").await;

@@ -1,32 +1,32 @@
 //! A pipeline whose edge speaks TLS, and connections to it.
 
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::Arc;
 
 use queuebench_system::pipeline::config::{Settings, TlsConfig};
 use queuebench_system::pipeline::embedded::{self, Embedded};
+use tempfile::TempDir;
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
-
-use crate::client::settings;
 
 /// A certificate for `localhost`, and clients that trust it.
 pub(crate) struct Identity {
     pub(crate) server: TlsConfig,
     roots: Arc<rustls::RootCertStore>,
+    /// Holds the files that `server` names.
+    _folder: TempDir,
 }
 
 impl Identity {
-    /// Keeps certificate and key in `folder`.
-    pub(crate) fn make(folder: &Path) -> Self {
+    pub(crate) fn make() -> Self {
+        let folder = tempfile::tempdir().unwrap();
         let made = rcgen::generate_simple_self_signed(vec!["localhost".into()]).unwrap();
-        let (certificates, key) = (folder.join("cert.pem"), folder.join("key.pem"));
+        let (certificates, key) = (folder.path().join("cert.pem"), folder.path().join("key.pem"));
         std::fs::write(&certificates, made.cert.pem()).unwrap();
         std::fs::write(&key, made.signing_key.serialize_pem()).unwrap();
         let mut roots = rustls::RootCertStore::empty();
         roots.add(made.cert.der().clone()).unwrap();
-        Self { server: TlsConfig { port: 0, certificates, key }, roots: Arc::new(roots) }
+        Self { server: TlsConfig { port: 0, certificates, key }, roots: Arc::new(roots), _folder: folder }
     }
 
     /// A connection that offers one protocol.
@@ -60,13 +60,8 @@ pub(crate) struct TlsEdge {
 }
 
 impl TlsEdge {
-    /// Keeps certificate and key in `folder`.
-    pub(crate) async fn start(folder: &Path) -> Self {
-        Self::start_with(folder, settings()).await
-    }
-
-    pub(crate) async fn start_with(folder: &Path, mut settings: Settings) -> Self {
-        let identity = Identity::make(folder);
+    pub(crate) async fn start(mut settings: Settings) -> Self {
+        let identity = Identity::make();
         settings.gateway.tls = Some(identity.server.clone());
         Self { pipeline: embedded::start(settings).await.unwrap(), identity }
     }

@@ -12,7 +12,7 @@ use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
 
 use crate::client::{Http, eventually, nowhere};
 use crate::common::{collector::receiver, listen};
-use crate::programs::{Running, command};
+use crate::programs::Running;
 
 /// A program that exports to `collector`.
 fn start(name: &str, collector: &str, environment: &[(&str, &str)]) -> Running {
@@ -116,21 +116,14 @@ async fn a_collector_that_never_answers_holds_up_no_shutdown() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_traces_are_one_line_of_the_log_however_many_they_are() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("log");
-    let mut command = command("processor");
-    command
-        .env("PROCESSOR_PORT", "0")
-        .env("OTEL_EXPORTER_OTLP_ENDPOINT", nowhere().await)
-        .env("OTEL_BSP_SCHEDULE_DELAY", "50")
-        .stderr(std::fs::File::create(&path).unwrap());
-    let mut processor = Running::start(&mut command);
+    let environment = [("PROCESSOR_PORT", "0"), ("OTEL_BSP_SCHEDULE_DELAY", "50")];
+    let mut processor = start("processor", &nowhere().await, &environment);
     let http = Http::new();
-    let lines = async || std::fs::read_to_string(&path).unwrap().matches("traces are lost").count();
+    let lines = |processor: &Running| processor.log().matches("traces are lost").count();
     assert_eq!(http.post(processor.address(), "/enqueue", "{}").await.status, 202);
-    eventually("a warning", lines, |count| *count == 1).await;
+    eventually("a warning", async || lines(&processor), |count| *count == 1).await;
     // This one is lost when the processor ends.
     assert_eq!(http.post(processor.address(), "/enqueue", "{}").await.status, 202);
     processor.stop().await;
-    assert_eq!(lines().await, 1);
+    assert_eq!(lines(&processor), 1);
 }
