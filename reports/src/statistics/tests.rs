@@ -210,7 +210,7 @@ proptest! {
     fn a_comparison_is_antisymmetric(
         ratios in prop::collection::vec(-3.0_f64..3.0, 3..9),
     ) {
-        let rule = comparison::Rule::Fixed;
+        let rule = Rule::Fixed;
         let swapped: Vec<f64> = ratios.iter().map(|ratio| -ratio).collect();
         let (ratio, ci95, verdict) = comparison::judge(&ratios, Direction::Lower, rule).unwrap();
         let (inverse, _, _) = comparison::judge(&swapped, Direction::Lower, rule).unwrap();
