@@ -212,7 +212,8 @@ impl TlsConfig {
         }
         match (certificates, key) {
             (Some(certificates), Some(key)) => {
-                let mut new = Self { port: default, certificates: certificates.into(), key: key.into() };
+                let configured = tls.as_ref().map_or(default, |tls| tls.port);
+                let mut new = Self { port: configured, certificates: certificates.into(), key: key.into() };
                 env.port(port, &mut new.port)?;
                 *tls = Some(new);
                 Ok(())

@@ -110,6 +110,16 @@ fn the_environment_overrides_the_file_and_unknown_keys_are_named() {
 }
 
 #[test]
+fn a_certificate_from_the_environment_keeps_the_tls_port_of_the_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("pipeline.toml");
+    std::fs::write(&path, "[gateway.tls]\nport = 9443\ncertificates = 'old'\nkey = 'old'\n").unwrap();
+    let env = Env::of(&[("API_TLS_CERT", "new"), ("API_TLS_KEY", "new")]);
+    let tls = Settings::load(Some(&path), &env).unwrap().gateway.tls.unwrap();
+    assert_eq!((tls.port, tls.key), (9443, "new".into()));
+}
+
+#[test]
 fn deadlines_grow_from_the_inside_out() {
     let settings = Settings::default();
     assert!(settings.processor.publish_timeout() < settings.ingest.processor.timeout());

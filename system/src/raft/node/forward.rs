@@ -46,9 +46,7 @@ impl<M: Machine> Node<M> {
             // The leader stopped before it began the write.
             Ok(Err(WriteError::Stopped(_))) => Err(WriteError::NotLeader(None)),
             Ok(answer) => answer,
-            Err(error) => {
-                Err(WriteError::Unknown(format!("the write was forwarded to the leader: {error}")))
-            }
+            Err(error) => Err(WriteError::Unknown(format!("the write was forwarded to the leader: {error}"))),
         }
     }
 }
