@@ -20,7 +20,7 @@ use crate::options::StartOptions;
 use crate::ports::{Port, Ports};
 use crate::running::Running;
 use crate::server::{Entry, Members, Membership, Peer, Server};
-use crate::start::{PORT_ATTEMPTS, connect, sweep_for, swept_engine, unique, with_first_available};
+use crate::start::{PORT_ATTEMPTS, connect, free_port, sweep_for, swept_engine, with_first_available};
 
 mod changes;
 mod faults;
@@ -110,13 +110,14 @@ impl Cluster {
             if self.members.len() >= MEMBERS_MAX {
                 return Err(reason(&format!("there are {MEMBERS_MAX} members already")));
             }
-            let place =
-                MemberPlan::choose(&provisioning, self.backend, Entry::Joiner, self.next, unique()).await?;
+            let plan =
+                MemberPlan::choose(&provisioning, self.backend, Entry::Joiner, self.next, rand::random())
+                    .await?;
             self.next += 1;
-            let (hosts, peer) = (self.hosts(), place.peer.clone());
+            let (hosts, peer) = (self.hosts(), plan.peer.clone());
             let limit = self.options.time_limit;
             let add_member = async {
-                let admitted = changes::add_member(kind, &hosts, &peer, limit).await;
+                let admitted = changes::until_done(&hosts, limit, |host| kind.add_member(host, &peer)).await;
                 admitted.map_err(|last| StartError::Unreachable {
                     backend: self.backend,
                     address: hosts.join(","),
@@ -125,7 +126,7 @@ impl Cluster {
                 })
             };
             let start =
-                Box::pin(place.start(&provisioning, self.backend, &self.options, &self.peers, Entry::Joiner));
+                Box::pin(plan.start(&provisioning, self.backend, &self.options, &self.peers, Entry::Joiner));
             let started = if kind.must_be_added_first() {
                 add_member.await?;
                 start.await?
@@ -162,7 +163,9 @@ impl Cluster {
             // Ask the leaving member last. It may be the leader, so it cannot be skipped.
             let own = hosts.remove(member);
             hosts.push(own);
-            let removed = changes::remove_member(kind, &hosts, name, self.options.time_limit).await;
+            let removed =
+                changes::until_done(&hosts, self.options.time_limit, |host| kind.remove_member(host, name))
+                    .await;
             removed.map_err(|reason| FaultError::Refused { backend, verb: "removed", reason })?;
             self.peers.remove(member);
             self.members.remove(member).stop(deadline).await
@@ -228,7 +231,8 @@ pub fn start_cluster(
                 let links = options.cuttable.then(Arc::<Links>::default);
                 return start_on(Provisioning::HostNetwork { engine, links }, backend, nodes, options).await;
             }
-            let name = format!("{}-{:032x}", options.name.as_deref().unwrap_or(backend.name()), unique());
+            let id: u128 = rand::random();
+            let name = format!("{}-{id:032x}", options.name.as_deref().unwrap_or(backend.name()));
             let network = PeerNetwork::create(&engine, &name, &options.run_label).await?;
             start_on(Provisioning::Docker { engine, network }, backend, nodes, options).await
         };
@@ -265,25 +269,16 @@ async fn start_on(
     options: &StartOptions,
 ) -> Result<Cluster, StartError> {
     let mut attempt = 1;
-    loop {
+    let (members, peers) = loop {
         match start_members(&provisioning, backend, nodes, options).await {
             Err(error) if error.is_port_clash() && attempt < PORT_ATTEMPTS => attempt += 1,
-            Err(error) => return Err(error),
-            Ok((members, peers)) => {
-                let options = options.clone();
-                let cluster = Cluster {
-                    backend,
-                    members,
-                    peers,
-                    provisioning: Some(provisioning),
-                    options,
-                    next: nodes,
-                };
-                cluster.until_in_sync().await?;
-                return Ok(cluster);
-            }
+            started => break started?,
         }
-    }
+    };
+    let options = options.clone();
+    let cluster = Cluster { backend, members, peers, provisioning: Some(provisioning), options, next: nodes };
+    cluster.until_in_sync().await?;
+    Ok(cluster)
 }
 
 async fn start_members(
@@ -292,15 +287,15 @@ async fn start_members(
     nodes: usize,
     options: &StartOptions,
 ) -> Result<(Vec<Running>, Vec<Peer>), StartError> {
-    let id = unique();
-    let places = join_all(
+    let id = rand::random();
+    let plans = join_all(
         (0..nodes).map(|number| MemberPlan::choose(provisioning, backend, Entry::Founder, number, id)),
     )
     .await;
-    let places = places.into_iter().collect::<Result<Vec<_>, _>>()?;
-    let peers: Vec<Peer> = places.iter().map(|place| place.peer.clone()).collect();
+    let plans = plans.into_iter().collect::<Result<Vec<_>, _>>()?;
+    let peers: Vec<Peer> = plans.iter().map(|plan| plan.peer.clone()).collect();
     let starts =
-        places.into_iter().map(|place| place.start(provisioning, backend, options, &peers, Entry::Founder));
+        plans.into_iter().map(|plan| plan.start(provisioning, backend, options, &peers, Entry::Founder));
     let mut started = Vec::new();
     let mut failed: Option<StartError> = None;
     for result in join_all(starts).await {
@@ -330,8 +325,7 @@ impl MemberPlan {
         number: usize,
         id: u128,
     ) -> Result<Self, StartError> {
-        let choose = || Port::free().map_err(StartError::io("choose a port"));
-        let ports = (choose()?, choose()?, choose()?);
+        let ports = (free_port()?, free_port()?, free_port()?);
         let name = match backend.recipe().replicas() {
             Some(replicas) if replicas.share_identity() => {
                 backend.recipe().identity(id, "/dev/null".as_ref())
@@ -380,26 +374,20 @@ impl MemberPlan {
             }
         }
         let link = provisioning.links().cloned().map(|links| MemberLinks { links, member: self.peer.number });
-        let membership = Membership { own: self.peer, others, entry, detours };
+        let host = host(&self.peer.name);
+        let membership = Some(Membership { own: self.peer, others, entry, detours });
         match provisioning {
             Provisioning::Docker { engine, network } => {
-                let host = host(&membership.own.name);
                 let (run, wanted) = (&options.run_label, options.container_network);
                 let clients = Arc::new(ClientNetwork::create(engine, &host, run, wanted).await?);
-                let endpoint = NetworkEndpoint { network: Arc::clone(network), host, clients };
-                let member = Some((membership, Some(endpoint), None));
-                let started = DockerServer::start(engine, backend, &options, self.ports, member).await;
-                started.map(|(server, facts)| Running::docker(backend, server, facts))
+                let endpoint = Some(NetworkEndpoint { network: Arc::clone(network), host, clients });
+                DockerServer::start(engine, backend, &options, self.ports, membership, endpoint, None).await
             }
             Provisioning::HostNetwork { engine, .. } => {
-                let member = Some((membership, None, link));
-                let started = DockerServer::start(engine, backend, &options, self.ports, member).await;
-                started.map(|(server, facts)| Running::docker(backend, server, facts))
+                DockerServer::start(engine, backend, &options, self.ports, membership, None, link).await
             }
             Provisioning::Native { program, .. } => {
-                let member = Some((membership, link));
-                let started = NativeServer::start(backend, program, &options, self.ports, member).await;
-                started.map(|(server, facts)| Running::native(backend, server, facts))
+                NativeServer::start(backend, program, &options, self.ports, membership, link).await
             }
         }
     }

@@ -4,17 +4,16 @@
 //! while it is down. One process never hands out a port twice. Two processes may still choose the same port, so a start
 //! that finds its port taken tries another.
 
-use std::collections::HashSet;
-use std::collections::hash_map::RandomState;
-use std::hash::BuildHasher;
+use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, TcpListener};
 use std::ops::Range;
-use std::sync::{LazyLock, Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 /// Attempts before giving up; each looks at one port.
 const ATTEMPTS: u64 = 512;
 
-static TAKEN: LazyLock<Mutex<HashSet<u16>>> = LazyLock::new(|| Mutex::new(HashSet::new()));
+static TAKEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
 
 /// A reserved port that had no listener; released on drop.
 #[derive(Debug)]
@@ -35,23 +34,15 @@ impl Port {
     /// When several hundred attempts find no free port.
     pub fn free() -> std::io::Result<Self> {
         let range = candidates();
-        let span = u64::from(range.end - range.start);
-        let random = RandomState::new();
-        for attempt in 0..ATTEMPTS {
-            let offset = u16::try_from(random.hash_one(attempt) % span).unwrap_or_default();
-            if let Some(port) = Self::claim(range.start + offset) {
-                return Ok(port);
-            }
-        }
-        Err(std::io::Error::new(
-            std::io::ErrorKind::AddrInUse,
-            format!("no free port on 127.0.0.1 between {} and {}", range.start, range.end),
-        ))
+        (0..ATTEMPTS).find_map(|_| Self::claim(rand::random_range(range.clone()))).ok_or_else(|| {
+            let reason = format!("no free port on 127.0.0.1 between {} and {}", range.start, range.end);
+            std::io::Error::new(std::io::ErrorKind::AddrInUse, reason)
+        })
     }
 
     /// Reserves this port, if it is free.
     pub(crate) fn claim(number: u16) -> Option<Self> {
-        let mut taken = TAKEN.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut taken = TAKEN.lock();
         if !taken.contains(&number) && is_free(number) {
             taken.insert(number);
             return Some(Self(number));
@@ -62,12 +53,12 @@ impl Port {
 
 impl Drop for Port {
     fn drop(&mut self) {
-        TAKEN.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.0);
+        TAKEN.lock().remove(&self.0);
     }
 }
 
 /// Whether the port can be bound on all addresses, as a server in a container may do.
-pub(crate) fn is_free(number: u16) -> bool {
+fn is_free(number: u16) -> bool {
     TcpListener::bind((Ipv4Addr::UNSPECIFIED, number)).is_ok()
 }
 

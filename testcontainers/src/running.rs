@@ -61,12 +61,12 @@ impl fmt::Debug for Running {
 
 impl Running {
     pub(crate) fn native(backend: Server, server: NativeServer, facts: ServerInfo) -> Self {
-        let address = server.address();
+        let address = server.layout.address();
         Self { backend, address, direct: None, facts, inner: Inner::Native(Box::new(server)) }
     }
 
     pub(crate) fn docker(backend: Server, server: DockerServer, facts: ServerInfo) -> Self {
-        let (address, direct) = (server.address(), server.direct_address());
+        let (address, direct) = (server.layout.address(), server.direct_address());
         Self { backend, address, direct, facts, inner: Inner::Docker(Box::new(server)) }
     }
 
@@ -94,8 +94,8 @@ impl Running {
     /// The monitoring URL of a NATS server that this process started (`http://…/varz`).
     pub fn monitoring_url(&self) -> Option<String> {
         let port = match &self.inner {
-            Inner::Native(server) => server.side_port(),
-            Inner::Docker(server) => server.side_port(),
+            Inner::Native(server) => server.layout.side_port,
+            Inner::Docker(server) => server.layout.side_port,
             Inner::External(_) => return None,
         };
         self.backend.recipe().has_monitoring().then(|| format!("http://127.0.0.1:{port}"))
@@ -141,8 +141,8 @@ impl Running {
     /// Where its log is written; none for an external server.
     pub fn log_path(&self) -> Option<&Path> {
         match &self.inner {
-            Inner::Native(server) => Some(server.log()),
-            Inner::Docker(server) => Some(server.log()),
+            Inner::Native(server) => Some(&server.log),
+            Inner::Docker(server) => Some(&server.log),
             Inner::External(_) => None,
         }
     }
@@ -161,7 +161,7 @@ impl Running {
             match &self.inner {
                 Inner::Native(server) => server.kill().await,
                 Inner::Docker(server) => server.kill().await,
-                Inner::External(_) => Err(self.is_external("killed")),
+                Inner::External(_) => Err(self.external_error("killed")),
             }
         })
     }
@@ -175,7 +175,7 @@ impl Running {
             match &self.inner {
                 Inner::Native(server) => server.pause().await,
                 Inner::Docker(server) => server.pause().await,
-                Inner::External(_) => Err(self.is_external("paused")),
+                Inner::External(_) => Err(self.external_error("paused")),
             }
         })
     }
@@ -189,7 +189,7 @@ impl Running {
             match &self.inner {
                 Inner::Native(server) => server.resume().await,
                 Inner::Docker(server) => server.resume().await,
-                Inner::External(_) => Err(self.is_external("resumed")),
+                Inner::External(_) => Err(self.external_error("resumed")),
             }
         })
     }
@@ -204,7 +204,7 @@ impl Running {
             match &self.inner {
                 Inner::Native(server) => server.cut().await,
                 Inner::Docker(server) => server.cut().await,
-                Inner::External(_) => Err(self.is_external("cut off")),
+                Inner::External(_) => Err(self.external_error("cut off")),
             }
         })
     }
@@ -218,7 +218,7 @@ impl Running {
             match &self.inner {
                 Inner::Native(server) => server.heal(),
                 Inner::Docker(server) => server.heal().await,
-                Inner::External(_) => Err(self.is_external("healed")),
+                Inner::External(_) => Err(self.external_error("healed")),
             }
         })
     }
@@ -233,7 +233,7 @@ impl Running {
             match &self.inner {
                 Inner::Native(server) => server.restart().await,
                 Inner::Docker(server) => server.restart().await,
-                Inner::External(_) => Err(self.is_external("restarted")),
+                Inner::External(_) => Err(self.external_error("restarted")),
             }
         })
     }
@@ -253,7 +253,7 @@ impl Running {
         })
     }
 
-    fn is_external(&self, verb: &'static str) -> FaultError {
+    fn external_error(&self, verb: &'static str) -> FaultError {
         let address = self.external_access().map_or_else(|| self.address.clone(), External::shown);
         FaultError::External { backend: self.backend, address, verb }
     }

@@ -376,6 +376,7 @@ pub(crate) struct Layout {
     /// Further arguments; nodes of our own only.
     pub(crate) arguments: Vec<String>,
 }
+
 /// A server's identity and its peers, known before any of them runs.
 #[derive(Clone, Debug)]
 pub(crate) struct Membership {

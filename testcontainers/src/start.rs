@@ -1,7 +1,7 @@
 //! Starts a server with the first available provisioner.
 
 use std::path::Path;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 
@@ -68,16 +68,16 @@ pub(crate) async fn with_first_available<T>(
         Via::Native => native.await,
         Via::Auto if options.breakable_disk => native.await,
         Via::Auto => {
-            let closed = match docker.await {
+            let unavailable = match docker.await {
                 Err(error) if may_try_another(&error, options) => error,
                 other => return other,
             };
-            tracing::info!(target: "queuebench::start", %backend, reason = %closed, "docker is unavailable");
+            tracing::info!(target: "queuebench::start", %backend, reason = %unavailable, "docker is unavailable");
             match native.await {
                 Err(error) if error.is_unavailable() => Err(StartError::NoWay {
                     backend,
                     reasons: vec![
-                        (Provisioner::Docker, closed.to_string()),
+                        (Provisioner::Docker, unavailable.to_string()),
                         (Provisioner::Native, error.to_string()),
                     ],
                 }),
@@ -132,8 +132,7 @@ pub(crate) async fn swept_engine(options: &StartOptions) -> Result<Engine, Start
 async fn docker(backend: Server, options: &StartOptions) -> Result<Running, StartError> {
     let engine = swept_engine(options).await?;
     on_free_ports(backend, options, async |ports| {
-        let (server, facts) = DockerServer::start(&engine, backend, options, ports, None).await?;
-        Ok(Running::docker(backend, server, facts))
+        DockerServer::start(&engine, backend, options, ports, None, None, None).await
     })
     .await
 }
@@ -142,8 +141,7 @@ async fn native(backend: Server, options: &StartOptions) -> Result<Running, Star
     sweep_for(options).await;
     let program = Program::obtain(backend, options).await?;
     on_free_ports(backend, options, async |ports| {
-        let (server, facts) = NativeServer::start(backend, &program, options, ports, None).await?;
-        Ok(Running::native(backend, server, facts))
+        NativeServer::start(backend, &program, options, ports, None, None).await
     })
     .await
 }
@@ -213,16 +211,6 @@ fn wanted_port(options: &StartOptions) -> Option<u16> {
     options.port.filter(|&port| port != 0)
 }
 
-fn free_port() -> Result<Port, StartError> {
+pub(crate) fn free_port() -> Result<Port, StartError> {
     Port::free().map_err(StartError::io("choose a port"))
-}
-
-/// A number that no other start has: for names, not for secrets.
-pub(crate) fn unique() -> u128 {
-    use std::collections::hash_map::RandomState;
-    use std::hash::BuildHasher;
-
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
-    let random = RandomState::new();
-    (u128::from(random.hash_one(now)) << 64) | u128::from(random.hash_one(std::process::id()))
 }

@@ -7,6 +7,7 @@ use futures_util::future::LocalBoxFuture;
 use serde::Serialize;
 
 use crate::docker::{Choice, Engine, choose};
+use crate::error::StartError;
 use crate::native::Program;
 use crate::options::StartOptions;
 use crate::provisioner::Provisioner;
@@ -67,65 +68,55 @@ pub fn survey(server: Server, options: &StartOptions) -> LocalBoxFuture<'_, [Pro
         let (external, docker, native) =
             tokio::join!(external(server, options), docker(server, options), native(server, options));
         [(Provisioner::External, external), (Provisioner::Docker, docker), (Provisioner::Native, native)].map(
-            |(provisioner, availability)| ProvisionerStatus { backend: server, provisioner, availability },
+            |(provisioner, found)| {
+                let availability =
+                    found.unwrap_or_else(|error| Availability::Closed { reason: error.to_string() });
+                ProvisionerStatus { backend: server, provisioner, availability }
+            },
         )
     })
 }
 
-async fn external(server: Server, options: &StartOptions) -> Availability {
+async fn external(server: Server, options: &StartOptions) -> Result<Availability, StartError> {
     let Some(external) = options.external.clone() else {
-        let Some(variable) = server.address_variable() else {
-            return Availability::Closed { reason: "its nodes are fresh for every trial".to_owned() };
+        let reason = match server.address_variable() {
+            Some(variable) => format!("no address was given ({variable} is not set)"),
+            None => "its nodes are fresh for every trial".to_owned(),
         };
-        return Availability::Closed { reason: format!("no address was given ({variable} is not set)") };
+        return Ok(Availability::Closed { reason });
     };
     let what = external.shown();
-    match connect(server, external, EXTERNAL_LIMIT.min(options.time_limit)).await {
-        Ok(running) => Availability::Available { version: stated(running.version()), what },
-        Err(error) => Availability::Closed { reason: error.to_string() },
-    }
+    let running = connect(server, external, EXTERNAL_LIMIT.min(options.time_limit)).await?;
+    let version = Some(running.version().to_owned()).filter(|version| !version.is_empty());
+    Ok(Availability::Available { version, what })
 }
 
-async fn docker(server: Server, options: &StartOptions) -> Availability {
-    let engine = match Engine::connect().await {
-        Ok(engine) => engine,
-        Err(error) => return Availability::Closed { reason: error.to_string() },
-    };
-    match choose(&engine, server, options).await {
-        Ok(Choice::Present(image)) => Availability::Available {
+async fn docker(server: Server, options: &StartOptions) -> Result<Availability, StartError> {
+    let engine = Engine::connect().await?;
+    Ok(match choose(&engine, server, options).await? {
+        Choice::Present(image) => Availability::Available {
             version: tag(&image),
             what: format!("image {image} on engine {}", engine.version),
         },
-        Ok(Choice::Mounted(program)) => Availability::Available {
+        Choice::Mounted(program) => Availability::Available {
             version: server.recipe().version_of(&program).await,
             what: format!("{} in an empty image on engine {}", program.location().display(), engine.version),
         },
-        Ok(Choice::Pull(image)) => {
+        Choice::Pull(image) => {
             Availability::Obtainable { version: tag(&image), how: format!("pulls {image}") }
         }
-        Err(error) => Availability::Closed { reason: error.to_string() },
-    }
+    })
 }
 
-async fn native(server: Server, options: &StartOptions) -> Availability {
-    match Program::find(server, options).await {
-        Ok(Some(program)) => Availability::Available {
-            version: server.recipe().version_of(&program).await,
-            what: program.location().display().to_string(),
-        },
-        Ok(None) => match server.recipe().installer().tool(options) {
-            Ok(tool) => Availability::Obtainable {
-                version: Some(server.recipe().installer().version().to_owned()),
-                how: format!("installs it with {} into {}", tool.display(), options.cache_dir.display()),
-            },
-            Err(error) => Availability::Closed { reason: error.to_string() },
-        },
-        Err(error) => Availability::Closed { reason: error.to_string() },
+async fn native(server: Server, options: &StartOptions) -> Result<Availability, StartError> {
+    if let Some(program) = Program::find(server, options).await? {
+        let version = server.recipe().version_of(&program).await;
+        return Ok(Availability::Available { version, what: program.location().display().to_string() });
     }
-}
-
-fn stated(version: &str) -> Option<String> {
-    (!version.is_empty()).then(|| version.to_owned())
+    let installer = server.recipe().installer();
+    let tool = installer.tool(options)?;
+    let how = format!("installs it with {} into {}", tool.display(), options.cache_dir.display());
+    Ok(Availability::Obtainable { version: Some(installer.version().to_owned()), how })
 }
 
 /// A tag that looks like a version.

@@ -54,7 +54,7 @@ impl Workspace {
                 reason: format!("`{name}` is a part of file names: letters, digits, `-`, `_` and `.` only"),
             });
         }
-        let id = crate::start::unique();
+        let id: u128 = rand::random();
         let temporary = TempDir::with_prefix(format!("queuebench-{name}-"))
             .map_err(StartError::io("create a temporary directory"))?;
         let root = temporary.path().to_owned();

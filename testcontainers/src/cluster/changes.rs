@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::server::{Members, Peer};
+use crate::server::Members;
 
 /// Pause between two rounds of requests.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -26,28 +26,8 @@ pub(super) async fn leader(kind: &dyn Members, hosts: &[String]) -> Option<Strin
     None
 }
 
-/// Adds `peer` to the membership.
-pub(super) async fn add_member(
-    kind: &dyn Members,
-    hosts: &[String],
-    peer: &Peer,
-    limit: Duration,
-) -> Result<(), String> {
-    until_done(hosts, limit, |host| kind.add_member(host, peer)).await
-}
-
-/// Removes the named member from the membership.
-pub(super) async fn remove_member(
-    kind: &dyn Members,
-    hosts: &[String],
-    name: &str,
-    limit: Duration,
-) -> Result<(), String> {
-    until_done(hosts, limit, |host| kind.remove_member(host, name)).await
-}
-
 /// Sends the request to one member after another until it succeeds, since only the leader may accept it.
-async fn until_done<'a>(
+pub(super) async fn until_done<'a>(
     hosts: &'a [String],
     limit: Duration,
     request: impl Fn(&'a str) -> BoxFuture<'a, Result<(), String>>,

@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 use std::path::Path;
-use std::time::Duration;
 
 use bollard::models::{HostConfig, PortBinding};
 use testcontainers::core::{ContainerPort, IntoContainerPort};
@@ -13,7 +12,7 @@ use super::image::Image;
 use super::peers::NetworkEndpoint;
 use super::{image, own, sweep};
 use crate::error::StartError;
-use crate::options::ContainerNetwork;
+use crate::options::{ContainerNetwork, StartOptions};
 use crate::server::{ContainerSpec, Layout};
 use crate::workspace::Workspace;
 
@@ -21,36 +20,24 @@ use crate::workspace::Workspace;
 pub(crate) const CONFIG_DIR: &str = "/queuebench/config";
 pub(crate) const DATA_DIR: &str = "/queuebench/data";
 
-/// How a container is connected.
-#[derive(Clone, Debug)]
-pub(crate) enum Network {
-    /// A standalone server.
-    Standalone(ContainerNetwork),
-    /// A cluster member on the peer network.
-    Members(NetworkEndpoint),
-}
-
-impl Network {
-    pub(crate) fn is_host(&self) -> bool {
-        matches!(self, Self::Standalone(ContainerNetwork::Host))
-    }
-
-    fn peers(&self) -> Option<&str> {
-        if let Self::Members(endpoint) = self { Some(endpoint.network()) } else { None }
-    }
+/// Whether the container uses the host's network. A member with an `endpoint` on the peer network never does.
+pub(crate) fn is_on_host_network(
+    engine: &Engine,
+    endpoint: Option<&NetworkEndpoint>,
+    options: &StartOptions,
+) -> bool {
+    endpoint.is_none() && engine.network(options.container_network) == ContainerNetwork::Host
 }
 
 /// The request for one server.
-#[expect(clippy::too_many_arguments, reason = "each is an independent container option")]
 pub(crate) async fn request(
     engine: &Engine,
     workspace: &Workspace,
     layout: &Layout,
     image: &Image,
     contained: ContainerSpec,
-    network: &Network,
-    run_label: &str,
-    start_limit: Duration,
+    endpoint: Option<&NetworkEndpoint>,
+    options: &StartOptions,
 ) -> Result<ContainerRequest<GenericImage>, StartError> {
     let program = image.program.as_ref();
     let ContainerSpec { entrypoint, arguments, environment } = contained;
@@ -60,21 +47,22 @@ pub(crate) async fn request(
     }
     let mut request = image
         .with_cmd(arguments)
-        .with_container_name(match network {
-            Network::Members(endpoint) => endpoint.host.clone(),
-            Network::Standalone(_) => format!("queuebench-{}", workspace.unique_name),
+        .with_container_name(match endpoint {
+            Some(endpoint) => endpoint.host.clone(),
+            None => format!("queuebench-{}", workspace.unique_name),
         })
         .with_labels([
-            (sweep::RUN, run_label),
+            (sweep::RUN, options.run_label.as_str()),
             (sweep::OWNER, sweep::owner_label().as_str()),
             (sweep::SERVER, workspace.unique_name.as_str()),
         ])
-        .with_startup_timeout(start_limit);
+        .with_startup_timeout(options.time_limit);
     for (name, value) in environment {
         request = request.with_env_var(name, value);
     }
     let published = workspace.backend.recipe().published(layout);
-    if network.is_host() {
+    let is_host = is_on_host_network(engine, endpoint, options);
+    if is_host {
         request = request.with_network("host");
     } else {
         for &port in &published {
@@ -92,7 +80,7 @@ pub(crate) async fn request(
     if let Some(program) = program {
         binds.extend(own::mounts(program.location()).await?);
     }
-    let (is_host, peers) = (network.is_host(), network.peers().map(str::to_owned));
+    let peers = endpoint.map(|endpoint| endpoint.network().to_owned());
     let request =
         request.with_user(user(engine)).with_host_config_modifier(move |config: &mut HostConfig| {
             config.binds = Some(binds.clone());

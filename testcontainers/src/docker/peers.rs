@@ -46,11 +46,13 @@ impl NetworkEndpoint {
         self.connect(self.clients.name(), self.clients.endpoint()).await
     }
 
-    pub(crate) async fn take(&self) -> Result<(), Error> {
+    /// Connects the member to the peer network again.
+    pub(crate) async fn reconnect(&self) -> Result<(), Error> {
         self.connect(&self.network.0.name, None).await
     }
 
-    pub(crate) async fn leave(&self) -> Result<(), Error> {
+    /// Disconnects the member from the peer network.
+    pub(crate) async fn disconnect(&self) -> Result<(), Error> {
         let request = NetworkDisconnectRequest { container: self.host.clone(), force: Some(true) };
         self.network.0.docker.disconnect_network(&self.network.0.name, request).await
     }

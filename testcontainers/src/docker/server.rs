@@ -13,7 +13,6 @@ use testcontainers::{ContainerAsync, GenericImage, TestcontainersError};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::container::Network;
 use super::engine::{Engine, explain};
 use super::logs::LogCopy;
 use super::peers::NetworkEndpoint;
@@ -22,7 +21,7 @@ use crate::error::{FaultError, StartError};
 use crate::options::StartOptions;
 use crate::ports::Ports;
 use crate::provisioner::Provisioner;
-use crate::running::ServerInfo;
+use crate::running::{Running, ServerInfo};
 use crate::server::{Layout, Membership, Server};
 use crate::workspace::Workspace;
 
@@ -38,9 +37,9 @@ const RESTART_STOP_LIMIT: Duration = Duration::from_secs(20);
 pub(crate) struct DockerServer {
     backend: Server,
     engine: Engine,
-    layout: Layout,
+    pub(crate) layout: Layout,
     time_limit: Duration,
-    log: PathBuf,
+    pub(crate) log: PathBuf,
     /// Host pid of the main process; 0 while it is down or not visible from here.
     pid: AtomicI32,
     state: Mutex<State>,
@@ -68,21 +67,16 @@ impl DockerServer {
         backend: Server,
         options: &StartOptions,
         ports: Ports,
-        member: Option<(Membership, Option<NetworkEndpoint>, Option<MemberLinks>)>,
-    ) -> Result<(Self, ServerInfo), StartError> {
+        membership: Option<Membership>,
+        endpoint: Option<NetworkEndpoint>,
+        link: Option<MemberLinks>,
+    ) -> Result<Running, StartError> {
         let image = image::obtain(engine, backend, options).await?;
         let workspace = Workspace::new(backend, Provisioner::Docker, options)?;
         // A member has a network of its own for its peers, and another one for clients.
-        let network = match &member {
-            Some((_, Some(endpoint), _)) => Network::Members(endpoint.clone()),
-            _ => Network::Standalone(engine.network(options.container_network)),
-        };
-        let (membership, endpoint, link) = match member {
-            Some((membership, endpoint, link)) => (Some(membership), endpoint, link),
-            None => (None, None, None),
-        };
+        let is_host = container::is_on_host_network(engine, endpoint.as_ref(), options);
         let layout = Layout {
-            bind: if network.is_host() { "127.0.0.1" } else { "0.0.0.0" },
+            bind: if is_host { "127.0.0.1" } else { "0.0.0.0" },
             data_dir: container::DATA_DIR.to_owned(),
             ..workspace.layout(options, &ports, membership)
         };
@@ -94,17 +88,9 @@ impl DockerServer {
             .extend(backend.recipe().environment(&layout, Path::new(container::CONFIG_DIR))?);
         let command = contained.entrypoint.map(str::to_owned).into_iter();
         let command = command.chain(contained.arguments.iter().cloned()).collect();
-        let request = container::request(
-            engine,
-            &workspace,
-            &layout,
-            &image,
-            contained,
-            &network,
-            &options.run_label,
-            options.time_limit,
-        )
-        .await?;
+        let request =
+            container::request(engine, &workspace, &layout, &image, contained, endpoint.as_ref(), options)
+                .await?;
         let container = match request.start().await {
             Ok(container) => container,
             Err(error) => {
@@ -146,7 +132,8 @@ impl DockerServer {
         };
         match served {
             Ok(version) => {
-                Ok((server, ServerInfo { version, command, configuration, image: Some(image.name) }))
+                let info = ServerInfo { version, command, configuration, image: Some(image.name) };
+                Ok(Running::docker(backend, server, info))
             }
             Err(error) => {
                 let _ = server.stop(Duration::ZERO).await;
@@ -212,22 +199,10 @@ impl DockerServer {
         .unwrap_or(0)
     }
 
-    pub(crate) fn address(&self) -> String {
-        self.layout.address()
-    }
-
     /// The address that bypasses the proxy behind the published port, if there is one.
     pub(crate) fn direct_address(&self) -> Option<String> {
         let own = self.endpoint.as_ref()?.clients.address()?;
         Some(format!("{own}:{}", self.layout.port))
-    }
-
-    pub(crate) fn side_port(&self) -> u16 {
-        self.layout.side_port
-    }
-
-    pub(crate) fn log(&self) -> &Path {
-        &self.log
     }
 
     pub(crate) fn pids(&self) -> Vec<i32> {
@@ -239,7 +214,11 @@ impl DockerServer {
 
     pub(crate) async fn kill(&self) -> Result<(), FaultError> {
         let mut state = self.state.lock().await;
-        let id = self.living(&state, "killed").await?;
+        let container = self.container(&state)?;
+        if !self.within("killed", ENGINE_LIMIT, container.is_running()).await? {
+            return Err(self.not_running("its container has ended"));
+        }
+        let id = container.id().to_owned();
         self.pid.store(0, Ordering::Relaxed);
         let options = KillContainerOptions { signal: "SIGKILL".to_owned() };
         self.within("killed", ENGINE_LIMIT, self.engine.docker.kill_container(&id, Some(options))).await?;
@@ -273,11 +252,11 @@ impl DockerServer {
 
     /// Disconnects the member from the peer network.
     pub(crate) async fn cut(&self) -> Result<(), FaultError> {
-        self.within("cut off", ENGINE_LIMIT, self.endpoint("cut off")?.leave()).await
+        self.within("cut off", ENGINE_LIMIT, self.endpoint("cut off")?.disconnect()).await
     }
 
     pub(crate) async fn heal(&self) -> Result<(), FaultError> {
-        self.within("healed", ENGINE_LIMIT, self.endpoint("healed")?.take()).await
+        self.within("healed", ENGINE_LIMIT, self.endpoint("healed")?.reconnect()).await
     }
 
     fn endpoint(&self, verb: &'static str) -> Result<&NetworkEndpoint, FaultError> {
@@ -336,30 +315,14 @@ impl DockerServer {
         state.container.as_ref().ok_or_else(|| self.not_running("it was stopped permanently"))
     }
 
-    async fn living(&self, state: &State, verb: &'static str) -> Result<String, FaultError> {
-        let container = self.container(state)?;
-        let mut running = false;
-        self.within(verb, ENGINE_LIMIT, async {
-            running = container.is_running().await?;
-            Ok::<(), TestcontainersError>(())
-        })
-        .await?;
-        if running { Ok(container.id().to_owned()) } else { Err(self.not_running("its container has ended")) }
-    }
-
-    async fn within<E: std::error::Error>(
+    async fn within<T, E: std::error::Error>(
         &self,
         verb: &'static str,
         limit: Duration,
-        request: impl Future<Output = Result<(), E>>,
-    ) -> Result<(), FaultError> {
-        match timeout(limit, request).await {
-            Ok(Ok(())) => Ok(()),
-            Ok(Err(error)) => {
-                Err(FaultError::Refused { backend: self.backend, verb, reason: explain(&error) })
-            }
-            Err(_) => Err(self.late(verb, limit)),
-        }
+        request: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, FaultError> {
+        let answer = timeout(limit, request).await.map_err(|_| self.late(verb, limit))?;
+        answer.map_err(|error| FaultError::Refused { backend: self.backend, verb, reason: explain(&error) })
     }
 
     fn late(&self, verb: &'static str, waited: Duration) -> FaultError {

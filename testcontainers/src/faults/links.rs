@@ -13,10 +13,11 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::ffi::OsStr;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::{fs, io};
 
 use futures_util::future::{BoxFuture, OptionFuture};
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -126,7 +127,7 @@ impl Links {
                 {
                     let connection =
                         Arc::new(Connection { from, proxy: address, to: member, dialer: dialer.clone() });
-                    let mut all = lock(&state.connections);
+                    let mut all = state.connections.lock();
                     all.retain(|known| known.strong_count() > 0);
                     all.push(Arc::downgrade(&connection));
                     drop(all);
@@ -134,7 +135,7 @@ impl Links {
                 }
             }
         });
-        lock(&self.proxies).push(AbortOnDropHandle::new(proxy));
+        self.proxies.lock().push(AbortOnDropHandle::new(proxy));
         Ok(address)
     }
 }
@@ -144,7 +145,7 @@ impl State {
     async fn identify(self: &Arc<Self>) {
         let _turn = self.scan_lock.lock().await;
         let open = |connection: &Weak<Connection>| connection.upgrade().filter(|c| c.dialer.get().is_none());
-        let unknown: Vec<_> = lock(&self.connections).iter().filter_map(open).collect();
+        let unknown: Vec<_> = self.connections.lock().iter().filter_map(open).collect();
         if !unknown.is_empty() {
             let state = Arc::clone(self);
             let looked = spawn_blocking(move || state.resolve_dialers(&unknown)).await;
@@ -160,7 +161,7 @@ impl State {
         // Java reaches IPv4 addresses through IPv6 sockets.
         let sockets = lists.concat().replace(&format!(" {:024X}", u32::from_ne_bytes([0, 0, 255, 255])), " ");
         let mut members = HashMap::new();
-        for (member, pid) in lock(&self.processes).clone() {
+        for (member, pid) in self.processes.lock().clone() {
             let files = descendants(pid).into_iter().flat_map(|pid| fs::read_dir(format!("/proc/{pid}/fd")));
             for file in files.flatten().flatten() {
                 if let Ok(target) = fs::read_link(file.path()) {
@@ -224,7 +225,7 @@ pub struct MemberLinks {
 impl MemberLinks {
     /// Records the member's current pid.
     pub fn runs_as(&self, pid: i32) {
-        lock(&self.links.state.processes).insert(self.member, pid);
+        self.links.state.processes.lock().insert(self.member, pid);
     }
 
     /// Cuts the member off from all others.
@@ -236,10 +237,6 @@ impl MemberLinks {
     pub fn heal(&self) {
         self.links.heal(&[self.member].into());
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Forwards a connection's bytes in both directions until it ends or a cut silences it.
@@ -315,7 +312,7 @@ mod tests {
     use super::*;
 
     /// An echo server, and a proxy to it for a "member" that is this process.
-    async fn scene() -> (MemberLinks, SocketAddr) {
+    async fn echo_link() -> (MemberLinks, SocketAddr) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         tokio::spawn(async move {
@@ -338,7 +335,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_cut_silences_a_members_link_and_a_healed_one_reconnects() {
-        let (link, proxy) = scene().await;
+        let (link, proxy) = echo_link().await;
         link.runs_as(i32::try_from(std::process::id()).unwrap());
         let mut stream = TcpStream::connect(proxy).await.unwrap();
         echo(&mut stream).await.unwrap();
@@ -352,7 +349,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_degraded_link_delays_both_directions_and_loses_nothing() {
-        let (link, proxy) = scene().await;
+        let (link, proxy) = echo_link().await;
         link.runs_as(i32::try_from(std::process::id()).unwrap());
         let mut stream = TcpStream::connect(proxy).await.unwrap();
         let latency = Duration::from_millis(40);
@@ -382,7 +379,7 @@ mod tests {
 
     #[tokio::test]
     async fn non_members_are_not_cut_off() {
-        let (link, proxy) = scene().await;
+        let (link, proxy) = echo_link().await;
         link.cut().await;
         echo(&mut TcpStream::connect(proxy).await.unwrap()).await.unwrap();
     }

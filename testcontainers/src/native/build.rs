@@ -67,7 +67,6 @@ pub(crate) async fn once(
     product: &str,
     invocation: impl FnOnce(&Path) -> Result<Invocation, StartError>,
 ) -> Result<PathBuf, StartError> {
-    let waited = options.prepare_limit;
     let build = async {
         let cache = &options.cache_dir;
         fs::create_dir_all(cache).map_err(StartError::io(format!("create {}", cache.display())))?;
@@ -81,38 +80,50 @@ pub(crate) async fn once(
         let directory = TempDir::with_prefix_in(UNFINISHED, cache)
             .map_err(StartError::io(format!("create a directory in {}", cache.display())))?;
         let invocation = invocation(directory.path())?;
-        let output = directory.path().join("build.log");
-        let process = Process::spawn(&invocation, &output)
-            .await
-            .map_err(StartError::io(format!("run {}", invocation.program.display())))?;
-        let status = watch(&process, step, options).await;
-        let made = directory.path().join(product);
-        if !status.success() || !made.exists() {
-            return Err(StartError::Build {
-                command: invocation.command_line().join(" "),
-                status: status.to_string(),
-                tail: log::tail(&output, false),
-            });
-        }
+        let (output, made) = (directory.path().join("build.log"), directory.path().join(product));
+        run(&invocation, &made, &output, false, step, options).await?;
         fs::rename(&made, target).map_err(StartError::io(format!("rename to {}", target.display())))?;
         Ok(target.to_owned())
     };
-    tokio::time::timeout(waited, build)
-        .await
-        .unwrap_or_else(|_| Err(StartError::PrepareLimit { what: step.to_owned(), waited }))
+    within_limit(step, options, build).await
 }
 
-/// Waits for a build and periodically reports the elapsed time.
-async fn watch(build: &Process, step: &str, options: &StartOptions) -> std::process::ExitStatus {
+/// Awaits a build or an installation for at most `prepare_limit`.
+async fn within_limit(
+    step: &str,
+    options: &StartOptions,
+    build: impl Future<Output = Result<PathBuf, StartError>>,
+) -> Result<PathBuf, StartError> {
+    let waited = options.prepare_limit;
+    let built = tokio::time::timeout(waited, build).await;
+    built.map_err(|_| StartError::PrepareLimit { what: step.to_owned(), waited })?
+}
+
+/// Runs a tool that must create `product`, and periodically reports the elapsed time.
+async fn run(
+    invocation: &Invocation,
+    product: &Path,
+    log: &Path,
+    log_is_kept: bool,
+    step: &str,
+    options: &StartOptions,
+) -> Result<(), StartError> {
+    let process = Process::spawn(invocation, log)
+        .await
+        .map_err(StartError::io(format!("run {}", invocation.program.display())))?;
     let begin = std::time::Instant::now();
-    loop {
-        match tokio::time::timeout(PROGRESS_INTERVAL, build.exited()).await {
-            Ok(status) => return status,
-            Err(_) => options
-                .progress
-                .say(&format!("{step}: {} s so far, usually under 2 minutes", begin.elapsed().as_secs())),
+    let status = loop {
+        if let Ok(status) = tokio::time::timeout(PROGRESS_INTERVAL, process.exited()).await {
+            break status;
         }
+        let seconds = begin.elapsed().as_secs();
+        options.progress.say(&format!("{step}: {seconds} s so far, usually under 2 minutes"));
+    };
+    if status.success() && product.exists() {
+        return Ok(());
     }
+    let command = invocation.command_line().join(" ");
+    Err(StartError::Build { command, status: status.to_string(), tail: log::tail(log, log_is_kept) })
 }
 
 /// Takes the file lock. It is released when the file is closed, also if the process dies.

@@ -1,7 +1,6 @@
 //! One server as a child process: start, fault injection, restart and stop.
 
-use std::path::Path;
-use std::process::ExitStatus;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use queuebench_faults::{MemberLinks, descendants};
@@ -17,7 +16,7 @@ use crate::options::StartOptions;
 use crate::orphans::{ProcessId, is_stopped};
 use crate::ports::Ports;
 use crate::provisioner::Provisioner;
-use crate::running::ServerInfo;
+use crate::running::{Running, ServerInfo};
 use crate::server::{Layout, Membership, Server};
 use crate::workspace::Workspace;
 
@@ -32,10 +31,10 @@ const RESTART_STOP_LIMIT: Duration = Duration::from_secs(20);
 #[derive(Debug)]
 pub(crate) struct NativeServer {
     server: Server,
-    layout: Layout,
+    pub(crate) layout: Layout,
     invocation: Invocation,
     time_limit: Duration,
-    log: std::path::PathBuf,
+    pub(crate) log: PathBuf,
     /// Links to the other members of its cluster, if they are cuttable.
     link: Option<MemberLinks>,
     pub(crate) disk: Option<std::sync::Arc<crate::Disk>>,
@@ -58,10 +57,10 @@ impl NativeServer {
         program: &Program,
         options: &StartOptions,
         ports: Ports,
-        member: Option<(Membership, Option<MemberLinks>)>,
-    ) -> Result<(Self, ServerInfo), StartError> {
-        let workspace = Workspace::new(server, Provisioner::Native, options)?;
-        let (membership, link) = member.map_or((None, None), |(membership, link)| (Some(membership), link));
+        membership: Option<Membership>,
+        link: Option<MemberLinks>,
+    ) -> Result<Running, StartError> {
+        let mut workspace = Workspace::new(server, Provisioner::Native, options)?;
         let layout = workspace.layout(options, &ports, membership);
         let configuration = workspace.configure(&layout)?;
         let begin = Instant::now();
@@ -83,11 +82,10 @@ impl NativeServer {
             state: Mutex::new(State { process: None, workspace: None }),
             _ports: ports,
         };
-        let mut workspace = workspace;
         let left = options.time_limit.saturating_sub(begin.elapsed());
         let (process, version) = started.serve(&mut workspace, left).await?;
         *started.state.get_mut() = State { process: Some(process), workspace: Some(workspace) };
-        Ok((started, ServerInfo { version, command, configuration, image: None }))
+        Ok(Running::native(server, started, ServerInfo { version, command, configuration, image: None }))
     }
 
     /// Starts the process and waits until it is ready; returns its version.
@@ -110,18 +108,6 @@ impl NativeServer {
         Ok((process, workspace.version(ready, log_start).await))
     }
 
-    pub(crate) fn address(&self) -> String {
-        self.layout.address()
-    }
-
-    pub(crate) fn side_port(&self) -> u16 {
-        self.layout.side_port
-    }
-
-    pub(crate) fn log(&self) -> &Path {
-        &self.log
-    }
-
     pub(crate) fn pids(&self) -> Vec<i32> {
         // The lock is held only during fault injection, when there is nothing stable to sample anyway.
         let Ok(state) = self.state.try_lock() else { return Vec::new() };
@@ -133,7 +119,7 @@ impl NativeServer {
 
     pub(crate) async fn kill(&self) -> Result<(), FaultError> {
         let state = self.state.lock().await;
-        let process = self.living(&state)?;
+        let process = self.running_process(&state)?;
         let family: Vec<_> = descendants(process.pid()).into_iter().filter_map(ProcessId::of).collect();
         self.signal(process, Signal::KILL, "killed")?;
         let gone = async {
@@ -147,7 +133,7 @@ impl NativeServer {
 
     pub(crate) async fn pause(&self) -> Result<(), FaultError> {
         let state = self.state.lock().await;
-        let process = self.living(&state)?;
+        let process = self.running_process(&state)?;
         self.signal(process, Signal::STOP, "paused")?;
         // The thread that receives the signal stops the others only once it is scheduled. On a busy machine they keep
         // serving clients until then.
@@ -161,7 +147,7 @@ impl NativeServer {
 
     pub(crate) async fn resume(&self) -> Result<(), FaultError> {
         let state = self.state.lock().await;
-        self.signal(self.living(&state)?, Signal::CONT, "resumed")
+        self.signal(self.running_process(&state)?, Signal::CONT, "resumed")
     }
 
     pub(crate) async fn cut(&self) -> Result<(), FaultError> {
@@ -221,24 +207,18 @@ impl NativeServer {
         }
         tracing::warn!(backend = %self.server, ?deadline, "server did not stop gracefully; killing it");
         self.signal(process, Signal::KILL, "stopped")?;
-        self.gone(process, "stopped").await
-    }
-
-    async fn gone(&self, process: &Process, verb: &'static str) -> Result<(), FaultError> {
-        timeout(KILL_LIMIT, process.exited()).await.map(|_| ()).map_err(|_| self.late(verb, KILL_LIMIT))
+        timeout(KILL_LIMIT, process.exited()).await.map(drop).map_err(|_| self.late("stopped", KILL_LIMIT))
     }
 
     fn late(&self, verb: &'static str, waited: Duration) -> FaultError {
         FaultError::Deadline { backend: self.server, verb, waited }
     }
 
-    fn living<'a>(&self, state: &'a State) -> Result<&'a Process, FaultError> {
-        match &state.process {
-            Some(process) => match process.status() {
-                None => Ok(process),
-                Some(status) => Err(self.not_running(&format!("it ended with {status}"))),
-            },
-            None => Err(self.not_running("it was stopped")),
+    fn running_process<'a>(&self, state: &'a State) -> Result<&'a Process, FaultError> {
+        let process = state.process.as_ref().ok_or_else(|| self.not_running("it was stopped"))?;
+        match process.status() {
+            None => Ok(process),
+            Some(status) => Err(self.not_running(&format!("it ended with {status}"))),
         }
     }
 
@@ -263,8 +243,7 @@ async fn prepare(
     limit: Duration,
 ) -> Result<(), StartError> {
     let process = Process::spawn(invocation, &workspace.log).await.map_err(spawn_error(invocation))?;
-    let ended: Result<ExitStatus, _> = timeout(limit, process.exited()).await;
-    match ended {
+    match timeout(limit, process.exited()).await {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(workspace.exited(status.to_string())),
         Err(_) => {

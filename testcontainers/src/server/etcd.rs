@@ -121,8 +121,7 @@ fn go_arguments(directory: &Path) -> Result<Vec<String>, StartError> {
 /// The first listed member that matches the predicate.
 async fn member(host: &str, predicate: impl Fn(&Value) -> bool) -> Result<Value, String> {
     let list = ask(host, "POST", "/v3/cluster/member/list", &json!({})).await?;
-    let members = list["members"].as_array().into_iter().flatten();
-    let found = members.into_iter().find(|member| predicate(member));
+    let found = list["members"].as_array().into_iter().flatten().find(|member| predicate(member));
     found.cloned().ok_or_else(|| "there is no such member".to_owned())
 }
 

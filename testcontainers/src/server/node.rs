@@ -105,10 +105,8 @@ impl<N: OwnNode> Installer for N {
 /// Finds the program beside the current executable or one directory up (for tests), else on `PATH`.
 fn find(name: &str) -> Option<Program> {
     let own = env::current_exe().ok()?;
-    let beside = own.ancestors().skip(1).take(2).map(|directory| directory.join(name));
-    let found: Option<PathBuf> =
-        beside.into_iter().find(|path| is_executable(path)).or_else(|| on_path(name));
-    found.map(Program::at)
+    let mut beside = own.ancestors().skip(1).take(2).map(|directory| directory.join(name));
+    beside.find(|path| is_executable(path)).or_else(|| on_path(name)).map(Program::at)
 }
 
 /// The error for a missing node program; it is built with the workspace and cannot be fetched.

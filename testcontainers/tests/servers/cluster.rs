@@ -42,21 +42,21 @@ fn put(cluster: &Cluster, member: usize, key: char) -> bool {
 }
 
 /// Whether a member has a key, by a linearizable or a local read. `None` if it does not respond.
-fn shows(cluster: &Cluster, member: usize, key: char, as_it_stands: bool) -> Option<bool> {
+fn has_key(cluster: &Cluster, member: usize, key: char, is_local: bool) -> Option<bool> {
     let address = cluster.members()[member].address();
     let backend = cluster.members()[member].backend();
     if backend == Server::Cluster {
         let found = ask("GET", &format!("http://{address}/custom-data/{key}"), "").is_some();
         // It reads its own applied state, so a missing key may exist on other members.
-        let answers = || as_it_stands && ask("GET", &format!("http://{address}/health"), "").is_some();
+        let answers = || is_local && ask("GET", &format!("http://{address}/health"), "").is_some();
         return if found { Some(true) } else { answers().then_some(false) };
     }
     if backend == Server::Etcd {
-        let body = format!(r#"{{"key":"{}","serializable":{as_it_stands}}}"#, base64(key));
+        let body = format!(r#"{{"key":"{}","serializable":{is_local}}}"#, base64(key));
         let answer = ask("POST", &format!("http://{address}/v3/kv/range"), &body)?;
         return Some(answer.contains("\"kvs\""));
     }
-    let consistency = if as_it_stands { "serializable" } else { "linearizable" };
+    let consistency = if is_local { "serializable" } else { "linearizable" };
     let range = format!("http://{address}/kv/?prefix={key}&consistency={consistency}");
     Some(ask("GET", &range, "")?.contains("\"key\""))
 }
@@ -124,13 +124,13 @@ async fn keeps_its_data(backend: Server, via: Via) {
     cluster.members()[leader].cut().await.unwrap();
     put_somewhere(&cluster, &others, 'b').await;
     // The isolated member serves local reads, but no request that needs a quorum.
-    assert_eq!(shows(&cluster, leader, 'a', true), Some(true));
-    assert_eq!(shows(&cluster, leader, 'b', true), Some(false));
-    assert_ne!(shows(&cluster, leader, 'b', false), Some(false), "a stale linearizable read");
+    assert_eq!(has_key(&cluster, leader, 'a', true), Some(true));
+    assert_eq!(has_key(&cluster, leader, 'b', true), Some(false));
+    assert_ne!(has_key(&cluster, leader, 'b', false), Some(false), "a stale linearizable read");
     agree(&cluster, &others).await;
     cluster.members()[leader].heal().await.unwrap();
     common::eventually("the one that was cut off caught up", async || {
-        shows(&cluster, leader, 'b', false) == Some(true)
+        has_key(&cluster, leader, 'b', false) == Some(true)
     })
     .await;
     agree(&cluster, &[0, 1, 2]).await;
@@ -140,7 +140,7 @@ async fn keeps_its_data(backend: Server, via: Via) {
     cluster.members()[others[0]].restart().await.unwrap();
     assert!(common::is_listening(cluster.members()[others[0]].direct_address()));
     common::eventually("the one that was killed caught up", async || {
-        shows(&cluster, others[0], 'c', true) == Some(true)
+        has_key(&cluster, others[0], 'c', true) == Some(true)
     })
     .await;
     agree(&cluster, &[0, 1, 2]).await;
@@ -148,7 +148,7 @@ async fn keeps_its_data(backend: Server, via: Via) {
     let added = cluster.add().await.unwrap();
     assert_eq!((added, cluster.members().len()), (3, 4));
     common::eventually("the new one has everything", async || {
-        ['a', 'b', 'c'].into_iter().all(|key| shows(&cluster, added, key, true) == Some(true))
+        ['a', 'b', 'c'].into_iter().all(|key| has_key(&cluster, added, key, true) == Some(true))
     })
     .await;
     agree(&cluster, &[0, 1, 2, 3]).await;

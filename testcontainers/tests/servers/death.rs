@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bollard::Docker;
 use bollard::query_parameters::{ListContainersOptions, ListNetworksOptionsBuilder};
-use queuebench_testcontainers::{Running, Server, StartOptions, Via, sweep};
+use queuebench_testcontainers::{Server, StartOptions, Via, sweep};
 
 use crate::common;
 
@@ -15,7 +15,7 @@ const REPORT: &str = "QUEUEBENCH_TEST_REPORT";
 
 /// Starts a server in a subprocess of this test, kills that process with SIGKILL once the server runs, and
 /// returns the server's pids and its directory.
-async fn orphaned(test: &str, cache: &Path) -> Option<(Vec<i32>, PathBuf)> {
+async fn orphaned(test: &str, cache: &Path) -> (Vec<i32>, PathBuf) {
     let report = cache.join("report");
     let mut child = common::again(test).env(REPORT, &report).env("XDG_CACHE_HOME", cache).spawn().unwrap();
     common::eventually("the server of the other process", async || {
@@ -27,11 +27,13 @@ async fn orphaned(test: &str, cache: &Path) -> Option<(Vec<i32>, PathBuf)> {
     let text = std::fs::read_to_string(&report).unwrap_or_else(|_| panic!("it ended by itself: {status}"));
     let mut words = text.split_whitespace();
     let directory = PathBuf::from(words.next().unwrap());
-    Some((words.map(|pid| pid.parse().unwrap()).collect(), directory))
+    (words.map(|pid| pid.parse().unwrap()).collect(), directory)
 }
 
-/// Runs in the subprocess: reports the server and waits to be killed.
-async fn hold(server: &Running) {
+/// Runs in the subprocess: starts a server, reports it and waits to be killed.
+async fn hold(via: Via, label: &str) {
+    let options = StartOptions { run_label: label.to_owned(), ..common::options(via) };
+    let server = common::open(Server::Nats, options).await.unwrap();
     let report = PathBuf::from(std::env::var_os(REPORT).unwrap());
     let pids: Vec<String> = server.pids().iter().map(i32::to_string).collect();
     let directory = server.log_path().unwrap().parent().unwrap();
@@ -41,19 +43,12 @@ async fn hold(server: &Running) {
     std::future::pending::<()>().await;
 }
 
-fn options(via: Via, label: &str) -> StartOptions {
-    StartOptions { run_label: label.to_owned(), ..common::options(via) }
-}
-
 #[test]
 fn a_native_server_dies_with_a_killed_parent_and_its_files_are_swept() {
     const NAME: &str = "death::a_native_server_dies_with_a_killed_parent_and_its_files_are_swept";
     let runtime = tokio::runtime::Runtime::new().unwrap();
     if common::is_again(NAME) {
-        return runtime.block_on(async {
-            let server = common::open(Server::Nats, options(Via::Native, "killed")).await.unwrap();
-            hold(&server).await;
-        });
+        return runtime.block_on(hold(Via::Native, "killed"));
     }
     runtime.block_on(async {
         let Some(program) = common::nats_program().await else { return };
@@ -62,7 +57,7 @@ fn a_native_server_dies_with_a_killed_parent_and_its_files_are_swept() {
         std::fs::create_dir(cache.path().join("queuebench")).unwrap();
         let cached = cache.path().join("queuebench").join(program.file_name().unwrap());
         std::os::unix::fs::symlink(&program, cached).unwrap();
-        let Some((pids, directory)) = orphaned(NAME, cache.path()).await else { return };
+        let (pids, directory) = orphaned(NAME, cache.path()).await;
         assert!(!pids.is_empty());
         if Command::new("setpriv")
             .args(["--pdeathsig", "KILL", "--", "true"])
@@ -89,16 +84,13 @@ fn a_container_of_a_killed_parent_is_swept() {
     const NAME: &str = "death::a_container_of_a_killed_parent_is_swept";
     let runtime = tokio::runtime::Runtime::new().unwrap();
     if common::is_again(NAME) {
-        return runtime.block_on(async {
-            let server = common::open(Server::Nats, options(Via::Docker, "killed-container")).await.unwrap();
-            hold(&server).await;
-        });
+        return runtime.block_on(hold(Via::Docker, "killed-container"));
     }
     runtime.block_on(async {
         let Some(first) = common::open(Server::Nats, common::options(Via::Docker)).await else { return };
         first.stop(common::STOP).await.unwrap();
         let cache = tempfile::tempdir().unwrap();
-        let Some((pids, _)) = orphaned(NAME, cache.path()).await else { return };
+        let (pids, _) = orphaned(NAME, cache.path()).await;
         sweep(&cache.path().join("queuebench")).await;
         common::eventually("the container is gone", async || containers("killed-container").await == 0).await;
         assert!(!pids.iter().any(|&pid| common::is_alive(pid)));
@@ -114,11 +106,8 @@ pub(crate) async fn containers(run: &str) -> usize {
         filters: Some([("label".to_owned(), vec![label])].into()),
         ..ListContainersOptions::default()
     };
-    tokio::time::timeout(Duration::from_secs(10), docker.list_containers(Some(options)))
-        .await
-        .unwrap()
-        .unwrap()
-        .len()
+    let listed = tokio::time::timeout(Duration::from_secs(10), docker.list_containers(Some(options))).await;
+    listed.unwrap().unwrap().len()
 }
 
 /// How many networks of this run the engine has.

@@ -15,24 +15,26 @@ fn at(external: External) -> StartOptions {
 }
 
 /// Connects to `owner` at `address` as an external server, and checks that it keeps running afterwards.
-pub(crate) async fn is_met_and_left_alone(owner: &Running, address: &str) {
-    let met = start(owner.backend(), at(External::at(address))).await.unwrap();
-    assert_eq!(met.provisioner(), Provisioner::External);
-    assert_eq!(met.address(), address);
+pub(crate) async fn is_used_and_left_running(owner: &Running, address: &str) {
+    let external = start(owner.backend(), at(External::at(address))).await.unwrap();
+    assert_eq!(external.provisioner(), Provisioner::External);
+    assert_eq!(external.address(), address);
     match owner.backend() {
         // Kafka states its cluster's format, which names the release without the patch.
         Server::Kafka => {
-            let (release, rest) = met.version().split_once(" (metadata.version ").unwrap();
-            assert!(owner.version().starts_with(release), "{} {rest}", met.version());
+            let (release, rest) = external.version().split_once(" (metadata.version ").unwrap();
+            assert!(owner.version().starts_with(release), "{} {rest}", external.version());
         }
-        _ => assert_eq!(met.version(), owner.version()),
+        _ => assert_eq!(external.version(), owner.version()),
     }
-    assert!(met.pids().is_empty() && met.log_path().is_none());
-    for refused in [met.kill().await, met.pause().await, met.resume().await, met.restart().await] {
+    assert!(external.pids().is_empty() && external.log_path().is_none());
+    for refused in
+        [external.kill().await, external.pause().await, external.resume().await, external.restart().await]
+    {
         assert!(matches!(refused, Err(FaultError::External { .. })), "{refused:?}");
     }
-    met.stop(common::STOP).await.unwrap();
-    drop(met);
+    external.stop(common::STOP).await.unwrap();
+    drop(external);
     assert!(common::is_listening(owner.address()));
 }
 
@@ -40,8 +42,8 @@ pub(crate) async fn is_met_and_left_alone(owner: &Running, address: &str) {
 async fn an_external_nats_is_used_and_left_running() {
     let Some(nats) = common::open(Server::Nats, common::options(Via::Native)).await else { return };
     let address = nats.address().to_owned();
-    is_met_and_left_alone(&nats, &address).await;
-    is_met_and_left_alone(&nats, &format!("nats://{address}")).await;
+    is_used_and_left_running(&nats, &address).await;
+    is_used_and_left_running(&nats, &format!("nats://{address}")).await;
     nats.stop(common::STOP).await.unwrap();
 }
 
@@ -106,8 +108,8 @@ async fn an_external_server_needs_valid_credentials() {
             ..Credentials::default()
         },
     };
-    let met = start(Server::Nats, at(with("right"))).await.unwrap();
-    assert_eq!(met.external_access().unwrap().credentials.password.as_deref(), Some("right"));
+    let external = start(Server::Nats, at(with("right"))).await.unwrap();
+    assert_eq!(external.external_access().unwrap().credentials.password.as_deref(), Some("right"));
     // At once, though there is time for more attempts.
     let refused = tokio::time::timeout(Duration::from_secs(20), start(Server::Nats, at(with("wrong"))));
     let error = refused.await.unwrap().unwrap_err();
@@ -131,8 +133,8 @@ async fn a_nats_behind_tls_needs_a_client_that_trusts_its_ca() {
     let tls = ["-js", "--tls", "--tlscert", certificate.to_str().unwrap(), "--tlskey", key.to_str().unwrap()];
     let Some(foreign) = foreign(&tls).await else { return };
     let credentials = Credentials { tls_ca: Some(certificate), ..Credentials::default() };
-    let met = start(Server::Nats, at(External { address: foreign.address.clone(), credentials })).await;
-    assert_eq!(met.unwrap().provisioner(), Provisioner::External);
+    let external = start(Server::Nats, at(External { address: foreign.address.clone(), credentials })).await;
+    assert_eq!(external.unwrap().provisioner(), Provisioner::External);
 }
 
 #[tokio::test]
@@ -140,6 +142,6 @@ async fn a_log_in_may_come_with_the_address() {
     let Some(foreign) = foreign(&["-js", "--user", "me", "--pass", "r@ght"]).await else { return };
     let url = format!("nats://me:r%40ght@{}", foreign.address);
     let external = External::at_for(Server::Nats, &url).unwrap();
-    let met = start(Server::Nats, at(external)).await.unwrap();
-    assert_eq!(met.address(), format!("nats://{}", foreign.address), "an address may be shown");
+    let external = start(Server::Nats, at(external)).await.unwrap();
+    assert_eq!(external.address(), format!("nats://{}", foreign.address), "an address may be shown");
 }

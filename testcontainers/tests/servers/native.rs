@@ -102,7 +102,7 @@ async fn power_loss_a_mebibyte_and_an_external_client_reach_the_kafka_broker() {
     common::write(&kafka, &"x".repeat(1024 * 1024)).await;
 
     let address = kafka.address().to_owned();
-    crate::external::is_met_and_left_alone(&kafka, &address).await;
+    crate::external::is_used_and_left_running(&kafka, &address).await;
     kafka.stop(common::STOP).await.unwrap();
 }
 

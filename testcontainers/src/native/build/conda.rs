@@ -5,10 +5,9 @@ use std::path::PathBuf;
 
 use futures_util::future::LocalBoxFuture;
 
-use super::{Installer, lock, watch};
+use super::{Installer, lock, run, within_limit};
 use crate::error::StartError;
-use crate::log;
-use crate::native::{Invocation, Process, Program, on_path};
+use crate::native::{Program, on_path};
 use crate::options::StartOptions;
 
 /// Marker file, written last, that shows a package is completely installed.
@@ -61,7 +60,6 @@ impl CondaPackage {
         let (program, marker) = (home.join("bin").join(program), home.join(COMPLETE_MARKER));
         let tool = installer.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let step = format!("installing {name} {version} with {tool}, once");
-        let waited = options.prepare_limit;
         let install = async {
             let cache = &options.cache_dir;
             fs::create_dir_all(cache).map_err(StartError::io(format!("create {}", cache.display())))?;
@@ -75,33 +73,14 @@ impl CondaPackage {
             let _ = fs::remove_dir_all(&home);
             let output = cache.join(format!("{name}.log"));
             let _ = fs::remove_file(&output);
-            let invocation = Invocation {
-                program: installer,
-                args: [
-                    ["create", "--yes", "--quiet", "--prefix"].map(str::to_owned).to_vec(),
-                    vec![home.display().to_string()],
-                    ["--channel", "conda-forge", "--override-channels"].map(str::to_owned).to_vec(),
-                    vec![format!("{name}={version}")],
-                ]
-                .concat(),
-                ..Invocation::default()
-            };
-            let process = Process::spawn(&invocation, &output)
-                .await
-                .map_err(StartError::io(format!("run {}", invocation.program.display())))?;
-            let status = watch(&process, &step, options).await;
-            if !status.success() || !program.exists() {
-                return Err(StartError::Build {
-                    command: invocation.command_line().join(" "),
-                    status: status.to_string(),
-                    tail: log::tail(&output, true),
-                });
-            }
+            let (prefix, package) = (home.display().to_string(), format!("{name}={version}"));
+            let create = ["create", "--yes", "--quiet", "--prefix", &prefix];
+            let source = ["--channel", "conda-forge", "--override-channels", &package];
+            let invocation = Program::at(installer).call(create.into_iter().chain(source).map(str::to_owned));
+            run(&invocation, &program, &output, true, &step, options).await?;
             fs::write(&marker, "").map_err(StartError::io(format!("write {}", marker.display())))?;
             Ok(program)
         };
-        tokio::time::timeout(waited, install)
-            .await
-            .unwrap_or_else(|_| Err(StartError::PrepareLimit { what: step.clone(), waited }))
+        within_limit(&step, options, install).await
     }
 }

@@ -3,7 +3,6 @@
 //! The second request also makes the broker create its offsets topic, so the first consumer of a run does not pay for
 //! that. The client blocks, so it runs on a blocking thread, which ends within [`ATTEMPT`] after the caller cancels.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -13,6 +12,7 @@ use rdkafka::error::KafkaError;
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use rdkafka::types::RDKafkaErrorCode;
 use rdkafka::{ClientConfig, ClientContext};
+use tokio_util::sync::CancellationToken;
 
 use super::version;
 use crate::external::Credentials;
@@ -24,8 +24,8 @@ const ATTEMPT: Duration = Duration::from_secs(1);
 pub(super) async fn until_ready(target: &Target<'_>, limit: Duration) -> Result<Ready, NotReady> {
     let config = config(target.address, target.credentials);
     let identity = target.identity.map(str::to_owned);
-    let cancelled = Arc::new(AtomicBool::new(false));
-    let _cancel_on_drop = CancelOnDrop(Arc::clone(&cancelled));
+    let cancelled = CancellationToken::new();
+    let _cancel_on_drop = cancelled.clone().drop_guard();
     tokio::task::spawn_blocking(move || ask(&config, identity.as_deref(), limit, &cancelled))
         .await
         .unwrap_or_else(|error| Err(NotReady::Never(format!("the probe failed: {error}"))))?;
@@ -75,26 +75,18 @@ impl ClientContext for Listener {
 
 impl ConsumerContext for Listener {}
 
-struct CancelOnDrop(Arc<AtomicBool>);
-
-impl Drop for CancelOnDrop {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
-
 fn ask(
     config: &ClientConfig,
     identity: Option<&str>,
     limit: Duration,
-    cancelled: &AtomicBool,
+    cancelled: &CancellationToken,
 ) -> Result<(), NotReady> {
     let deadline = Instant::now() + limit;
     let consumer: ProbeConsumer = config
         .create_with_context(Listener::default())
         .map_err(|error: KafkaError| NotReady::Never(error.to_string()))?;
     let mut last = "no answer".to_owned();
-    while !cancelled.load(Ordering::Relaxed) {
+    while !cancelled.is_cancelled() {
         let left = deadline.saturating_duration_since(Instant::now());
         if left.is_zero() {
             break;
