@@ -7,10 +7,10 @@ use serde::Serialize;
 
 use super::{
     command::Partition,
-    event::{ChangeReason, PartitionChange},
+    event::{ChangeReason, Event, PartitionChange},
     name::{NodeId, PartitionId},
-    node::{Member, Node},
     placement::{Assignment, Placement},
+    state::MemberRecord,
 };
 
 /// One move of a partition's data: its target and its sources.
@@ -62,24 +62,24 @@ fn moves_of(
 /// Turns moves into events with the members' details. Drops sources that are not members.
 pub(super) fn to_events(
     moves: Vec<Move>,
-    members: &BTreeMap<&NodeId, &Member>,
+    members: &BTreeMap<NodeId, MemberRecord>,
     reason: ChangeReason,
     timestamp: Timestamp,
-) -> Vec<PartitionChange> {
-    let node = |id: &NodeId| -> Option<Node> { members.get(id).map(|member| member.node.clone()) };
-    let to_event = |order: Move| {
+) -> Vec<Event> {
+    let node = |id: &NodeId| members.get(id).map(|record| record.member.node.clone());
+    let to_event = |step: Move| {
         Some(PartitionChange {
-            partition: order.partition,
-            copy_from: order.from.iter().filter_map(node).collect(),
-            copy_to: node(&order.to)?,
-            already_holder: order.already_holder,
+            partition: step.partition,
+            copy_from: step.from.iter().filter_map(node).collect(),
+            copy_to: node(&step.to)?,
+            already_holder: step.already_holder,
             reason,
-            old_primary: order.old_primary,
-            new_primary: order.new_primary,
+            old_primary: step.old_primary,
+            new_primary: step.new_primary,
             timestamp,
         })
     };
-    moves.into_iter().filter_map(to_event).collect()
+    moves.into_iter().filter_map(to_event).map(Box::new).map(Event::PartitionChange).collect()
 }
 
 /// A preview of a rebalance.
@@ -116,7 +116,7 @@ impl RebalancePlan {
     ) -> Self {
         let change = |((id, before), (_, after)): ((PartitionId, &Placement), (PartitionId, &Placement))| {
             let moves = moves_of(id, before, after, lost).into_iter();
-            let copy_to: Vec<_> = moves.filter(|order| !order.already_holder).map(|order| order.to).collect();
+            let copy_to: Vec<_> = moves.filter(|step| !step.already_holder).map(|step| step.to).collect();
             let changed = before != after || !copy_to.is_empty();
             changed.then(|| PlannedChange {
                 before: Partition::of(id, before),
@@ -132,9 +132,8 @@ impl RebalancePlan {
     /// The nodes that hold a changed partition, before or after.
     #[must_use]
     pub fn nodes_affected(&self) -> Vec<NodeId> {
-        let of = |partition: &Partition| partition.nodes().cloned().collect::<Vec<_>>();
-        let nodes = self.changes.iter().flat_map(|change| [of(&change.before), of(&change.after)]);
-        nodes.flatten().collect::<BTreeSet<_>>().into_iter().collect()
+        let nodes = self.changes.iter().flat_map(|change| change.before.nodes().chain(change.after.nodes()));
+        nodes.collect::<BTreeSet<_>>().into_iter().cloned().collect()
     }
 }
 
@@ -161,7 +160,7 @@ mod tests {
         let lost: BTreeSet<_> = ids(lost).into_iter().collect();
         let text = |from: &[NodeId]| from.iter().map(NodeId::as_str).collect::<Vec<_>>().join(" ");
         let moves = moves(&one(before), &one(after), &lost).into_iter();
-        moves.map(|order| (order.to.to_string(), text(&order.from), order.already_holder)).collect()
+        moves.map(|step| (step.to.to_string(), text(&step.from), step.already_holder)).collect()
     }
 
     fn order(to: &str, from: &str, already: bool) -> (String, String, bool) {

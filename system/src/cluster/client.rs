@@ -111,13 +111,9 @@ impl PeerClient {
         deadline: Duration,
     ) -> Result<A, ClientError> {
         let answer = self.post(address, path, body, deadline).await?;
-        let text = || String::from_utf8_lossy(&answer.body).into_owned();
         if !answer.status.is_success() {
-            return Err(ClientError::Status {
-                address: address.to_owned(),
-                status: answer.status,
-                text: text(),
-            });
+            let text = String::from_utf8_lossy(&answer.body).into_owned();
+            return Err(ClientError::Status { address: address.to_owned(), status: answer.status, text });
         }
         serde_json::from_slice(&answer.body)
             .map_err(|error| ClientError::Broken { address: address.to_owned(), reason: error.to_string() })

@@ -63,23 +63,21 @@ mod tests {
     use jiff::Timestamp;
 
     use super::{FILE_NAME, write};
-    use crate::{
-        command::{ClusterConfig, Command, Operation},
-        state::State,
-    };
+    use crate::{command::Command, fixtures::init, state::State};
+
+    fn initialized() -> State {
+        let mut state = State::default();
+        state.apply(1, &Command::new(Timestamp::UNIX_EPOCH, init(16, 3))).outcome.unwrap();
+        state
+    }
 
     #[test]
     fn an_export_is_whole_and_replaces_the_one_before() {
         let directory = tempfile::tempdir().unwrap();
-        let mut state = State::default();
-        write(directory.path(), &state).unwrap();
+        write(directory.path(), &State::default()).unwrap();
         assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0, "nothing to show yet");
-        let cluster_name = "c".to_owned();
-        let config = ClusterConfig { cluster_name, partition_count: 16, replication_factor: 3 };
-        let init = Command::new(Timestamp::UNIX_EPOCH, Operation::InitCluster(config));
-        state.apply(1, &init).outcome.unwrap();
         std::fs::write(directory.path().join(FILE_NAME), "old").unwrap();
-        write(directory.path(), &state).unwrap();
+        write(directory.path(), &initialized()).unwrap();
         let text = std::fs::read_to_string(directory.path().join(FILE_NAME)).unwrap();
         let read: serde_json::Value = serde_json::from_str(&text).unwrap();
         assert_eq!(read["config"]["partition_count"], 16);
@@ -89,12 +87,7 @@ mod tests {
 
     #[test]
     fn a_directory_that_is_gone_is_named() {
-        let mut state = State::default();
-        let cluster_name = "c".to_owned();
-        let config = ClusterConfig { cluster_name, partition_count: 16, replication_factor: 3 };
-        let init = Command::new(Timestamp::UNIX_EPOCH, Operation::InitCluster(config));
-        state.apply(1, &init).outcome.unwrap();
-        let error = write(std::path::Path::new("/nonexistent/dir"), &state).unwrap_err();
+        let error = write(std::path::Path::new("/nonexistent/dir"), &initialized()).unwrap_err();
         assert!(error.to_string().contains("/nonexistent/dir/cluster-state.json"));
     }
 }

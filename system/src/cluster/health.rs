@@ -2,10 +2,10 @@
 //!
 //! The leader and a few other members probe each member ([`targets`]: [`OBSERVERS`] each, chosen by hash, so the number
 //! of probes grows linearly with the cluster). All members also probe the leader and every member that the leader
-//! cannot reach ([`FailureDetector::suspects`]). The leader proposes a removal only when it and at least one other observer have
-//! reached the failure threshold, and no observer has reached the member. One broken link therefore removes no member.
-//! The leader never decides without a quorum, never removes a member that has just joined, and never leaves too few
-//! members for a quorum.
+//! cannot reach ([`FailureDetector::suspects`]). The leader proposes a removal only when it and at least one other
+//! observer have reached the failure threshold, and no observer has reached the member. One broken link therefore
+//! removes no member. The leader never decides without a quorum, never removes a member that has just joined, and never
+//! leaves too few members for a quorum.
 //!
 //! Members keep their failure counts across leader changes. A new leader's own counts may be stale, and contradicting
 //! reports may not have arrived yet. It therefore waits one detection period, unless every responsive member has
@@ -77,11 +77,11 @@ impl HealthSettings {
 /// order of `members`. Every member thus has the same number of observers.
 #[must_use]
 pub fn targets<'a>(me: &NodeId, members: impl Iterator<Item = &'a NodeId>) -> BTreeSet<NodeId> {
-    let mut circle: Vec<_> = members.map(|node| (key_hash(node.as_str().as_bytes()), node)).collect();
-    circle.sort_unstable();
-    let Some(mine) = circle.iter().position(|(_, node)| *node == me) else { return BTreeSet::new() };
-    let others = OBSERVERS.min(circle.len() - 1);
-    (1..=others).map(|step| circle[(mine + step) % circle.len()].1.clone()).collect()
+    let mut ring: Vec<_> = members.map(|node| (key_hash(node.as_str().as_bytes()), node)).collect();
+    ring.sort_unstable();
+    let Some(mine) = ring.iter().position(|(_, node)| *node == me) else { return BTreeSet::new() };
+    let others = OBSERVERS.min(ring.len() - 1);
+    (1..=others).map(|step| ring[(mine + step) % ring.len()].1.clone()).collect()
 }
 
 /// An observer's probe results for one member.
@@ -145,11 +145,11 @@ impl Observations {
     }
 
     /// Returns when this node first saw each member's current incarnation. For a restarted member, it drops the probe
-    /// results and the judge's reports about the previous incarnation.
+    /// results and the detector's reports about the previous incarnation.
     pub fn members<'a>(
         &mut self,
         listed: impl Iterator<Item = (&'a NodeId, Option<u64>)>,
-        mut judge: Option<&mut FailureDetector>,
+        mut detector: Option<&mut FailureDetector>,
         now: Duration,
     ) -> BTreeMap<NodeId, Duration> {
         let before = std::mem::take(&mut self.starts);
@@ -158,7 +158,7 @@ impl Observations {
                 Some((known, since)) if *known == start => *since,
                 Some(_) => {
                     self.seen.remove(node);
-                    judge.iter_mut().for_each(|judge| judge.forget(node));
+                    detector.iter_mut().for_each(|detector| detector.forget(node));
                     now
                 }
                 None => now,
@@ -225,7 +225,7 @@ pub struct FailureDetector {
 pub type Judge = FailureDetector;
 
 impl FailureDetector {
-    /// Creates the judge of a leader whose term starts at `now`.
+    /// Creates the detector of a leader whose term starts at `now`.
     #[must_use]
     pub fn new(settings: HealthSettings, now: Duration) -> Self {
         Self { settings, since: now, reports: BTreeMap::new() }
@@ -252,55 +252,55 @@ impl FailureDetector {
 
     /// The members that the leader cannot reach. All members should probe them.
     #[must_use]
-    pub fn suspects(&self, scene: &VerdictInput<'_>) -> BTreeSet<NodeId> {
-        let failing = |node: &&NodeId| *node != scene.me && scene.observations.get(node).failures > 0;
-        scene.members.keys().filter(failing).cloned().collect()
+    pub fn suspects(&self, input: &VerdictInput<'_>) -> BTreeSet<NodeId> {
+        let failing = |node: &&NodeId| *node != input.me && input.observations.get(node).failures > 0;
+        input.members.keys().filter(failing).cloned().collect()
     }
 
     /// The member to remove. Returns at most one, so that each decision sees the result of the previous one.
     #[must_use]
-    pub fn verdict(&self, scene: &VerdictInput<'_>) -> Option<NodeId> {
+    pub fn verdict(&self, input: &VerdictInput<'_>) -> Option<NodeId> {
         let threshold = self.settings.failure_threshold;
         let grace = self.settings.interval * threshold;
-        if !scene.has_quorum {
+        if !input.has_quorum {
             return None;
         }
-        let is_new = scene.now.saturating_sub(self.since) < grace;
-        let failing = |node: &NodeId| node != scene.me && scene.observations.get(node).failures >= threshold;
-        let total = scene.members.len();
-        let answering = scene.members.keys().filter(|node| !failing(node)).count();
+        let is_new = input.now.saturating_sub(self.since) < grace;
+        let failing = |node: &NodeId| node != input.me && input.observations.get(node).failures >= threshold;
+        let total = input.members.len();
+        let answering = input.members.keys().filter(|node| !failing(node)).count();
         if answering <= total / 2 {
             return None;
         }
         let settled = |node: &NodeId| {
-            scene.members.get(node).is_some_and(|since| scene.now.saturating_sub(*since) >= grace)
+            input.members.get(node).is_some_and(|since| input.now.saturating_sub(*since) >= grace)
         };
         let removable = |node: &&NodeId| {
             failing(node)
                 && settled(node)
-                && self.confirmed(node, scene)
-                && (!is_new || self.unanimous(node, scene, failing))
+                && self.confirmed(node, input)
+                && (!is_new || self.unanimous(node, input, failing))
         };
-        scene.members.keys().find(removable).cloned()
+        input.members.keys().find(removable).cloned()
     }
 
     /// Whether this leader has probed `node` in its term, and every responsive member has reported on `node`.
-    fn unanimous(&self, node: &NodeId, scene: &VerdictInput<'_>, failing: impl Fn(&NodeId) -> bool) -> bool {
+    fn unanimous(&self, node: &NodeId, input: &VerdictInput<'_>, failing: impl Fn(&NodeId) -> bool) -> bool {
         let has_reported = |other: &NodeId| {
             self.reports.get(other).is_some_and(|(_, report)| report.failures.contains_key(node))
         };
-        let others = scene.members.keys().filter(|other| *other != node && *other != scene.me);
-        scene.observations.get(node).asked_at.is_some_and(|at| at > self.since)
+        let others = input.members.keys().filter(|other| *other != node && *other != input.me);
+        input.observations.get(node).asked_at.is_some_and(|at| at > self.since)
             && others.filter(|other| !failing(other)).all(has_reported)
     }
 
     /// Whether another observer has reached the failure threshold for `node`, and no observer has reached `node`.
-    fn confirmed(&self, node: &NodeId, scene: &VerdictInput<'_>) -> bool {
+    fn confirmed(&self, node: &NodeId, input: &VerdictInput<'_>) -> bool {
         let fresh = self.reports.values().filter(|(at, report)| {
             report.observer != *node
-                && report.observer != *scene.me
-                && scene.members.contains_key(&report.observer)
-                && scene.now.saturating_sub(*at) <= self.settings.freshness()
+                && report.observer != *input.me
+                && input.members.contains_key(&report.observer)
+                && input.now.saturating_sub(*at) <= self.settings.freshness()
         });
         let counts: Vec<u32> = fresh.filter_map(|(_, report)| report.failures.get(node).copied()).collect();
         let answered = counts.contains(&0);

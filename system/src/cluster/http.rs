@@ -156,10 +156,7 @@ fn text(status: StatusCode, text: impl Into<String>) -> Response {
 }
 
 fn json(body: &(impl Serialize + ?Sized)) -> Response {
-    match serde_json::to_vec(body) {
-        Ok(bytes) => ([(header::CONTENT_TYPE, "application/json")], bytes).into_response(),
-        Err(error) => text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
-    }
+    Json(body).into_response()
 }
 
 fn json_with(status: StatusCode, body: impl Serialize) -> Response {
@@ -201,6 +198,16 @@ impl LazyRouter {
     pub(super) fn open(&self, kit: ClusterKit) {
         self.0.get_or_init(|| router(kit));
     }
+
+    async fn route(&self, peer: Peer, mut request: Request) -> Response {
+        let Some(router) = self.0.get() else { return starting(request.uri().path()).await };
+        if peer.over_limit && !is_for_members_or_probes(request.uri().path()) {
+            let later = [(header::RETRY_AFTER, "1")];
+            return (later, text(StatusCode::SERVICE_UNAVAILABLE, "too many connections\n")).into_response();
+        }
+        request.extensions_mut().insert(ConnectInfo(peer.remote));
+        router.clone().oneshot(request).await.into_response()
+    }
 }
 
 /// The response while the node is still loading its state. It omits the member count, so that a bootstrapping node does
@@ -222,18 +229,6 @@ impl Handler for LazyRouter {
 
     async fn respond(self, peer: Peer, request: Request<Incoming>) -> Response {
         self.route(peer, request.map(Body::new)).await
-    }
-}
-
-impl LazyRouter {
-    async fn route(&self, peer: Peer, mut request: Request) -> Response {
-        let Some(router) = self.0.get() else { return starting(request.uri().path()).await };
-        if peer.over_limit && !is_for_members_or_probes(request.uri().path()) {
-            let later = [(header::RETRY_AFTER, "1")];
-            return (later, text(StatusCode::SERVICE_UNAVAILABLE, "too many connections\n")).into_response();
-        }
-        request.extensions_mut().insert(ConnectInfo(peer.remote));
-        router.clone().oneshot(request).await.into_response()
     }
 }
 

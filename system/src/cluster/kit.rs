@@ -108,7 +108,7 @@ pub(super) struct Inner {
     /// HTTP addresses, by Raft id, that members announced while there was no leader.
     learned_addrs: Mutex<BTreeMap<u64, String>>,
     /// Whether a leader has confirmed since the start that this node is up to date.
-    current: AtomicBool,
+    caught_up: AtomicBool,
     pub(super) joined: AtomicBool,
     /// The leader rejected this node's health report, so the node may have been removed without knowing.
     pub(super) report_rejected: AtomicBool,
@@ -203,13 +203,13 @@ impl ClusterKit {
             incarnation: uuid::Uuid::new_v4().as_u64_pair().0 >> 1,
             joining: Mutex::default(),
             learned_addrs: Mutex::default(),
-            current: AtomicBool::new(false),
+            caught_up: AtomicBool::new(false),
             joined: AtomicBool::new(false),
             report_rejected: AtomicBool::new(false),
             unlisted: AtomicBool::new(false),
             replaced: AtomicBool::new(false),
             clock: Mutex::default(),
-            watch: Mutex::new(Watch::default()),
+            watch: Mutex::default(),
             started: Instant::now(),
             requests: AtomicU64::new(0),
             errors: AtomicU64::new(0),

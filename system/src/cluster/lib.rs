@@ -54,6 +54,8 @@ pub mod command;
 pub mod error;
 pub mod event;
 pub mod export;
+#[cfg(test)]
+mod fixtures;
 pub mod health;
 pub mod hooks;
 mod http;

@@ -26,7 +26,7 @@ use queuebench_raft::machine::Machine;
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 30;
 
 /// The replicated state of one node.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct ClusterMachine {
     state: RwLock<State>,
     topology: TopologyCell,
@@ -40,21 +40,6 @@ pub struct ClusterMachine {
     applied: watch::Sender<u64>,
     /// Publishes the topology version.
     version: watch::Sender<u64>,
-}
-
-impl Default for ClusterMachine {
-    fn default() -> Self {
-        Self {
-            state: RwLock::default(),
-            topology: TopologyCell::default(),
-            bus: EventBus::default(),
-            live: AtomicBool::new(false),
-            undelivered: None,
-            awaited: AtomicU64::new(0),
-            applied: watch::Sender::new(0),
-            version: watch::Sender::new(0),
-        }
-    }
 }
 
 impl ClusterMachine {
@@ -92,17 +77,16 @@ impl ClusterMachine {
     pub fn go_live_when_listed(&self, raft_id: u64) {
         let state = self.state.write();
         self.awaited.store(raft_id, Ordering::Relaxed);
-        self.begin(&state);
+        self.go_live_if_listed(&state);
     }
 
     /// Goes live if the awaited node is a member in `state`, and then returns its id.
-    fn begin(&self, state: &State) -> Option<NodeId> {
+    fn go_live_if_listed(&self, state: &State) -> Option<NodeId> {
         let awaited = self.awaited.load(Ordering::Relaxed);
         if awaited == 0 {
             return None;
         }
-        let listed = state.members().iter().find(|(_, record)| record.member.raft_id == awaited);
-        let id = listed.map(|(id, _)| id.clone())?;
+        let id = state.node_with_raft_id(awaited)?.id.clone();
         self.awaited.store(0, Ordering::Relaxed);
         self.live.store(true, Ordering::Release);
         Some(id)
@@ -160,7 +144,7 @@ impl Machine for ClusterMachine {
         };
         let mut state = self.state.write();
         let applied = state.apply(index, &command);
-        self.begin(&state);
+        self.go_live_if_listed(&state);
         self.publish(index, &state, applied.events, applied.topology_changed);
         encode(&applied.outcome)
     }
@@ -183,9 +167,9 @@ impl Machine for ClusterMachine {
         let undelivered = self.undelivered.filter(|undelivered| undelivered.contains(to_index));
         let from_index = undelivered.map_or_else(|| state.applied_index(), Undelivered::last_delivered);
         let mut published = vec![Event::StateReplaced(StateReplaced { from_index, to_index })];
-        let begins = self.begin(&restored);
+        let new_member = self.go_live_if_listed(&restored);
         if self.live.load(Ordering::Acquire) {
-            published.extend(restored.moved_since(&state, begins.as_ref()));
+            published.extend(restored.moved_since(&state, new_member.as_ref()));
         }
         *state = restored;
         self.publish(to_index, &state, published, true);
@@ -197,46 +181,47 @@ impl Machine for ClusterMachine {
 mod tests {
     use std::sync::Arc;
 
+    use bytes::Bytes;
     use jiff::Timestamp;
 
     use super::{ClusterMachine, decode};
     use crate::{
-        command::{AddNode, ClusterConfig, Command, CommandOutput, Operation, Refusal, SetPartitions},
+        command::{Command, CommandOutput, Operation, Refusal},
         event::Event,
-        hooks::StreamItem,
-        node::Member,
+        fixtures::{add, add_as, create, id, init, node, rebalance},
+        hooks::{EventStream, Notice, StreamItem},
     };
     use queuebench_raft::machine::Machine;
 
-    fn init() -> bytes::Bytes {
-        let cluster_name = "c".to_owned();
-        let config = ClusterConfig { cluster_name, partition_count: 16, replication_factor: 3 };
-        let command = Command::new(Timestamp::UNIX_EPOCH, Operation::InitCluster(config));
-        serde_json::to_vec(&command).unwrap().into()
+    fn entry(operation: Operation) -> Bytes {
+        serde_json::to_vec(&Command::new(Timestamp::UNIX_EPOCH, operation)).unwrap().into()
+    }
+
+    fn propose(machines: &[&ClusterMachine], index: u64, operation: Operation) {
+        let entry = entry(operation);
+        for machine in machines {
+            decode(&machine.apply(index, entry.clone())).unwrap().unwrap();
+        }
+    }
+
+    fn snapshot(machine: &ClusterMachine) -> Vec<u8> {
+        let mut snapshot = Vec::new();
+        ClusterMachine::write(&machine.freeze(), &mut snapshot).unwrap();
+        snapshot
+    }
+
+    async fn next(events: &mut EventStream) -> Arc<Notice> {
+        let Some(StreamItem::Notice(notice)) = events.next().await else { panic!("no event") };
+        notice
     }
 
     #[test]
     fn commands_are_answered() {
         let machine = ClusterMachine::default();
-        assert_eq!(decode(&machine.apply(1, init())).unwrap(), Ok(CommandOutput::Done));
-        let refused = decode(&machine.apply(2, bytes::Bytes::from_static(b"{}"))).unwrap();
+        assert_eq!(decode(&machine.apply(1, entry(init(16, 3)))).unwrap(), Ok(CommandOutput::Done));
+        let refused = decode(&machine.apply(2, Bytes::from_static(b"{}"))).unwrap();
         assert!(matches!(refused, Err(Refusal::Invalid(reason)) if reason.contains("log entry 2")));
         assert_eq!(*machine.applied().borrow(), 1);
-    }
-
-    fn propose(machines: &[&ClusterMachine], index: u64, operation: Operation) {
-        let command = Command::new(Timestamp::UNIX_EPOCH, operation);
-        for machine in machines {
-            let answer = machine.apply(index, serde_json::to_vec(&command).unwrap().into());
-            decode(&answer).unwrap().unwrap();
-        }
-    }
-
-    fn add(number: u64) -> Operation {
-        let node = serde_json::json!({ "id": format!("node-{number}"), "ip": ":1" });
-        let node = serde_json::from_value(node).unwrap();
-        let member = Member { node, raft_id: number, raft_addr: "127.0.0.1:2".to_owned() };
-        Operation::AddNode(AddNode { member, incarnation: Some(1), last_seen: None })
     }
 
     #[tokio::test]
@@ -244,24 +229,19 @@ mod tests {
         let (ahead, behind) = (ClusterMachine::default(), ClusterMachine::default());
         behind.go_live();
         let both = [&ahead, &behind];
-        let cluster_name = "c".to_owned();
-        let config = ClusterConfig { cluster_name, partition_count: 16, replication_factor: 1 };
-        propose(&both, 1, Operation::InitCluster(config));
+        propose(&both, 1, init(16, 1));
         propose(&both, 2, add(1));
-        propose(&both, 3, Operation::CreatePartitions(SetPartitions::default()));
+        propose(&both, 3, create());
         propose(&both, 4, add(2));
         let mut events = behind.bus().listen();
-        propose(&both[..1], 5, Operation::RebalancePartitions(SetPartitions::default()));
-        let mut snapshot = Vec::new();
-        ClusterMachine::write(&ahead.freeze(), &mut snapshot).unwrap();
-        behind.restore(&mut &snapshot[..]).unwrap();
-        let second = "node-2".parse().unwrap();
+        propose(&both[..1], 5, rebalance());
+        behind.restore(&mut &snapshot(&ahead)[..]).unwrap();
+        let second = id(2);
         let (owned, _) = ahead.read(|state| state.partitions_of(&second));
         assert!(!owned.is_empty());
-        let Some(StreamItem::Notice(first)) = events.next().await else { panic!("no event") };
-        assert!(matches!(first.event, Event::StateReplaced(_)));
+        assert!(matches!(next(&mut events).await.event, Event::StateReplaced(_)));
         for partition in owned {
-            let Some(StreamItem::Notice(notice)) = events.next().await else { panic!("no event") };
+            let notice = next(&mut events).await;
             let Event::PartitionChange(change) = &notice.event else { panic!("{notice:?}") };
             assert_eq!((change.partition, &change.copy_to.id), (partition, &second));
             assert_eq!(change.copy_from[0].id.as_str(), "node-1");
@@ -274,16 +254,12 @@ mod tests {
         let mut events = machine.bus().listen();
         // The same node id first appears with its predecessor's Raft id.
         machine.go_live_when_listed(9);
-        machine.apply(1, init());
+        machine.apply(1, entry(init(16, 3)));
         propose(&[&machine], 2, add(2));
-        let mut again = add(2);
-        if let Operation::AddNode(add) = &mut again {
-            add.member.raft_id = 9;
-        }
-        propose(&[&machine], 3, again);
+        propose(&[&machine], 3, add_as(node(2), 9, 1));
         propose(&[&machine], 4, add(3));
         for (index, kind) in [(3, "node_rejoin"), (4, "node_join")] {
-            let Some(StreamItem::Notice(notice)) = events.next().await else { panic!("no event") };
+            let notice = next(&mut events).await;
             assert_eq!(notice.index, index);
             assert_eq!(serde_json::to_value(&*notice).unwrap()["event"], kind);
         }
@@ -292,29 +268,21 @@ mod tests {
     #[tokio::test]
     async fn a_new_node_that_gets_a_snapshot_copies_all_its_partitions() {
         let (ahead, new) = (ClusterMachine::default(), ClusterMachine::default());
-        let config =
-            ClusterConfig { cluster_name: "c".to_owned(), partition_count: 16, replication_factor: 2 };
-        propose(&[&ahead], 1, Operation::InitCluster(config));
+        propose(&[&ahead], 1, init(16, 2));
         (1..=3).for_each(|number| propose(&[&ahead], 1 + number, add(number)));
-        propose(&[&ahead], 5, Operation::CreatePartitions(SetPartitions::default()));
-        let state = |machine: &ClusterMachine| {
-            let mut snapshot = Vec::new();
-            ClusterMachine::write(&machine.freeze(), &mut snapshot).unwrap();
-            snapshot
-        };
+        propose(&[&ahead], 5, create());
         let mut events = new.bus().listen();
         new.go_live_when_listed(4);
-        new.restore(&mut &state(&ahead)[..]).unwrap();
+        new.restore(&mut &snapshot(&ahead)[..]).unwrap();
         propose(&[&ahead], 6, add(4));
-        propose(&[&ahead], 7, Operation::RebalancePartitions(SetPartitions::default()));
-        new.restore(&mut &state(&ahead)[..]).unwrap();
-        let Some(StreamItem::Notice(first)) = events.next().await else { panic!("no event") };
-        assert_eq!(first.index, 7, "not of the state before it was listed");
-        let (owned, held) = ahead.read(|state| state.partitions_of(&"node-4".parse().unwrap()));
+        propose(&[&ahead], 7, rebalance());
+        new.restore(&mut &snapshot(&ahead)[..]).unwrap();
+        assert_eq!(next(&mut events).await.index, 7, "not of the state before it was listed");
+        let (owned, held) = ahead.read(|state| state.partitions_of(&id(4)));
         assert!(!owned.is_empty() && !held.is_empty());
         let mut ordered = std::collections::BTreeSet::new();
         while ordered.len() < owned.len() + held.len() {
-            let Some(StreamItem::Notice(notice)) = events.next().await else { panic!("no event") };
+            let notice = next(&mut events).await;
             let Event::PartitionChange(change) = &notice.event else { panic!("{notice:?}") };
             assert!(change.copy_to.id.as_str() == "node-4" && !change.already_holder, "{change:?}");
             assert_eq!(change.copy_from.len(), 1);
@@ -326,16 +294,14 @@ mod tests {
     #[tokio::test]
     async fn a_restore_updates_the_topology_and_emits_an_event() {
         let source = ClusterMachine::default();
-        source.apply(7, init());
-        let mut snapshot = Vec::new();
-        ClusterMachine::write(&source.freeze(), &mut snapshot).unwrap();
-        let machine = Arc::new(ClusterMachine::default());
+        source.apply(7, entry(init(16, 3)));
+        let snapshot = snapshot(&source);
+        let machine = ClusterMachine::default();
         machine.go_live();
         let mut events = machine.bus().listen();
         machine.restore(&mut &snapshot[..]).unwrap();
         assert_eq!(machine.topology().read().version(), 7);
-        let Some(StreamItem::Notice(notice)) = events.next().await else { panic!("no event") };
-        assert_eq!(notice.index, 7);
+        assert_eq!(next(&mut events).await.index, 7);
         assert!(machine.restore(&mut &snapshot[1..]).is_err());
         assert_eq!(machine.topology().read().version(), 7, "all or nothing");
     }

@@ -46,8 +46,7 @@ impl Node {
     /// The address for requests to this node: the advertised one, or else `ip`. A bare port gets `127.0.0.1`.
     #[must_use]
     pub fn http_addr(&self) -> String {
-        let address = self.advertise_addr.as_ref().unwrap_or(&self.ip);
-        if address.starts_with(':') { format!("127.0.0.1{address}") } else { address.clone() }
+        with_host(self.advertise_addr.as_ref().unwrap_or(&self.ip))
     }
 
     /// Validates a peer's description of itself before it is proposed.
@@ -132,6 +131,11 @@ fn has_port(address: &str) -> bool {
 fn ip_of(address: &str) -> Option<IpAddr> {
     let (host, _) = address.rsplit_once(':')?;
     host.trim_start_matches('[').trim_end_matches(']').parse().ok()
+}
+
+/// Completes a bare `:port` with `127.0.0.1`.
+pub(super) fn with_host(address: &str) -> String {
+    if address.starts_with(':') { format!("127.0.0.1{address}") } else { address.to_owned() }
 }
 
 /// Whether an address is a loopback address. One without a host counts as loopback.

@@ -12,7 +12,7 @@ use super::{
     command::ClusterConfig,
     health::HealthSettings,
     name::{NodeId, default_node_name},
-    node::{Node, STATUS_ACTIVE, check_address, check_reachable, check_services, is_loopback},
+    node::{Node, STATUS_ACTIVE, check_address, check_reachable, check_services, is_loopback, with_host},
     tls::TlsOptions,
 };
 
@@ -204,6 +204,10 @@ impl Options {
         Self { node_id: node_id.into(), http_addr: http_addr.into(), ..Self::default() }
     }
 
+    pub(super) fn requires_certificates(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.require_client_certificates)
+    }
+
     /// Checks and completes the options.
     ///
     /// # Errors
@@ -245,36 +249,28 @@ impl Options {
             replication_factor: if self.replication_factor == 0 { 3 } else { self.replication_factor },
         };
         note(cluster.check());
-        note(match self.shared_secret.as_deref() {
-            Some(secret) if secret.is_empty() || !secret.bytes().all(|byte| byte.is_ascii_graphic()) => {
-                Err("SharedSecret: use one or more printable ASCII characters without spaces".to_owned())
-            }
-            _ => Ok(()),
-        });
-        note(
-            self.admin_token.iter().try_for_each(|token| {
-                queuebench_service::bearer::read("CLUSTER_ADMIN_TOKEN", token).map(drop)
-            }),
-        );
-        let guarded = self.shared_secret.is_some()
-            || self.tls.as_ref().is_some_and(|tls| tls.require_client_certificates);
-        note(
-            (guarded || !self.protect_reads).then_some(()).ok_or_else(|| {
-                "ProtectReads needs a shared secret, or TLS with client certificates".to_owned()
-            }),
-        );
+        if let Some(secret) = &self.shared_secret
+            && (secret.is_empty() || !secret.bytes().all(|byte| byte.is_ascii_graphic()))
+        {
+            problems
+                .push("SharedSecret: use one or more printable ASCII characters without spaces".to_owned());
+        }
+        if let Some(token) = &self.admin_token {
+            problems.extend(queuebench_service::bearer::read("CLUSTER_ADMIN_TOKEN", token).err());
+        }
+        if self.protect_reads && self.shared_secret.is_none() && !self.requires_certificates() {
+            problems.push("ProtectReads needs a shared secret, or TLS with client certificates".to_owned());
+        }
         let health = self.health.or_default();
-        let patient = health.interval.min(health.timeout) >= MIN_HEALTH;
-        note(
-            patient
-                .then_some(())
-                .ok_or_else(|| format!("HealthCheck: interval and timeout must be at least {MIN_HEALTH:?}")),
-        );
+        if health.interval.min(health.timeout) < MIN_HEALTH {
+            problems.push(format!("HealthCheck: interval and timeout must be at least {MIN_HEALTH:?}"));
+        }
         let snapshot_entries =
             if self.snapshot_entries == 0 { DEFAULT_SNAPSHOT_ENTRIES } else { self.snapshot_entries };
-        note((snapshot_entries >= MIN_SNAPSHOT_ENTRIES).then_some(()).ok_or_else(|| {
-            format!("SnapshotEntries {snapshot_entries}: must be at least {MIN_SNAPSHOT_ENTRIES}")
-        }));
+        if snapshot_entries < MIN_SNAPSHOT_ENTRIES {
+            problems
+                .push(format!("SnapshotEntries {snapshot_entries}: must be at least {MIN_SNAPSHOT_ENTRIES}"));
+        }
         let raft_listen = raft_addr.map_err(|problem| problems.push(problem)).ok();
         let raft_addr = match (&raft_listen, self.advertise_raft_addr.as_str()) {
             (Some(listen), "") => routable(listen).map_err(|problem| problems.push(problem)).ok(),
@@ -317,7 +313,7 @@ fn routable(listen: &str) -> Result<String, String> {
     if listen.starts_with("0.0.0.0:") || listen.starts_with("[::]:") {
         return Err(format!("RaftAddr {listen} is no address others can reach: set AdvertiseRaftAddr"));
     }
-    Ok(if listen.starts_with(':') { format!("127.0.0.1{listen}") } else { listen.to_owned() })
+    Ok(with_host(listen))
 }
 
 #[cfg(test)]

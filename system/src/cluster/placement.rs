@@ -168,15 +168,8 @@ impl Assignment {
         self.placements.get(partition.index())
     }
 
-    /// Replaces a partition's placement. Returns false if there is no such partition.
-    pub(crate) fn replace(&mut self, partition: PartitionId, placement: Placement) -> bool {
-        match self.placements.get_mut(partition.index()) {
-            Some(slot) => {
-                *slot = placement;
-                true
-            }
-            None => false,
-        }
+    pub(crate) fn get_mut(&mut self, partition: PartitionId) -> Option<&mut Placement> {
+        self.placements.get_mut(partition.index())
     }
 
     /// An assignment of exactly these placements, by partition number.

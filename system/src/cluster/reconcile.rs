@@ -150,18 +150,15 @@ fn reconcile(view: &LeaderView<'_>) -> Option<Action> {
 
 #[cfg(test)]
 mod tests {
-    use std::{
-        collections::{BTreeMap, BTreeSet},
-        time::Duration,
-    };
+    use std::{collections::BTreeSet, time::Duration};
 
     use jiff::Timestamp;
 
     use super::{Action, LeaderView, can_spare, next_action};
     use crate::{
-        command::{AddNode, ClusterConfig, Command, LeaveReason, Operation, RemoveNode, SetPartitions},
+        command::{Command, LeaveReason, Operation, RemoveNode},
+        fixtures::{add, create, id, init, rebalance},
         name::NodeId,
-        node::{Member, Node, STATUS_ACTIVE},
         state::State,
     };
 
@@ -169,11 +166,9 @@ mod tests {
         Timestamp::from_second(1_700_000_000 + seconds).unwrap()
     }
 
-    fn id(number: u64) -> NodeId {
-        format!("node-{number}").parse().unwrap()
-    }
-
+    #[derive(Default)]
     struct Leader {
+        raft_id: u64,
         state: State,
         voters: BTreeSet<u64>,
         learners: BTreeSet<u64>,
@@ -186,39 +181,12 @@ mod tests {
 
     impl Leader {
         fn of(members: u64) -> Self {
-            let (state, voters) = (State::default(), (1..=members).collect());
-            let mut leader = Self {
-                state,
-                voters,
-                learners: BTreeSet::new(),
-                answering: (1..=20).collect(),
-                joining: BTreeSet::new(),
-                replaced: false,
-                verdict: None,
-                second: 0,
-            };
-            leader.apply(Operation::InitCluster(ClusterConfig {
-                cluster_name: "c".to_owned(),
-                partition_count: 16,
-                replication_factor: 3,
-            }));
+            let (voters, answering) = ((1..=members).collect(), (1..=20).collect());
+            let mut leader = Self { raft_id: 1, voters, answering, ..Self::default() };
+            leader.apply(init(16, 3));
             leader.apply(Operation::LeaderStarted { leader: id(1), term: 1 });
-            (1..=members).for_each(|number| leader.add(number));
+            (1..=members).for_each(|number| leader.apply(add(number)));
             leader
-        }
-
-        fn add(&mut self, number: u64) {
-            let node = Node {
-                id: id(number),
-                ip: ":1".to_owned(),
-                port: 0,
-                name: String::new(),
-                status: STATUS_ACTIVE.to_owned(),
-                services: BTreeMap::new(),
-                advertise_addr: None,
-            };
-            let member = Member { node, raft_id: number, raft_addr: ":2".to_owned() };
-            self.apply(Operation::AddNode(AddNode { member, incarnation: Some(1), last_seen: None }));
         }
 
         fn apply(&mut self, operation: Operation) {
@@ -230,7 +198,7 @@ mod tests {
         fn next(&self, term: u64, seconds_later: i64) -> Option<Action> {
             next_action(&LeaderView {
                 me: &id(1),
-                raft_id: 1,
+                raft_id: self.raft_id,
                 term,
                 state: &self.state,
                 voters: &self.voters,
@@ -243,10 +211,6 @@ mod tests {
                 rebalance_delay: Duration::from_secs(1),
             })
         }
-    }
-
-    fn create() -> Operation {
-        Operation::CreatePartitions(SetPartitions::default())
     }
 
     #[test]
@@ -298,36 +262,20 @@ mod tests {
         let mut leader = Leader::of(3);
         // Node 1 is another machine now, with a vote of its own.
         leader.voters.insert(99);
-        let next = |leader: &Leader| {
-            let (me, now) = (id(1), at(leader.second));
-            next_action(&LeaderView {
-                me: &me,
-                raft_id: 99,
-                term: 1,
-                state: &leader.state,
-                voters: &leader.voters,
-                learners: &leader.learners,
-                answering: &leader.answering,
-                joining: &leader.joining,
-                replaced: leader.replaced,
-                verdict: None,
-                now,
-                rebalance_delay: Duration::ZERO,
-            })
-        };
-        assert_eq!(next(&leader), Some(Action::Propose(create())), "it may be about to list itself");
+        leader.raft_id = 99;
+        assert_eq!(leader.next(1, 0), Some(Action::Propose(create())), "it may be about to list itself");
         leader.replaced = true;
-        assert_eq!(next(&leader), Some(Action::RemoveVoter(99)));
+        assert_eq!(leader.next(1, 0), Some(Action::RemoveVoter(99)));
     }
 
     #[test]
     fn a_leader_stays_a_voter_until_it_is_removed_as_a_member() {
         let mut leader = Leader::of(0);
         leader.voters = [1, 2, 3].into();
-        leader.add(2);
-        leader.add(3);
+        leader.apply(add(2));
+        leader.apply(add(3));
         assert_eq!(leader.next(1, 0), None, "it has not listed itself yet");
-        leader.add(1);
+        leader.apply(add(1));
         leader.apply(Operation::RemoveNode(RemoveNode::new(id(1), LeaveReason::GracefulShutdown)));
         assert_eq!(leader.next(1, 0), Some(Action::RemoveVoter(1)));
     }
@@ -356,9 +304,8 @@ mod tests {
         leader.apply(Operation::LeaderStarted { leader: id(1), term: 2 });
         assert_eq!(leader.next(2, 0), Some(Action::RemoveVoter(4)));
         leader.voters.remove(&4);
-        let rebalance = Operation::RebalancePartitions(SetPartitions::default());
-        assert_eq!(leader.next(2, 0), Some(Action::Propose(rebalance.clone())));
-        leader.apply(rebalance);
+        assert_eq!(leader.next(2, 0), Some(Action::Propose(rebalance())));
+        leader.apply(rebalance());
         assert_eq!(leader.next(2, 999), None);
     }
 
@@ -367,17 +314,16 @@ mod tests {
         let mut leader = Leader::of(3);
         leader.apply(create());
         leader.voters.insert(4);
-        leader.add(4);
+        leader.apply(add(4));
         assert_eq!(leader.next(1, 0), None);
-        let rebalance = Operation::RebalancePartitions(SetPartitions::default());
-        assert_eq!(leader.next(1, 1), Some(Action::Propose(rebalance.clone())));
+        assert_eq!(leader.next(1, 1), Some(Action::Propose(rebalance())));
         // Each command takes a second here, which equals the delay. The eighth join hits the limit on postponing.
         for number in 5..=12 {
             assert_eq!(leader.next(1, 0), None);
             leader.voters.insert(number);
-            leader.add(number);
+            leader.apply(add(number));
         }
-        assert_eq!(leader.next(1, 0), Some(Action::Propose(rebalance)));
+        assert_eq!(leader.next(1, 0), Some(Action::Propose(rebalance())));
     }
 
     #[test]

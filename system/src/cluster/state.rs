@@ -24,7 +24,7 @@ use super::{
     command::{ClusterConfig, Command, CommandOutput, ENCODING_VERSION, LeaveReason, Operation, Refusal},
     event::{Event, Trigger},
     name::{NodeId, PartitionId, check_name},
-    node::Member,
+    node::{Member, Node},
     placement::{Assignment, MAX_MEMBERS, MAX_PARTITIONS, MAX_PLACEMENTS},
     topology::Topology,
 };
@@ -155,19 +155,14 @@ impl State {
 
     fn run(&mut self, operation: &Operation, events: &mut Vec<Event>) -> Result<CommandOutput, Refusal> {
         match operation {
-            Operation::InitCluster(config) => return self.init(config),
+            Operation::InitCluster(config) => self.init(config),
             Operation::LeaderStarted { leader, term } => {
-                let elected_at = self.clock;
-                self.leader = Some(LeaderTerm { leader: leader.clone(), term: *term, elected_at });
-                return Ok(CommandOutput::Done);
-            }
-            _ if self.cluster.is_none() => return Err(Refusal::NotInitialized),
-            _ => {}
-        }
-        match operation {
-            Operation::InitCluster(_) | Operation::LeaderStarted { .. } | Operation::ExpireLeases {} => {
+                self.leader =
+                    Some(LeaderTerm { leader: leader.clone(), term: *term, elected_at: self.clock });
                 Ok(CommandOutput::Done)
             }
+            _ if self.cluster.is_none() => Err(Refusal::NotInitialized),
+            Operation::ExpireLeases {} => Ok(CommandOutput::Done),
             Operation::AddNode(add) => self.add_node(add, events),
             Operation::RemoveNode(remove) => self.remove_node(remove, events),
             Operation::CreatePartitions(set) => self.create_partitions(set),
@@ -197,17 +192,15 @@ impl State {
     }
 
     fn init(&mut self, config: &ClusterConfig) -> Result<CommandOutput, Refusal> {
-        if let Some(cluster) = &self.cluster {
-            let same = cluster == config;
-            return if same {
-                Ok(CommandOutput::Done)
-            } else {
-                Err(Refusal::OtherCluster(cluster.cluster_name.clone()))
-            };
+        match &self.cluster {
+            Some(cluster) if cluster == config => {}
+            Some(cluster) => return Err(Refusal::OtherCluster(cluster.cluster_name.clone())),
+            None => {
+                config.check().map_err(Refusal::Invalid)?;
+                self.cluster = Some(config.clone());
+                self.touch_topology();
+            }
         }
-        config.check().map_err(Refusal::Invalid)?;
-        self.cluster = Some(config.clone());
-        self.topology_version = self.applied_index;
         Ok(CommandOutput::Done)
     }
 
@@ -226,6 +219,17 @@ impl State {
     #[must_use]
     pub fn members(&self) -> &BTreeMap<NodeId, MemberRecord> {
         &self.members
+    }
+
+    /// A member's Raft id.
+    pub(crate) fn raft_id_of(&self, id: &NodeId) -> Option<u64> {
+        self.members.get(id).map(|record| record.member.raft_id)
+    }
+
+    /// The member with this Raft id.
+    pub(crate) fn node_with_raft_id(&self, raft_id: u64) -> Option<&Node> {
+        let mut members = self.members.values().map(|record| &record.member);
+        members.find(|member| member.raft_id == raft_id).map(|member| &member.node)
     }
 
     /// Former members that are remembered.

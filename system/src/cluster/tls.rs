@@ -40,7 +40,7 @@ pub(super) use queuebench_raft::tls::{Remote, Tls};
 /// Whether a request may join, replicate, administer or access custom data. Any one configured credential is enough,
 /// the secret or a certificate. With neither configured, every request may.
 pub(super) fn authorized(options: &Options, remote: Option<Remote>, headers: &HeaderMap) -> bool {
-    let by_certificate = options.tls.as_ref().is_some_and(|tls| tls.require_client_certificates);
+    let by_certificate = options.requires_certificates();
     if by_certificate && remote.is_some_and(|remote| remote.certified) {
         return true;
     }
@@ -65,8 +65,7 @@ pub(super) fn is_peer(options: &Options, remote: Option<Remote>, headers: &Heade
 
 /// Logs one warning about what unauthenticated clients may do, and which settings prevent it.
 pub(super) fn warn_if_unauthenticated(options: &Options) {
-    let certified = options.tls.as_ref().is_some_and(|tls| tls.require_client_certificates);
-    if options.shared_secret.is_some() || certified {
+    if options.shared_secret.is_some() || options.requires_certificates() {
         return;
     }
     let (replicate, closed_by) = match options.tls {

@@ -175,29 +175,17 @@ impl Deref for TopologyRef {
 
 #[cfg(test)]
 mod tests {
-    use std::{collections::BTreeMap, sync::Arc, thread};
+    use std::{sync::Arc, thread};
 
     use super::{Topology, TopologyCell};
     use crate::{
+        fixtures::node,
         name::{NodeId, PartitionId},
-        node::{Node, STATUS_ACTIVE},
         placement::Assignment,
     };
 
-    fn node(number: u32) -> Arc<Node> {
-        Arc::new(Node {
-            id: format!("node-{number}").parse().unwrap(),
-            ip: format!(":{}", 8080 + number),
-            port: 0,
-            name: String::new(),
-            status: STATUS_ACTIVE.to_owned(),
-            services: BTreeMap::new(),
-            advertise_addr: None,
-        })
-    }
-
-    fn topology(version: u64, numbers: std::ops::RangeInclusive<u32>) -> Topology {
-        let nodes: Vec<_> = numbers.rev().map(node).collect();
+    fn topology(version: u64, numbers: std::ops::RangeInclusive<u64>) -> Topology {
+        let nodes: Vec<_> = numbers.rev().map(node).map(Arc::new).collect();
         let ids: Vec<_> = nodes.iter().map(|node| node.id.clone()).collect();
         Topology::new(version, nodes, Assignment::compute(16, 3, &ids).map(Arc::new))
     }
@@ -220,13 +208,13 @@ mod tests {
     #[test]
     fn without_partitions_no_key_is_found() {
         assert!(Topology::default().locate(b"user:1").is_none());
-        assert!(Topology::new(1, vec![node(1)], None).locate(b"user:1").is_none());
+        assert!(Topology::new(1, vec![node(1).into()], None).locate(b"user:1").is_none());
     }
 
     #[test]
     fn a_node_that_is_no_member_is_skipped() {
         let all = topology(1, 1..=3);
-        let left = Topology::new(2, vec![node(2), node(3)], all.assignment.clone());
+        let left = Topology::new(2, vec![node(2).into(), node(3).into()], all.assignment.clone());
         assert_eq!(left.route(PartitionId(1)).unwrap().primary().unwrap().id.as_str(), "node-2");
     }
 
@@ -247,7 +235,7 @@ mod tests {
             scope.spawn(|| {
                 for round in 0..200 {
                     let size = 3 + round % 4;
-                    cell.publish(topology(u64::from(size), 1..=size));
+                    cell.publish(topology(size, 1..=size));
                 }
             });
         });

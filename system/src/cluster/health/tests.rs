@@ -4,7 +4,7 @@ use std::{
 };
 
 use super::{FailureDetector, HealthSettings, OBSERVERS, Observations, VerdictInput, status, targets};
-use crate::{event::ClusterStatus, name::NodeId};
+use crate::{event::ClusterStatus, fixtures::id, name::NodeId};
 
 const SETTINGS: HealthSettings = HealthSettings {
     interval: Duration::from_secs(5),
@@ -12,17 +12,13 @@ const SETTINGS: HealthSettings = HealthSettings {
     failure_threshold: 3,
 };
 
-fn id(number: usize) -> NodeId {
-    format!("node-{number}").parse().unwrap()
-}
-
 fn secs(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
 /// The leader is node 1; everybody has been a member from the start.
 struct Case {
-    judge: FailureDetector,
+    detector: FailureDetector,
     members: BTreeMap<NodeId, Duration>,
     mine: Observations,
     has_quorum: bool,
@@ -31,8 +27,8 @@ struct Case {
 impl Case {
     fn of(members: usize) -> Self {
         let members = (1..=members).map(|number| (id(number), secs(0))).collect();
-        let judge = FailureDetector::new(SETTINGS, secs(0));
-        Self { judge, members, mine: Observations::default(), has_quorum: true }
+        let detector = FailureDetector::new(SETTINGS, secs(0));
+        Self { detector, members, mine: Observations::default(), has_quorum: true }
     }
 
     fn failed(mut self, node: usize, times: u32) -> Self {
@@ -40,19 +36,19 @@ impl Case {
         self
     }
 
-    fn heard(mut self, observer: usize, node: usize, failures: u32, at: u64) -> Self {
+    fn reported(mut self, observer: usize, node: usize, failures: u32, at: u64) -> Self {
         let mut seen = Observations::default();
         if failures == 0 {
             seen.record(&id(node), true, secs(at));
         }
         (0..failures).for_each(|_| seen.record(&id(node), false, secs(at)));
-        self.judge.record_report(seen.report(&id(observer), 0), secs(at));
+        self.detector.record_report(seen.report(&id(observer), 0), secs(at));
         self
     }
 
-    fn scene(&self) -> VerdictInput<'_> {
+    fn input(&self) -> VerdictInput<'_> {
         VerdictInput {
-            me: const_id(&self.members),
+            me: self.members.get_key_value(&id(1)).unwrap().0,
             members: &self.members,
             observations: &self.mine,
             has_quorum: self.has_quorum,
@@ -61,89 +57,85 @@ impl Case {
     }
 
     fn verdict(&self) -> Option<NodeId> {
-        self.judge.verdict(&self.scene())
+        self.detector.verdict(&self.input())
     }
-}
-
-fn const_id(members: &BTreeMap<NodeId, Duration>) -> &NodeId {
-    members.get_key_value(&id(1)).unwrap().0
 }
 
 #[test]
 fn two_observers_at_the_failure_threshold_remove_a_member() {
-    assert_eq!(Case::of(3).failed(2, 3).heard(3, 2, 3, 99).verdict(), Some(id(2)));
-    assert_eq!(Case::of(3).failed(2, 2).heard(3, 2, 3, 99).verdict(), None);
-    assert_eq!(Case::of(3).failed(2, 3).heard(3, 2, 2, 99).verdict(), None);
+    assert_eq!(Case::of(3).failed(2, 3).reported(3, 2, 3, 99).verdict(), Some(id(2)));
+    assert_eq!(Case::of(3).failed(2, 2).reported(3, 2, 3, 99).verdict(), None);
+    assert_eq!(Case::of(3).failed(2, 3).reported(3, 2, 2, 99).verdict(), None);
 }
 
 #[test]
 fn one_broken_link_removes_no_member() {
     assert_eq!(Case::of(3).failed(2, 99).verdict(), None, "nobody else said anything");
-    assert_eq!(Case::of(3).failed(2, 99).heard(3, 2, 0, 99).verdict(), None, "another hears it");
-    let split = Case::of(5).failed(2, 99).heard(3, 2, 9, 99).heard(4, 2, 0, 99);
+    assert_eq!(Case::of(3).failed(2, 99).reported(3, 2, 0, 99).verdict(), None, "another hears it");
+    let split = Case::of(5).failed(2, 99).reported(3, 2, 9, 99).reported(4, 2, 0, 99);
     assert_eq!(split.verdict(), None, "one who hears it outweighs all who do not");
-    assert_eq!(Case::of(3).heard(3, 2, 99, 99).verdict(), None, "the leader hears it");
+    assert_eq!(Case::of(3).reported(3, 2, 99, 99).verdict(), None, "the leader hears it");
 }
 
 #[test]
 fn stale_reports_are_ignored() {
-    assert_eq!(Case::of(3).failed(2, 3).heard(3, 2, 3, 87).verdict(), None);
-    assert_eq!(Case::of(3).failed(2, 3).heard(3, 2, 3, 88).verdict(), Some(id(2)));
-    let outdated_veto = Case::of(4).failed(2, 3).heard(3, 2, 3, 99).heard(4, 2, 0, 10);
+    assert_eq!(Case::of(3).failed(2, 3).reported(3, 2, 3, 87).verdict(), None);
+    assert_eq!(Case::of(3).failed(2, 3).reported(3, 2, 3, 88).verdict(), Some(id(2)));
+    let outdated_veto = Case::of(4).failed(2, 3).reported(3, 2, 3, 99).reported(4, 2, 0, 10);
     assert_eq!(outdated_veto.verdict(), Some(id(2)));
 }
 
 #[test]
 fn reports_from_non_members_and_from_the_suspect_are_ignored() {
-    assert_eq!(Case::of(3).failed(2, 3).heard(9, 2, 3, 99).verdict(), None);
-    assert_eq!(Case::of(3).failed(2, 3).heard(2, 2, 3, 99).verdict(), None);
+    assert_eq!(Case::of(3).failed(2, 3).reported(9, 2, 3, 99).verdict(), None);
+    assert_eq!(Case::of(3).failed(2, 3).reported(2, 2, 3, 99).verdict(), None);
 }
 
 #[test]
 fn a_removal_must_leave_a_majority() {
     assert_eq!(Case::of(2).failed(2, 9).verdict(), None);
     let three_of_five =
-        Case::of(5).failed(2, 3).failed(3, 3).failed(4, 3).heard(5, 2, 3, 99).heard(5, 3, 3, 99);
+        Case::of(5).failed(2, 3).failed(3, 3).failed(4, 3).reported(5, 2, 3, 99).reported(5, 3, 3, 99);
     assert_eq!(three_of_five.verdict(), None);
-    let two_of_five = Case::of(5).failed(2, 3).failed(3, 3).heard(5, 2, 3, 99);
+    let two_of_five = Case::of(5).failed(2, 3).failed(3, 3).reported(5, 2, 3, 99);
     assert_eq!(two_of_five.verdict(), Some(id(2)));
-    let mut cut_off = Case::of(3).failed(2, 3).heard(3, 2, 3, 99);
+    let mut cut_off = Case::of(3).failed(2, 3).reported(3, 2, 3, 99);
     cut_off.has_quorum = false;
     assert_eq!(cut_off.verdict(), None);
 }
 
 #[test]
 fn a_new_leader_and_a_new_member_get_a_grace_period() {
-    let mut case = Case::of(4).failed(2, 3).heard(3, 2, 3, 99);
+    let mut case = Case::of(4).failed(2, 3).reported(3, 2, 3, 99);
     case.members.insert(id(2), secs(86));
     assert_eq!(case.verdict(), None);
     case.members.insert(id(2), secs(85));
     assert_eq!(case.verdict(), Some(id(2)));
-    case.judge.since = secs(86);
+    case.detector.since = secs(86);
     assert_eq!(case.verdict(), None);
 }
 
 #[test]
 fn a_new_leader_skips_the_grace_period_once_all_have_reported() {
-    let mut case = Case::of(5).failed(2, 3).failed(5, 3).heard(3, 2, 3, 99);
-    case.judge.since = secs(86);
+    let mut case = Case::of(5).failed(2, 3).failed(5, 3).reported(3, 2, 3, 99);
+    case.detector.since = secs(86);
     assert_eq!(case.verdict(), None, "node 4 may have heard from it");
-    let mut case = case.heard(4, 3, 0, 99);
+    let mut case = case.reported(4, 3, 0, 99);
     assert_eq!(case.verdict(), None, "node 4 has not asked it yet");
-    case = case.heard(4, 2, 1, 99);
+    case = case.reported(4, 2, 1, 99);
     assert_eq!(case.verdict(), Some(id(2)), "node 5 is silent too, and not waited for");
-    case.judge.since = secs(90);
+    case.detector.since = secs(90);
     assert_eq!(case.verdict(), None, "what the leader saw is from before it led");
 }
 
 #[test]
 fn an_answer_clears_a_member() {
-    let mut case = Case::of(3).failed(2, 9).heard(3, 2, 9, 99);
+    let mut case = Case::of(3).failed(2, 9).reported(3, 2, 9, 99);
     case.mine.record(&id(2), true, secs(99));
     assert_eq!(case.verdict(), None);
-    assert_eq!(case.judge.suspects(&case.scene()), BTreeSet::new());
+    assert_eq!(case.detector.suspects(&case.input()), BTreeSet::new());
     case.mine.record(&id(2), false, secs(99));
-    assert_eq!(case.judge.suspects(&case.scene()), [id(2)].into());
+    assert_eq!(case.detector.suspects(&case.input()), [id(2)].into());
 }
 
 #[test]

@@ -145,14 +145,14 @@ impl EventBus {
                 if let StreamItem::Notice(notice) = &item {
                     delivering.store(notice.index, Ordering::Relaxed);
                 }
-                let subscribers_of = group.subscribers_of(&item);
+                let subscribers = group.subscribers_of(&item);
                 if let StreamItem::Missed(events) = item
-                    && !subscribers_of.is_empty()
+                    && !subscribers.is_empty()
                 {
                     counters.missed.fetch_add(events, Ordering::Relaxed);
                     tracing::warn!(events, "a hook is too slow and has missed events");
                 }
-                for hooks in subscribers_of {
+                for hooks in subscribers {
                     let item = item.clone();
                     let called = tokio::task::spawn_blocking(move || match &item {
                         StreamItem::Notice(notice) => hooks.event(&notice.event),

@@ -29,12 +29,6 @@ type Rejection = (StatusCode, String);
 /// The client that requested a membership change, for logging.
 struct Requester(Option<Remote>);
 
-impl Requester {
-    fn of(request: &Request) -> Self {
-        Self(remote(request))
-    }
-}
-
 impl fmt::Display for Requester {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
@@ -67,7 +61,7 @@ fn redirect_to_leader(kit: &ClusterKit, leader: Option<&Node>, path: &str, what:
 }
 
 pub(super) async fn join(State(kit): State<ClusterKit>, request: Request) -> Result<Response, Rejection> {
-    let asked_by = Requester::of(&request);
+    let asked_by = Requester(remote(&request));
     if request.method() != Method::POST {
         return Err((StatusCode::METHOD_NOT_ALLOWED, "Method not allowed\n".into()));
     }
@@ -126,7 +120,7 @@ pub(super) async fn remove_node(
     State(kit): State<ClusterKit>,
     request: Request,
 ) -> Result<Response, Rejection> {
-    let asked_by = Requester::of(&request);
+    let asked_by = Requester(remote(&request));
     let RemoveRequest { node_id } = receive(request).await?;
     if !kit.is_leader() {
         return Ok(redirect_to_leader(&kit, kit.leader().as_ref(), "/remove-node", "remove"));

@@ -277,8 +277,7 @@ impl ClusterKit {
     }
 
     fn check_spare(&self, id: &NodeId) -> Result<(), ChangeError> {
-        let vote = self.read(|state| state.members().get(id).map(|record| record.member.raft_id));
-        let Some(vote) = vote else { return Err(Refusal::UnknownNode(id.clone()).into()) };
+        let vote = self.read(|state| state.raft_id_of(id)).ok_or_else(|| Refusal::UnknownNode(id.clone()))?;
         let (voters, answering) = (self.0.voters(), self.0.answering());
         let spare = !voters.contains(&vote) || can_spare(vote, &voters, &answering);
         spare.then_some(()).ok_or_else(|| ChangeError::Majority(id.clone()))

@@ -31,11 +31,7 @@ impl ClusterKit {
     #[must_use]
     pub fn leader(&self) -> Option<Node> {
         let leader = self.0.raft.leader()?.node;
-        self.read(|state| {
-            let mut members = state.members().values();
-            let record = members.find(|record| record.member.raft_id == leader)?;
-            Some(record.member.node.clone())
-        })
+        self.read(|state| state.node_with_raft_id(leader).cloned())
     }
 
     /// The leader, its term and its election time.
@@ -141,8 +137,8 @@ impl ClusterKit {
             return Err(ChangeError::OnlyLeader("add voters"));
         }
         check_reachable("raft_addr", raft_addr).map_err(|error| ChangeError::Rejected(error.to_string()))?;
-        let member = self.read(|state| state.members().get(id).map(|record| record.member.raft_id));
-        let raft_id = member.ok_or_else(|| Refusal::UnknownNode(id.clone()))?;
+        let raft_id =
+            self.read(|state| state.raft_id_of(id)).ok_or_else(|| Refusal::UnknownNode(id.clone()))?;
         let url = self.0.settings.raft_url(raft_addr);
         let add = self.0.raft.add_member(raft_id, &url, true);
         let added = tokio::time::timeout(self.1, add).await;

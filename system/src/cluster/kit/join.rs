@@ -22,7 +22,7 @@ use crate::{
     command::{AddNode, CommandOutput, LeaveReason, Operation},
     error::ChangeError,
     name::default_node_name,
-    node::{Member, Node, check_reachable},
+    node::{Member, Node, check_reachable, with_host},
     options::Settings,
     state::State,
 };
@@ -98,10 +98,9 @@ impl ClusterKit {
 
     /// Handles a join on the leader: makes the node a voter, then adds it to the member list that all nodes see.
     pub(crate) async fn handle_join(&self, mut request: JoinRequest) -> JoinAnswer {
-        if let Err(error) = request.node.check() {
-            return JoinAnswer::Invalid(error.to_string());
-        }
-        if let Err(error) = check_reachable("raft_addr", &request.raft_addr) {
+        if let Err(error) =
+            request.node.check().and_then(|()| check_reachable("raft_addr", &request.raft_addr))
+        {
             return JoinAnswer::Invalid(error.to_string());
         }
         if !self.is_leader() {
@@ -157,8 +156,7 @@ impl ClusterKit {
             let who: serde_json::Value = serde_json::from_slice(&answer.body).ok()?;
             answer.raft_id.filter(|_| who["node_id"] == node.id.as_str())
         });
-        let listed = || self.read(|state| Some(state.members().get(&node.id)?.member.raft_id));
-        reported.or_else(listed)
+        reported.or_else(|| self.read(|state| state.raft_id_of(&node.id)))
     }
 
     async fn admit(&self, request: JoinRequest) -> JoinAnswer {
@@ -199,12 +197,8 @@ impl ClusterKit {
     /// The addresses to contact, the leader's first.
     pub(super) fn contacts(&self) -> Vec<String> {
         let me = self.node_id();
-        let mut contacts: Vec<_> = self
-            .leader()
-            .into_iter()
-            .filter(|leader| leader.id != *me)
-            .map(|leader| leader.http_addr())
-            .collect();
+        let leader = self.leader().filter(|leader| leader.id != *me);
+        let mut contacts: Vec<_> = leader.iter().map(Node::http_addr).collect();
         contacts.extend(self.0.settings.options.join_addrs.iter().cloned());
         let others = self.snapshot();
         contacts.extend(others.nodes().iter().filter(|node| node.id != *me).map(|node| node.http_addr()));
@@ -241,8 +235,7 @@ impl ClusterKit {
                 StatusCode::TEMPORARY_REDIRECT => {
                     let redirect: Redirect =
                         serde_json::from_str(&text).map_err(|error| error.to_string())?;
-                    let leader = redirect.leader_ip;
-                    let leader = if leader.starts_with(':') { format!("127.0.0.1{leader}") } else { leader };
+                    let leader = with_host(&redirect.leader_ip);
                     if leader == self.node().http_addr() || leader == contact {
                         return Err(format!("{contact} redirects in a loop"));
                     }
@@ -291,7 +284,7 @@ impl ClusterKit {
     pub(crate) fn listing(&self, id: &str) -> Listing {
         let Ok(id) = id.parse() else { return Listing::default() };
         self.read(|state| Listing {
-            raft_id: state.members().get(&id).map(|record| record.member.raft_id),
+            raft_id: state.raft_id_of(&id),
             left: state.departed().get(&id).map(|gone| gone.reason),
             index: state.applied_index(),
         })
@@ -357,10 +350,7 @@ pub(super) async fn should_bootstrap(settings: &Settings, client: &PeerClient) -
     // A node that does not answer may just be starting.
     let deadline = Instant::now() + BOOTSTRAP_TIMEOUT;
     while !silent.is_empty() {
-        let asked = silent.drain(..).map(|known| {
-            let client = client.clone();
-            async move { (members_at(&client, &known).await, known) }
-        });
+        let asked = silent.drain(..).map(|known| async move { (members_at(client, &known).await, known) });
         for (members, known) in join_all(asked).await {
             match members {
                 Some(0) => {}

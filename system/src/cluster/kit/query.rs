@@ -98,12 +98,11 @@ impl ClusterKit {
     /// Whether this node has caught up at least once since it started; its disk may have been rolled back. Waits
     /// briefly if it has not.
     pub(crate) async fn has_caught_up(&self) -> bool {
-        let current = &self.0.current;
-        if !current.load(Ordering::Relaxed) && self.with_timeout(FIRST_READ_TIMEOUT).catch_up().await.is_ok()
-        {
-            current.store(true, Ordering::Relaxed);
+        let done = &self.0.caught_up;
+        if !done.load(Ordering::Relaxed) && self.with_timeout(FIRST_READ_TIMEOUT).catch_up().await.is_ok() {
+            done.store(true, Ordering::Relaxed);
         }
-        current.load(Ordering::Relaxed)
+        done.load(Ordering::Relaxed)
     }
 
     /// Borrows the current topology. Use this for key lookups on a hot path.
@@ -378,26 +377,26 @@ impl ClusterKit {
         }
     }
 
-    /// Converts a duration since this node's start to wall-clock time.
-    fn wall_time(&self, at: Duration) -> Option<Timestamp> {
+    /// Converts a duration since this node's start to a time on the clock whose current time is `now`.
+    fn time_of(&self, at: Duration, now: Timestamp) -> Option<Timestamp> {
         let ago = self.0.started.elapsed().saturating_sub(at);
-        Timestamp::now().checked_sub(SignedDuration::try_from(ago).ok()?).ok()
+        now.checked_sub(SignedDuration::try_from(ago).ok()?).ok()
     }
 
     /// When a probe of `node` last succeeded, on the clock whose current time is `now`.
     pub(super) fn last_seen(&self, node: &NodeId, now: Timestamp) -> Option<Timestamp> {
-        let at = self.0.watch.lock().last_seen(node)?;
-        now.checked_sub(SignedDuration::try_from(self.0.started.elapsed().saturating_sub(at)).ok()?).ok()
+        let at = self.0.watch.lock().observations.get(node).answered_at?;
+        self.time_of(at, now)
     }
 
     /// This node's probe results for the members it watches.
     #[must_use]
     pub fn watched(&self) -> Vec<NodeHealth> {
         let watch = self.0.watch.lock();
-        let health = watch.seen().map(|(id, seen)| NodeHealth {
+        let health = watch.observations.iter().map(|(id, seen)| NodeHealth {
             node_id: id.clone(),
             failures: seen.failures,
-            last_seen: seen.answered_at.and_then(|at| self.wall_time(at)),
+            last_seen: seen.answered_at.and_then(|at| self.time_of(at, Timestamp::now())),
             healthy: seen.failures == 0,
         });
         health.collect()

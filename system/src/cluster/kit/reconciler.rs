@@ -103,10 +103,10 @@ async fn execute(kit: &ClusterKit, action: Action) -> Result<(), String> {
             let admission = Admission::begin(kit, raft_id).ok_or("too many joins are under way")?;
             info!(%node, raft_id, "adding a member as a voter");
             // Catching up may take long, so do not block other actions.
-            let giving = kit.clone();
+            let leader = kit.clone();
             kit.spawn(async move {
-                let url = giving.0.settings.raft_url(&raft_addr);
-                if let Err(error) = giving.0.raft.add_member(raft_id, &url, true).await {
+                let url = leader.0.settings.raft_url(&raft_addr);
+                if let Err(error) = leader.0.raft.add_member(raft_id, &url, true).await {
                     warn!(%error, %node, "adding a voter failed and will be retried");
                     tokio::time::sleep(FAILURE_PAUSE).await;
                 }
@@ -143,17 +143,17 @@ pub(super) async fn export(kit: ClusterKit) {
 
 /// Writes the export file unless it is already current.
 pub(super) async fn write_export(kit: &ClusterKit) {
-    let (machine, one) = (kit.0.machine.clone(), kit.0.exported.clone());
+    let (machine, exported) = (kit.0.machine.clone(), kit.0.exported.clone());
     let directory = kit.0.settings.options.data_dir.clone();
     let written = tokio::task::spawn_blocking(move || {
-        let mut exported = one.lock();
+        let mut exported = exported.lock();
         let state = machine.read(Clone::clone);
-        let shows = (state.topology_version(), state.custom_data_version());
-        if *exported == Some(shows) {
+        let versions = (state.topology_version(), state.custom_data_version());
+        if *exported == Some(versions) {
             return Ok(());
         }
         export::write(&directory, &state)?;
-        *exported = Some(shows);
+        *exported = Some(versions);
         Ok::<_, export::ExportError>(())
     });
     if let Ok(Err(error)) = written.await {

@@ -86,9 +86,9 @@ impl Hooks for EventForwarder {
 async fn start_with_events(options: &Options) -> (ClusterKit, UnboundedReceiver<Event>) {
     let deadline = Instant::now() + PATIENCE;
     loop {
-        let (told, heard) = unbounded_channel();
-        match Builder::from(options.clone()).hooks(Arc::new(EventForwarder(told))).start().await {
-            Ok(kit) => return (kit, heard),
+        let (sender, events) = unbounded_channel();
+        match Builder::from(options.clone()).hooks(Arc::new(EventForwarder(sender))).start().await {
+            Ok(kit) => return (kit, events),
             Err(error) => {
                 assert!(error.to_string().contains("in use") && Instant::now() < deadline, "{error}")
             }
@@ -98,11 +98,19 @@ async fn start_with_events(options: &Options) -> (ClusterKit, UnboundedReceiver<
 }
 
 /// The next event from the log. Skips health changes, which can arrive at any time.
-async fn next(heard: &mut UnboundedReceiver<Event>) -> Event {
+async fn next(events: &mut UnboundedReceiver<Event>) -> Event {
     loop {
-        let told = tokio::time::timeout(PATIENCE, heard.recv()).await.expect("something is told").unwrap();
-        if !matches!(told, Event::HealthChange(_)) {
-            return told;
+        let event = tokio::time::timeout(PATIENCE, events.recv()).await.expect("an event arrives").unwrap();
+        if !matches!(event, Event::HealthChange(_)) {
+            return event;
+        }
+    }
+}
+
+async fn next_rejoin(events: &mut UnboundedReceiver<Event>) -> NodeRejoin {
+    loop {
+        if let Event::NodeRejoin(rejoin) = next(events).await {
+            return rejoin;
         }
     }
 }
@@ -186,15 +194,12 @@ async fn a_member_behind_the_purged_log_gets_a_snapshot_and_an_event() {
         written += 50;
     }
     nodes[0].set_custom_data("last", "x").await.unwrap();
-    let (again, mut heard) = start_with_events(&often(options(number, directory.path(), &[&nodes[0]]))).await;
-    let told = next(&mut heard).await;
-    let Event::StateReplaced(replaced) = told else { panic!("{told:?} came first") };
+    let (again, mut events) =
+        start_with_events(&often(options(number, directory.path(), &[&nodes[0]]))).await;
+    let event = next(&mut events).await;
+    let Event::StateReplaced(replaced) = event else { panic!("{event:?} came first") };
     assert!(replaced.from_index <= last && replaced.to_index > last, "{replaced:?}");
-    let returned = loop {
-        if let Event::NodeRejoin(rejoin) = next(&mut heard).await {
-            break rejoin;
-        }
-    };
+    let returned = next_rejoin(&mut events).await;
     assert_eq!((&returned.node.id, returned.kind), (again.node_id(), RejoinKind::Restarted));
     again.catch_up().await.unwrap();
     assert_eq!(again.custom_data("last").unwrap(), "x");
@@ -212,12 +217,8 @@ async fn a_member_rejoins_after_a_restart_with_another_cluster_name() {
     first.stop().await;
     drop(first);
     let renamed = Options { cluster_name: "renamed".to_owned(), ..options(1, directory.path(), &[]) };
-    let (again, mut heard) = start_with_events(&renamed).await;
-    let returned = loop {
-        if let Event::NodeRejoin(rejoin) = next(&mut heard).await {
-            break rejoin;
-        }
-    };
+    let (again, mut events) = start_with_events(&renamed).await;
+    let returned = next_rejoin(&mut events).await;
     assert_eq!(returned.kind, RejoinKind::Restarted);
     again.stop().await;
 }
@@ -232,10 +233,10 @@ async fn a_replacement_node_does_not_get_its_predecessors_events() {
     old.leave().await.unwrap();
     until("one member", || agreed(&first, 1)).await;
     let elsewhere = directory.path().join("new");
-    let (new, mut heard) = start_with_events(&options(2, &elsewhere, &[&first])).await;
+    let (new, mut events) = start_with_events(&options(2, &elsewhere, &[&first])).await;
     until("two members again", || agreed(&new, 2)).await;
-    let told = next(&mut heard).await;
-    let Event::NodeRejoin(NodeRejoin { node, kind, .. }) = told else { panic!("{told:?}") };
+    let event = next(&mut events).await;
+    let Event::NodeRejoin(NodeRejoin { node, kind, .. }) = event else { panic!("{event:?}") };
     assert_eq!((&node.id, kind), (new.node_id(), RejoinKind::Returned));
     new.stop().await;
     first.stop().await;

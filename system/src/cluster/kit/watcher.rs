@@ -14,16 +14,16 @@ use super::ClusterKit;
 use crate::{
     client::ClientError,
     event::{ClusterStatus, Event, HealthChange},
-    health::{FailureDetector, Observations, ProbeHistory, Report, VerdictInput, status, targets},
+    health::{FailureDetector, Observations, Report, VerdictInput, status, targets},
     name::NodeId,
 };
 
 /// A node's probe results and, on the leader, the other members' reports.
 #[derive(Debug, Default)]
 pub(crate) struct Watch {
-    observations: Observations,
+    pub(super) observations: Observations,
     suspects: BTreeSet<NodeId>,
-    judge: Option<(u64, FailureDetector)>,
+    detector: Option<(u64, FailureDetector)>,
     status: ClusterStatus,
 }
 
@@ -32,22 +32,14 @@ impl Watch {
         let seen = self.observations.get(node);
         seen.failures == 0 && seen.answered_at.is_some()
     }
-
-    pub(super) fn last_seen(&self, node: &NodeId) -> Option<Duration> {
-        self.observations.get(node).answered_at
-    }
-
-    pub(crate) fn seen(&self) -> impl Iterator<Item = (&NodeId, ProbeHistory)> {
-        self.observations.iter()
-    }
 }
 
 impl super::Inner {
     fn members_known(&self, watch: &mut Watch) -> BTreeMap<NodeId, Duration> {
-        let (now, judge) = (self.started.elapsed(), watch.judge.as_mut().map(|(_, judge)| judge));
+        let (now, detector) = (self.started.elapsed(), watch.detector.as_mut().map(|(_, detector)| detector));
         self.machine.read(|state| {
             let listed = state.members().iter().map(|(id, record)| (id, record.incarnation));
-            watch.observations.members(listed, judge, now)
+            watch.observations.members(listed, detector, now)
         })
     }
 
@@ -56,19 +48,19 @@ impl super::Inner {
         let now = self.started.elapsed();
         let mut watch = self.watch.lock();
         if !leads {
-            watch.judge = None;
+            watch.detector = None;
             return None;
         }
-        if watch.judge.as_ref().is_none_or(|(of, _)| *of != term) {
-            watch.judge = Some((term, FailureDetector::new(self.settings.options.health, now)));
+        if watch.detector.as_ref().is_none_or(|(of, _)| *of != term) {
+            watch.detector = Some((term, FailureDetector::new(self.settings.options.health, now)));
         }
         let members = self.members_known(&mut watch);
-        let (_, judge) = watch.judge.as_ref()?;
+        let (_, detector) = watch.detector.as_ref()?;
         // No quorum check is needed here: without a quorum the removal does not commit.
         let me = &self.settings.node.id;
-        let scene =
+        let input =
             VerdictInput { me, members: &members, observations: &watch.observations, has_quorum: true, now };
-        if self.settings.options.remove_silent { judge.verdict(&scene) } else { None }
+        if self.settings.options.remove_silent { detector.verdict(&input) } else { None }
     }
 
     /// Stores a member's report and returns the suspects that it should probe too. Returns `None` if this node is not
@@ -77,20 +69,17 @@ impl super::Inner {
         let now = self.started.elapsed();
         let mut watch = self.watch.lock();
         let members = self.members_known(&mut watch);
-        let listed = self.machine.read(|state| {
-            let record = state.members().get(&report.observer)?;
-            Some(record.member.raft_id)
-        });
+        let listed = self.machine.read(|state| state.raft_id_of(&report.observer));
         // A machine that another one has replaced is not a member.
         if listed.is_none_or(|listed| report.raft_id != 0 && report.raft_id != listed) {
             return None;
         }
-        watch.judge.as_mut()?.1.record_report(report, now);
-        let (_, judge) = watch.judge.as_ref()?;
+        watch.detector.as_mut()?.1.record_report(report, now);
+        let (_, detector) = watch.detector.as_ref()?;
         let me = &self.settings.node.id;
-        let scene =
+        let input =
             VerdictInput { me, members: &members, observations: &watch.observations, has_quorum: true, now };
-        Some(judge.suspects(&scene))
+        Some(detector.suspects(&input))
     }
 }
 
@@ -147,26 +136,19 @@ pub(super) async fn round(kit: &ClusterKit, timeout: Duration) {
         watch.observations.retain(&watched, |id| members.contains_key(id));
         report
     };
-    let silent = |report: &Report| -> BTreeSet<NodeId> {
-        report.failures.iter().filter(|(_, failures)| **failures > 0).map(|(id, _)| id.clone()).collect()
-    };
-    let mut unhealthy = silent(&report);
-    match kit.leader() {
-        Some(leader) if leader.id != *me => {
-            let path = "/internal/report";
-            let response =
-                kit.0.client.ask::<BTreeSet<NodeId>>(&leader.http_addr(), path, &report, timeout).await;
-            match response {
-                Ok(suspects) => {
-                    kit.0.unlisted.store(false, Ordering::Relaxed);
-                    unhealthy.extend(suspects.iter().cloned());
-                    kit.0.watch.lock().suspects = suspects;
-                }
-                Err(ClientError::Status { .. }) => kit.0.report_rejected.store(true, Ordering::Relaxed),
-                Err(_) => {}
+    let mut unhealthy: BTreeSet<_> =
+        report.failures.iter().filter(|(_, failures)| **failures > 0).map(|(id, _)| id.clone()).collect();
+    if let Some(leader) = kit.leader().filter(|leader| leader.id != *me) {
+        let address = leader.http_addr();
+        match kit.0.client.ask::<BTreeSet<NodeId>>(&address, "/internal/report", &report, timeout).await {
+            Ok(suspects) => {
+                kit.0.unlisted.store(false, Ordering::Relaxed);
+                unhealthy.extend(suspects.iter().cloned());
+                kit.0.watch.lock().suspects = suspects;
             }
+            Err(ClientError::Status { .. }) => kit.0.report_rejected.store(true, Ordering::Relaxed),
+            Err(_) => {}
         }
-        _ => {}
     }
     if members.is_empty() {
         // There is no cluster yet, so it has no health to report.
@@ -206,7 +188,7 @@ mod tests {
     };
 
     use super::{health_of, round};
-    use crate::{ClusterKit, Options, event::ClusterStatus, kit::tests::options, name::NodeId};
+    use crate::{ClusterKit, Options, event::ClusterStatus, fixtures::id, kit::tests::options};
 
     /// A node that started as critical would publish no event when it really becomes critical.
     #[tokio::test(flavor = "multi_thread")]
@@ -222,7 +204,6 @@ mod tests {
 
     #[test]
     fn suspects_that_are_not_yet_listed_as_members_are_ignored() {
-        let id = |number: u32| -> NodeId { format!("node-{number}").parse().unwrap() };
         let members: BTreeMap<_, _> = [(id(1), ()), (id(2), ())].into();
         let suspects: BTreeSet<_> = (2..=6).map(id).collect();
         let change = health_of(&members, suspects, true);

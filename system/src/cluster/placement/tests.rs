@@ -3,11 +3,10 @@ use std::collections::BTreeMap;
 use proptest::{collection::btree_set, prelude::*};
 
 use super::{Assignment, Placement, key_hash, partition_of, score};
-use crate::name::{NodeId, PartitionId};
-
-fn node(number: u32) -> NodeId {
-    format!("node-{number}").parse().unwrap()
-}
+use crate::{
+    fixtures::id as node,
+    name::{NodeId, PartitionId},
+};
 
 fn nodes(numbers: impl IntoIterator<Item = u32>) -> Vec<NodeId> {
     numbers.into_iter().map(node).collect()

@@ -12,7 +12,6 @@ use crate::{
     command::{ClusterConfig, CommandOutput, Partition, Refusal, SetPartitions, UpdatePartition},
     event::{ChangeReason, Event, Rebalance, RebalanceComplete, Trigger},
     name::{NodeId, PartitionId},
-    node::Member,
     placement::{Assignment, Placement},
 };
 
@@ -23,8 +22,7 @@ impl State {
     ///
     /// When no partitions have been created, or there is no member.
     pub fn plan_rebalance(&self) -> Result<RebalancePlan, Refusal> {
-        let ids: Vec<_> = self.members.keys().cloned().collect();
-        self.plan_for(&ids)
+        self.plan_for(&self.member_ids())
     }
 
     /// What a rebalance would do if these were the members.
@@ -48,8 +46,7 @@ impl State {
             return Err(Refusal::NotEnoughNodes { nodes, replication_factor });
         }
         self.check_plan(set)?;
-        let ids: Vec<_> = self.members.keys().cloned().collect();
-        let mut assignment = self.compute(&ids)?;
+        let mut assignment = self.compute(&self.member_ids())?;
         for (id, given) in set.partitions.iter().flatten() {
             // An unknown primary leaves the computed placement; unknown replicas are dropped.
             if self.members.contains_key(&given.primary_node) {
@@ -73,10 +70,7 @@ impl State {
         let before = self.assignment.clone().ok_or(Refusal::NoPartitions)?;
         self.check_plan(set)?;
         let after = match &set.partitions {
-            None => {
-                let ids: Vec<_> = self.members.keys().cloned().collect();
-                self.compute(&ids)?
-            }
+            None => self.compute(&self.member_ids())?,
             Some(given) => self.overlay(&before, given)?,
         };
         // An explicit assignment leaves the pending rebalance of a join or leave in place.
@@ -126,11 +120,8 @@ impl State {
             nodes_affected: plan.nodes_affected(),
             timestamp: self.clock,
         };
-        let members: BTreeMap<&NodeId, &Member> =
-            self.members.iter().map(|(id, record)| (id, &record.member)).collect();
-        let orders = to_events(moves(before, &after, &self.lost), &members, reason, self.clock);
         events.push(Event::RebalanceStart(rebalance.clone()));
-        events.extend(orders.into_iter().map(Box::new).map(Event::PartitionChange));
+        events.extend(to_events(moves(before, &after, &self.lost), &self.members, reason, self.clock));
         let duration = since_trigger.and_then(|since| Duration::try_from(since).ok()).unwrap_or_default();
         events.push(Event::RebalanceComplete(RebalanceComplete { rebalance, duration }));
         self.lost.clear();
@@ -142,16 +133,14 @@ impl State {
     }
 
     /// The partition changes needed when this state replaces `older`, even if other nodes have already received them.
-    /// `begins` names a node that starts from this state, and so has none of its partitions' data.
-    pub(crate) fn moved_since(&self, older: &Self, begins: Option<&NodeId>) -> Vec<Event> {
+    /// `new_member` names a node that starts from this state, and so has none of its partitions' data.
+    pub(crate) fn moved_since(&self, older: &Self, new_member: Option<&NodeId>) -> Vec<Event> {
         let Some(after) = &self.assignment else { return Vec::new() };
-        let before = if begins.is_some() { Some(after) } else { older.assignment.as_ref() };
+        let before = if new_member.is_some() { Some(after) } else { older.assignment.as_ref() };
         let Some(before) = before else { return Vec::new() };
-        let members: BTreeMap<&NodeId, &Member> =
-            self.members.iter().map(|(id, record)| (id, &record.member)).collect();
         // A member has lost its data if it has a new disk, or was removed and returned. If that happened since the last
         // rebalance, the next rebalance emits the events instead.
-        let began_anew = |(id, now): &(&NodeId, &MemberRecord)| {
+        let lost_its_data = |(id, now): &(&NodeId, &MemberRecord)| {
             let same_start =
                 |known: &MemberRecord| now.incarnation.is_some() && known.incarnation == now.incarnation;
             !self.lost.contains(*id)
@@ -160,12 +149,11 @@ impl State {
                         || (same_start(known) && known.since != now.since)
                 })
         };
-        let lost: BTreeSet<_> = match begins {
+        let lost: BTreeSet<_> = match new_member {
             Some(id) => (!self.lost.contains(id)).then(|| id.clone()).into_iter().collect(),
-            None => self.members.iter().filter(began_anew).map(|(id, _)| id.clone()).collect(),
+            None => self.members.iter().filter(lost_its_data).map(|(id, _)| id.clone()).collect(),
         };
-        let orders = to_events(moves(before, after, &lost), &members, ChangeReason::Rebalance, self.clock);
-        orders.into_iter().map(Box::new).map(Event::PartitionChange).collect()
+        to_events(moves(before, after, &lost), &self.members, ChangeReason::Rebalance, self.clock)
     }
 
     /// The assignment with some partitions replaced; entries that name an unknown node are skipped whole.
@@ -182,6 +170,10 @@ impl State {
             }
         }
         Ok(after)
+    }
+
+    fn member_ids(&self) -> Vec<NodeId> {
+        self.members.keys().cloned().collect()
     }
 
     fn compute(&self, members: &[NodeId]) -> Result<Assignment, Refusal> {
@@ -207,5 +199,6 @@ impl State {
 fn put(assignment: &mut Assignment, id: PartitionId, nodes: Vec<NodeId>) -> Result<(), Refusal> {
     let placement = Placement::new(nodes)
         .ok_or_else(|| Refusal::Invalid(format!("{id} names a node twice, or no node at all")))?;
-    if assignment.replace(id, placement) { Ok(()) } else { Err(Refusal::UnknownPartition(id)) }
+    *assignment.get_mut(id).ok_or(Refusal::UnknownPartition(id))? = placement;
+    Ok(())
 }

@@ -1,4 +1,4 @@
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use jiff::Timestamp;
 use proptest::prelude::*;
@@ -8,40 +8,17 @@ use crate::{
     Assignment,
     bytes64::Base64Bytes,
     command::{
-        AddNode, ClusterConfig, Command, CommandOutput, LeaveReason, Operation, Refusal, RemoveNode,
-        SetPartitions, UpdatePartition,
+        Command, CommandOutput, LeaveReason, Operation, Refusal, RemoveNode, SetPartitions, UpdatePartition,
     },
     event::{ChangeReason, Event, RejoinKind, Trigger},
+    fixtures::{add, add_as, config, create, id, init, node, rebalance},
     hooks::{EventBus, StreamItem},
-    name::{NodeId, PartitionId},
-    node::{Member, Node, STATUS_ACTIVE},
+    name::PartitionId,
     placement::{MAX_PARTITIONS, MAX_PLACEMENTS},
 };
 
-fn id(number: u32) -> NodeId {
-    format!("node-{number}").parse().unwrap()
-}
-
-fn add(number: u32, raft_id: u64, incarnation: u64) -> Operation {
-    let node = Node {
-        id: id(number),
-        ip: format!(":{}", 8080 + number),
-        port: 0,
-        name: format!("Server-{number}"),
-        status: STATUS_ACTIVE.to_owned(),
-        services: BTreeMap::new(),
-        advertise_addr: None,
-    };
-    let member = Member { node, raft_id, raft_addr: format!("127.0.0.1:{}", 10_000 + number) };
-    Operation::AddNode(AddNode { member, incarnation: Some(incarnation), last_seen: None })
-}
-
-fn remove(number: u32) -> Operation {
+fn remove(number: u64) -> Operation {
     Operation::RemoveNode(RemoveNode::new(id(number), LeaveReason::HealthCheckFailure))
-}
-
-fn rebalance() -> Operation {
-    Operation::RebalancePartitions(SetPartitions::default())
 }
 
 /// A state, its log position, and a clock that moves a second per command.
@@ -52,23 +29,18 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn of(members: u32, partitions: u32) -> Self {
+    fn of(members: u64, partitions: u32) -> Self {
         let mut cluster = Self::default();
-        let config = ClusterConfig {
-            cluster_name: "c".to_owned(),
-            partition_count: partitions,
-            replication_factor: 3,
-        };
-        cluster.done(Operation::InitCluster(config));
+        cluster.done(init(partitions, 3));
         for number in 1..=members {
-            cluster.done(add(number, u64::from(number), 1));
+            cluster.done(add(number));
         }
         cluster
     }
 
-    fn with_partitions(members: u32) -> Self {
+    fn with_partitions(members: u64) -> Self {
         let mut cluster = Self::of(members, 16);
-        cluster.done(Operation::CreatePartitions(SetPartitions::default()));
+        cluster.done(create());
         cluster
     }
 
@@ -111,20 +83,19 @@ fn kinds(events: &[Event]) -> Vec<&'static str> {
 #[test]
 fn the_first_member_is_the_bootstrap() {
     let mut cluster = Cluster::of(0, 16);
-    let first = cluster.done(add(1, 1, 1));
+    let first = cluster.done(add(1));
     assert!(matches!(&first[..], [Event::NodeJoin(join)] if join.is_bootstrap && join.cluster_size == 1));
-    let second = cluster.done(add(2, 2, 1));
+    let second = cluster.done(add(2));
     assert!(matches!(&second[..], [Event::NodeJoin(join)] if !join.is_bootstrap && join.cluster_size == 2));
 }
 
 #[test]
 fn partitions_wait_for_enough_members() {
     let mut cluster = Cluster::of(2, 16);
-    let create = || Operation::CreatePartitions(SetPartitions::default());
     let refused = cluster.apply(create()).0.unwrap_err();
     assert_eq!(refused.to_string(), "not enough nodes (2) for replication factor (3)");
     assert_eq!(cluster.apply(rebalance()).0.unwrap_err().to_string(), "partition map not initialized");
-    cluster.done(add(3, 3, 1));
+    cluster.done(add(3));
     assert_eq!(cluster.done(create()), [], "what did not exist before did not change");
     assert_eq!(**cluster.state.assignment().unwrap(), cluster.expected());
     assert_eq!(cluster.apply(create()).0, Err(Refusal::PartitionsExist));
@@ -133,7 +104,7 @@ fn partitions_wait_for_enough_members() {
 #[test]
 fn a_join_event_precedes_its_rebalance() {
     let mut cluster = Cluster::with_partitions(3);
-    let mut events = cluster.done(add(4, 4, 1));
+    let mut events = cluster.done(add(4));
     assert_eq!(cluster.state.rebalance_due().map(|due| due.trigger), Some(Trigger::NodeJoin));
     events.extend(cluster.done(rebalance()));
     assert_eq!(kinds(&events), ["join", "start", "change", "complete"]);
@@ -167,7 +138,7 @@ fn a_leave_shrinks_the_replicas_rather_than_failing() {
 fn a_removed_node_that_returns_gets_its_data_again_even_before_a_rebalance() {
     let mut cluster = Cluster::with_partitions(4);
     cluster.done(remove(2));
-    let mut events = cluster.done(add(2, 2, 2));
+    let mut events = cluster.done(add_as(node(2), 2, 2));
     events.extend(cluster.done(rebalance()));
     assert_eq!(kinds(&events), ["rejoin", "start", "change", "complete"]);
     let Event::NodeRejoin(rejoin) = &events[0] else { panic!("not a rejoin") };
@@ -194,7 +165,7 @@ fn a_silent_node_was_away_since_it_last_answered() {
     (0..15).for_each(|_| drop(cluster.done(rebalance())));
     let silent = RemoveNode::new(id(2), LeaveReason::HealthCheckFailure);
     cluster.done(Operation::RemoveNode(RemoveNode { last_seen: Some(answered), ..silent }));
-    let events = cluster.done(add(2, 2, 2));
+    let events = cluster.done(add_as(node(2), 2, 2));
     let Event::NodeRejoin(rejoin) = &events[0] else { panic!("not a rejoin") };
     assert_eq!((rejoin.last_seen_at, rejoin.offline), (answered, Duration::from_secs(17)));
 }
@@ -203,13 +174,13 @@ fn a_silent_node_was_away_since_it_last_answered() {
 fn a_restart_keeps_the_data_and_a_replacement_does_not() {
     let mut cluster = Cluster::with_partitions(3);
     let version = cluster.state.topology_version();
-    assert_eq!(cluster.done(add(2, 2, 1)), [], "the same start again is a repeated request");
-    let mut events = cluster.done(add(2, 2, 2));
+    assert_eq!(cluster.done(add(2)), [], "the same start again is a repeated request");
+    let mut events = cluster.done(add_as(node(2), 2, 2));
     assert!(matches!(&events[0], Event::NodeRejoin(rejoin) if rejoin.kind == RejoinKind::Restarted));
     events.extend(cluster.done(rebalance()));
     assert_eq!(kinds(&events), ["rejoin", "start", "complete"]);
     assert_eq!(cluster.state.topology_version(), version);
-    let mut events = cluster.done(add(2, 99, 3));
+    let mut events = cluster.done(add_as(node(2), 99, 3));
     assert!(matches!(&events[0], Event::NodeRejoin(rejoin) if rejoin.kind == RejoinKind::Replaced));
     events.extend(cluster.done(rebalance()));
     let to_2 = |event: &&Event| matches!(event, Event::PartitionChange(change) if change.copy_to.id == id(2));
@@ -219,7 +190,7 @@ fn a_restart_keeps_the_data_and_a_replacement_does_not() {
 #[test]
 fn a_removal_decided_before_a_restart_does_not_hit_the_restarted() {
     let mut cluster = Cluster::with_partitions(3);
-    cluster.done(add(2, 2, 2));
+    cluster.done(add_as(node(2), 2, 2));
     let late = RemoveNode { incarnation: Some(1), ..RemoveNode::new(id(2), LeaveReason::HealthCheckFailure) };
     assert_eq!(cluster.apply(Operation::RemoveNode(late)).0, Err(Refusal::Restarted(id(2))));
     assert_eq!(cluster.apply(remove(9)).0, Err(Refusal::UnknownNode(id(9))));
@@ -228,7 +199,7 @@ fn a_removal_decided_before_a_restart_does_not_hit_the_restarted() {
 #[test]
 fn a_plan_is_applied_exactly_or_refused() {
     let mut cluster = Cluster::with_partitions(3);
-    cluster.done(add(4, 4, 1));
+    cluster.done(add(4));
     let plan = cluster.state.plan_rebalance().unwrap();
     let planned = |version| {
         let set = SetPartitions { partitions: None, if_topology_version: Some(version) };
@@ -266,9 +237,9 @@ fn one_partition_may_be_patched_until_the_next_rebalance() {
 #[tokio::test]
 async fn a_hook_that_keeps_up_misses_nothing_when_the_largest_cluster_is_assigned_anew() {
     let mut cluster = Cluster::of(3, MAX_PARTITIONS);
-    cluster.done(Operation::CreatePartitions(SetPartitions::default()));
+    cluster.done(create());
     for number in 1..=3 {
-        cluster.done(add(3 + number, u64::from(3 + number), 1));
+        cluster.done(add(3 + number));
         cluster.done(remove(number));
     }
     let bus = EventBus::default();
@@ -278,17 +249,12 @@ async fn a_hook_that_keeps_up_misses_nothing_when_the_largest_cluster_is_assigne
     let expected = events.len();
     bus.publish(1, events);
     drop(bus);
-    let mut told = 0;
+    let mut received = 0;
     while let Some(next) = stream.next().await {
-        assert!(matches!(next, StreamItem::Notice(_)), "{next:?} after {told}");
-        told += 1;
+        assert!(matches!(next, StreamItem::Notice(_)), "{next:?} after {received}");
+        received += 1;
     }
-    assert_eq!(told, expected);
-    let config = |partition_count, replication_factor| ClusterConfig {
-        cluster_name: "c".to_owned(),
-        partition_count,
-        replication_factor,
-    };
+    assert_eq!(received, expected);
     assert!(config(768, 64).check().is_ok());
     assert!(config(MAX_PARTITIONS, 4).check().unwrap_err().contains("more than 49152"));
 }
@@ -296,12 +262,8 @@ async fn a_hook_that_keeps_up_misses_nothing_when_the_largest_cluster_is_assigne
 #[test]
 fn the_cluster_configuration_is_immutable() {
     let mut cluster = Cluster::of(1, 16);
-    let config = |partition_count| {
-        let cluster_name = "c".to_owned();
-        Operation::InitCluster(ClusterConfig { cluster_name, partition_count, replication_factor: 3 })
-    };
-    cluster.done(config(16));
-    assert_eq!(cluster.apply(config(32)).0, Err(Refusal::OtherCluster("c".to_owned())));
+    cluster.done(init(16, 3));
+    assert_eq!(cluster.apply(init(32, 3)).0, Err(Refusal::OtherCluster("c".to_owned())));
 }
 
 #[test]
@@ -328,9 +290,9 @@ fn operations() -> impl Strategy<Value = Operation> {
     let key = || proptest::sample::select(vec!["", "a", "b", "../c", "d/e"]).prop_map(str::to_owned);
     let lease = || proptest::sample::select(vec!["l1", "l2", "l3"]).prop_map(str::to_owned);
     prop_oneof![
-        (1_u32..7, 1_u64..4, 1_u64..4).prop_map(|(number, raft, start)| add(number, raft, start)),
-        (1_u32..7).prop_map(remove),
-        Just(Operation::CreatePartitions(SetPartitions::default())),
+        (1_u64..7, 1_u64..4, 1_u64..4).prop_map(|(number, raft, start)| add_as(node(number), raft, start)),
+        (1_u64..7).prop_map(remove),
+        Just(create()),
         Just(rebalance()),
         (0_u32..20, proptest::option::of(1_u32..7), proptest::collection::vec(1_u32..7, 0..3)).prop_map(
             |(partition, primary, replicas)| Operation::UpdatePartition(UpdatePartition {

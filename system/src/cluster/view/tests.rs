@@ -5,31 +5,22 @@ use jiff::Timestamp;
 use super::{Cluster, ClusterBody, KeyLocation, NodesPage, PartitionStats, Readiness, Show};
 use crate::{
     bytes64::Base64Bytes,
-    command::{AddNode, ClusterConfig, Command, Operation, SetPartitions},
-    node::{Member, Node, STATUS_ACTIVE},
+    command::{Command, Operation},
+    fixtures::{add_as, create, init, node},
+    node::Node,
     state::State,
 };
 
-fn state(members: u32, partition_count: u32) -> State {
+fn state(members: u64, partition_count: u32) -> State {
     let mut state = State::default();
-    let config = ClusterConfig { cluster_name: "c".to_owned(), partition_count, replication_factor: 3 };
-    let node = |number: u32| Node {
-        id: format!("node-{number}").parse().unwrap(),
-        ip: format!(":{}", 8079 + number),
-        port: 0,
-        name: format!("Server-{number}"),
-        status: STATUS_ACTIVE.to_owned(),
-        services: BTreeMap::from([("kv".to_owned(), format!(":{}", 9079 + number))]),
-        advertise_addr: None,
-    };
     let add = |number| {
-        let member = Member { node: node(number), raft_id: u64::from(number), raft_addr: ":1".to_owned() };
-        Operation::AddNode(AddNode { member, incarnation: Some(1), last_seen: None })
+        let services = BTreeMap::from([("kv".to_owned(), format!(":{}", 9079 + number))]);
+        add_as(Node { services, ..node(number) }, number, 1)
     };
-    let mut operations = vec![Operation::InitCluster(config)];
+    let mut operations = vec![init(partition_count, 3)];
     operations.extend((1..=members).map(add));
     if members >= 3 {
-        operations.push(Operation::CreatePartitions(SetPartitions::default()));
+        operations.push(create());
     }
     let value = Base64Bytes(b"{}".to_vec().into());
     operations.push(Operation::SetCustomData { key: "flags".to_owned(), value });
