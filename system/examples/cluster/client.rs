@@ -40,12 +40,6 @@ pub(crate) struct Load {
     pause_ms: u64,
 }
 
-#[derive(Debug, clap::Args)]
-pub(crate) struct Verify {
-    #[command(flatten)]
-    common: Common,
-}
-
 #[derive(Debug, Deserialize)]
 struct Member {
     id: String,
@@ -106,12 +100,6 @@ impl Map {
     }
 }
 
-enum WriteResult {
-    Acknowledged,
-    /// Too few nodes stored the write, or its outcome is unknown.
-    Unacknowledged(String),
-}
-
 #[derive(Clone)]
 struct Client {
     mode: Mode,
@@ -136,7 +124,7 @@ impl Client {
     }
 
     /// The stores to try for a key. In server-side mode, any store will do.
-    async fn stores(&self, map: &Map, key: &str, turn: usize) -> Vec<String> {
+    fn stores(&self, map: &Map, key: &str, turn: usize) -> Vec<String> {
         if self.mode != Mode::ServerSide {
             return map.stores_of(key);
         }
@@ -146,39 +134,30 @@ impl Client {
         stores
     }
 
+    fn custom_data_url(&self, key: &str, turn: usize) -> String {
+        format!("http://{}/custom-data/{}", self.servers[turn % self.servers.len()], escape(key))
+    }
+
+    /// Writes a key. The error says why the write is not acknowledged.
     async fn write(
         &self,
         map: &Map,
         (key, value): (&str, &str),
         turn: usize,
         background: &mut JoinSet<bool>,
-    ) -> WriteResult {
-        if self.mode == Mode::CustomData {
-            let server = &self.servers[turn % self.servers.len()];
-            let url = format!("http://{server}/custom-data/{}", escape(key));
-            let (status, _) = self.http.ask(http::Method::PUT, &url, value.to_owned()).await;
-            return if status == 200 {
-                WriteResult::Acknowledged
-            } else {
-                WriteResult::Unacknowledged(format!("status {status}"))
-            };
-        }
+    ) -> Result<(), String> {
         let version = now();
         let body = json!({ "key": key, "value": value, "version": version });
-        let stores = self.stores(map, key, turn).await;
+        let stores = self.stores(map, key, turn);
         match self.mode {
             Mode::ServerSide => {
-                let Some(store) = stores.first() else {
-                    return WriteResult::Unacknowledged("no map".to_owned());
-                };
+                let store = stores.first().ok_or("no map")?;
                 let url = format!("{store}/kv/set");
                 let (status, answer) = self.http.ask(http::Method::POST, &url, body.to_string()).await;
                 let answer: Value = serde_json::from_slice(&answer).unwrap_or_default();
                 match (status, answer["warning"].as_str()) {
-                    (200, None | Some("written_to_replica")) => WriteResult::Acknowledged,
-                    (status, warning) => {
-                        WriteResult::Unacknowledged(format!("status {status} {}", warning.unwrap_or("")))
-                    }
+                    (200, None | Some("written_to_replica")) => Ok(()),
+                    (status, warning) => Err(format!("status {status} {}", warning.unwrap_or(""))),
                 }
             }
             Mode::SyncReplication => {
@@ -189,11 +168,7 @@ impl Client {
                     async move { http.post(&url, body).await }
                 });
                 let stored = join_all(sent).await.into_iter().filter(|stored| *stored).count();
-                if stored >= wanted {
-                    WriteResult::Acknowledged
-                } else {
-                    WriteResult::Unacknowledged(format!("quorum not reached: {stored}/{wanted}"))
-                }
+                if stored >= wanted { Ok(()) } else { Err(format!("quorum not reached: {stored}/{wanted}")) }
             }
             Mode::AsyncReplication => {
                 for (at, store) in stores.iter().enumerate() {
@@ -204,22 +179,25 @@ impl Client {
                         let (client, key, url) = (self.clone(), key.to_owned(), other.1.clone());
                         background.spawn(copy(client, key, url, body.clone()));
                     }
-                    return WriteResult::Acknowledged;
+                    return Ok(());
                 }
-                WriteResult::Unacknowledged("no node stored it".to_owned())
+                Err("no node stored it".to_owned())
             }
-            Mode::CustomData => WriteResult::Unacknowledged("not a store".to_owned()),
+            Mode::CustomData => {
+                let url = self.custom_data_url(key, turn);
+                let (status, _) = self.http.ask(http::Method::PUT, &url, value.to_owned()).await;
+                if status == 200 { Ok(()) } else { Err(format!("status {status}")) }
+            }
         }
     }
 
     /// Reads a key from the first store that has it.
     async fn read(&self, map: &Map, key: &str, turn: usize) -> Option<String> {
         if self.mode == Mode::CustomData {
-            let server = &self.servers[turn % self.servers.len()];
-            let (status, body) = self.http.get(&format!("http://{server}/custom-data/{}", escape(key))).await;
+            let (status, body) = self.http.get(&self.custom_data_url(key, turn)).await;
             return (status == 200).then(|| String::from_utf8_lossy(&body).into_owned());
         }
-        for store in self.stores(map, key, turn).await {
+        for store in self.stores(map, key, turn) {
             let (status, body) = self.http.get(&format!("{store}/kv/get?key={}", escape(key))).await;
             if status == 200 {
                 let body: Value = serde_json::from_slice(&body).ok()?;
@@ -255,11 +233,11 @@ pub(crate) async fn load(mode: Mode, load: &Load) -> Result<(), Box<dyn Error>> 
     for number in 1..=load.keys {
         let (key, value) = (format!("user:{number}"), format!("User-{number}"));
         match client.write(&map, (&key, &value), number as usize, &mut background).await {
-            WriteResult::Acknowledged => {
+            Ok(()) => {
                 writeln!(noted, "{key} {value}")?;
                 acknowledged += 1;
             }
-            WriteResult::Unacknowledged(reason) => {
+            Err(reason) => {
                 tracing::info!(key, reason, "not acknowledged");
                 map = client.map().await;
             }
@@ -276,9 +254,9 @@ pub(crate) async fn load(mode: Mode, load: &Load) -> Result<(), Box<dyn Error>> 
     Ok(())
 }
 
-pub(crate) async fn verify(mode: Mode, verify: &Verify) -> Result<(), Box<dyn Error>> {
-    let client = Client::new(mode, &verify.common);
-    let text = fs::read_to_string(&verify.common.acknowledged)?;
+pub(crate) async fn verify(mode: Mode, common: &Common) -> Result<(), Box<dyn Error>> {
+    let client = Client::new(mode, common);
+    let text = fs::read_to_string(&common.acknowledged)?;
     let wanted: Vec<_> = text.lines().filter_map(|line| line.split_once(' ')).collect();
     if wanted.is_empty() {
         return Err("nothing was acknowledged: there is nothing to verify".into());

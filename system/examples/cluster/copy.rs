@@ -40,6 +40,8 @@ pub(crate) struct Copier {
     pub(crate) store: Arc<Store>,
     pub(crate) http: Http,
     pub(crate) runtime: Handle,
+    /// Set once the node has started, because the hooks are created first.
+    pub(crate) kit: Arc<OnceLock<ClusterKit>>,
 }
 
 impl Copier {
@@ -108,40 +110,33 @@ impl Copier {
     }
 }
 
-/// The hooks of a node that has a [`Copier`].
-pub(crate) struct CopyHooks {
-    pub(crate) copier: Arc<Copier>,
-    /// Set once the node has started, because the hooks are created first.
-    pub(crate) kit: Arc<OnceLock<ClusterKit>>,
-}
-
-impl Hooks for CopyHooks {
+impl Hooks for Copier {
     fn partition_change(&self, change: &PartitionChange) {
-        if change.copy_to.id.as_str() != self.copier.me || change.already_holder {
+        if change.copy_to.id.as_str() != self.me || change.already_holder {
             return;
         }
         let pull_all = async {
             for source in &change.copy_from {
-                self.copier.pull(change.partition, source).await;
+                self.pull(change.partition, source).await;
             }
             // The previous holder is gone, and may not have finished its own copy. Pull from all members.
             if change.copy_from.is_empty() {
-                for source in self.copier.others(self.kit.wait()) {
-                    self.copier.pull(change.partition, &source).await;
+                for source in self.others(self.kit.wait()) {
+                    self.pull(change.partition, &source).await;
                 }
             }
         };
-        self.copier.runtime.block_on(pull_all);
+        self.runtime.block_on(pull_all);
     }
 
     fn node_rejoin(&self, rejoin: &NodeRejoin) {
-        if rejoin.node.id.as_str() != self.copier.me {
+        if rejoin.node.id.as_str() != self.me {
             return;
         }
         let kit = self.kit.wait();
         match rejoin.kind {
-            RejoinKind::Restarted => self.copier.runtime.block_on(self.copier.catch_up(kit)),
-            RejoinKind::Returned => self.copier.runtime.block_on(self.copier.push_all(kit)),
+            RejoinKind::Restarted => self.runtime.block_on(self.catch_up(kit)),
+            RejoinKind::Returned => self.runtime.block_on(self.push_all(kit)),
             // The disk is empty. Partition-change events will say what to copy.
             RejoinKind::Replaced => {}
         }

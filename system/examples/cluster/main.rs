@@ -50,7 +50,7 @@ enum Action {
     /// Write keys and record those that were acknowledged
     Load(client::Load),
     /// Read back the recorded keys
-    Verify(client::Verify),
+    Verify(Common),
 }
 
 /// Options shared by `load` and `verify`.
@@ -76,7 +76,7 @@ async fn main() -> ExitCode {
     let done = match args.action {
         Action::Serve => serve::run(args.mode).await,
         Action::Load(load) => client::load(args.mode, &load).await,
-        Action::Verify(verify) => client::verify(args.mode, &verify).await,
+        Action::Verify(common) => client::verify(args.mode, &common).await,
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,

@@ -19,7 +19,7 @@ use axum::{
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use http::StatusCode;
 use queuebench_system::cluster::{ClusterKit, Node, PartitionRole};
-use serde::Deserialize;
+use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
 use crate::{
@@ -37,6 +37,9 @@ pub(crate) struct Shared {
 }
 
 type Parameters = Query<HashMap<String, String>>;
+
+/// An error response with a plain-text body.
+type Rejection = (StatusCode, String);
 
 #[derive(Debug, Deserialize)]
 struct Set {
@@ -61,8 +64,16 @@ pub(crate) fn router(shared: Shared) -> Router {
         .with_state(shared)
 }
 
-fn refuse(status: StatusCode, text: impl Into<String>) -> Response {
-    (status, text.into()).into_response()
+fn refuse(status: StatusCode, text: impl Into<String>) -> Rejection {
+    (status, text.into())
+}
+
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Rejection> {
+    serde_json::from_slice(body).map_err(|error| refuse(StatusCode::BAD_REQUEST, error.to_string()))
+}
+
+fn required<'a>(asked: &'a HashMap<String, String>, name: &str) -> Result<&'a String, Rejection> {
+    asked.get(name).ok_or_else(|| refuse(StatusCode::BAD_REQUEST, format!("{name} required")))
 }
 
 fn role_text(role: Option<PartitionRole>) -> &'static str {
@@ -82,42 +93,25 @@ impl Shared {
         Some((responsibility.role, others.filter_map(address).collect()))
     }
 
-    fn put(&self, key: &str, record: &Record) -> Result<(), Box<Response>> {
-        let failed =
-            |error: std::io::Error| Box::new(refuse(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()));
-        self.store.put(key, record).map_err(failed)
+    fn put(&self, key: &str, record: &Record) -> Result<(), Rejection> {
+        self.store
+            .put(key, record)
+            .map_err(|error| refuse(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
     }
 
     /// Sends a record to `others` and returns true on the first success. The rest continue in the background.
     async fn replicate(&self, key: &str, record: &Record, others: &[String]) -> bool {
         let body = Bytes::from(json!(BTreeMap::from([(key, record)])).to_string());
-        let (results, mut first) = tokio::sync::mpsc::channel(others.len().max(1));
-        for other in others {
-            let (http, url, body, results) =
-                (self.http.clone(), format!("{other}/kv/merge"), body.clone(), results.clone());
-            tokio::spawn(async move {
-                let stored = http.ask(http::Method::POST, &url, body).await.0 == 200;
-                // The receiver is dropped after the first success.
-                let _ = results.send(stored).await;
-            });
-        }
-        drop(results);
-        while let Some(stored) = first.recv().await {
-            if stored {
-                return true;
-            }
-        }
-        false
+        let send = |other: &String| {
+            let (http, url, body) = (self.http.clone(), format!("{other}/kv/merge"), body.clone());
+            tokio::spawn(async move { http.ask(http::Method::POST, &url, body).await.0 == 200 })
+        };
+        let sent: FuturesUnordered<_> = others.iter().map(send).collect();
+        sent.any(|stored| std::future::ready(stored.unwrap_or(false))).await
     }
 
-    /// Writes or deletes according to the mode. `Err` holds the error response.
-    async fn write(
-        &self,
-        key: &str,
-        record: Record,
-        internal: bool,
-        done: &str,
-    ) -> Result<Value, Box<Response>> {
+    /// Writes or deletes according to the mode.
+    async fn write(&self, key: &str, record: Record, internal: bool, done: &str) -> Result<Value, Rejection> {
         let id = self.kit.node_id();
         if self.mode != Mode::ServerSide {
             self.put(key, &record)?;
@@ -129,7 +123,7 @@ impl Shared {
             return Ok(json!({ "status": done, "role": role_text(role), "node": id }));
         }
         let Some((role, others)) = self.holders(key) else {
-            return Err(Box::new(refuse(StatusCode::SERVICE_UNAVAILABLE, "no partitions available")));
+            return Err(refuse(StatusCode::SERVICE_UNAVAILABLE, "no partitions available"));
         };
         if role.is_none() {
             let path = if record.value.is_some() { "set" } else { "delete" };
@@ -146,7 +140,7 @@ impl Shared {
                     });
                 }
             }
-            return Err(Box::new(refuse(StatusCode::SERVICE_UNAVAILABLE, "all nodes unavailable")));
+            return Err(refuse(StatusCode::SERVICE_UNAVAILABLE, "all nodes unavailable"));
         }
         self.put(key, &record)?;
         let replicated = self.replicate(key, &record, &others).await;
@@ -160,39 +154,30 @@ impl Shared {
     }
 }
 
-async fn set(State(shared): State<Shared>, body: Bytes) -> Response {
-    let set: Set = match serde_json::from_slice(&body) {
-        Ok(set) => set,
-        Err(error) => return refuse(StatusCode::BAD_REQUEST, error.to_string()),
-    };
+async fn set(State(shared): State<Shared>, body: Bytes) -> Result<Json<Value>, Rejection> {
+    let set: Set = parse(&body)?;
     let record = Record { version: set.version.unwrap_or_else(now), value: Some(set.value) };
-    shared
-        .write(&set.key, record, set.replicate, "ok")
-        .await
-        .map_or_else(|answer| *answer, |done| Json(done).into_response())
+    shared.write(&set.key, record, set.replicate, "ok").await.map(Json)
 }
 
-async fn delete(State(shared): State<Shared>, Query(asked): Parameters) -> Response {
-    let Some(key) = asked.get("key") else { return refuse(StatusCode::BAD_REQUEST, "key required") };
-    let record = Record { version: now(), value: None };
-    shared
-        .write(key, record, false, "deleted")
-        .await
-        .map_or_else(|answer| *answer, |done| Json(done).into_response())
+async fn delete(State(shared): State<Shared>, Query(asked): Parameters) -> Result<Json<Value>, Rejection> {
+    let key = required(&asked, "key")?;
+    shared.write(key, Record { version: now(), value: None }, false, "deleted").await.map(Json)
 }
 
-async fn read(State(shared): State<Shared>, Query(asked): Parameters) -> Response {
-    let Some(key) = asked.get("key") else { return refuse(StatusCode::BAD_REQUEST, "key required") };
+async fn read(State(shared): State<Shared>, Query(asked): Parameters) -> Result<Response, Rejection> {
+    let key = required(&asked, "key")?;
+    let not_found = || refuse(StatusCode::NOT_FOUND, "key not found");
     let found = shared.store.get(key);
     let server_side = shared.mode == Mode::ServerSide;
     if let Some(record) = &found {
-        let Some(value) = &record.value else { return refuse(StatusCode::NOT_FOUND, "key not found") };
+        let value = record.value.as_ref().ok_or_else(not_found)?;
         let mut answer = json!({ "key": key, "value": value });
         if server_side {
             answer["role"] = json!(role_text(shared.holders(key).and_then(|(role, _)| role)));
             answer["node"] = json!(shared.kit.node_id());
         }
-        return Json(answer).into_response();
+        return Ok(Json(answer).into_response());
     }
     // Another node holds the key, or it is not copied yet. A forwarded read is not forwarded again.
     if server_side && !asked.contains_key("local") {
@@ -205,11 +190,11 @@ async fn read(State(shared): State<Shared>, Query(asked): Parameters) -> Respons
         let mut asked: FuturesUnordered<_> = others.iter().map(ask).collect();
         while let Some((status, body)) = asked.next().await {
             if status == 200 {
-                return ([(http::header::CONTENT_TYPE, "application/json")], body).into_response();
+                return Ok(([(http::header::CONTENT_TYPE, "application/json")], body).into_response());
             }
         }
     }
-    refuse(StatusCode::NOT_FOUND, "key not found")
+    Err(not_found())
 }
 
 async fn stats(State(shared): State<Shared>) -> Json<Value> {
@@ -232,10 +217,8 @@ async fn stats(State(shared): State<Shared>) -> Json<Value> {
     Json(json!({ "node_id": id, "keys": keys, "mode": mode }))
 }
 
-async fn migrate(State(shared): State<Shared>, Query(asked): Parameters) -> Response {
-    let Some(partition) = asked.get("partition") else {
-        return refuse(StatusCode::BAD_REQUEST, "partition required");
-    };
+async fn migrate(State(shared): State<Shared>, Query(asked): Parameters) -> Result<Json<Value>, Rejection> {
+    let partition = required(&asked, "partition")?;
     let topology = shared.kit.snapshot();
     let fits = |key: &str| {
         topology.locate(key.as_bytes()).is_some_and(|found| found.partition().to_string() == *partition)
@@ -244,22 +227,16 @@ async fn migrate(State(shared): State<Shared>, Query(asked): Parameters) -> Resp
     let keys: BTreeMap<_, _> =
         records.iter().filter_map(|(key, record)| record.value.as_ref().map(|value| (key, value))).collect();
     let count = keys.len();
-    Json(json!({ "partition_id": partition, "keys": keys, "count": count, "records": records }))
-        .into_response()
+    Ok(Json(json!({ "partition_id": partition, "keys": keys, "count": count, "records": records })))
 }
 
 /// Merges versioned records from another node.
-async fn merge(State(shared): State<Shared>, body: Bytes) -> Response {
-    let records: BTreeMap<String, Record> = match serde_json::from_slice(&body) {
-        Ok(records) => records,
-        Err(error) => return refuse(StatusCode::BAD_REQUEST, error.to_string()),
-    };
+async fn merge(State(shared): State<Shared>, body: Bytes) -> Result<Json<Value>, Rejection> {
+    let records: BTreeMap<String, Record> = parse(&body)?;
     for (key, record) in &records {
-        if let Err(answer) = shared.put(key, record) {
-            return *answer;
-        }
+        shared.put(key, record)?;
     }
-    Json(json!({ "status": "ok", "count": records.len() })).into_response()
+    Ok(Json(json!({ "status": "ok", "count": records.len() })))
 }
 
 async fn partitions(State(shared): State<Shared>) -> Json<Value> {

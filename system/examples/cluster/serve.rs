@@ -17,7 +17,7 @@ use tokio::{
 
 use crate::{
     Mode,
-    copy::{Copier, CopyHooks},
+    copy::Copier,
     http::Http,
     route::{self, Shared},
     store::Store,
@@ -69,12 +69,6 @@ pub(crate) async fn run(mode: Mode) -> Result<(), Box<dyn Error>> {
     let store = Arc::new(Store::open(&settings.data_dir)?);
     let http = Http::new();
     let kit: Arc<OnceLock<ClusterKit>> = Arc::default();
-    let copier = Arc::new(Copier {
-        me: settings.node_id.clone(),
-        store: store.clone(),
-        http: http.clone(),
-        runtime: Handle::current(),
-    });
     // Bind the port before publishing it to the cluster.
     let listener = TcpListener::bind(("127.0.0.1", settings.kv_port)).await?;
     let mut builder = ClusterKit::builder(&settings.node_id, format!(":{}", settings.http_port))
@@ -84,7 +78,8 @@ pub(crate) async fn run(mode: Mode) -> Result<(), Box<dyn Error>> {
         .replication_factor(settings.replication_factor)
         .health_check(HEALTH);
     if mode != Mode::CustomData {
-        let hooks = CopyHooks { copier, kit: kit.clone() };
+        let (me, runtime) = (settings.node_id.clone(), Handle::current());
+        let hooks = Copier { me, store: store.clone(), http: http.clone(), runtime, kit: kit.clone() };
         builder = builder.service("kv", format!(":{}", settings.kv_port)).hooks(Arc::new(hooks));
     }
     if let Some(join) = &settings.join {
@@ -108,7 +103,7 @@ pub(crate) async fn run(mode: Mode) -> Result<(), Box<dyn Error>> {
 }
 
 /// Runs the custom-data example: the bootstrap node sets the values, and every node reads them.
-async fn custom_data(kit: ClusterKit, mode: Mode, begins: bool) {
+async fn custom_data(kit: ClusterKit, mode: Mode, bootstraps: bool) {
     if mode != Mode::CustomData {
         return;
     }
@@ -118,7 +113,7 @@ async fn custom_data(kit: ClusterKit, mode: Mode, begins: bool) {
         ("global_counter", r#"{"value":42}"#),
     ];
     let patience = Duration::from_secs(60);
-    if begins && kit.wait_for_partitions(patience).await.is_ok() {
+    if bootstraps && kit.wait_for_partitions(patience).await.is_ok() {
         for (key, value) in values {
             // A restarted node must not overwrite newer values.
             if kit.custom_data(key).is_ok() {
