@@ -3,7 +3,9 @@
 use queuebench_system::cluster::{ClusterKit, Options};
 use serde_json::{Value, json};
 
-use crate::support::{PATIENCE, ask, eventually, get, options, start, status_of, stop_all, three, until};
+use crate::support::{
+    PATIENCE, alone, ask, eventually, get, options, start, status_of, stop_all, three, until,
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nodes_show_the_same_cluster() {
@@ -34,11 +36,11 @@ async fn three_nodes_show_the_same_cluster() {
         loop {
             let (_, leader) = ask(node, "GET", "/consensus/leader", "", "").await;
             let leader: Value = serde_json::from_str(&leader).unwrap_or_default();
-            let told = leader["leader_id"].is_string()
+            let agrees = leader["leader_id"].is_string()
                 && leader["leader_id"] == get(node, "/consensus/stats").await["leader"]
                 && !leader["elected_at"].as_str().unwrap().starts_with("0001")
                 && get(node, "/health/detailed").await["healthy"] == true;
-            if told {
+            if agrees {
                 break;
             }
             assert!(began.elapsed() < PATIENCE, "{leader}");
@@ -172,8 +174,7 @@ async fn followers_send_joins_and_removals_to_the_leader() {
 #[tokio::test(flavor = "multi_thread")]
 async fn without_the_secret_nobody_joins_or_changes_anything() {
     let directory = tempfile::tempdir().unwrap();
-    let secret = Options { shared_secret: Some("s3cret".to_owned()), ..options(1, directory.path(), &[]) };
-    let secret = Options { replication_factor: 1, ..secret };
+    let secret = Options { shared_secret: Some("s3cret".to_owned()), ..alone(directory.path()) };
     let kit = ClusterKit::start(secret).await.unwrap();
     until("a cluster of one", || kit.topology().partition_count() > 0).await;
     for (method, path) in [

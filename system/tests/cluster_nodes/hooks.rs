@@ -8,12 +8,12 @@ use std::{
 
 use parking_lot::Mutex;
 use queuebench_system::cluster::{
-    Builder, ChangeError, ClusterKit, Event, Hooks, Options, PartitionRole, QueryError, Refusal,
-    event::LeaseEnd, hooks::StreamItem,
+    Builder, ChangeError, ClusterKit, Event, Hooks, PartitionRole, QueryError, Refusal, event::LeaseEnd,
+    hooks::StreamItem,
 };
 use serde_json::Value;
 
-use crate::support::{PATIENCE, agreed, options, start, start_again, stop_all, three, until};
+use crate::support::{PATIENCE, agreed, alone, start, start_again, stop_all, three, until};
 
 /// Notes the kind of every event.
 struct Kinds(mpsc::Sender<&'static str>);
@@ -69,10 +69,6 @@ async fn every_hook_is_called_on_every_node() {
     until("its return on itself", || own.try_iter().any(|kind| kind == "rejoin")).await;
     fourth.stop().await;
     stop_all(&nodes).await;
-}
-
-fn alone(directory: &std::path::Path) -> Options {
-    Options { replication_factor: 1, ..options(1, directory, &[]) }
 }
 
 #[tokio::test(flavor = "multi_thread")]

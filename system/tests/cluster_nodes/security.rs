@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use crate::common::certificates::certificates;
-use crate::support::{ask_at, ask_on, options, status_of, stop_all, until};
+use crate::support::{alone, ask_at, ask_on, options, status_of, stop_all, until};
 
 /// A client that trusts the authority, with a member's certificate or without.
 pub(crate) fn connector(tls: &TlsOptions, certified: bool) -> TlsConnector {
@@ -108,7 +108,7 @@ async fn data_is_for_its_owner_alone() {
         }
     }
     let directory = tempfile::tempdir().unwrap();
-    let alone = Options { replication_factor: 1, ..options(1, directory.path(), &[]) };
+    let alone = alone(directory.path());
     let data = alone.data_dir.clone();
     let kit = ClusterKit::start(alone.clone()).await.unwrap();
     until("a cluster of one", || kit.topology().partition_count() > 0).await;

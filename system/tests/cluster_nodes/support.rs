@@ -35,6 +35,11 @@ pub(crate) fn options(number: u32, directory: &Path, known: &[&ClusterKit]) -> O
     }
 }
 
+/// Options for a cluster of one node.
+pub(crate) fn alone(directory: &Path) -> Options {
+    Options { replication_factor: 1, ..options(1, directory, &[]) }
+}
+
 pub(crate) async fn start(number: u32, directory: &Path, known: &[&ClusterKit]) -> ClusterKit {
     ClusterKit::start(options(number, directory, known)).await.unwrap()
 }

@@ -7,8 +7,8 @@ use std::{
 };
 
 use queuebench_system::cluster::{
-    Applied, Command, NodeId, Operation,
-    command::LeaveReason,
+    Applied, Command, CommandOutput, NodeId, Operation,
+    command::{ClusterConfig, LeaveReason},
     health::{FailureDetector, Report, VerdictInput},
     reconcile::{Action, LeaderView, next_action},
 };
@@ -46,7 +46,7 @@ struct Join {
 pub(crate) struct Leadership {
     pub(crate) node: usize,
     pub(crate) term: u64,
-    pub(crate) judge: FailureDetector,
+    pub(crate) detector: FailureDetector,
     quorum_at: u64,
     pending: VecDeque<Pending>,
     joins: Vec<Join>,
@@ -60,37 +60,32 @@ impl Leadership {
 
 impl World {
     /// Starts the first node's cluster: its vote and the cluster's name are the first two entries.
-    pub(crate) fn bootstrap(&mut self, config: queuebench_system::cluster::command::ClusterConfig) {
+    pub(crate) fn bootstrap(&mut self, config: ClusterConfig) {
         let first = self.add_node();
         self.commit(Entry::Voters([self.nodes[first].raft_id].into()), self.now);
-        let at = timestamp(self.now).unwrap();
+        let at = timestamp(self.now);
         self.commit(Entry::Command(Command::new(at, Operation::InitCluster(config))), self.now);
         self.nodes[first].received = self.log.len();
     }
 
     /// Commits what was proposed at a time.
-    fn commit(&mut self, entry: Entry, proposed: u64) -> Option<Applied> {
+    fn commit(&mut self, entry: Entry, proposed: u64) -> &Applied {
         let index = self.log.len() as u64 + 1;
         let applied = match &entry {
             Entry::Voters(voters) => {
                 self.voters.clone_from(voters);
-                None
+                Applied { outcome: Ok(CommandOutput::Done), events: Vec::new(), topology_changed: false }
             }
             Entry::Command(command) => {
                 let applied = self.oracle.apply(index, command);
                 self.note_removal(command, &applied);
                 self.leases.note(command, &applied, proposed);
-                Some(applied)
+                applied
             }
         };
         self.log.push(entry);
-        let nothing = Applied {
-            outcome: Ok(queuebench_system::cluster::CommandOutput::Done),
-            events: Vec::new(),
-            topology_changed: false,
-        };
-        self.outcomes.push(applied.clone().unwrap_or(nothing));
-        applied
+        self.outcomes.push(applied);
+        self.outcomes.last().unwrap()
     }
 
     fn note_removal(&mut self, command: &Command, applied: &Applied) {
@@ -144,7 +139,7 @@ impl World {
         self.leader = Some(Leadership {
             node,
             term: self.term,
-            judge: FailureDetector::new(HEALTH, self.elapsed()),
+            detector: FailureDetector::new(HEALTH, self.elapsed()),
             quorum_at: self.now,
             pending: VecDeque::new(),
             joins: Vec::new(),
@@ -189,15 +184,14 @@ impl World {
                 }
                 break;
             }
-            let accepted =
-                self.commit(pending.entry, pending.since).is_none_or(|applied| applied.outcome.is_ok());
+            let accepted = self.commit(pending.entry, pending.since).outcome.is_ok();
             if let Some(write) = pending.write {
                 self.writes[write].acknowledged = accepted;
             }
             batch += 1;
         }
         if batch > 0 {
-            let Some(leader) = self.leader.as_ref().map(|leader| leader.node) else { return };
+            let Some(leader) = self.leader_node() else { return };
             for node in 0..self.nodes.len() {
                 // Every up-to-date node gets the batch at once: at least a majority has everything.
                 let voter = self.voters.contains(&self.nodes[node].raft_id) || node == leader;
@@ -210,7 +204,7 @@ impl World {
 
     /// The leader's heartbeat: each voter that it reaches gets its missing entries.
     pub(crate) fn replicate(&mut self) {
-        let Some(leader) = self.leader.as_ref().map(|leader| leader.node) else { return };
+        let Some(leader) = self.leader_node() else { return };
         if !self.now.is_multiple_of(100) {
             return;
         }
@@ -246,7 +240,7 @@ impl World {
         let node = &mut self.nodes[leader.node];
         let at = match operation {
             Operation::LeaderStarted { term, .. } => {
-                let wall = timestamp(now).unwrap() + node.clock_error;
+                let wall = timestamp(now) + node.clock_error;
                 Some(node.clock.announce(term, wall, node.state.clock()))
             }
             _ => node.clock.now(leader.term, elapsed),
@@ -278,14 +272,18 @@ impl World {
     pub(crate) fn record_report(&mut self, report: Report) -> BTreeSet<NodeId> {
         let elapsed = self.elapsed();
         let Some(mut leader) = self.leader.take() else { return BTreeSet::new() };
-        leader.judge.record_report(report, elapsed);
-        let members = self.nodes[leader.node].members_known(elapsed, Some(&mut leader.judge));
-        let suspects = leader.judge.suspects(&self.scene(&leader, &members));
+        leader.detector.record_report(report, elapsed);
+        let members = self.nodes[leader.node].members_known(elapsed, Some(&mut leader.detector));
+        let suspects = leader.detector.suspects(&self.verdict_input(&leader, &members));
         self.leader = Some(leader);
         suspects
     }
 
-    fn scene<'a>(&'a self, leader: &Leadership, members: &'a BTreeMap<NodeId, Duration>) -> VerdictInput<'a> {
+    fn verdict_input<'a>(
+        &'a self,
+        leader: &Leadership,
+        members: &'a BTreeMap<NodeId, Duration>,
+    ) -> VerdictInput<'a> {
         let node = &self.nodes[leader.node];
         VerdictInput {
             me: &node.id,
@@ -305,7 +303,7 @@ impl World {
         }
         let elapsed = self.elapsed();
         let node = &mut self.nodes[leader.node];
-        if node.state.leader().is_some_and(|told| told.term == leader.term) {
+        if node.state.leader().is_some_and(|announced| announced.term == leader.term) {
             node.clock.begin(leader.term, elapsed);
         }
         let Some(now) = node.clock.now(leader.term, elapsed) else {
@@ -315,8 +313,8 @@ impl World {
             self.propose_for(announce, None);
             return;
         };
-        let members = self.nodes[leader.node].members_known(elapsed, Some(&mut leader.judge));
-        let verdict = leader.judge.verdict(&self.scene(&leader, &members));
+        let members = self.nodes[leader.node].members_known(elapsed, Some(&mut leader.detector));
+        let verdict = leader.detector.verdict(&self.verdict_input(&leader, &members));
         let state = &self.nodes[leader.node].state;
         let mut done_now = Vec::new();
         leader.joins.retain(|join| {
@@ -358,8 +356,7 @@ impl World {
         self.leader = Some(leader);
         for joined in done_now {
             // The answer may be lost; the node then asks again and is told the same.
-            let told = self.reach(leads, joined);
-            self.nodes[joined].joined = told;
+            self.nodes[joined].joined = self.reach(leads, joined);
             self.nodes[joined].last_contact = self.now;
         }
         match action {
@@ -368,23 +365,16 @@ impl World {
                 let voters = self.voters.iter().copied().filter(|voter| *voter != vote).collect();
                 self.propose_voters(voters);
             }
-            Some(Action::AddVoter { raft_id, .. }) if self.caught_up(raft_id) => {
-                let voters = self.voters.iter().copied().chain([raft_id]).collect();
-                self.propose_voters(voters);
-            }
+            Some(Action::AddVoter { raft_id, .. }) => self.add_voter(raft_id),
             _ => {}
         }
         match step {
             Some((node, _, true)) => {
-                let add =
-                    self.nodes[node].describe(self.troubled.get(&node).map(|ms| Duration::from_millis(*ms)));
+                let add = self.nodes[node].describe(self.troubled.get(&node).copied().map(timestamp));
                 self.propose_for(Operation::AddNode(add), None);
             }
-            Some((_, raft_id, false)) if self.caught_up(raft_id) => {
-                let voters = self.voters.iter().copied().chain([raft_id]).collect();
-                self.propose_voters(voters);
-            }
-            _ => {}
+            Some((_, raft_id, false)) => self.add_voter(raft_id),
+            None => {}
         }
     }
 
@@ -393,13 +383,13 @@ impl World {
         (0..self.nodes.len()).filter(answers).map(|node| self.nodes[node].raft_id).collect()
     }
 
-    /// Sends a learner the whole log before it becomes a voter. Returns false if the leader cannot reach it.
-    fn caught_up(&mut self, raft_id: u64) -> bool {
-        let Some(leader) = self.leader.as_ref().map(|leader| leader.node) else { return false };
+    /// Sends a learner the whole log, then proposes it as a voter. Does nothing if the leader cannot reach it.
+    fn add_voter(&mut self, raft_id: u64) {
+        let Some(leader) = self.leader_node() else { return };
         let node = self.nodes.iter().position(|node| node.raft_id == raft_id && node.intent != Intent::Out);
-        let Some(node) = node.filter(|node| self.reach(leader, *node)) else { return false };
+        let Some(node) = node.filter(|node| self.reach(leader, *node)) else { return };
         self.catch_up(leader, node);
         self.messages.replication += 2;
-        true
+        self.propose_voters(self.voters.iter().copied().chain([raft_id]).collect());
     }
 }

@@ -1,4 +1,4 @@
-//! Membership storms, simulated: the same decisions as in production (state machine, health judge, leader's
+//! Membership storms, simulated: the same decisions as in production (state machine, failure detector, leader's
 //! reconciliation) on simulated nodes, links, disks and time, replayable by seed.
 //!
 //! Raft is modelled by its guarantees and not tested here (`consensus.rs`). `QUEUEBENCH_SIM_SEEDS=10000` runs the long

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use jiff::SignedDuration;
+use jiff::{SignedDuration, Timestamp};
 use queuebench_system::cluster::{
     Event, Member, Node, NodeId, State,
     clock::TermClock,
@@ -43,7 +43,7 @@ pub(crate) struct SimNode {
     pub(crate) state: State,
     pub(crate) applied: usize,
     /// Process: the events delivered since it started.
-    pub(crate) told: Vec<AppliedEvents>,
+    pub(crate) delivered: Vec<AppliedEvents>,
     pub(crate) observations: Observations,
     pub(crate) watched: (u64, BTreeSet<NodeId>),
     pub(crate) suspects: BTreeSet<NodeId>,
@@ -68,7 +68,7 @@ impl SimNode {
             received: 0,
             state: State::default(),
             applied: 0,
-            told: Vec::new(),
+            delivered: Vec::new(),
             observations: Observations::default(),
             watched: (u64::MAX, BTreeSet::new()),
             suspects: BTreeSet::new(),
@@ -93,10 +93,10 @@ impl SimNode {
     pub(crate) fn members_known(
         &mut self,
         now: Duration,
-        judge: Option<&mut FailureDetector>,
+        detector: Option<&mut FailureDetector>,
     ) -> BTreeMap<NodeId, Duration> {
         let listed = self.state.members().iter().map(|(id, record)| (id, record.incarnation));
-        self.observations.members(listed, judge, now)
+        self.observations.members(listed, detector, now)
     }
 
     /// A new process on the same disk: its state is read back, events are not delivered again.
@@ -106,7 +106,7 @@ impl SimNode {
         }
         self.up = true;
         self.incarnation = incarnation;
-        self.told.clear();
+        self.delivered.clear();
         self.observations = Observations::default();
         self.watched = (u64::MAX, BTreeSet::new());
         self.suspects.clear();
@@ -124,7 +124,7 @@ impl SimNode {
         self.state = State::default();
     }
 
-    pub(crate) fn describe(&self, last_seen: Option<Duration>) -> AddNode {
+    pub(crate) fn describe(&self, last_seen: Option<Timestamp>) -> AddNode {
         let node = Node {
             id: self.id.clone(),
             ip: format!("{}:8080", self.id),
@@ -135,8 +135,6 @@ impl SimNode {
             advertise_addr: None,
         };
         let member = Member { node, raft_id: self.raft_id, raft_addr: format!("{}:9001", self.id) };
-        let last_seen =
-            last_seen.and_then(|ago| super::world::timestamp(u64::try_from(ago.as_millis()).unwrap()));
         AddNode { member, incarnation: Some(self.incarnation), last_seen }
     }
 }

@@ -51,7 +51,7 @@ fn run(nodes: usize, seed: u64, quiet: u64, victim: Victim) -> Row {
     let messages = (world.messages.total() - before.total()) * 1_000 / quiet;
     let probes = (world.messages.probes - before.probes) * 1_000 / quiet;
     let assignment = world.oracle.assignment().cloned().expect("a settled cluster has partitions");
-    let leader = world.leader.as_ref().map(|leader| leader.node);
+    let leader = world.leader_node();
     let is_victim = |node: &usize| (Some(*node) == leader) == (victim == Victim::Leader);
     let victim = (0..nodes).rev().find(is_victim).expect("somebody leads, and somebody does not");
     let died = world.now;

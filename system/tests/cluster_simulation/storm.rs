@@ -90,7 +90,7 @@ impl fmt::Display for Totals {
 
 /// Which faults a storm injects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Weather {
+enum Scenario {
     /// Anything may happen.
     Storm,
     /// One link at a time is broken, and nothing else: nobody may be removed.
@@ -99,7 +99,7 @@ enum Weather {
 
 pub(crate) fn run(seed: u64, totals: &Totals) {
     let mut world = World::new(seed);
-    let weather = if seed.is_multiple_of(8) { Weather::OneBrokenLink } else { Weather::Storm };
+    let scenario = if seed.is_multiple_of(8) { Scenario::OneBrokenLink } else { Scenario::Storm };
     world.bootstrap(ClusterConfig {
         cluster_name: "storm".to_owned(),
         partition_count: 16,
@@ -116,12 +116,12 @@ pub(crate) fn run(seed: u64, totals: &Totals) {
     let mut next_fault = world.now;
     while world.now < end {
         if world.now >= next_fault {
-            match weather {
-                Weather::Storm => fault(&mut world),
-                Weather::OneBrokenLink => another_broken_link(&mut world),
+            match scenario {
+                Scenario::Storm => fault(&mut world),
+                Scenario::OneBrokenLink => another_broken_link(&mut world),
             }
             faults += 1;
-            let longest = if weather == Weather::Storm { 2_500 } else { 9_000 };
+            let longest = if scenario == Scenario::Storm { 2_500 } else { 9_000 };
             next_fault = world.now + world.rng.random_range(50..longest);
         }
         if world.rng.random_bool(0.3) {
@@ -132,11 +132,11 @@ pub(crate) fn run(seed: u64, totals: &Totals) {
         }
         world.step();
     }
-    let mended = world.now;
-    mend(&mut world);
+    let healed = world.now;
+    heal(&mut world);
     settle(&mut world, seed);
-    totals.add(&world, faults, world.now - mended);
-    if weather == Weather::OneBrokenLink {
+    totals.add(&world, faults, world.now - healed);
+    if scenario == Scenario::OneBrokenLink {
         assert_eq!(world.removals.len(), 0, "a broken link removed a member");
     }
     invariants::check(&world);
@@ -290,7 +290,7 @@ fn remove(world: &mut World, node: usize, reason: LeaveReason) {
 }
 
 /// Heals every link and starts every node that is meant to run. A node whose leave was lost stays.
-fn mend(world: &mut World) {
+fn heal(world: &mut World) {
     world.broken.clear();
     for node in 0..world.nodes.len() {
         world.nodes[node].paused_until = 0;

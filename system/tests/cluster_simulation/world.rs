@@ -9,6 +9,8 @@ use std::{
 use jiff::Timestamp;
 use queuebench_system::cluster::{
     Applied, Event, NodeId, Operation, State,
+    bytes64::Base64Bytes,
+    command::LeaveReason,
     event::StateReplaced,
     health::{HealthSettings, targets},
 };
@@ -32,8 +34,8 @@ pub(crate) const HEALTH: HealthSettings = HealthSettings {
 const JOIN_RETRY_MS: u64 = 1_000;
 const ASK_AFTER_SILENCE_MS: u64 = 2_000;
 
-pub(crate) fn timestamp(ms: u64) -> Option<Timestamp> {
-    Timestamp::from_millisecond(1_700_000_000_000 + i64::try_from(ms).unwrap()).ok()
+pub(crate) fn timestamp(ms: u64) -> Timestamp {
+    Timestamp::from_millisecond(1_700_000_000_000 + i64::try_from(ms).unwrap()).unwrap()
 }
 
 /// Messages that would have crossed the network, by purpose.
@@ -76,7 +78,7 @@ pub(crate) struct World {
     pub(crate) broken: BTreeSet<(usize, usize)>,
     pub(crate) log: Vec<Entry>,
     pub(crate) oracle: State,
-    /// What came of each committed entry, and the state before a rebalance.
+    /// The result of each committed entry.
     pub(crate) outcomes: Vec<Applied>,
     pub(crate) voters: BTreeSet<u64>,
     pub(crate) leader: Option<Leadership>,
@@ -137,6 +139,10 @@ impl World {
 
     pub(crate) fn elapsed(&self) -> Duration {
         Duration::from_millis(self.now)
+    }
+
+    pub(crate) fn leader_node(&self) -> Option<usize> {
+        self.leader.as_ref().map(|leader| leader.node)
     }
 
     pub(crate) fn index_of(&self, id: &NodeId) -> Option<usize> {
@@ -205,7 +211,7 @@ impl World {
                 Entry::Command(command) => node.state.apply(index, command).events,
                 Entry::Voters(_) => Vec::new(),
             };
-            node.told.push((index, Arc::new(events)));
+            node.delivered.push((index, Arc::new(events)));
         }
         let voted_out = !self.voters.contains(&node.raft_id);
         if node.intent == Intent::Leaving && voted_out && !node.state.members().contains_key(&node.id) {
@@ -220,12 +226,12 @@ impl World {
         let applied = self.nodes[from].applied;
         let node = &mut self.nodes[to];
         let state = State::from_snapshot(&bytes).unwrap();
-        let told =
+        let event =
             Event::StateReplaced(StateReplaced { from_index: node.applied as u64, to_index: applied as u64 });
         node.state = state;
         node.received = applied;
         node.applied = applied;
-        node.told.push((applied as u64, Arc::new(vec![told])));
+        node.delivered.push((applied as u64, Arc::new(vec![event])));
         self.snapshots += 1;
     }
 
@@ -236,7 +242,7 @@ impl World {
         if !self.nodes[at].awake(self.now) || self.now % interval != phase {
             return;
         }
-        let leads = self.leader.as_ref().is_some_and(|leader| leader.node == at);
+        let leads = self.leader_node() == Some(at);
         let version = self.nodes[at].state.topology_version();
         if self.nodes[at].watched.0 != version {
             let node = &self.nodes[at];
@@ -264,13 +270,14 @@ impl World {
             .collect();
         self.messages.probes += 2 * answers.len() as u64;
         let elapsed = self.elapsed();
-        let judge = self.leader.as_mut().filter(|leader| leader.node == at).map(|leader| &mut leader.judge);
+        let detector =
+            self.leader.as_mut().filter(|leader| leader.node == at).map(|leader| &mut leader.detector);
         let node = &mut self.nodes[at];
-        node.members_known(elapsed, judge);
+        node.members_known(elapsed, detector);
         answers.iter().for_each(|(id, answered)| node.observations.record(id, *answered, elapsed));
         let report = node.observations.report(&node.id, node.raft_id);
         node.observations.retain(&watched, |id| node.state.members().contains_key(id));
-        if let Some(leader) = self.leader.as_ref().map(|leader| leader.node)
+        if let Some(leader) = self.leader_node()
             && leader != at
             && self.reach(at, leader)
             && self.nodes[leader].state.members().contains_key(&report.observer)
@@ -301,16 +308,18 @@ impl World {
         let listed_by = |who: &SimNode| {
             who.state.members().get(&node.id).is_some_and(|record| record.member.raft_id == node.raft_id)
         };
-        let leads = self.leader.as_ref().map(|leader| leader.node);
+        let leads = self.leader_node();
         let Some(contact) = contact.or(leads.filter(|leader| *leader == at)) else { return };
         self.messages.joins += 2;
         if node.joined && listed_by(&self.nodes[contact]) {
             return;
         }
         if node.joined
-            && self.nodes[contact].state.departed().get(&node.id).is_some_and(|gone| {
-                gone.reason != queuebench_system::cluster::command::LeaveReason::HealthCheckFailure
-            })
+            && self.nodes[contact]
+                .state
+                .departed()
+                .get(&node.id)
+                .is_some_and(|gone| gone.reason != LeaveReason::HealthCheckFailure)
         {
             self.nodes[at].intent = Intent::Out;
             return;
@@ -325,11 +334,11 @@ impl World {
     /// A client writes through some node; the node forwards to the leader.
     pub(crate) fn client_write(&mut self, key: String, value: String) {
         let via = self.rng.random_range(0..self.nodes.len());
-        if let Some(leader) = self.leader.as_ref().map(|leader| leader.node)
+        if let Some(leader) = self.leader_node()
             && self.reach(via, leader)
         {
             self.writes.push(Write { key: key.clone(), value: value.clone(), acknowledged: false });
-            let value = queuebench_system::cluster::bytes64::Base64Bytes(value.into());
+            let value = Base64Bytes(value.into());
             self.propose_for(Operation::SetCustomData { key, value }, Some(self.writes.len() - 1));
         }
     }

@@ -14,7 +14,7 @@ pub(crate) fn check(world: &World) {
 
 fn in_log_order(world: &World, node: &SimNode) {
     let mut last: Option<u64> = None;
-    for (index, events) in &node.told {
+    for (index, events) in &node.delivered {
         if let [Event::StateReplaced(StateReplaced { from_index, to_index })] = &events[..] {
             assert!(last.is_none_or(|last| last == *from_index), "{} was told of the wrong gap", node.id);
             assert_eq!(to_index, index);
