@@ -8,6 +8,15 @@ use tracing_subscriber::EnvFilter;
 /// The default filter.
 const DEFAULT: &str = "info";
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
+/// The modules of `queuebench_system`, and the targets under which they log now that they are crates.
+const MOVED: [(&str, &str); 6] = [
+    ("::queue", "queuebench_queue"),
+    ("::telemetry", "queuebench_service::telemetry"),
+    ("::raft", "queuebench_raft"),
+    ("::kv", "queuebench_kv"),
+    ("::cluster", "queuebench_cluster"),
+    ("::pipeline", "queuebench_pipeline"),
+];
 
 /// A filter for the log.
 #[derive(Debug, PartialEq, Eq)]
@@ -38,11 +47,23 @@ impl Asked {
                     "{name}: `{module}` is not a level ({}), so it is read as a module; others use `{DEFAULT}`",
                     LEVELS.join(", ")
                 );
-                Self { filter: format!("{DEFAULT},{text}"), complaint: Some(complaint) }
+                Self { filter: format!("{DEFAULT},{}", with_moved(text)), complaint: Some(complaint) }
             }
-            _ => Self { filter: text.to_owned(), complaint: None },
+            _ => Self { filter: with_moved(text), complaint: None },
         }
     }
+}
+
+/// Repeats each directive about a path in `queuebench_system` for the target under which that path logs.
+fn with_moved(text: &str) -> String {
+    let mut filter = text.to_owned();
+    for path in text.split(',').filter_map(|directive| directive.trim().strip_prefix("queuebench_system")) {
+        for (module, target) in MOVED {
+            let rest = if path.starts_with("::") { path.strip_prefix(module) } else { Some(path) };
+            filter.extend(rest.map(|rest| format!(",{target}{rest}")));
+        }
+    }
+    filter
 }
 
 fn is_level(word: &str) -> bool {
@@ -53,6 +74,17 @@ fn is_level(word: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_public_paths_of_the_modules_select_their_crates() {
+        let filter = |text| Asked::of("RUST_LOG", text).filter;
+        assert_eq!(
+            filter("warn,queuebench_system::kv::http=debug"),
+            "warn,queuebench_system::kv::http=debug,queuebench_kv::http=debug"
+        );
+        let all = filter("queuebench_system=off");
+        assert!(all.contains(",queuebench_raft=off") && all.contains(",queuebench_pipeline=off"), "{all}");
+    }
 
     #[test]
     fn a_mistyped_filter_is_reported_and_silences_nothing() {
