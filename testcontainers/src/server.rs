@@ -114,7 +114,7 @@ impl Server {
         self.recipe().replicas().is_some()
     }
 
-    /// Describes any resources that were reduced so that the server's replicas fit this machine.
+    /// Describes how the server differs from its usual set-up, such as resources reduced to fit this machine.
     pub fn shrunk(self) -> Option<String> {
         self.recipe().shrunk()
     }

@@ -19,7 +19,7 @@ use crate::options::StartOptions;
 use crate::probe::Target;
 use crate::running::Running;
 
-mod heap;
+mod jvm;
 mod ready;
 mod version;
 
@@ -35,9 +35,6 @@ const LOCAL_IMAGE: &str = "queuebench/kafka:4.1.0";
 const CONFIG_FILE: &str = "server.properties";
 /// The logging configuration's file name.
 const LOG_CONFIG_FILE: &str = "log4j2.properties";
-/// Garbage collector settings, as in the distribution's start script.
-const JVM: &str = "-server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 \
-    -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent -Djava.awt.headless=true";
 /// The variables with the credentials for an external broker. The pipeline's processor reads the same ones.
 const LOGIN_VARIABLES: [&str; 7] = [
     "KAFKA_SASL_USERNAME",
@@ -120,7 +117,7 @@ impl Recipe for Kafka {
     }
 
     fn shrunk(&self) -> Option<String> {
-        heap::shrunk()
+        jvm::note()
     }
 
     fn replicas(&self) -> Option<&dyn Replicas> {
@@ -182,12 +179,17 @@ impl Recipe for Kafka {
             "-c",
             &config,
         ];
-        Some(java_call(program, config_dir, "-XX:TieredStopAtLevel=1", &tool))
+        Some(java_call(program, config_dir, jvm::SHORT_LIVED, &tool))
     }
 
     fn serve(&self, program: &Program, config_dir: &Path) -> Invocation {
         let config = config_dir.join(CONFIG_FILE).display().to_string();
-        java_call(program, config_dir, &format!("{} {JVM}", heap::options()), &["kafka.Kafka", &config])
+        java_call(
+            program,
+            config_dir,
+            &format!("{} {}", jvm::heap(), jvm::performance()),
+            &["kafka.Kafka", &config],
+        )
     }
 
     fn images(&self) -> &'static [&'static str] {
@@ -200,16 +202,17 @@ impl Recipe for Kafka {
         let config = format!("{CONFIG_DIR}/{CONFIG_FILE}");
         let script = format!(
             "test -f {DATA_DIR}/meta.properties || \
-             /opt/kafka/bin/kafka-storage.sh format -t {id} -c {config} || exit 1; \
+             KAFKA_JVM_PERFORMANCE_OPTS={short_lived} /opt/kafka/bin/kafka-storage.sh format -t {id} -c {config} || exit 1; \
              exec /opt/kafka/bin/kafka-server-start.sh {config}",
             id = layout.identity(),
+            short_lived = jvm::SHORT_LIVED,
         );
         ContainerSpec {
             entrypoint: Some("/bin/sh"),
             arguments: vec!["-c".to_owned(), script],
             environment: vec![
-                ("KAFKA_HEAP_OPTS", heap::options()),
-                ("KAFKA_JVM_PERFORMANCE_OPTS", JVM.to_owned()),
+                ("KAFKA_HEAP_OPTS", jvm::heap()),
+                ("KAFKA_JVM_PERFORMANCE_OPTS", jvm::performance()),
                 ("KAFKA_LOG4J_OPTS", format!("-Dlog4j2.configurationFile={CONFIG_DIR}/{LOG_CONFIG_FILE}")),
                 // The distribution's script writes its GC log there.
                 ("LOG_DIR", "/tmp/kafka-logs".to_owned()),
