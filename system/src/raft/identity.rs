@@ -20,18 +20,21 @@ use std::{
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 
 use super::{
-    disk::{create, make_dir, replace},
-    network::wire::{Greeting, Hello, WireError},
+    disk::{create, make_dir},
     node::exclusion::DataLossReport,
     participation::Participation,
     types::NodeId,
 };
-use start_history::{Start, StartHistory};
+use meta::{Meta, cluster_of, parse, save};
+use start_history::StartHistory;
 
+mod handshake;
+mod meta;
 pub(crate) mod start_history;
+
+pub use meta::founder_id;
 
 /// Cluster and log position that a node reports to its peers in the handshake.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,9 +47,6 @@ pub(crate) struct NodePosition {
 
 /// The last entry that a peer has acknowledged to this node, while this node leads.
 type Acknowledged = Box<dyn Fn(NodeId) -> Option<u64> + Send + Sync>;
-
-/// Format version of the file `meta`.
-const FORMAT: u32 = 1;
 
 /// Why a directory cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -86,66 +86,6 @@ pub enum Membership {
     Joiner,
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-struct KnownPeer {
-    incarnation: u64,
-    name: String,
-    /// The peer's newest start that this node has seen.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    start: Option<Start>,
-    /// Whether the peer came back rolled back to an older copy of its directory. It is then refused permanently.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    set_back: bool,
-}
-
-impl KnownPeer {
-    /// Refuses the peer if its incarnation has changed or its directory was rolled back.
-    fn refuse(&self, node: NodeId, incarnation: u64) -> Result<(), WireError> {
-        let what = if self.incarnation != incarnation {
-            "lost its data directory"
-        } else if self.set_back {
-            "came back with an older copy of its data directory"
-        } else {
-            return Ok(());
-        };
-        let name = &self.name;
-        Err(WireError::Refused(format!(
-            "node {node} ({name}) {what}; remove it and add it again with --join"
-        )))
-    }
-}
-
-#[derive(Debug, Clone, Serialize, Deserialize)]
-struct Meta {
-    format: u32,
-    node: NodeId,
-    name: String,
-    incarnation: u64,
-    cluster: Option<u64>,
-    met: BTreeMap<NodeId, KnownPeer>,
-    /// Whether a log was ever created. If so, a missing log is an error.
-    #[serde(default)]
-    begun: bool,
-}
-
-impl Meta {
-    fn new(name: &str, url: &str, membership: &Membership, incarnation: u64) -> Self {
-        let (node, cluster) = match membership {
-            Membership::Joiner => (incarnation.max(1), None),
-            Membership::Founder(urls) => (founder_id(url), Some(cluster_of(urls))),
-        };
-        Self {
-            format: FORMAT,
-            node,
-            name: name.into(),
-            incarnation,
-            cluster,
-            met: BTreeMap::new(),
-            begun: false,
-        }
-    }
-}
-
 /// Identity of the node that runs here.
 #[derive(Debug)]
 pub struct Identity {
@@ -178,43 +118,6 @@ impl fmt::Debug for RaftCallbacks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("RaftCallbacks")
     }
-}
-
-/// The part of `meta` that is the same in every format.
-#[derive(Deserialize)]
-struct Format {
-    format: u32,
-}
-
-fn parse(json: &[u8]) -> io::Result<Meta> {
-    let Format { format } = serde_json::from_slice(json)?;
-    if format != FORMAT {
-        let what = format!(
-            "it has format {format}, and this release reads format {FORMAT}: use the one that wrote it, or a later one"
-        );
-        return Err(io::Error::new(io::ErrorKind::InvalidData, what));
-    }
-    Ok(serde_json::from_slice(json)?)
-}
-
-/// Hashes a text to a stable number; never zero, below 2^63.
-fn number_of(text: &str) -> u64 {
-    let digest = Sha256::digest(text.as_bytes());
-    let mut first = [0; 8];
-    first.copy_from_slice(&digest[..8]);
-    (u64::from_le_bytes(first) >> 1).max(1)
-}
-
-fn cluster_of(founders: &[String]) -> u64 {
-    let mut urls = founders.to_vec();
-    urls.sort();
-    number_of(&format!("cluster {}", urls.join(" ")))
-}
-
-/// Node id of the founding member at `url`.
-#[must_use]
-pub fn founder_id(url: &str) -> NodeId {
-    number_of(&format!("node {url}"))
 }
 
 impl Identity {
@@ -350,15 +253,6 @@ impl Identity {
         }
     }
 
-    pub(crate) fn greet<T>(&self, who: T) -> Greeting<T> {
-        Greeting { who, starts: Some(self.starts.clone()), place: self.current_position() }
-    }
-
-    /// The position that a peer reported in its last handshake.
-    pub(crate) fn position_of(&self, peer: NodeId) -> NodePosition {
-        self.peer_positions.lock().get(&peer).copied().unwrap_or_default()
-    }
-
     /// Installs the callbacks that report each follower's last acknowledged index, and whether this node has a cluster.
     pub(crate) fn set_callbacks(
         &self,
@@ -366,14 +260,6 @@ impl Identity {
         has_members: impl Fn() -> bool + Send + Sync + 'static,
     ) {
         let _ = self.callbacks.0.set((Box::new(acknowledged), Box::new(has_members)));
-    }
-
-    /// Queries Raft on every call: a cluster can acknowledge writes within milliseconds of its founding.
-    fn current_position(&self) -> NodePosition {
-        let founded = self.callbacks.0.get().is_some_and(|(_, has_members)| has_members());
-        let mut position = self.position.lock();
-        position.founded |= founded;
-        *position
     }
 
     pub(crate) fn is_checked_with_peers(&self) -> bool {
@@ -400,37 +286,6 @@ impl Identity {
         }
     }
 
-    /// Whether this node's records show that a peer has lost data it once acknowledged.
-    pub(crate) fn has_lost(&self, peer: &Hello) -> bool {
-        let meta = self.meta.lock();
-        let lost = |met: &KnownPeer| met.set_back || met.incarnation != peer.incarnation;
-        self.position.lock().founded && meta.met.get(&peer.from).is_some_and(lost)
-    }
-
-    /// Peers whose last handshake ended in a refusal by either side, with the reason.
-    pub(crate) fn refusals(&self) -> BTreeMap<NodeId, String> {
-        self.refusals.lock().clone()
-    }
-
-    /// Records the result of a handshake. `refusal` is `None` once both sides have accepted.
-    pub(crate) fn record_handshake(&self, peer: NodeId, refusal: Option<String>) {
-        let mut refusals = self.refusals.lock();
-        match refusal {
-            Some(refusal) => _ = refusals.insert(peer, refusal),
-            None => _ = refusals.remove(&peer),
-        }
-    }
-
-    pub(crate) fn hello(&self, to: NodeId) -> Result<Hello, WireError> {
-        let meta = self.meta.lock();
-        if to == meta.node {
-            return Err(WireError::Refused("a node does not talk to itself".into()));
-        }
-        let cluster =
-            meta.cluster.ok_or_else(|| WireError::Refused("this node has no cluster yet".into()))?;
-        Ok(Hello { cluster, from: meta.node, name: meta.name.clone(), incarnation: meta.incarnation, to })
-    }
-
     /// Takes a new cluster id and forgets all peers, so that no member of the old cluster belongs to the new one.
     pub(crate) fn begin_cluster(&self) -> Result<(), IdentityError> {
         let cluster = (uuid::Uuid::new_v4().as_u64_pair().0 >> 1).max(1);
@@ -438,78 +293,6 @@ impl Identity {
             meta.cluster = Some(cluster);
             meta.met.clear();
         })
-    }
-
-    /// Checks the handshake of a connecting peer. A joiner adopts the cluster id of the first such peer.
-    pub(crate) fn accept(&self, greeting: &Greeting<Hello>) -> Result<(), IdentityError> {
-        let hello = &greeting.who;
-        {
-            let mut meta = self.meta.lock();
-            if hello.to != meta.node {
-                return Err(IdentityError::Peer(format!("this is node {}, not {}", meta.node, hello.to)));
-            }
-            match meta.cluster {
-                Some(cluster) if cluster != hello.cluster => {
-                    let text = format!("this node belongs to cluster {cluster}, not to {}", hello.cluster);
-                    return Err(IdentityError::Peer(text));
-                }
-                Some(_) => {}
-                None => self.change(&mut meta, |meta| meta.cluster = Some(hello.cluster))?,
-            }
-        }
-        let met = self.check_peer(greeting).map_err(|error| match error {
-            WireError::Refused(reason) => reason,
-            error => error.to_string(),
-        });
-        if let Err(refusal) = &met {
-            self.record_handshake(hello.from, Some(refusal.clone()));
-        }
-        met.map_err(IdentityError::Peer)
-    }
-
-    /// Records a peer, or refuses it when it does not match the record under its id.
-    pub(crate) fn check_peer(&self, greeting: &Greeting<Hello>) -> Result<(), WireError> {
-        let Greeting { who, starts, place } = greeting;
-        // Read these first: a concurrent handshake with the peer may finish meanwhile, and the peer may then
-        // acknowledge more.
-        let acknowledged = self.callbacks.0.get().and_then(|(acknowledged, _)| acknowledged(who.from));
-        let founded = self.current_position().founded;
-        let mut meta = self.meta.lock();
-        if !self.namesakes && who.name == meta.name {
-            let reason = format!(
-                "node {} is called '{}', too; give each member a name of its own",
-                who.from, who.name
-            );
-            return Err(WireError::Refused(reason));
-        }
-        let start = starts.as_ref().and_then(StartHistory::newest);
-        // Before the cluster is initialized, a wiped directory has lost no data.
-        let is_same = |met: &&KnownPeer| met.incarnation == who.incarnation || founded;
-        let before = meta.met.get(&who.from).filter(is_same).cloned();
-        let is_new = before.as_ref().is_some_and(|before| before.start != start);
-        let mut met = match &before {
-            Some(met) => {
-                met.refuse(who.from, who.incarnation)?;
-                met.clone()
-            }
-            None => {
-                KnownPeer { incarnation: who.incarnation, name: who.name.clone(), start, set_back: false }
-            }
-        };
-        // Releases that do not count their starts report none, so there is nothing to compare with later.
-        met.set_back = met.start.zip(starts.as_ref()).is_some_and(|(known, starts)| !starts.include(known));
-        // Nothing was sent to the peer since it started, so its log must already hold all that it acknowledged.
-        met.set_back |= is_new && place.began_at.zip(acknowledged).is_some_and(|(at, last)| at <= last);
-        if !met.set_back {
-            met.start = start;
-        }
-        if before.as_ref().is_none_or(|before| (before.start, before.set_back) != (met.start, met.set_back)) {
-            let (from, met) = (who.from, met.clone());
-            let meet = move |meta: &mut Meta| drop(meta.met.insert(from, met));
-            self.change(&mut meta, meet).map_err(|error| WireError::Io(io::Error::other(error)))?;
-        }
-        self.peer_positions.lock().insert(who.from, *place);
-        met.refuse(who.from, who.incarnation)
     }
 
     /// Adopts the cluster id derived from these founders' URLs.
@@ -527,8 +310,4 @@ impl Identity {
         *meta = changed;
         Ok(())
     }
-}
-
-fn save(path: &Path, meta: &Meta) -> io::Result<()> {
-    replace(path, &serde_json::to_vec_pretty(meta)?)
 }

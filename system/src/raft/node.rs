@@ -5,39 +5,27 @@
 //! node never retries it.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::{Duration, Instant},
+    collections::BTreeSet,
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
 };
 
-use bytes::Bytes;
-use futures_util::FutureExt as _;
-use openraft::{
-    Instant as _, Raft, ServerState,
-    errors::{ClientWriteError, ForwardReason, ForwardToLeader, RaftError},
-    rt::WatchReceiver,
-    storage::RaftLogStorage as _,
-};
+use openraft::{Instant as _, Raft, ServerState, rt::WatchReceiver};
 use serde::{Deserialize, Serialize};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    sync::{Semaphore, SemaphorePermit, watch},
+    sync::{Semaphore, watch},
 };
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
-    disk::{Disk, RealDisk},
-    identity::{Identity, IdentityError, Membership, founder_id},
-    instruments::{Instruments, Timeline},
-    log::{LogConfig, LogHandle, LogStore, OpenError},
+    identity::Identity,
+    instruments::Instruments,
+    log::LogHandle,
     machine::{Machine, Replica},
-    network::{Network, quorum_acks::Since, server::PeerServer, wire::Connection},
-    snapshot::{SnapshotFile, SnapshotStore},
-    tls::TlsError,
-    types::{Command, NodeId, Peer, Types},
+    network::{Network, server::PeerServer, wire::Connection},
+    snapshot::SnapshotFile,
+    types::{NodeId, Types},
 };
 use forward::Forwarded;
 use leader_liveness::LeaderLiveness;
@@ -53,44 +41,25 @@ pub(crate) mod leader_liveness;
 mod member_names;
 mod membership;
 pub mod reads;
+mod startup;
 mod status;
 mod term;
 #[doc(hidden)]
 pub mod watchdog;
+mod writes;
 
 pub use config::NodeConfig;
 pub(crate) use force_new_cluster::alone;
 pub use membership::MembershipError;
 pub use reads::ReadPolicy;
+pub use startup::StartError;
 pub use status::{Member, Role, Status};
+pub use writes::WriteError;
 
 /// Writes in flight at one node; more are refused.
 const WRITES_MAX: usize = 10_000;
 /// Committed entries that may wait to be applied; beyond that writes are refused.
 const BEHIND_MAX: u64 = 5000;
-
-/// Why a node does not start.
-#[derive(Debug, thiserror::Error)]
-pub enum StartError {
-    /// A setting is wrong.
-    #[error("raft settings: {0}")]
-    Config(String),
-    /// The data directory is not usable.
-    #[error("data directory: {0}")]
-    Identity(#[from] IdentityError),
-    /// The log does not open.
-    #[error(transparent)]
-    Log(#[from] OpenError),
-    /// The newest snapshot does not load.
-    #[error("snapshot: {0}")]
-    Snapshot(std::io::Error),
-    /// Raft itself failed.
-    #[error("raft: {0}")]
-    Raft(String),
-    /// A certificate or key cannot be used.
-    #[error("TLS: {0}")]
-    Tls(#[from] TlsError),
-}
 
 /// The leader that a client should retry at.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,23 +68,6 @@ pub struct Leader {
     pub node: NodeId,
     /// Its public URL.
     pub url: String,
-}
-
-/// Why a write failed, or may have failed.
-#[derive(Debug, thiserror::Error, Serialize, Deserialize)]
-pub enum WriteError {
-    /// Not applied: this node is not the leader. Holds the leader, if known.
-    #[error("this node does not lead")]
-    NotLeader(Option<Leader>),
-    /// Not applied: too many writes are in flight here.
-    #[error("too many requests under way")]
-    Busy,
-    /// The write may have been applied, or may still be.
-    #[error("the outcome is unknown: {0}")]
-    Unknown(String),
-    /// Not applied: this node has stopped.
-    #[error("this node has stopped: {0}")]
-    Stopped(String),
 }
 
 type Core<M> = Raft<Types, Replica<M>>;
@@ -156,150 +108,6 @@ impl<M: Machine> std::fmt::Debug for Node<M> {
 }
 
 impl<M: Machine> Node<M> {
-    /// Starts a member on the file system.
-    ///
-    /// # Errors
-    /// When the data directory is not usable, and see [`StartError`].
-    pub async fn start(config: NodeConfig, machine: Arc<M>) -> Result<Arc<Self>, StartError> {
-        Self::start_on(config, machine, Arc::new(RealDisk)).await
-    }
-
-    /// Starts a member with its log and snapshots on `disk`, such as one that injects faults.
-    ///
-    /// # Errors
-    /// As [`Node::start`].
-    pub async fn start_on(
-        config: NodeConfig,
-        machine: Arc<M>,
-        disk: Arc<dyn Disk>,
-    ) -> Result<Arc<Self>, StartError> {
-        let began = Instant::now();
-        let raft_config = Arc::new(config.raft()?);
-        let identity = Identity::open(&config.dir, &config.name, &config.url, &config.membership)?;
-        let identity = identity.with_detours(config.detours.clone()).with_namesakes(config.namesakes);
-        let identity = Arc::new(identity);
-        let timeline = if config.timeline { Timeline::on() } else { Timeline::off() };
-        let instruments = Arc::new(Instruments::new(&config.registry, timeline));
-        let log_config = LogConfig {
-            segment_bytes: config.segment_bytes,
-            exists: identity.has_had_log(),
-            in_place: config.flush_in_place,
-            member: Some(identity.node()),
-            instruments: instruments.clone(),
-            ..LogConfig::new(config.dir.join("wal"), identity.incarnation())
-        };
-        let snapshots =
-            SnapshotStore::open(disk.clone(), config.dir.join("snap")).map_err(StartError::Snapshot)?;
-        // Another thread reads and flushes the log while this one loads the state. The state stays here because the
-        // main thread gets memory from the system in larger pieces than other threads do.
-        let log = tokio::task::spawn_blocking(|| LogStore::open(disk, log_config));
-        let replica = Replica::open(machine.clone(), snapshots.clone(), instruments.clone());
-        let (mut log, log_handle) =
-            log.await.map_err(|error| StartError::Raft(format!("opening the log: {error}")))??;
-        identity.begin()?;
-        let (replica, applied) = replica.map_err(StartError::Snapshot)?;
-        if let Some(snapshot) = replica.last_applied() {
-            log.follow(snapshot).await.map_err(StartError::Snapshot)?;
-        }
-        let lease = Duration::from_millis(raft_config.election_timeout_max);
-        let (forced, snapshot) = (config.force_new_cluster, replica.last_applied());
-        force_new_cluster::force_once(forced, &mut log, snapshot, &identity, &config.url).await?;
-        if log.vote().is_some_and(|vote| vote.committed && vote.leader_id.node_id != identity.node()) {
-            // Just before the restart, this node may have granted that leader a lease, on which reads depend. Raft does
-            // not persist leases, so wait until it has expired.
-            tokio::time::sleep(lease.saturating_sub(began.elapsed())).await;
-        }
-        let log_state = log.get_log_state().await.map_err(|error| StartError::Raft(error.to_string()))?;
-        let began_at = log_state.last_log_id.max(snapshot).map_or(0, |last| last.index + 1);
-        let network = Network::new(identity.clone(), config.dial.clone(), config.election_timeout * 4);
-        let raft = Core::<M>::new(identity.node(), raft_config, network.clone(), log, replica)
-            .await
-            .map_err(|error| StartError::Raft(error.to_string()))?;
-
-        let stop = CancellationToken::new();
-        let timeout = config.election_timeout * 2;
-        let (reads, read_task) = reads::start(
-            raft.clone(),
-            network.clone(),
-            applied.clone(),
-            instruments.clone(),
-            timeout,
-            lease,
-            stop.child_token(),
-        );
-        let liveness = LeaderLiveness::default();
-        let peers = Arc::new(PeerServer {
-            raft: raft.clone(),
-            identity: identity.clone(),
-            snapshots,
-            reads: reads.clone(),
-            liveness: liveness.clone(),
-            instruments: instruments.clone(),
-            stop: stop.child_token(),
-        });
-        let (fatal_out, fatal) = watch::channel(None);
-        let node = Arc::new(Self {
-            raft,
-            machine,
-            identity,
-            reads,
-            network: network.clone(),
-            forwards: network.with_own_connections(),
-            liveness,
-            peers,
-            log: parking_lot::Mutex::new(Some(log_handle)),
-            applied,
-            writes: Arc::new(Semaphore::new(WRITES_MAX)),
-            write_timeout: Duration::from_secs(5) + config.election_timeout * 2,
-            election_timeout: config.election_timeout,
-            changing: Arc::default(),
-            behind: AtomicBool::new(false),
-            instruments,
-            bootstrap_blocker: parking_lot::Mutex::default(),
-            refuses_clients: AtomicBool::new(true),
-            stop,
-            fatal,
-            tasks: parking_lot::Mutex::new(Vec::new()),
-        });
-        node.prepare_greeting(began_at).await;
-        status::register_gauges(&node, &config.registry);
-        let watchdog = watchdog::run(Arc::downgrade(&node), config.registry, fatal_out);
-        let name_lookup = member_names::run(Arc::downgrade(&node), network);
-        let peer_check = exclusion::check_with_peers(Arc::downgrade(&node));
-        let spawned = [tokio::spawn(peer_check), tokio::spawn(watchdog), tokio::spawn(name_lookup)];
-        let spawned = spawned.map(AbortOnDropHandle::new);
-        node.tasks.lock().extend(spawned.into_iter().chain([read_task]));
-        if let Membership::Founder(urls) = &config.membership
-            && let Err(error) = node.found(&config.url, urls).await
-        {
-            node.shutdown(node.write_timeout).await;
-            return Err(error);
-        }
-        Ok(node)
-    }
-
-    /// Founds the cluster with the others, in the background, unless this node already belongs to it.
-    async fn found(self: &Arc<Self>, url: &str, urls: &[String]) -> Result<(), StartError> {
-        if self.raft.is_initialized().await.map_err(|error| StartError::Raft(error.to_string()))? {
-            return self.check_founders(url, urls).await;
-        }
-        let members: BTreeMap<_, _> =
-            urls.iter().map(|url| (founder_id(url), Peer { url: url.clone() })).collect();
-        if !members.contains_key(&self.identity.node()) {
-            tracing::warn!(
-                "this node was first started to join a cluster; it waits to be added and does not bootstrap one"
-            );
-            return Ok(());
-        }
-        self.identity.found(urls)?;
-        if members.len() == 1 {
-            return bootstrap::begin(self, members).await.map_err(StartError::Raft);
-        }
-        let founding = tokio::spawn(bootstrap::run(Arc::downgrade(self), members));
-        self.tasks.lock().push(AbortOnDropHandle::new(founding));
-        Ok(())
-    }
-
     /// Ids and public URLs of all members, according to the log.
     async fn known_members(&self) -> Vec<(NodeId, String)> {
         let members = self.raft.with_raft_state(|state| {
@@ -308,32 +116,6 @@ impl<M: Machine> Node<M> {
         });
         // Only a node that has stopped does not answer.
         members.await.unwrap_or_default()
-    }
-
-    /// Refuses to start with other peers than the cluster was founded with. After a membership change the check is
-    /// skipped, because only the cluster knows its members.
-    async fn check_founders(&self, url: &str, founders: &[String]) -> Result<(), StartError> {
-        let node = self.identity.node();
-        let known = self.raft.with_raft_state(move |state| {
-            let known = state.membership_state.effective();
-            let founded = known.log_id().as_ref().is_none_or(|id| id.index == 0);
-            let urls = known.membership().nodes().map(|(member, peer)| (*member, peer.url.clone()));
-            (founded, urls.collect::<BTreeMap<_, _>>())
-        });
-        let (founded, mut known) = known.await.map_err(|error| StartError::Raft(error.to_string()))?;
-        if let Some(known) = known.remove(&node).filter(|known| known != url) {
-            tracing::warn!(
-                url,
-                known,
-                "this node's URL has changed; peers use the old one until the node is added again"
-            );
-        }
-        let known: BTreeSet<_> = known.into_values().collect();
-        let wanted: BTreeSet<_> = founders.iter().filter(|founder| *founder != url).cloned().collect();
-        if founded && known != wanted {
-            return Err(self.identity.mismatch(&known, &wanted).into());
-        }
-        Ok(())
     }
 
     /// The replicated state.
@@ -363,84 +145,6 @@ impl<M: Machine> Node<M> {
         application: Arc<dyn Forwarded>,
     ) {
         self.peers.clone().serve(Connection::new(io), application).await;
-    }
-
-    /// Replicates a command and returns the state machine's reply.
-    ///
-    /// # Errors
-    /// See [`WriteError`]; only [`WriteError::Unknown`] leaves open whether it was applied.
-    pub async fn write(&self, command: Bytes) -> Result<Bytes, WriteError> {
-        self.write_at(command).await.map(|(_, reply)| reply)
-    }
-
-    /// Replicates a command and returns its log index with the reply.
-    ///
-    /// # Errors
-    /// As [`Node::write`].
-    pub async fn write_at(&self, command: Bytes) -> Result<(u64, Bytes), WriteError> {
-        let _permit = self.admit()?;
-        self.replicate(command).await
-    }
-
-    /// Admits one more write, unless this node is overloaded or stopped.
-    fn admit(&self) -> Result<SemaphorePermit<'_>, WriteError> {
-        let permit = self.writes.try_acquire().map_err(|_| WriteError::Busy)?;
-        if self.stop.is_cancelled() {
-            return Err(WriteError::Stopped("shutdown was requested".into()));
-        }
-        // A follower redirects the client to the leader, however far behind it is.
-        if self.behind.load(Ordering::Relaxed) && self.leads() {
-            return Err(WriteError::Busy);
-        }
-        Ok(permit)
-    }
-
-    /// Replicates a command without admission control. Meant for maintenance, such as compacting history.
-    ///
-    /// # Errors
-    /// As [`Node::write`], but never [`WriteError::Busy`].
-    pub async fn replicate(&self, command: Bytes) -> Result<(u64, Bytes), WriteError> {
-        let write = async {
-            loop {
-                let written = self.raft.client_write(Command(command.clone())).await;
-                if !lacks_quorum(&written) || !self.has_quorum().await {
-                    return written;
-                }
-            }
-        };
-        match tokio::time::timeout(self.write_timeout, write).await {
-            Err(_) => Err(WriteError::Unknown("it was not committed in time".into())),
-            Ok(Ok(done)) => Ok((done.log_id.index, done.data.0)),
-            Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to)))) => {
-                Err(WriteError::NotLeader(self.redirect_target(to)))
-            }
-            // The core may have replicated the write before it stopped.
-            Ok(Err(error)) => Err(WriteError::Unknown(error.to_string())),
-        }
-    }
-
-    /// Whether to retry a write that Raft refused for lack of quorum acknowledgements. A newly elected leader waits
-    /// briefly for its first ones. A leader that has lost its followers does not wait.
-    async fn has_quorum(&self) -> bool {
-        let (term, members) = {
-            let metrics = self.raft.metrics();
-            let metrics = metrics.borrow_watched();
-            (metrics.current_term, metrics.membership_config.clone())
-        };
-        let quorum_acks = self.network.quorum_acks();
-        let (own, members) = (self.identity.node(), members.membership());
-        let within = |time| quorum_acks.by_majority(own, term, members, Since::Within(time));
-        let is_new = within(Duration::MAX).now_or_never().is_none();
-        let timeout = if is_new { self.election_timeout } else { Duration::ZERO };
-        let has_quorum = tokio::time::timeout(timeout, within(self.election_timeout / 2)).await.is_ok();
-        // Raft processes the same responses slightly later.
-        tokio::time::sleep(Duration::from_millis(1)).await;
-        has_quorum
-    }
-
-    /// How long a write may take.
-    pub fn write_timeout(&self) -> Duration {
-        self.write_timeout
     }
 
     /// Reads the state under the leader's lease, which assumes that clocks run at the same rate. If this node is not
@@ -487,12 +191,6 @@ impl<M: Machine> Node<M> {
     pub fn leader(&self) -> Option<Leader> {
         let leader = status::leader(&self.raft.metrics().borrow_watched());
         leader.filter(|_| !self.is_cut_off())
-    }
-
-    /// The leader that Raft redirects to, unless it has been silent for too long.
-    fn redirect_target(&self, to: ForwardToLeader<Types>) -> Option<Leader> {
-        let leader = to.leader_id.zip(to.leader_node).filter(|_| !self.is_cut_off());
-        leader.map(|(node, peer)| Leader { node, url: peer.url })
     }
 
     /// Whether the leader that Raft names may be stale. That is so after four election timeouts without a message from
@@ -571,12 +269,6 @@ impl<M: Machine> Node<M> {
             }
         }
     }
-}
-
-/// Whether a leader refused a write because no majority has acknowledged it recently.
-fn lacks_quorum<T>(written: &Result<T, RaftError<Types, ClientWriteError<Types>>>) -> bool {
-    let Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to))) = written else { return false };
-    to.reason == ForwardReason::LeaseExpired
 }
 
 #[cfg(test)]

@@ -6,23 +6,75 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Weak,
+    sync::{Arc, Weak},
     time::Duration,
 };
 
 use futures_util::future::join_all;
 use openraft::errors::{InitializeError, RaftError};
+use tokio_util::task::AbortOnDropHandle;
 
-use super::Node;
+use super::{Node, StartError};
 use crate::{
+    identity::founder_id,
     machine::Machine,
     types::{NodeId, Peer},
 };
 
 const PERIOD: Duration = Duration::from_millis(100);
 
+impl<M: Machine> Node<M> {
+    /// Founds the cluster with the others, in the background, unless this node already belongs to it.
+    pub(super) async fn found(self: &Arc<Self>, url: &str, urls: &[String]) -> Result<(), StartError> {
+        if self.raft.is_initialized().await.map_err(|error| StartError::Raft(error.to_string()))? {
+            return self.check_founders(url, urls).await;
+        }
+        let members: BTreeMap<_, _> =
+            urls.iter().map(|url| (founder_id(url), Peer { url: url.clone() })).collect();
+        if !members.contains_key(&self.identity.node()) {
+            tracing::warn!(
+                "this node was first started to join a cluster; it waits to be added and does not bootstrap one"
+            );
+            return Ok(());
+        }
+        self.identity.found(urls)?;
+        if members.len() == 1 {
+            return begin(self, members).await.map_err(StartError::Raft);
+        }
+        let founding = tokio::spawn(run(Arc::downgrade(self), members));
+        self.tasks.lock().push(AbortOnDropHandle::new(founding));
+        Ok(())
+    }
+
+    /// Refuses to start with other peers than the cluster was founded with. After a membership change the check is
+    /// skipped, because only the cluster knows its members.
+    async fn check_founders(&self, url: &str, founders: &[String]) -> Result<(), StartError> {
+        let node = self.identity.node();
+        let known = self.raft.with_raft_state(move |state| {
+            let known = state.membership_state.effective();
+            let founded = known.log_id().as_ref().is_none_or(|id| id.index == 0);
+            let urls = known.membership().nodes().map(|(member, peer)| (*member, peer.url.clone()));
+            (founded, urls.collect::<BTreeMap<_, _>>())
+        });
+        let (founded, mut known) = known.await.map_err(|error| StartError::Raft(error.to_string()))?;
+        if let Some(known) = known.remove(&node).filter(|known| known != url) {
+            tracing::warn!(
+                url,
+                known,
+                "this node's URL has changed; peers use the old one until the node is added again"
+            );
+        }
+        let known: BTreeSet<_> = known.into_values().collect();
+        let wanted: BTreeSet<_> = founders.iter().filter(|founder| *founder != url).cloned().collect();
+        if founded && known != wanted {
+            return Err(self.identity.mismatch(&known, &wanted).into());
+        }
+        Ok(())
+    }
+}
+
 /// Polls the other founders until this node belongs to a cluster.
-pub(super) async fn run<M: Machine>(node: Weak<Node<M>>, members: BTreeMap<NodeId, Peer>) {
+async fn run<M: Machine>(node: Weak<Node<M>>, members: BTreeMap<NodeId, Peer>) {
     let mut ticks = tokio::time::interval(PERIOD);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {

@@ -1,11 +1,13 @@
 //! Tests of members that start on the data directory of an earlier process.
 
 use std::{
+    collections::BTreeMap,
     io::{self, Read, Write},
     path::Path,
     time::{Duration, Instant},
 };
 
+use bytes::Bytes;
 use futures_util::FutureExt as _;
 use openraft::{
     storage::{IOFlushed, RaftLogStorage as _},
@@ -14,14 +16,18 @@ use openraft::{
 
 use super::*;
 use crate::{
-    disk::memory::{Fault, MemoryDisk},
-    identity::{Membership, NodePosition},
+    disk::{
+        RealDisk,
+        memory::{Fault, MemoryDisk},
+    },
+    identity::{Membership, NodePosition, founder_id},
+    log::{LogConfig, LogStore, OpenError},
     network::{
         transfer::{SnapshotOffer, SnapshotProgress},
         wire::{FrameKind, Greeting, Hello, WireError},
     },
-    snapshot::{SnapshotFile, SnapshotHead},
-    types::{Entry, LeaderId, LogId, Payload, SnapshotMeta, StoredMembership, Vote},
+    snapshot::{SnapshotFile, SnapshotHead, SnapshotStore},
+    types::{Entry, LeaderId, LogId, Payload, Peer, SnapshotMeta, StoredMembership, Vote},
 };
 use cluster::{found, listen, poll, serve, stop_all, until, write};
 

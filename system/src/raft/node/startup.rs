@@ -1,0 +1,172 @@
+//! Starts a node: opens its data directory, then Raft, then the background tasks.
+
+use std::{
+    sync::{Arc, atomic::AtomicBool},
+    time::{Duration, Instant},
+};
+
+use openraft::storage::RaftLogStorage as _;
+use tokio::sync::{Semaphore, watch};
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
+
+use super::{
+    Core, LeaderLiveness, Node, NodeConfig, WRITES_MAX, exclusion, force_new_cluster, member_names, reads,
+    status, watchdog,
+};
+use crate::{
+    disk::{Disk, RealDisk},
+    identity::{Identity, IdentityError, Membership},
+    instruments::{Instruments, Timeline},
+    log::{LogConfig, LogStore, OpenError},
+    machine::{Machine, Replica},
+    network::{Network, server::PeerServer},
+    snapshot::SnapshotStore,
+    tls::TlsError,
+};
+
+/// Why a node does not start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// A setting is wrong.
+    #[error("raft settings: {0}")]
+    Config(String),
+    /// The data directory is not usable.
+    #[error("data directory: {0}")]
+    Identity(#[from] IdentityError),
+    /// The log does not open.
+    #[error(transparent)]
+    Log(#[from] OpenError),
+    /// The newest snapshot does not load.
+    #[error("snapshot: {0}")]
+    Snapshot(std::io::Error),
+    /// Raft itself failed.
+    #[error("raft: {0}")]
+    Raft(String),
+    /// A certificate or key cannot be used.
+    #[error("TLS: {0}")]
+    Tls(#[from] TlsError),
+}
+
+impl<M: Machine> Node<M> {
+    /// Starts a member on the file system.
+    ///
+    /// # Errors
+    /// When the data directory is not usable, and see [`StartError`].
+    pub async fn start(config: NodeConfig, machine: Arc<M>) -> Result<Arc<Self>, StartError> {
+        Self::start_on(config, machine, Arc::new(RealDisk)).await
+    }
+
+    /// Starts a member with its log and snapshots on `disk`, such as one that injects faults.
+    ///
+    /// # Errors
+    /// As [`Node::start`].
+    pub async fn start_on(
+        config: NodeConfig,
+        machine: Arc<M>,
+        disk: Arc<dyn Disk>,
+    ) -> Result<Arc<Self>, StartError> {
+        let began = Instant::now();
+        let raft_config = Arc::new(config.raft()?);
+        let identity = Identity::open(&config.dir, &config.name, &config.url, &config.membership)?;
+        let identity = identity.with_detours(config.detours.clone()).with_namesakes(config.namesakes);
+        let identity = Arc::new(identity);
+        let timeline = if config.timeline { Timeline::on() } else { Timeline::off() };
+        let instruments = Arc::new(Instruments::new(&config.registry, timeline));
+        let log_config = LogConfig {
+            segment_bytes: config.segment_bytes,
+            exists: identity.has_had_log(),
+            in_place: config.flush_in_place,
+            member: Some(identity.node()),
+            instruments: instruments.clone(),
+            ..LogConfig::new(config.dir.join("wal"), identity.incarnation())
+        };
+        let snapshots =
+            SnapshotStore::open(disk.clone(), config.dir.join("snap")).map_err(StartError::Snapshot)?;
+        // Another thread reads and flushes the log while this one loads the state. The state stays here because the
+        // main thread gets memory from the system in larger pieces than other threads do.
+        let log = tokio::task::spawn_blocking(|| LogStore::open(disk, log_config));
+        let replica = Replica::open(machine.clone(), snapshots.clone(), instruments.clone());
+        let (mut log, log_handle) =
+            log.await.map_err(|error| StartError::Raft(format!("opening the log: {error}")))??;
+        identity.begin()?;
+        let (replica, applied) = replica.map_err(StartError::Snapshot)?;
+        if let Some(snapshot) = replica.last_applied() {
+            log.follow(snapshot).await.map_err(StartError::Snapshot)?;
+        }
+        let lease = Duration::from_millis(raft_config.election_timeout_max);
+        let (forced, snapshot) = (config.force_new_cluster, replica.last_applied());
+        force_new_cluster::force_once(forced, &mut log, snapshot, &identity, &config.url).await?;
+        if log.vote().is_some_and(|vote| vote.committed && vote.leader_id.node_id != identity.node()) {
+            // Just before the restart, this node may have granted that leader a lease, on which reads depend. Raft does
+            // not persist leases, so wait until it has expired.
+            tokio::time::sleep(lease.saturating_sub(began.elapsed())).await;
+        }
+        let log_state = log.get_log_state().await.map_err(|error| StartError::Raft(error.to_string()))?;
+        let began_at = log_state.last_log_id.max(snapshot).map_or(0, |last| last.index + 1);
+        let network = Network::new(identity.clone(), config.dial.clone(), config.election_timeout * 4);
+        let raft = Core::<M>::new(identity.node(), raft_config, network.clone(), log, replica)
+            .await
+            .map_err(|error| StartError::Raft(error.to_string()))?;
+
+        let stop = CancellationToken::new();
+        let timeout = config.election_timeout * 2;
+        let (reads, read_task) = reads::start(
+            raft.clone(),
+            network.clone(),
+            applied.clone(),
+            instruments.clone(),
+            timeout,
+            lease,
+            stop.child_token(),
+        );
+        let liveness = LeaderLiveness::default();
+        let peers = Arc::new(PeerServer {
+            raft: raft.clone(),
+            identity: identity.clone(),
+            snapshots,
+            reads: reads.clone(),
+            liveness: liveness.clone(),
+            instruments: instruments.clone(),
+            stop: stop.child_token(),
+        });
+        let (fatal_out, fatal) = watch::channel(None);
+        let node = Arc::new(Self {
+            raft,
+            machine,
+            identity,
+            reads,
+            network: network.clone(),
+            forwards: network.with_own_connections(),
+            liveness,
+            peers,
+            log: parking_lot::Mutex::new(Some(log_handle)),
+            applied,
+            writes: Arc::new(Semaphore::new(WRITES_MAX)),
+            write_timeout: Duration::from_secs(5) + config.election_timeout * 2,
+            election_timeout: config.election_timeout,
+            changing: Arc::default(),
+            behind: AtomicBool::new(false),
+            instruments,
+            bootstrap_blocker: parking_lot::Mutex::default(),
+            refuses_clients: AtomicBool::new(true),
+            stop,
+            fatal,
+            tasks: parking_lot::Mutex::new(Vec::new()),
+        });
+        node.prepare_greeting(began_at).await;
+        status::register_gauges(&node, &config.registry);
+        let watchdog = watchdog::run(Arc::downgrade(&node), config.registry, fatal_out);
+        let name_lookup = member_names::run(Arc::downgrade(&node), network);
+        let peer_check = exclusion::check_with_peers(Arc::downgrade(&node));
+        let spawned = [tokio::spawn(peer_check), tokio::spawn(watchdog), tokio::spawn(name_lookup)];
+        let spawned = spawned.map(AbortOnDropHandle::new);
+        node.tasks.lock().extend(spawned.into_iter().chain([read_task]));
+        if let Membership::Founder(urls) = &config.membership
+            && let Err(error) = node.found(&config.url, urls).await
+        {
+            node.shutdown(node.write_timeout).await;
+            return Err(error);
+        }
+        Ok(node)
+    }
+}
