@@ -6,26 +6,23 @@
 //! through [`ServerInfo`](crate::ServerInfo).
 
 use std::fmt;
-use std::path::Path;
 use std::str::FromStr;
-use std::time::Duration;
 
-use futures_util::future::{BoxFuture, LocalBoxFuture};
-use queuebench_queue::Durability;
-use rustix::process::Signal;
 use serde::de::{Deserialize, Deserializer, Error as _};
 use serde::{Serialize, Serializer};
 
-use crate::error::StartError;
-use crate::external::External;
-use crate::native::build::Installer;
-use crate::native::{Invocation, Program};
-use crate::options::StartOptions;
-use crate::probe::{NotReady, Ready, Target};
 use crate::provisioner::UnknownWord;
 use crate::running::Running;
 
+mod layout;
 mod node;
+mod recipe;
+
+#[cfg(test)]
+pub(crate) use layout::sample;
+pub(crate) use layout::{Entry, Layout, Membership, Peer};
+pub(crate) use recipe::{ContainerSpec, Members, ProcessorQueue, Recipe, Replicas};
+use recipe::{Lookup, Readiness};
 
 /// Declares each server's module and lists its recipe. `cargo fmt` does not follow a macro, so `.ci/format` names every
 /// file.
@@ -185,266 +182,6 @@ impl<'de> Deserialize<'de> for Server {
     }
 }
 
-/// The result of probing a server until it is ready.
-type Readiness<'a> = LocalBoxFuture<'a, Result<Ready, NotReady>>;
-
-/// The result of searching this machine for a server's program.
-type Lookup<'a> = LocalBoxFuture<'a, Result<Option<Program>, StartError>>;
-
-/// How to obtain, configure, start and probe one kind of server.
-pub(crate) trait Recipe: Sync {
-    /// The environment variable with an external server's address; `None` if every trial needs fresh servers.
-    fn address_variable(&self) -> Option<&'static str>;
-
-    /// Describes an external server; `lookup` reads environment variables, which may hold credentials.
-    fn external(&self, address: String, _lookup: &dyn Fn(&str) -> Option<String>) -> External {
-        External::at(address)
-    }
-
-    /// See [`Server::processor_environment`].
-    fn processor_environment(&self, _queue: &ProcessorQueue<'_>) -> Option<Vec<(&'static str, String)>> {
-        None
-    }
-
-    /// The membership API; `None` for a server that has none.
-    fn members(&self) -> Option<&dyn Members> {
-        None
-    }
-
-    /// The replication checks; `None` for a server that this crate does not replicate.
-    fn replicas(&self) -> Option<&dyn Replicas> {
-        None
-    }
-
-    /// See [`Server::shrunk`].
-    fn shrunk(&self) -> Option<String> {
-        None
-    }
-
-    /// Environment variables of the server's process, native or in a container. They are not recorded.
-    fn environment(
-        &self,
-        _layout: &Layout,
-        _config_dir: &Path,
-    ) -> Result<Vec<(&'static str, String)>, StartError> {
-        Ok(Vec::new())
-    }
-
-    /// Whether it refuses to run as a user that its container does not know.
-    fn looks_up_its_user(&self) -> bool {
-        false
-    }
-
-    /// Its configuration files with their text.
-    fn configuration(&self, layout: &Layout) -> Vec<(&'static str, String)>;
-
-    /// The name that distinguishes this server from any other. `unique` differs for every start.
-    fn identity(&self, unique: u128, _data_dir: &Path) -> String {
-        format!("queuebench-{unique:032x}")
-    }
-
-    /// Probes until the server is ready, fails permanently, or `limit` expires.
-    fn until_ready<'a>(&self, target: &'a Target<'a>, limit: Duration) -> Readiness<'a>;
-
-    /// The version in the server's log, for protocols that do not report it.
-    fn version_in_log(&self, _log: &str) -> Option<String> {
-        None
-    }
-
-    /// Whether its side port serves statistics over HTTP.
-    fn has_monitoring(&self) -> bool {
-        false
-    }
-
-    /// The program that the caller named.
-    fn given(&self, program: &Path, _options: &StartOptions) -> Result<Program, StartError> {
-        Program::given(program)
-    }
-
-    /// Finds the program on this machine.
-    fn find<'a>(&self, options: &'a StartOptions) -> Lookup<'a>;
-
-    /// Fetches or builds the program if this machine has none.
-    fn installer(&self) -> &dyn Installer;
-
-    /// The program's version, if it can be read without starting the server.
-    fn version_of<'a>(&'a self, program: &'a Program) -> LocalBoxFuture<'a, Option<String>> {
-        Box::pin(program.stated_version())
-    }
-
-    /// The command that initializes an empty data directory before the first start.
-    fn prepare(&self, _program: &Program, _config_dir: &Path, _layout: &Layout) -> Option<Invocation> {
-        None
-    }
-
-    /// The server as a child process, with its configuration in `config_dir`.
-    fn serve(&self, program: &Program, config_dir: &Path) -> Invocation;
-
-    /// The signal for a graceful stop.
-    fn stop_signal(&self) -> Signal {
-        Signal::TERM
-    }
-
-    /// The official image and its stand-in from `images/build-local.sh`. Empty for our own nodes, whose program is
-    /// mounted into an empty image.
-    fn images(&self) -> &'static [&'static str];
-
-    /// The ports to publish from the container.
-    fn published(&self, layout: &Layout) -> Vec<u16> {
-        vec![layout.port]
-    }
-
-    /// The server in a container; `program` is what is mounted there.
-    fn contained(&self, layout: &Layout, program: Option<&Program>) -> ContainerSpec;
-}
-
-/// The membership API of one kind of cluster.
-pub(crate) trait Members: Sync {
-    /// The leader's name, according to the member at `host`.
-    fn leader<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Option<String>>;
-
-    /// Asks the member at `host` to add `peer`.
-    fn add_member<'a>(&'a self, host: &'a str, peer: &'a Peer) -> BoxFuture<'a, Result<(), String>>;
-
-    /// Asks the member at `host` to remove the named member.
-    fn remove_member<'a>(&'a self, host: &'a str, name: &'a str) -> BoxFuture<'a, Result<(), String>>;
-
-    /// Whether a new member exits at once unless it was added before it starts.
-    fn must_be_added_first(&self) -> bool {
-        false
-    }
-
-    /// Whether each founder is configured with its own proxy to every other member, so that no shared proxy has to
-    /// identify callers.
-    fn take_detours(&self) -> bool {
-        false
-    }
-}
-
-/// Status checks for the replicas of a broker.
-pub(crate) trait Replicas: Sync {
-    /// Whether every replica reports the cluster's name to clients, instead of its own.
-    fn share_identity(&self) -> bool {
-        true
-    }
-
-    /// Checks once that all replicas have joined and caught up.
-    fn in_sync<'a>(&'a self, replicas: &'a [Running]) -> LocalBoxFuture<'a, Result<(), String>>;
-
-    /// The index of the replica that leads the named queue, or its first partition.
-    fn leader<'a>(&'a self, replicas: &'a [Running], queue: &'a str) -> LocalBoxFuture<'a, Option<usize>>;
-}
-
-/// The queue that the pipeline's processors share. Not `Debug`, because an external address may carry a password.
-pub(crate) struct ProcessorQueue<'a> {
-    /// Everything that the processors create on the server is named after it.
-    pub(crate) name: &'a str,
-    /// The replicas' addresses, separated by commas.
-    pub(crate) addresses: String,
-    pub(crate) replicas: usize,
-    /// `None` for a server that this process started.
-    pub(crate) external: Option<&'a External>,
-    pub(crate) processors: u16,
-}
-
-/// How a container runs a server.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct ContainerSpec {
-    /// `None` uses the image's entrypoint.
-    pub(crate) entrypoint: Option<&'static str>,
-    pub(crate) arguments: Vec<String>,
-    pub(crate) environment: Vec<(&'static str, String)>,
-}
-
-/// A server's addresses, data directory and peers.
-#[derive(Clone, Debug)]
-pub(crate) struct Layout {
-    /// The address it binds: loopback, or every address inside a container with a published port.
-    pub(crate) bind: &'static str,
-    /// Where clients connect on 127.0.0.1.
-    pub(crate) port: u16,
-    /// The port for anything else that it serves: monitoring, a controller, or peer traffic.
-    pub(crate) side_port: u16,
-    /// For replication, where that has a port of its own.
-    pub(crate) peer_port: u16,
-    /// The data directory, as the server sees it.
-    pub(crate) data_dir: String,
-    /// What an acknowledgement has to survive.
-    pub(crate) durability: Durability,
-    /// Its own name and its peers.
-    pub(crate) membership: Membership,
-    /// Further arguments; nodes of our own only.
-    pub(crate) arguments: Vec<String>,
-}
-
-/// A server's identity and its peers, known before any of them runs.
-#[derive(Clone, Debug)]
-pub(crate) struct Membership {
-    pub(crate) own: Peer,
-    /// Empty for a standalone server.
-    pub(crate) others: Vec<Peer>,
-    pub(crate) entry: Entry,
-    /// This member's dedicated proxies, as (peer address, proxy address). Key-value store only.
-    pub(crate) detours: Vec<(String, String)>,
-}
-
-/// How a member enters its cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Entry {
-    /// It bootstraps the cluster with the other founders.
-    Founder,
-    /// It joins an existing cluster.
-    Joiner,
-}
-
-/// A member as the others reach it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Peer {
-    /// Unique per start; distinguishes our server from another one on the same port.
-    pub(crate) name: String,
-    /// `host:port` of its client port.
-    pub(crate) address: String,
-    /// `host:port` of its side port.
-    pub(crate) side_address: String,
-    /// `host:port` of its port for replication.
-    pub(crate) peer_address: String,
-    /// Its position in start order, from 0.
-    pub(crate) number: usize,
-}
-
-impl Membership {
-    /// All members, in start order.
-    pub(crate) fn all(&self) -> Vec<&Peer> {
-        let mut all: Vec<_> = self.others.iter().chain([&self.own]).collect();
-        all.sort_by_key(|peer| peer.number);
-        all
-    }
-
-    /// The membership of a standalone server.
-    pub(crate) fn alone(name: String, port: u16, side_port: u16, peer_port: u16) -> Self {
-        let on_loopback = |port: u16| format!("127.0.0.1:{port}");
-        let own = Peer {
-            name,
-            address: on_loopback(port),
-            side_address: on_loopback(side_port),
-            peer_address: on_loopback(peer_port),
-            number: 0,
-        };
-        Self { own, others: Vec::new(), entry: Entry::Founder, detours: Vec::new() }
-    }
-}
-
-impl Layout {
-    pub(crate) fn address(&self) -> String {
-        format!("127.0.0.1:{}", self.port)
-    }
-
-    /// The name that only this server has.
-    pub(crate) fn identity(&self) -> &str {
-        &self.membership.own.name
-    }
-}
-
 /// The image that `images/build-local.sh` builds from conda-forge's servers when no registry is reachable.
 const CONDA_IMAGE: &str = "queuebench/conda-servers:1";
 
@@ -457,27 +194,6 @@ pub const MAX_PAYLOAD_BYTES: usize = 1024 * 1024;
 
 /// The largest payload plus room for headers and keys.
 pub(crate) const MAX_MESSAGE_BYTES: usize = MAX_PAYLOAD_BYTES + 64 * 1024;
-
-/// A layout for tests of configurations: member `b` of three on ports 1 and 2.
-#[cfg(test)]
-pub(crate) fn sample() -> Layout {
-    let peer = |name: &str, port: u16| Membership::alone(name.to_owned(), port, port + 1, port + 100).own;
-    Layout {
-        bind: "127.0.0.1",
-        port: 1,
-        side_port: 2,
-        peer_port: 101,
-        data_dir: "/data".to_owned(),
-        durability: Durability::ProcessCrash,
-        membership: Membership {
-            own: peer("b", 1),
-            others: vec![peer("a", 3), peer("c", 5)],
-            entry: Entry::Founder,
-            detours: Vec::new(),
-        },
-        arguments: vec!["--log=info".to_owned()],
-    }
-}
 
 #[cfg(test)]
 mod tests {

@@ -1,0 +1,187 @@
+//! What the file of each server implements.
+
+use std::path::Path;
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, LocalBoxFuture};
+use rustix::process::Signal;
+
+use super::{Layout, Peer};
+use crate::error::StartError;
+use crate::external::External;
+use crate::native::build::Installer;
+use crate::native::{Invocation, Program};
+use crate::options::StartOptions;
+use crate::probe::{NotReady, Ready, Target};
+use crate::running::Running;
+
+/// The result of probing a server until it is ready.
+pub(super) type Readiness<'a> = LocalBoxFuture<'a, Result<Ready, NotReady>>;
+
+/// The result of searching this machine for a server's program.
+pub(super) type Lookup<'a> = LocalBoxFuture<'a, Result<Option<Program>, StartError>>;
+
+/// How to obtain, configure, start and probe one kind of server.
+pub(crate) trait Recipe: Sync {
+    /// The environment variable with an external server's address; `None` if every trial needs fresh servers.
+    fn address_variable(&self) -> Option<&'static str>;
+
+    /// Describes an external server; `lookup` reads environment variables, which may hold credentials.
+    fn external(&self, address: String, _lookup: &dyn Fn(&str) -> Option<String>) -> External {
+        External::at(address)
+    }
+
+    /// See [`Server::processor_environment`](super::Server::processor_environment).
+    fn processor_environment(&self, _queue: &ProcessorQueue<'_>) -> Option<Vec<(&'static str, String)>> {
+        None
+    }
+
+    /// The membership API; `None` for a server that has none.
+    fn members(&self) -> Option<&dyn Members> {
+        None
+    }
+
+    /// The replication checks; `None` for a server that this crate does not replicate.
+    fn replicas(&self) -> Option<&dyn Replicas> {
+        None
+    }
+
+    /// See [`Server::shrunk`](super::Server::shrunk).
+    fn shrunk(&self) -> Option<String> {
+        None
+    }
+
+    /// Environment variables of the server's process, native or in a container. They are not recorded.
+    fn environment(
+        &self,
+        _layout: &Layout,
+        _config_dir: &Path,
+    ) -> Result<Vec<(&'static str, String)>, StartError> {
+        Ok(Vec::new())
+    }
+
+    /// Whether it refuses to run as a user that its container does not know.
+    fn looks_up_its_user(&self) -> bool {
+        false
+    }
+
+    /// Its configuration files with their text.
+    fn configuration(&self, layout: &Layout) -> Vec<(&'static str, String)>;
+
+    /// The name that distinguishes this server from any other. `unique` differs for every start.
+    fn identity(&self, unique: u128, _data_dir: &Path) -> String {
+        format!("queuebench-{unique:032x}")
+    }
+
+    /// Probes until the server is ready, fails permanently, or `limit` expires.
+    fn until_ready<'a>(&self, target: &'a Target<'a>, limit: Duration) -> Readiness<'a>;
+
+    /// The version in the server's log, for protocols that do not report it.
+    fn version_in_log(&self, _log: &str) -> Option<String> {
+        None
+    }
+
+    /// Whether its side port serves statistics over HTTP.
+    fn has_monitoring(&self) -> bool {
+        false
+    }
+
+    /// The program that the caller named.
+    fn given(&self, program: &Path, _options: &StartOptions) -> Result<Program, StartError> {
+        Program::given(program)
+    }
+
+    /// Finds the program on this machine.
+    fn find<'a>(&self, options: &'a StartOptions) -> Lookup<'a>;
+
+    /// Fetches or builds the program if this machine has none.
+    fn installer(&self) -> &dyn Installer;
+
+    /// The program's version, if it can be read without starting the server.
+    fn version_of<'a>(&'a self, program: &'a Program) -> LocalBoxFuture<'a, Option<String>> {
+        Box::pin(program.stated_version())
+    }
+
+    /// The command that initializes an empty data directory before the first start.
+    fn prepare(&self, _program: &Program, _config_dir: &Path, _layout: &Layout) -> Option<Invocation> {
+        None
+    }
+
+    /// The server as a child process, with its configuration in `config_dir`.
+    fn serve(&self, program: &Program, config_dir: &Path) -> Invocation;
+
+    /// The signal for a graceful stop.
+    fn stop_signal(&self) -> Signal {
+        Signal::TERM
+    }
+
+    /// The official image and its stand-in from `images/build-local.sh`. Empty for our own nodes, whose program is
+    /// mounted into an empty image.
+    fn images(&self) -> &'static [&'static str];
+
+    /// The ports to publish from the container.
+    fn published(&self, layout: &Layout) -> Vec<u16> {
+        vec![layout.port]
+    }
+
+    /// The server in a container; `program` is what is mounted there.
+    fn contained(&self, layout: &Layout, program: Option<&Program>) -> ContainerSpec;
+}
+
+/// The membership API of one kind of cluster.
+pub(crate) trait Members: Sync {
+    /// The leader's name, according to the member at `host`.
+    fn leader<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Option<String>>;
+
+    /// Asks the member at `host` to add `peer`.
+    fn add_member<'a>(&'a self, host: &'a str, peer: &'a Peer) -> BoxFuture<'a, Result<(), String>>;
+
+    /// Asks the member at `host` to remove the named member.
+    fn remove_member<'a>(&'a self, host: &'a str, name: &'a str) -> BoxFuture<'a, Result<(), String>>;
+
+    /// Whether a new member exits at once unless it was added before it starts.
+    fn must_be_added_first(&self) -> bool {
+        false
+    }
+
+    /// Whether each founder is configured with its own proxy to every other member, so that no shared proxy has to
+    /// identify callers.
+    fn take_detours(&self) -> bool {
+        false
+    }
+}
+
+/// Status checks for the replicas of a broker.
+pub(crate) trait Replicas: Sync {
+    /// Whether every replica reports the cluster's name to clients, instead of its own.
+    fn share_identity(&self) -> bool {
+        true
+    }
+
+    /// Checks once that all replicas have joined and caught up.
+    fn in_sync<'a>(&'a self, replicas: &'a [Running]) -> LocalBoxFuture<'a, Result<(), String>>;
+
+    /// The index of the replica that leads the named queue, or its first partition.
+    fn leader<'a>(&'a self, replicas: &'a [Running], queue: &'a str) -> LocalBoxFuture<'a, Option<usize>>;
+}
+
+/// The queue that the pipeline's processors share. Not `Debug`, because an external address may carry a password.
+pub(crate) struct ProcessorQueue<'a> {
+    /// Everything that the processors create on the server is named after it.
+    pub(crate) name: &'a str,
+    /// The replicas' addresses, separated by commas.
+    pub(crate) addresses: String,
+    pub(crate) replicas: usize,
+    /// `None` for a server that this process started.
+    pub(crate) external: Option<&'a External>,
+    pub(crate) processors: u16,
+}
+
+/// How a container runs a server.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ContainerSpec {
+    /// `None` uses the image's entrypoint.
+    pub(crate) entrypoint: Option<&'static str>,
+    pub(crate) arguments: Vec<String>,
+    pub(crate) environment: Vec<(&'static str, String)>,
+}
