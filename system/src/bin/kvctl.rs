@@ -1,7 +1,8 @@
 //! `kvctl`: put, get and delete keys of a cluster; finds the leader by itself.
 //!
-//! Exits with 0 on success, 1 when the key was not found or the store refused, 2 on bad usage, and 3 when no leader was
-//! reachable or answered in time. With 3, the message says whether a write may still have been applied.
+//! Exits with 0 on success, 1 when the key was not found, the store refused or a local file failed, 2 on bad usage, and
+//! 3 when no leader was reachable or answered in time. With 3, the message says whether a write may still have been
+//! applied.
 
 use std::{
     fmt::Display,
@@ -15,7 +16,7 @@ use base64::Engine;
 use clap::{Parser, Subcommand, ValueEnum, builder::NonEmptyStringValueParser};
 use queuebench_system::{
     kv::{
-        client::{HttpAnswer, HttpClient, KvClient, KvClientError},
+        client::{BackupError, HttpAnswer, HttpClient, KvClient, KvClientError},
         program,
         service::REQUEST_BYTES_MAX,
     },
@@ -195,8 +196,11 @@ async fn run(args: &Args, client: HttpClient) -> Result<ExitCode, KvClientError>
                 let message = format!("{}: name a file in a directory that exists", file.display());
                 return Ok(fail(FAILED, &message));
             }
-            client.backup(file).await?;
-            print(b"OK");
+            match client.backup(file).await {
+                Ok(()) => print(b"OK"),
+                Err(error @ BackupError::Unavailable(_)) => return Ok(fail(NO_LEADER, &error)),
+                Err(error) => return Ok(fail(FAILED, &error)),
+            }
         }
         Action::Restore { file, data, id, advertise } => {
             if let Err(error) = backup::restore(file, data, id, advertise).await {

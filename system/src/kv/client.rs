@@ -5,14 +5,7 @@
 //! only once. Writes also ask followers to forward them, so one reachable seed is enough, whatever addresses the
 //! members use among themselves.
 
-use std::{
-    error::Error as _,
-    fs::File,
-    os::unix::fs::OpenOptionsExt as _,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{error::Error as _, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
@@ -22,12 +15,13 @@ use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 use rustls::ClientConfig;
 use tokio::time::Instant;
 
-use super::http::BACKUP;
-use queuebench_raft::{backup, tls::connector::Connector};
+use queuebench_raft::tls::connector::Connector;
+
+mod backup;
+
+pub use backup::BackupError;
 
 const TRY_TIMEOUT: Duration = Duration::from_secs(2);
-/// Timeout for a member to write its snapshot, and for each chunk of it to arrive.
-const BACKUP_TIMEOUT: Duration = Duration::from_secs(600);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Request header that asks a follower to forward a write to the leader instead of redirecting the client.
@@ -120,30 +114,6 @@ impl HttpClient {
             Ok(HttpAnswer { status: parts.status, headers: parts.headers, body })
         };
         tokio::time::timeout(timeout, exchange).await.unwrap_or(Err(HttpError::Timeout))
-    }
-
-    /// Streams the body of a GET, of any size, to `out`. `timeout` applies to the start of the response and to each
-    /// chunk.
-    ///
-    /// # Errors
-    /// See [`HttpError`]. A failed write to `out` is also reported as a broken connection.
-    pub async fn download(
-        &self,
-        url: &str,
-        out: &mut (impl std::io::Write + Send),
-        timeout: Duration,
-    ) -> Result<StatusCode, HttpError> {
-        let broken = |error: &dyn std::fmt::Display| HttpError::Connection(error.to_string());
-        let request = Request::get(url).body(Full::new(Bytes::new()))?;
-        let late = |_| HttpError::Timeout;
-        let answer = tokio::time::timeout(timeout, self.client.request(request)).await.map_err(late)?;
-        let mut answer = answer.map_err(|error| broken(&error))?;
-        while let Some(part) = tokio::time::timeout(timeout, answer.body_mut().frame()).await.map_err(late)? {
-            if let Ok(part) = part.map_err(|error| broken(&error))?.into_data() {
-                out.write_all(&part).map_err(|error| broken(&error))?;
-            }
-        }
-        Ok(answer.status())
     }
 
     /// GET.
@@ -248,56 +218,6 @@ impl KvClient {
         }
         let body: serde_json::Value = serde_json::from_slice(&answer.body).unwrap_or_default();
         Ok(body["deleted"].as_u64().unwrap_or(0))
-    }
-
-    /// Writes a backup of the whole store to `path`, from the first seed that can provide one. The file appears only
-    /// once it is complete.
-    ///
-    /// # Errors
-    /// See [`KvClientError`].
-    pub async fn backup(&self, path: &Path) -> Result<(), KvClientError> {
-        let mut unfinished = path.as_os_str().to_owned();
-        unfinished.push(".unfinished");
-        let unfinished = PathBuf::from(unfinished);
-        let mut reason = String::from("no seed was given");
-        for seed in &self.seeds {
-            let ready = format!("{seed}/readyz");
-            match self.http.send(Method::GET, &ready, &[], Bytes::new(), self.timeout.min(TRY_TIMEOUT)).await
-            {
-                Ok(answer) if answer.status.is_success() => {}
-                Ok(answer) => {
-                    reason = format!("{seed} is not ready: {}", String::from_utf8_lossy(&answer.body));
-                    continue;
-                }
-                Err(error) => {
-                    reason = format!("{seed}: {error}");
-                    continue;
-                }
-            }
-            match self.backup_of(seed, &unfinished).await {
-                Ok(()) => {
-                    let Err(error) = std::fs::rename(&unfinished, path) else { return Ok(()) };
-                    reason = format!("{}: {error}", path.display());
-                    break;
-                }
-                Err(error) => reason = format!("{seed}: {error}"),
-            }
-        }
-        let _ = std::fs::remove_file(&unfinished);
-        Err(KvClientError::NoLeader(reason))
-    }
-
-    async fn backup_of(&self, seed: &str, path: &Path) -> Result<(), String> {
-        let named = |error: std::io::Error| format!("{}: {error}", path.display());
-        // A backup holds all values, so it is as private as a data directory.
-        let mut file =
-            File::options().write(true).create(true).truncate(true).mode(0o600).open(path).map_err(named)?;
-        let url = format!("{seed}{BACKUP}");
-        let status = self.http.download(&url, &mut file, BACKUP_TIMEOUT).await.map_err(|e| e.to_string())?;
-        if !status.is_success() {
-            return Err(format!("it answered {status}"));
-        }
-        file.sync_all().and_then(|()| backup::check(path)).map_err(named)
     }
 
     async fn write(&self, method: Method, key: &[u8], body: Bytes) -> Result<HttpAnswer, KvClientError> {
