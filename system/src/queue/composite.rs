@@ -26,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::{
-    Completions, DeliveryPromise, Depth, Promise, Queue, QueueError, Statistics, SubscribeOptions,
+    Completions, DeliveryPromise, Depth, Promise, Queue, QueueError, Statistics, Storage, SubscribeOptions,
     Subscriber, Token,
 };
 use crate::counters::Counters;
@@ -307,6 +307,19 @@ impl<Q: Queue> Queue for Composite<Q> {
         let results = join_all(inner.children.iter().map(|(_, queue)| declare(queue))).await;
         let answered = results.into_iter().flatten().reduce(Result::or);
         answered.unwrap_or_else(|| Err(inner.unreachable("no child declared the group in time")))
+    }
+
+    /// The sum over the children that report their storage.
+    async fn storage(&self) -> Result<Option<Storage>, QueueError> {
+        let mut total = None;
+        for (_, queue) in &self.inner.children {
+            if let Some(storage) = queue.storage().await? {
+                let total: &mut Storage = total.get_or_insert_default();
+                total.bytes += storage.bytes;
+                total.dead_rows += storage.dead_rows;
+            }
+        }
+        Ok(total)
     }
 
     /// Logical messages; `deduplicated` counts copies that were not delivered.

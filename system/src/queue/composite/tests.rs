@@ -129,6 +129,12 @@ impl Queue for Child {
         Ok(())
     }
 
+    /// As many bytes as its capacity. A child of capacity 1 reports nothing.
+    async fn storage(&self) -> Result<Option<Storage>, QueueError> {
+        let bytes = self.statistics().capacity.filter(|capacity| *capacity > 1);
+        Ok(bytes.map(|bytes| Storage { bytes, dead_rows: 1 }))
+    }
+
     fn statistics(&self) -> Statistics {
         self.queue.statistics()
     }

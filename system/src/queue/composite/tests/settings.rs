@@ -1,4 +1,4 @@
-//! Parsing and validation of the settings.
+//! The settings, and what a composite reports about its children.
 
 use super::*;
 use crate::QueueConfig;
@@ -45,4 +45,12 @@ fn settings_are_read_from_text_and_unknown_keys_refused() {
     assert!(read(r#"{"composite": {"children": [], "strategie": "quorum"}}"#).is_err());
     assert_eq!(" quorum ".parse(), Ok(Strategy::Quorum));
     assert!("most".parse::<Strategy>().unwrap_err().contains("fail-fast"));
+}
+
+#[tokio::test]
+async fn storage_is_the_sum_over_the_children_that_report_it() {
+    let (_, some, _) = setup(Strategy::FailFast, [20, 1, 300]).await;
+    assert_eq!(some.storage().await.unwrap(), Some(Storage { bytes: 320, dead_rows: 2 }));
+    let (_, none, _) = setup(Strategy::FailFast, [1, 1]).await;
+    assert_eq!(none.storage().await.unwrap(), None);
 }
