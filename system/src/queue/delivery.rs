@@ -317,13 +317,12 @@ pub struct PrefetchSubscriber<I: Name> {
     pub(crate) is_shared: bool,
 }
 
-impl<I: Name> Subscriber for PrefetchSubscriber<I> {
-    type Delivery = TrackedDelivery<I>;
-
-    async fn recv_batch(
-        &mut self,
+impl<I: Name> PrefetchSubscriber<I> {
+    /// Waits for a message, then passes up to `max` to `sink`.
+    async fn take(
+        &self,
         max: usize,
-        into: &mut Vec<TrackedDelivery<I>>,
+        mut sink: impl FnMut(TrackedDelivery<I>),
     ) -> Result<usize, SubscribeError> {
         if max == 0 {
             return Ok(0);
@@ -332,7 +331,7 @@ impl<I: Name> Subscriber for PrefetchSubscriber<I> {
             {
                 // The list stays locked until the deliveries are counted, so that `room` never overestimates.
                 let mut returned = self.context.returned.lock();
-                let count = self.context.deliver(&mut returned, max, |delivery| into.push(delivery));
+                let count = self.context.deliver(&mut returned, max, &mut sink);
                 if self.is_shared && !returned.is_empty() {
                     self.context.changed.notify_one();
                 }
@@ -346,6 +345,24 @@ impl<I: Name> Subscriber for PrefetchSubscriber<I> {
             }
         }
         Err(SubscribeError::Closed)
+    }
+}
+
+impl<I: Name> Subscriber for PrefetchSubscriber<I> {
+    type Delivery = TrackedDelivery<I>;
+
+    async fn recv(&mut self) -> Result<TrackedDelivery<I>, SubscribeError> {
+        let mut one = None;
+        self.take(1, |delivery| one = Some(delivery)).await?;
+        Ok(one.expect("`take` waits for a message"))
+    }
+
+    fn recv_batch(
+        &mut self,
+        max: usize,
+        into: &mut Vec<TrackedDelivery<I>>,
+    ) -> impl Future<Output = Result<usize, SubscribeError>> + Send {
+        self.take(max, |delivery| into.push(delivery))
     }
 }
 
