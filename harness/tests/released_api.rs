@@ -158,6 +158,9 @@ const _: () = {
     unwind_safe::<queuebench_system::raft::identity::Identity>();
 };
 
+/// This struct has no constructor, so users name all its fields.
+const _: queuebench::run::Gates = queuebench::run::Gates { gates: Vec::new(), baseline: None };
+
 #[test]
 fn backends_sort_as_they_are_listed() {
     assert!(queuebench::subject::Backend::ALL.is_sorted());

@@ -37,6 +37,7 @@ pub struct Gate {
     target: Target,
     operator: Operator,
     limit: Limit,
+    any_baseline: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -249,6 +250,17 @@ impl Gate {
     /// Whether it compares with a baseline.
     pub fn needs_baseline(&self) -> bool {
         matches!(self.limit, Limit::Baseline(_))
+    }
+
+    /// Sets whether the gate accepts a baseline with another load, machine or promise.
+    #[must_use]
+    pub fn with_any_baseline(self, any_baseline: bool) -> Self {
+        Self { any_baseline, ..self }
+    }
+
+    /// Whether the gate needs a baseline that has no [`differences`] from the run.
+    pub fn needs_comparable_baseline(&self) -> bool {
+        self.needs_baseline() && !self.any_baseline
     }
 
     /// Evaluates the gate on a run whose statistics are filled in; one result per matching subject and phase.

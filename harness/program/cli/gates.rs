@@ -33,14 +33,15 @@ impl GateOptions {
         let gates = of_profile
             .iter()
             .chain(&self.gates)
-            .map(|text| text.parse::<Gate>().map_err(|e| Usage(e.to_string())))
-            .collect::<Result<Vec<_>, _>>()?;
+            .map(|text| text.parse::<Gate>().map(|gate| gate.with_any_baseline(self.any_baseline)))
+            .collect::<Result<Vec<_>, _>>()
+            .map_err(|e| Usage(e.to_string()))?;
         let open = |path: &PathBuf| {
             let record = RunFolder::open(path).and_then(|folder| folder.record());
             record.map_err(|e| Usage(format!("--baseline: {e}")))
         };
         let baseline = self.baseline.as_ref().map(open).transpose()?;
-        let gates = Gates { gates, baseline, any_baseline: self.any_baseline };
+        let gates = Gates { gates, baseline };
         gates.check_baseline().map_err(|e| Usage(e.to_string()))?;
         Ok(gates)
     }

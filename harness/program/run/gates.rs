@@ -10,8 +10,6 @@ pub struct Gates {
     pub gates: Vec<Gate>,
     /// The run that `baseline` refers to in the gates.
     pub baseline: Option<Run>,
-    /// Whether to accept a baseline with another load, machine or promise.
-    pub any_baseline: bool,
 }
 
 impl Gates {
@@ -57,7 +55,7 @@ impl Gates {
     }
 
     fn check_same(&self, run: &Run) -> Result<(), GateError> {
-        let compares = !self.any_baseline && self.gates.iter().any(Gate::needs_baseline);
+        let compares = self.gates.iter().any(Gate::needs_comparable_baseline);
         let Some(baseline) = self.baseline.as_ref().filter(|_| compares) else { return Ok(()) };
         match gate::differences(run, baseline) {
             differences if differences.is_empty() => Ok(()),

@@ -26,7 +26,7 @@ const OPERATORS: [(&str, Operator); 6] = [
 
 pub(super) fn gate(text: &str) -> Result<Gate, ParseGateError> {
     let (target, operator, limit) = condition(text, target, false)?;
-    Ok(Gate { text: text.trim().to_owned(), target, operator, limit })
+    Ok(Gate { text: text.trim().to_owned(), target, operator, limit, any_baseline: false })
 }
 
 /// Parses a condition on a bare metric: `response_p99_us < 5ms`. The unit is required, because a bare 10 is easily
