@@ -66,7 +66,7 @@ verify:
     RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
     INSTA_UPDATE=no PROPTEST_DISABLE_FAILURE_PERSISTENCE=true cargo test --workspace --locked
 
-# All of `.ci/run`, then the cluster examples, the loss of each broker's leader in containers, and the k6 scenarios.
+# All of `.ci/run`, then the cluster examples, leader losses in containers, the k6 scenarios and the build on demand.
 verify-long:
     .ci/run --long
 

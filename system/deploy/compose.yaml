@@ -39,7 +39,7 @@ x-kafka-login: &kafka-login
 # Client authentication at the gateway and the gRPC server. Empty means unset.
 # TLS_DIR may hold a file of tokens too: API_BEARER_TOKEN_FILE=/tls/tokens.
 # TLS: TLS_DIR=/a/folder that user 10001 may read, API_TLS_CERT=/tls/tls.crt and API_TLS_KEY=/tls/tls.key.
-x-door: &door
+x-access: &access
   RATE_LIMIT_PER_S: "${RATE_LIMIT_PER_S:-}"
   RATE_LIMIT_CLIENT_PER_S: "${RATE_LIMIT_CLIENT_PER_S:-}"
   RATE_LIMIT_BURST_S: "${RATE_LIMIT_BURST_S:-}"
@@ -146,7 +146,7 @@ services:
       args: { PROGRAM: grpc-server }
     image: queuebench/grpc-server
     environment:
-      <<: *door
+      <<: *access
       GRPC_ADDR: "[::]:50052"
       PROCESSOR_URL: "${PROCESSOR_URL:-http://processor:8082}"
     volumes: ["${TLS_DIR:-tls}:/tls:ro"]
@@ -179,7 +179,7 @@ services:
       args: { PROGRAM: api-gateway }
     image: queuebench/api-gateway
     environment:
-      <<: *door
+      <<: *access
       INGEST_URL: "${INGEST_URL:-http://ingest:8081}"
       PROCESSOR_URL: "${PROCESSOR_URL:-http://processor:8082}"
       # For Prometheus, which has no token; not published.

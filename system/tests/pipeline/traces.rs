@@ -39,7 +39,7 @@ async fn every_service_exports_its_span_of_a_request_at_the_latest_when_it_ends(
             ("API_PORT", "0"),
             ("INGEST_URL", &to_ingest),
             ("PROCESSOR_URL", &to_processor),
-            ("OTEL_SERVICE_NAME", "front-door"),
+            ("OTEL_SERVICE_NAME", "edge"),
         ],
     );
     let (taken, refused) = ("0af7651916cd43dd8448eb211c80319c", "1af7651916cd43dd8448eb211c80319c");
@@ -56,7 +56,7 @@ async fn every_service_exports_its_span_of_a_request_at_the_latest_when_it_ends(
     }
     let mut parent = 0xb7ad_6b71_6920_3331_u64.to_be_bytes().to_vec();
     for (service, name, kind) in [
-        ("front-door", "POST /ingest", SpanKind::Server),
+        ("edge", "POST /ingest", SpanKind::Server),
         ("ingest", "POST /ingest", SpanKind::Server),
         ("processor", "POST /enqueue", SpanKind::Server),
         ("processor", "process memory", SpanKind::Consumer),

@@ -21,7 +21,7 @@ helm.sh/chart: {{ printf "%s-%s" .root.Chart.Name .root.Chart.Version }}
 {{- end -}}
 
 {{/* Client access settings of the gateway and the gRPC server, as variables in JSON. */}}
-{{- define "pipeline.door" -}}
+{{- define "pipeline.access" -}}
 {{- $gateway := .Values.gateway -}}
 {{- $env := list
   (dict "name" "RATE_LIMIT_PER_S" "value" $gateway.rateLimitPerS)

@@ -13,5 +13,5 @@
 {{- $ports = dict "http" $gateway.port "https" $gateway.tlsPort -}}
 {{- $env = append $env (dict "name" "API_TLS_PORT" "value" $gateway.tlsPort) -}}
 {{- end -}}
-{{- $env = concat $env (include "pipeline.door" . | fromJsonArray) -}}
+{{- $env = concat $env (include "pipeline.access" . | fromJsonArray) -}}
 {{- include "pipeline.service" (dict "root" . "name" "api-gateway" "config" $gateway "ports" $ports "probePort" "http" "metricsPort" $metrics "env" $env "tls" $gateway.tlsSecret "token" $gateway.bearerTokenSecret.name) }}

@@ -9,6 +9,6 @@
 {{- $ports = dict "grpc" $grpc.port "grpcs" $grpc.tlsPort "http" $grpc.httpPort -}}
 {{- $env = append $env (dict "name" "GRPC_TLS_PORT" "value" $grpc.tlsPort) -}}
 {{- end -}}
-{{- $env = concat $env (include "pipeline.door" . | fromJsonArray) -}}
+{{- $env = concat $env (include "pipeline.access" . | fromJsonArray) -}}
 {{- include "pipeline.service" (dict "root" . "name" "grpc-server" "config" $grpc "ports" $ports "probePort" "http" "env" $env "tls" .Values.gateway.tlsSecret "token" .Values.gateway.bearerTokenSecret.name) }}
 {{- end }}
