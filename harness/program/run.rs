@@ -241,6 +241,10 @@ impl ActiveRun {
             for (at, request) in requests.iter().enumerate() {
                 self.warm_up(at, request).await;
             }
+            // A first run begins right after its build, which keeps the machine busy for some seconds more.
+            if calibrates_first && self.record.calibration.is_some_and(calibrate::is_disturbed) {
+                self.calibrate().await;
+            }
             match self.spec.task.clone() {
                 Task::Rounds => self.rounds(&requests).await?,
                 Task::Capacity(task) => self.search(&task, &requests).await?,
@@ -253,7 +257,9 @@ impl ActiveRun {
 
     async fn calibrate(&mut self) {
         match calibrate::calibrate(self.folder.path(), self.spec.seed, &self.ui, &self.stop).await {
-            Ok(calibration) => self.record.calibration = calibration,
+            Ok(latest) => {
+                self.record.calibration = calibrate::least_disturbed(self.record.calibration, latest)
+            }
             Err(failure) => self.failures.push(format!("calibration: {}", with_causes(&failure))),
         }
     }

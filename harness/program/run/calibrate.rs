@@ -33,6 +33,19 @@ in_flight = 256
 duration = "500ms"
 "#;
 
+/// On an idle machine the p99 of the lag is some tens of microseconds.
+const DISTURBED_LAG_US: f64 = 1_000.0;
+
+/// Whether the lag shows other work on the machine, and not the harness.
+pub(super) fn is_disturbed(calibration: Calibration) -> bool {
+    calibration.schedule_lag_p99_us > DISTURBED_LAG_US
+}
+
+/// The calibration with the lower lag. Other work can only add to it.
+pub(super) fn least_disturbed(one: Option<Calibration>, other: Option<Calibration>) -> Option<Calibration> {
+    one.into_iter().chain(other).min_by(|a, b| a.schedule_lag_p99_us.total_cmp(&b.schedule_lag_p99_us))
+}
+
 /// Measures the harness; `None` if the run is stopped meanwhile.
 pub(super) async fn calibrate(
     folder: &Path,

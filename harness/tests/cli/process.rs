@@ -15,6 +15,20 @@ pub(super) fn signal(pid: u32, signal: rustix::process::Signal) {
     rustix::process::kill_process(pid, signal).expect("it is running");
 }
 
+/// Stops the process for `pause` again and again, until it has ended.
+pub(super) fn keep_pausing(pid: u32, pause: Duration) {
+    use rustix::process::{Pid, Signal, kill_process};
+    let process = Pid::from_raw(i32::try_from(pid).expect("a process id")).expect("not zero");
+    wait_until("the paused process ends", || {
+        // It may end at any moment, so a signal may fail.
+        for signal in [Signal::STOP, Signal::CONT] {
+            let _ = kill_process(process, signal);
+            std::thread::sleep(pause);
+        }
+        !is_running(pid)
+    });
+}
+
 pub(super) fn finish(run: Child, limit: Duration) -> Output {
     let pid = run.id();
     let waiting = std::thread::spawn(move || run.wait_with_output().expect("it ends"));
@@ -24,6 +38,10 @@ pub(super) fn finish(run: Child, limit: Duration) -> Output {
 
 /// Processes whose parent is `pid` and that run the shards of a trial, not of the calibration.
 pub(super) fn shards_of(pid: u32) -> Vec<u32> {
+    shard_processes(pid, false)
+}
+
+pub(super) fn shard_processes(pid: u32, of_calibration: bool) -> Vec<u32> {
     let Ok(processes) = std::fs::read_dir("/proc") else { return Vec::new() };
     let ids = processes.flatten().filter_map(|entry| entry.file_name().to_string_lossy().parse::<u32>().ok());
     ids.filter(|id| {
@@ -31,7 +49,7 @@ pub(super) fn shards_of(pid: u32) -> Vec<u32> {
         let command = std::fs::read_to_string(format!("/proc/{id}/cmdline")).unwrap_or_default();
         status.lines().any(|line| line == format!("PPid:\t{pid}"))
             && command.contains("\0shard\0")
-            && !command.contains("calibration")
+            && command.contains("calibration") == of_calibration
     })
     .collect()
 }

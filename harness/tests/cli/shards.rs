@@ -1,10 +1,13 @@
-//! Shards that a scheduler starts: `plan`, `shard` and `merge`.
+//! Shards that a scheduler starts: `plan`, `shard` and `merge`. And the shard of the calibration.
+
+use std::time::Duration;
 
 use queuebench::subject::Backend;
 use queuebench::subject::pipeline::PipelineConfig;
 use queuebench_reports::histograms::Kind;
 
-use super::{QUICK, assert_exit, assert_fails, queuebench, text, with_profile, words};
+use super::process::{finish, keep_pausing, shard_processes, start, wait_until};
+use super::{COMPARE, QUICK, assert_exit, assert_fails, queuebench, record, text, with_profile, words};
 
 #[test]
 fn shards_of_a_trial_merge_into_the_whole() {
@@ -45,4 +48,20 @@ fn a_shard_that_cannot_open_its_queue_prints_the_cause_once() {
     let shard = queuebench(dir.path(), &words("shard spec.json --out shard"));
     assert_fails(&shard, 2, "subject `null`: ");
     assert_eq!(text(&shard.stderr).matches("no address").count(), 1, "{}", text(&shard.stderr));
+}
+
+#[test]
+fn a_disturbed_calibration_is_repeated_after_the_warm_up() {
+    let dir = with_profile(&format!("warm_up = '1s'{QUICK}"));
+    let run = start(dir.path(), &COMPARE);
+    wait_until("the calibration begins", || !shard_processes(run.id(), true).is_empty());
+    keep_pausing(shard_processes(run.id(), true)[0], Duration::from_millis(400));
+    let run = finish(run, Duration::from_secs(120));
+    assert_exit(&run, 0);
+
+    let said = text(&run.stderr);
+    let lags = said.split("own lag p99 ").skip(1).map(|rest| words(rest)[0].parse::<f64>().expect("a lag"));
+    let [first, second] = lags.collect::<Vec<_>>()[..] else { panic!("not two calibrations: {said}") };
+    let recorded = record(dir.path())["calibration"]["schedule_lag_p99_us"].as_f64().expect("a figure");
+    assert!((recorded - first.min(second)).abs() < 1.0, "{recorded}: {said}");
 }
