@@ -12,11 +12,10 @@ fn halfway(metrics: &RaftMetrics<Types>) -> bool {
 async fn the_next_leader_finishes_an_interrupted_membership_change() {
     let dir = tempfile::tempdir().unwrap();
     let mut nodes = found(dir.path(), 3).await;
-    // A member names a leader only after it has heard from it recently.
-    let gone = poll("a leader", async || nodes[0].leader()).await.node;
-    let old = nodes.remove(nodes.iter().position(|node| node.identity.node() == gone).unwrap());
-    // It takes changes once a majority has answered it.
-    poll("the leader takes a write", async || old.write("w".into()).await.ok()).await;
+    // The first leader may not last. One that commits a write has a majority, and takes changes.
+    let (leader, _) = write(&nodes, "w").await;
+    let old = nodes.remove(leader);
+    let gone = old.identity.node();
     // Let the leader take the first step of the change, and block the second.
     let _changing = old.changing.clone().try_lock_owned().unwrap();
     let change = ChangeMembers::RemoveVoters(BTreeSet::from([gone]));
