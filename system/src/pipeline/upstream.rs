@@ -126,14 +126,7 @@ impl Upstream {
             return;
         }
         let (target, until) = (Arc::clone(target), self.deadline());
-        self.tasks.spawn(async move {
-            let cancelled = target.report_if_cancelled();
-            // `connect` has already reported a response to the breaker.
-            if let Err(error) = target.transport(until).await {
-                cancelled.disarm();
-                target.record(Some(&error));
-            }
-        });
+        self.tasks.spawn(async move { target.connect_without_call(until).await });
     }
 
     /// When a call that begins now must have ended.

@@ -196,6 +196,15 @@ impl Target {
         }
     }
 
+    /// Connects for later calls, and reports the outcome to the breaker.
+    pub(super) async fn connect_without_call(&self, deadline: Instant) {
+        match self.transport(deadline).await {
+            // `connect` has reported the response, if there was one. Otherwise the next call becomes the probe.
+            Ok(_) => self.breaker.abandoned(Duration::ZERO),
+            Err(error) => self.record(Some(&error)),
+        }
+    }
+
     fn current(&self) -> Option<Transport> {
         if self.config.plain {
             return Some(Transport::Plain);
@@ -309,4 +318,41 @@ async fn handshake(
         ended = &mut connection => ended?,
     }
     asking.await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::config::Resolver;
+
+    #[tokio::test]
+    async fn a_slow_connect_in_the_background_is_no_failure_but_a_refused_one_is() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://service:{}", listener.local_addr().unwrap().port());
+        let config = UpstreamConfig {
+            breaker_failures: 1,
+            breaker_cool_down_ms: 60_000,
+            connect_timeout_ms: 60_000,
+            // Slower than a cancelled call must be to count as a failure.
+            resolver: Resolver::new(|_| async {
+                tokio::time::sleep(Duration::from_millis(1_100)).await;
+                Ok(vec![Ipv4Addr::LOCALHOST.into()])
+            }),
+            ..UpstreamConfig::to(&url)
+        };
+        let opens_the_breaker = async || {
+            let opened = Counter::default();
+            let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
+            let target = Target::new(url.clone(), Base::parse(&url), None, &config, opened, tasks, stop);
+            target.connect_without_call(Instant::now() + Duration::from_secs(60)).await;
+            target.breaker_is_open()
+        };
+        assert!(!opens_the_breaker().await);
+        drop(listener);
+        assert!(opens_the_breaker().await);
+    }
 }
