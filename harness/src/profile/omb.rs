@@ -54,6 +54,7 @@ pub(super) fn import(text: &str, path: &str) -> Result<Import, ProfileError> {
     document.finish(read)
 }
 
+#[inline]
 fn profile(table: &Table<'_>, path: &str) -> Result<Profile, ProfileError> {
     if table.has("driverClass") {
         let message = "belongs to a driver file; give the workload file, and set the server with --at or [subjects] \
@@ -74,6 +75,7 @@ fn profile(table: &Table<'_>, path: &str) -> Result<Profile, ProfileError> {
     }
 }
 
+#[inline]
 fn workload(table: &Table<'_>, path: &str) -> Result<Workload, ProfileError> {
     // Profile validation rejects out-of-range values later.
     let count = |key| table.number(key).map(|count| count.unwrap_or(0));
