@@ -24,6 +24,7 @@ use async_nats::jetstream::consumer::AckPolicy;
 use async_nats::jetstream::{self, Context};
 use async_nats::{Client, Event, Subject};
 use parking_lot::Mutex;
+use queuebench_nats_admin::{self as admin, chain};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -60,7 +61,7 @@ use super::{
 };
 use crate::connections::{Connections, boxed_task, every};
 use crate::error::close_result;
-use connect::{OnEvent, chain, failed};
+use connect::{OnEvent, failed};
 use delivery::{DeliveryContext, History};
 use inbox::Inbox;
 use progress::InProgress;
@@ -267,7 +268,7 @@ impl Queue for Nats {
             let inbox = client
                 .subscribe(inbox_subject.clone())
                 .await
-                .map_err(|error| failed(&format!("listening for messages: {}", chain(&error))))?;
+                .map_err(|error| failed(format!("listening for messages: {}", chain(&error))))?;
             let gone = CancellationToken::new();
             // The server delivers at most `max_ack_pending` unacknowledged messages.
             let most = match usize::try_from(consumer.max_ack_pending) {
@@ -330,7 +331,8 @@ impl Queue for Nats {
             let groups: Vec<String> = inner.groups.lock().keys().cloned().collect();
             let mut deepest: Option<Depth> = None;
             for group in groups {
-                if let Some(info) = stream::consumer_info(&inner.js, &inner.config, &group).await? {
+                let info = admin::consumer::info(&inner.js, &inner.config.stream, &group).await;
+                if let Some(info) = info.map_err(failed)? {
                     let depth = Depth {
                         ready: Some(info.num_pending),
                         unacknowledged: u64::try_from(info.num_ack_pending).ok(),
@@ -343,8 +345,8 @@ impl Queue for Nats {
             match deepest {
                 Some(depth) => Ok(depth),
                 None => {
-                    let info = stream::stream_info(&inner.js, &inner.config.stream).await?;
-                    Ok(Depth { ready: Some(info.state.messages), unacknowledged: Some(0) })
+                    let messages = admin::stream::messages(&inner.js, &inner.config.stream).await;
+                    Ok(Depth { ready: Some(messages.map_err(failed)?), unacknowledged: Some(0) })
                 }
             }
         })
@@ -386,12 +388,7 @@ impl Queue for Nats {
             let inner = &self.inner;
             let stream = &inner.config.stream;
             if inner.stream_created {
-                inner
-                    .js
-                    .delete_stream(stream)
-                    .await
-                    .map_err(|error| failed(&format!("deleting stream `{stream}`: {}", chain(&error))))?;
-                return Ok(());
+                return admin::stream::delete(&inner.js, stream).await.map_err(failed);
             }
             let ours: Vec<String> = inner
                 .groups
@@ -401,11 +398,7 @@ impl Queue for Nats {
                 .map(|(name, _)| name.clone())
                 .collect();
             for group in ours {
-                inner
-                    .js
-                    .delete_consumer_from_stream(&group, stream)
-                    .await
-                    .map_err(|error| failed(&format!("deleting consumer `{group}`: {}", chain(&error))))?;
+                admin::consumer::delete(&inner.js, stream, &group).await.map_err(failed)?;
             }
             Ok(())
         })

@@ -1,39 +1,10 @@
-//! Updates an existing stream or consumer. Only explicit settings and those that the promise needs are changed.
-//!
-//! An update replaces the whole configuration. It therefore starts from the server's configuration as JSON, because the
-//! client's types omit the fields of newer servers.
+//! Decides how an existing stream or consumer is changed: only in explicit settings and those that the promise needs.
 
-use async_nats::jetstream::Context;
 use async_nats::jetstream::consumer::{self, pull};
 use async_nats::jetstream::stream::{Config, DiscardPolicy};
-use bytes::Bytes;
-use serde::Serialize;
-use serde_json::{Value, json};
 
 use super::NatsConfig;
 use super::config::covers;
-use super::connect::chain;
-
-/// The stream settings that may be changed, by their server-side names.
-const STREAM_SETTINGS: [&str; 13] = [
-    "subjects",
-    "storage",
-    "retention",
-    "discard",
-    "max_msgs",
-    "max_bytes",
-    "max_msgs_per_subject",
-    "max_age",
-    "duplicate_window",
-    "num_replicas",
-    "no_ack",
-    "sealed",
-    "persist_mode",
-];
-
-/// The consumer settings that may be changed.
-const CONSUMER_SETTINGS: [&str; 6] =
-    ["ack_policy", "deliver_policy", "filter_subject", "ack_wait", "max_ack_pending", "max_deliver"];
 
 /// The target configuration of an existing stream. `wanted` is what a new stream would get. A setting that `config`
 /// leaves at its default keeps the value in `found`.
@@ -98,59 +69,6 @@ pub(super) fn target_consumer(
         target.filter_subject.clone_from(&found.filter_subject);
     }
     target
-}
-
-/// Updates the stream's changeable settings from `target` and keeps all others.
-pub(super) async fn change_stream(js: &Context, target: &Config) -> Result<(), String> {
-    let name = &target.name;
-    let existing = look_up(js, format!("STREAM.INFO.{name}")).await?;
-    let config = merge_settings(&existing["config"], target, &STREAM_SETTINGS)?;
-    request_change(js, format!("STREAM.UPDATE.{name}"), &config).await.map(drop)
-}
-
-/// Updates the consumer's changeable settings from `target` and keeps all others.
-pub(super) async fn change_consumer(
-    js: &Context,
-    stream: &str,
-    group: &str,
-    target: &pull::Config,
-) -> Result<(), String> {
-    let existing = look_up(js, format!("CONSUMER.INFO.{stream}.{group}")).await?;
-    let config = merge_settings(&existing["config"], target, &CONSUMER_SETTINGS)?;
-    let request = json!({ "stream_name": stream, "config": config, "action": "update" });
-    request_change(js, format!("CONSUMER.CREATE.{stream}.{group}"), &request).await.map(drop)
-}
-
-fn merge_settings(existing: &Value, target: &impl Serialize, names: &[&str]) -> Result<Value, String> {
-    let target = serde_json::to_value(target).map_err(|error| error.to_string())?;
-    let mut config = existing.as_object().cloned().ok_or("the server did not show its settings")?;
-    for name in names {
-        match target.get(name) {
-            Some(value) => config.insert((*name).to_owned(), value.clone()),
-            // The client omits a field that has the server's default value.
-            None => config.remove(*name),
-        };
-    }
-    Ok(Value::Object(config))
-}
-
-async fn request_change(js: &Context, subject: String, request: &Value) -> Result<Value, String> {
-    check_response(js.request(subject, request).await.map_err(|error| chain(&error))?)
-}
-
-/// Sends a request without a body. The JetStream client always sends JSON, which the server refuses in a consumer info
-/// request.
-async fn look_up(js: &Context, subject: String) -> Result<Value, String> {
-    let answer = js.client().request(format!("$JS.API.{subject}"), Bytes::new()).await;
-    let answer = answer.map_err(|error| chain(&error))?;
-    check_response(serde_json::from_slice(&answer.payload).map_err(|error| error.to_string())?)
-}
-
-fn check_response(answer: Value) -> Result<Value, String> {
-    match answer["error"]["description"].as_str() {
-        Some(refusal) => Err(refusal.to_owned()),
-        None => Ok(answer),
-    }
 }
 
 #[cfg(test)]

@@ -4,8 +4,8 @@
 //! (`publish_connection`) must decide what to resend before any newer message goes out. Other connections reconnect by themselves,
 //! without limit, at most four seconds apart.
 //!
-//! This module, `stream` and `settings` box their futures. The client library's code then compiles once, with this
-//! crate, and not again in every program and test that uses a queue. None of them is on the message path.
+//! The futures are boxed. The client library's code then compiles once, with this crate, and not again in every program
+//! and test that uses a queue.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +14,7 @@ use async_nats::rustls::Error as TlsError;
 use async_nats::rustls::crypto::ring;
 use async_nats::{Client, ConnectError, ConnectErrorKind, ConnectOptions, Event, ServerAddr};
 use futures_util::future::BoxFuture;
+use queuebench_nats_admin::chain;
 use tokio::time::{Instant, timeout_at};
 
 use super::config::setting;
@@ -59,7 +60,7 @@ pub(super) fn connect_once<'a>(
 ) -> BoxFuture<'a, Result<Client, QueueError>> {
     Box::pin(async move {
         let addresses = addresses(config)?;
-        let nowhere: ServerAddr = NOWHERE.parse().map_err(|error| failed(&format!("{error}")))?;
+        let nowhere: ServerAddr = NOWHERE.parse().map_err(|error| failed(format!("{error}")))?;
         let mut attempts = Attempts::new(config);
         loop {
             for address in &addresses {
@@ -73,7 +74,7 @@ pub(super) fn connect_once<'a>(
                 let outcome = timeout_at(attempts.deadline, connecting).await;
                 if let Some(client) = attempts.classify(outcome.ok())? {
                     client.set_server_pool(std::slice::from_ref(&nowhere)).await.map_err(|error| {
-                        failed(&format!("the connection broke at once: {}", chain(&error)))
+                        failed(format!("the connection broke at once: {}", chain(&error)))
                     })?;
                     return Ok(client);
                 }
@@ -110,14 +111,14 @@ impl<'a> Attempts<'a> {
                         self.config.auth.as_ref().map_or_else(|| "nobody".to_owned(), NatsAuth::describe);
                     let reason =
                         format!("server at {} refused the log-in as {who}: check `auth`", addresses());
-                    return Err(failed(&reason));
+                    return Err(failed(reason));
                 }
                 ConnectErrorKind::Tls | ConnectErrorKind::ServerParse => {
-                    return Err(failed(&format!("no connection to {}: {}", addresses(), chain(&error))));
+                    return Err(failed(format!("no connection to {}: {}", addresses(), chain(&error))));
                 }
                 _ if is_tls(&error) => {
                     let reason = format!("no TLS with {}: {}; check `tls`", addresses(), chain(&error));
-                    return Err(failed(&reason));
+                    return Err(failed(reason));
                 }
                 _ => self.reason = chain(&error),
             },
@@ -214,21 +215,6 @@ fn addresses(config: &NatsConfig) -> Result<Vec<ServerAddr>, QueueError> {
         .collect()
 }
 
-/// An error and what caused it, in one line.
-pub(super) fn chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        let cause_text = cause.to_string();
-        if !text.contains(&cause_text) {
-            text.push_str(": ");
-            text.push_str(&cause_text);
-        }
-        source = cause.source();
-    }
-    text
-}
-
-pub(super) fn failed(reason: &str) -> QueueError {
-    QueueError::Failed { backend: BACKEND, reason: reason.to_owned() }
+pub(super) fn failed(reason: impl Into<String>) -> QueueError {
+    QueueError::Failed { backend: BACKEND, reason: reason.into() }
 }

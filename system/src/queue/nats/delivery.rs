@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use async_nats::{Client, Subject};
 use bytes::Bytes;
+use queuebench_nats_admin::chain;
 use tokio::sync::Notify;
 use tokio_util::sync::DropGuard;
 
 use super::BACKEND;
-use super::connect::chain;
 use super::progress::InProgress;
 use crate::counters::Counters;
 use crate::message::Message;

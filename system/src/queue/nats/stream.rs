@@ -4,65 +4,30 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
+use async_nats::jetstream::Context;
 use async_nats::jetstream::consumer::{self, AckPolicy, DeliverPolicy, ReplayPolicy, pull};
-use async_nats::jetstream::context::{ConsumerInfoErrorKind, CreateStreamErrorKind, GetStreamErrorKind};
-use async_nats::jetstream::stream::{Config, DiscardPolicy, Info, RetentionPolicy, StorageType};
-use async_nats::jetstream::{Context, ErrorCode};
-use futures_util::future::BoxFuture;
+use async_nats::jetstream::stream::{Config, DiscardPolicy, RetentionPolicy, StorageType};
+use queuebench_nats_admin as admin;
+use queuebench_nats_admin::stream::Ensured;
 
-use super::connect::{chain, failed};
+use super::connect::failed;
 use super::{BACKEND, NatsConfig, NatsRetention, NatsStorage, amend};
 use crate::{Acknowledge, QueueError};
 
 /// Ensures that the stream exists as configured, and returns true if this call created it. Adjusts `config` to the
 /// stream's actual duplicate window and subjects.
-pub(super) fn ensure_stream<'a>(
-    js: &'a Context,
-    config: &'a mut NatsConfig,
-) -> BoxFuture<'a, Result<bool, QueueError>> {
-    Box::pin(async move {
-        let wanted = wanted_stream(config);
-        match js.get_stream(&config.stream).await {
-            Ok(stream) => {
-                reconcile_stream(js, config, wanted, &stream.cached_info().config).await?;
-                return Ok(false);
-            }
-            Err(error) => match error.kind() {
-                GetStreamErrorKind::JetStream(answer)
-                    if answer.error_code() == ErrorCode::STREAM_NOT_FOUND => {}
-                GetStreamErrorKind::JetStream(answer) => return Err(refused(&config.stream, &answer)),
-                _ => {
-                    return Err(failed(&format!("asking for stream `{}`: {}", config.stream, chain(&error))));
-                }
-            },
+pub(super) async fn ensure_stream(js: &Context, config: &mut NatsConfig) -> Result<bool, QueueError> {
+    let wanted = wanted_stream(config);
+    match admin::stream::ensure(js, &wanted).await.map_err(failed)? {
+        Ensured::Created => {
+            config.limit_retries_to(wanted.duplicate_window);
+            Ok(true)
         }
-        match js.create_stream(&wanted).await {
-            Ok(_) => {
-                config.limit_retries_to(wanted.duplicate_window);
-                Ok(true)
-            }
-            Err(error) => match error.kind() {
-                CreateStreamErrorKind::JetStream(answer)
-                    if answer.error_code() == ErrorCode::STREAM_SUBJECT_OVERLAP =>
-                {
-                    Err(clash(
-                        &config.stream,
-                        format!("subjects: another stream already takes `{}`", config.subject),
-                    ))
-                }
-                // Another client created the stream after our lookup.
-                CreateStreamErrorKind::JetStream(answer)
-                    if answer.error_code() == ErrorCode::STREAM_NAME_EXIST =>
-                {
-                    let info = stream_info(js, &config.stream).await?;
-                    reconcile_stream(js, config, wanted, &info.config).await?;
-                    Ok(false)
-                }
-                CreateStreamErrorKind::JetStream(answer) => Err(refused(&config.stream, &answer)),
-                _ => Err(failed(&format!("creating stream `{}`: {}", config.stream, chain(&error)))),
-            },
+        Ensured::Found(found) => reconcile_stream(js, config, wanted, &found).await.map(|()| false),
+        Ensured::SubjectTaken => {
+            Err(clash(&config.stream, format!("subjects: another stream already takes `{}`", config.subject)))
         }
-    })
+    }
 }
 
 /// Compares an existing stream with `wanted`, and updates it if `amend` is set.
@@ -77,7 +42,7 @@ async fn reconcile_stream(
     }
     match compare_stream(&wanted, found) {
         Err(QueueError::Clash { name, differences, .. }) if config.amend => {
-            amended(&name, &differences, amend::change_stream(js, &wanted).await)?;
+            amended(&name, &differences, admin::stream::change(js, &wanted).await)?;
         }
         compared => compared?,
     }
@@ -94,17 +59,6 @@ fn amended(name: &str, differences: &str, changed: Result<(), String>) -> Result
     changed.map_err(|refusal| clash(name, format!("{differences}; changing it: {refusal}")))?;
     tracing::info!(name, differences, "settings on the NATS server were changed");
     Ok(())
-}
-
-/// Fetches the stream's current info.
-pub(super) fn stream_info<'a>(js: &'a Context, name: &'a str) -> BoxFuture<'a, Result<Info, QueueError>> {
-    Box::pin(async move {
-        let stream = js
-            .get_stream(name)
-            .await
-            .map_err(|error| failed(&format!("asking for stream `{name}`: {}", chain(&error))))?;
-        Ok(stream.cached_info().clone())
-    })
 }
 
 fn wanted_stream(config: &NatsConfig) -> Config {
@@ -167,68 +121,29 @@ fn compare_stream(wanted: &Config, found: &Config) -> Result<(), QueueError> {
 
 /// Ensures that the group's consumer exists as configured. Returns whether this call created it, and its configuration
 /// on the server.
-pub(super) fn ensure_consumer<'a>(
-    js: &'a Context,
-    config: &'a NatsConfig,
-    group: &'a str,
+pub(super) async fn ensure_consumer(
+    js: &Context,
+    config: &NatsConfig,
+    group: &str,
     acknowledge: Acknowledge,
-) -> BoxFuture<'a, Result<(bool, consumer::Config), QueueError>> {
-    Box::pin(async move {
-        let mut wanted = wanted_consumer(config, group, acknowledge);
-        let found = match consumer_info(js, config, group).await? {
-            Some(found) => found,
-            None => match js.create_consumer_on_stream(wanted.clone(), config.stream.as_str()).await {
-                Ok(created) => return Ok((true, created.cached_info().config.clone())),
-                // Another client may have created the consumer after our lookup.
-                Err(error) => consumer_info(js, config, group).await?.ok_or_else(|| {
-                    failed(&format!(
-                        "creating consumer `{group}` of stream `{}`: {}",
-                        config.stream,
-                        chain(&error)
-                    ))
-                })?,
-            },
-        };
-        if config.amend {
-            wanted = amend::target_consumer(config, &wanted, &found.config);
+) -> Result<(bool, consumer::Config), QueueError> {
+    let stream = &config.stream;
+    let mut wanted = wanted_consumer(config, group, acknowledge);
+    let (created, found) = admin::consumer::ensure(js, stream, group, &wanted).await.map_err(failed)?;
+    if created {
+        return Ok((true, found));
+    }
+    if config.amend {
+        wanted = amend::target_consumer(config, &wanted, &found);
+    }
+    match compare_consumer(&wanted, &found, &format!("{stream}/{group}")) {
+        Err(QueueError::Clash { name, differences, .. }) if config.amend => {
+            amended(&name, &differences, admin::consumer::change(js, stream, group, &wanted).await)?;
+            let changed = admin::consumer::info(js, stream, group).await.map_err(failed)?;
+            Ok((false, changed.map_or(found, |changed| changed.config)))
         }
-        match compare_consumer(&wanted, &found.config, &format!("{}/{group}", config.stream)) {
-            Err(QueueError::Clash { name, differences, .. }) if config.amend => {
-                let changed = amend::change_consumer(js, &config.stream, group, &wanted).await;
-                amended(&name, &differences, changed)?;
-                let changed = consumer_info(js, config, group).await?;
-                Ok((false, changed.map_or(found.config, |changed| changed.config)))
-            }
-            compared => compared.map(|()| (false, found.config)),
-        }
-    })
-}
-
-/// Fetches the current info of the group's consumer; `None` if it does not exist.
-pub(super) fn consumer_info<'a>(
-    js: &'a Context,
-    config: &'a NatsConfig,
-    group: &'a str,
-) -> BoxFuture<'a, Result<Option<consumer::Info>, QueueError>> {
-    Box::pin(async move {
-        let stream = js
-            .get_stream_no_info(&config.stream)
-            .await
-            .map_err(|error| failed(&format!("stream `{}`: {}", config.stream, chain(&error))))?;
-        match stream.consumer_info(group).await {
-            Ok(info) => Ok(Some(info)),
-            Err(error) => match error.kind() {
-                ConsumerInfoErrorKind::NotFound | ConsumerInfoErrorKind::StreamNotFound => Ok(None),
-                ConsumerInfoErrorKind::JetStream(answer)
-                    if [ErrorCode::CONSUMER_NOT_FOUND, ErrorCode::STREAM_NOT_FOUND]
-                        .contains(&answer.error_code()) =>
-                {
-                    Ok(None)
-                }
-                _ => Err(failed(&format!("asking for consumer `{group}`: {}", chain(&error)))),
-            },
-        }
-    })
+        compared => compared.map(|()| (false, found)),
+    }
 }
 
 /// A work queue requires explicit acks, so for `OnReceive` the client acknowledges on receipt itself.
@@ -288,10 +203,6 @@ impl Differences {
 
 fn clash(name: &str, differences: String) -> QueueError {
     QueueError::Clash { backend: BACKEND, name: name.to_owned(), differences }
-}
-
-fn refused(stream: &str, answer: &async_nats::jetstream::Error) -> QueueError {
-    failed(&format!("server refused stream `{stream}`: {answer}"))
 }
 
 #[cfg(test)]

@@ -13,15 +13,15 @@ use async_nats::jetstream::{Context, consumer};
 use async_nats::{Message, StatusCode, Subject};
 use bytes::Bytes;
 use parking_lot::Mutex;
+use queuebench_nats_admin::{self as admin, chain};
 use tokio::sync::watch;
 use tokio::time::{Instant, Interval};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::connect::chain;
 use super::delivery::{DeliveryContext, NatsDelivery, nack_all};
 use super::inbox::Inbox;
-use super::{BACKEND, NatsConfig, headers, stream};
+use super::{BACKEND, NatsConfig, headers};
 use crate::connections::boxed_task;
 use crate::{SubscribeError, Subscriber};
 
@@ -202,7 +202,7 @@ impl NatsSubscriber {
         }
         for pause in [CHECK, CHECK * 2] {
             tokio::time::sleep(pause).await;
-            match stream::consumer_info(&self.js, &self.config, &self.group).await {
+            match admin::consumer::info(&self.js, &self.config.stream, &self.group).await {
                 Ok(None) => {}
                 // The consumer's limits may have changed.
                 Ok(Some(info)) => {

@@ -1,0 +1,30 @@
+//! Looks up, creates, changes and deletes JetStream's streams and consumers, and reads the server's settings. Use it
+//! through the NATS backend of `queuebench-queue`.
+//!
+//! None of this runs per message, and the client library's parsers for it take long to optimise. As a crate of its
+//! own it is built without optimisation. The futures are boxed, or their callers would compile them.
+//!
+//! Each error is a sentence that names the stream, consumer or address.
+
+pub mod consumer;
+pub mod monitor;
+mod request;
+pub mod stream;
+
+/// A request's future.
+pub type Answer<'a, T> = futures_util::future::BoxFuture<'a, Result<T, String>>;
+
+/// An error and what caused it, in one line.
+pub fn chain(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    let mut source = error.source();
+    while let Some(cause) = source {
+        let cause_text = cause.to_string();
+        if !text.contains(&cause_text) {
+            text.push_str(": ");
+            text.push_str(&cause_text);
+        }
+        source = cause.source();
+    }
+    text
+}

@@ -1,0 +1,47 @@
+//! Requests to the JetStream API in plain JSON, because the client's types omit the fields of newer servers.
+
+use async_nats::jetstream::Context;
+use bytes::Bytes;
+use serde_json::Value;
+
+use crate::chain;
+
+/// The `config` of a stream or consumer. The request has no body: the JetStream client always sends JSON, which the
+/// server refuses in a consumer info request.
+pub(crate) async fn config(js: &Context, subject: String) -> Result<Value, String> {
+    let answer = js.client().request(format!("$JS.API.{subject}"), Bytes::new()).await;
+    let answer = answer.map_err(|error| chain(&error))?;
+    let info =
+        serde_json::from_slice(&answer.payload).map_err(|error| format!("no valid answer: {error}"))?;
+    Ok(unless_refused(info)?.get("config").cloned().unwrap_or_default())
+}
+
+pub(crate) async fn send(js: &Context, subject: String, request: &Value) -> Result<(), String> {
+    unless_refused(js.request(subject, request).await.map_err(|error| chain(&error))?).map(drop)
+}
+
+/// The `existing` configuration with the settings `names` taken from `target`. An update replaces the whole
+/// configuration, so it must repeat all other settings.
+pub(crate) fn merged(
+    existing: &Value,
+    target: serde_json::Result<Value>,
+    names: &[&str],
+) -> Result<Value, String> {
+    let target = target.map_err(|error| error.to_string())?;
+    let mut config = existing.as_object().cloned().ok_or("the server did not show its settings")?;
+    for name in names {
+        match target.get(name) {
+            Some(value) => config.insert((*name).to_owned(), value.clone()),
+            // The client omits a field that has the server's default value.
+            None => config.remove(*name),
+        };
+    }
+    Ok(Value::Object(config))
+}
+
+fn unless_refused(answer: Value) -> Result<Value, String> {
+    match answer["error"]["description"].as_str() {
+        Some(refusal) => Err(refusal.to_owned()),
+        None => Ok(answer),
+    }
+}

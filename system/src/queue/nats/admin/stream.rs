@@ -1,0 +1,103 @@
+//! Streams.
+
+use async_nats::jetstream::context::{CreateStreamErrorKind, GetStreamErrorKind};
+use async_nats::jetstream::stream::Config;
+use async_nats::jetstream::{self, Context, ErrorCode};
+use serde_json::Value;
+
+use crate::{Answer, chain, request};
+
+/// The settings that [`change`] sets, by their names on the server.
+const CHANGEABLE: [&str; 13] = [
+    "subjects",
+    "storage",
+    "retention",
+    "discard",
+    "max_msgs",
+    "max_bytes",
+    "max_msgs_per_subject",
+    "max_age",
+    "duplicate_window",
+    "num_replicas",
+    "no_ack",
+    "sealed",
+    "persist_mode",
+];
+
+/// What [`ensure`] met.
+#[derive(Debug)]
+pub enum Ensured {
+    /// This call created the stream.
+    Created,
+    /// The stream was there, with these settings.
+    Found(Box<Config>),
+    /// Another stream takes one of the wanted subjects.
+    SubjectTaken,
+}
+
+/// Creates the stream unless one of its name exists.
+pub fn ensure<'a>(js: &'a Context, wanted: &'a Config) -> Answer<'a, Ensured> {
+    Box::pin(async move {
+        let name = wanted.name.as_str();
+        let found =
+            |stream: jetstream::stream::Stream| Ensured::Found(stream.cached_info().config.clone().into());
+        let refused = |answer: jetstream::Error| format!("server refused stream `{name}`: {answer}");
+        match js.get_stream(name).await {
+            Ok(stream) => return Ok(found(stream)),
+            Err(error) => match error.kind() {
+                GetStreamErrorKind::JetStream(answer)
+                    if answer.error_code() == ErrorCode::STREAM_NOT_FOUND => {}
+                GetStreamErrorKind::JetStream(answer) => return Err(refused(answer)),
+                _ => return Err(not_shown(name, &chain(&error))),
+            },
+        }
+        let Err(error) = js.create_stream(wanted).await else { return Ok(Ensured::Created) };
+        let CreateStreamErrorKind::JetStream(answer) = error.kind() else {
+            return Err(format!("creating stream `{name}`: {}", chain(&error)));
+        };
+        match answer.error_code() {
+            ErrorCode::STREAM_SUBJECT_OVERLAP => Ok(Ensured::SubjectTaken),
+            // Another client created the stream after our lookup.
+            ErrorCode::STREAM_NAME_EXIST => {
+                js.get_stream(name).await.map(found).map_err(|error| not_shown(name, &chain(&error)))
+            }
+            _ => Err(refused(answer)),
+        }
+    })
+}
+
+/// How many messages the stream holds.
+pub fn messages<'a>(js: &'a Context, name: &'a str) -> Answer<'a, u64> {
+    Box::pin(async move {
+        let stream = js.get_stream(name).await.map_err(|error| not_shown(name, &chain(&error)))?;
+        Ok(stream.cached_info().state.messages)
+    })
+}
+
+/// All settings of the stream, as the server states them.
+pub fn settings<'a>(js: &'a Context, name: &'a str) -> Answer<'a, Value> {
+    Box::pin(async move {
+        request::config(js, format!("STREAM.INFO.{name}")).await.map_err(|reason| not_shown(name, &reason))
+    })
+}
+
+/// Takes the stream's changeable settings from `target` and keeps all others.
+pub fn change<'a>(js: &'a Context, target: &'a Config) -> Answer<'a, ()> {
+    Box::pin(async move {
+        let name = &target.name;
+        let config = request::merged(&settings(js, name).await?, serde_json::to_value(target), &CHANGEABLE)?;
+        request::send(js, format!("STREAM.UPDATE.{name}"), &config).await
+    })
+}
+
+/// Deletes the stream with its messages and consumers.
+pub fn delete<'a>(js: &'a Context, name: &'a str) -> Answer<'a, ()> {
+    Box::pin(async move {
+        let deleted = js.delete_stream(name).await;
+        deleted.map(drop).map_err(|error| format!("deleting stream `{name}`: {}", chain(&error)))
+    })
+}
+
+fn not_shown(name: &str, reason: &str) -> String {
+    format!("asking for stream `{name}`: {reason}")
+}
