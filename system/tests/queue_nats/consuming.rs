@@ -8,6 +8,8 @@ use queuebench_system::queue::nats::{Nats, NatsConfig, NatsRetention};
 use queuebench_system::queue::{
     Acknowledge, Delivery, Publisher, Queue, SingleQueue, SubscribeOptions, Subscriber,
 };
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::TcpStream;
 
 use crate::server::Server;
 use crate::{group, open_publisher, options, publish, take};
@@ -204,4 +206,19 @@ async fn a_deleted_consumer_is_an_error_not_a_silence() {
     queue.remove().await.unwrap();
     let ended = tokio::time::timeout(Duration::from_secs(20), waiting).await.unwrap().unwrap();
     assert!(ended.is_err());
+}
+
+#[tokio::test]
+async fn a_carriage_return_in_another_clients_header_does_not_stop_the_subscriber() {
+    let Some(server) = Server::start("") else { return };
+    let queue = Nats::open(server.config("FOREIGN")).await.unwrap();
+    let mut subscriber = queue.subscriber(options(10)).await.unwrap();
+    // Our own publishers refuse such a header, so this speaks the protocol itself.
+    let headers = "NATS/1.0\r\nnote: one\rtwo\r\n\r\n";
+    let (head, whole) = (headers.len(), headers.len() + "body".len());
+    let sent =
+        format!("CONNECT {{\"headers\":true}}\r\nHPUB test.FOREIGN {head} {whole}\r\n{headers}body\r\n");
+    let mut other = TcpStream::connect(("127.0.0.1", server.port)).await.unwrap();
+    other.write_all(sent.as_bytes()).await.unwrap();
+    assert_eq!(take(&mut subscriber, 1).await, ["body"]);
 }
