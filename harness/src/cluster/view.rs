@@ -51,7 +51,6 @@ struct Partitions {
 
 impl View {
     /// Parses the response to `/cluster`.
-    #[inline]
     pub fn read(body: &[u8]) -> Option<Self> {
         let Body { cluster } = serde_json::from_slice(body).ok()?;
         let members = cluster.nodes.into_iter().map(|node| node.id).collect();
@@ -68,7 +67,6 @@ impl View {
 
     /// Whether the view has exactly these members, and every partition has as many distinct owners among them as the
     /// replication factor asks for.
-    #[inline]
     pub fn is_whole(&self, members: &BTreeSet<String>, replication_factor: usize) -> bool {
         let count = replication_factor.min(members.len());
         let placed = |owners: &Owners| {
@@ -81,14 +79,12 @@ impl View {
     }
 
     /// The number of partitions whose owners differ from those in `other`.
-    #[inline]
     pub fn moved_from(&self, other: &Self) -> usize {
         self.partitions.iter().filter(|(id, owners)| other.partitions.get(*id) != Some(owners)).count()
     }
 }
 
 /// Whether all views are present, complete and equal.
-#[inline]
 pub fn agree(views: &[Option<View>], members: &BTreeSet<String>, replication_factor: usize) -> bool {
     let Some(Some(first)) = views.first() else { return false };
     first.is_whole(members, replication_factor) && views.iter().all(|view| view.as_ref() == Some(first))
