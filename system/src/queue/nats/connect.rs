@@ -60,7 +60,7 @@ pub(super) fn connect_once<'a>(
 ) -> BoxFuture<'a, Result<Client, QueueError>> {
     Box::pin(async move {
         let addresses = addresses(config)?;
-        let nowhere: ServerAddr = NOWHERE.parse().map_err(|error| failed(format!("{error}")))?;
+        let nowhere = NOWHERE.parse::<ServerAddr>().map_err(|error| failed(error.to_string()))?;
         let mut attempts = Attempts::new(config);
         loop {
             for address in &addresses {
