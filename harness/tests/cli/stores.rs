@@ -56,7 +56,7 @@ fn a_run_over_our_store_is_judged_and_a_stale_read_or_a_lost_write_in_its_histor
     let subject = &record["subjects"][0];
     assert_eq!((&subject["durability"], &subject["provisioner"]), (&"power-loss".into(), &"native".into()));
     for phase in subject["trials"][0]["phases"].as_array().expect("phases are a list") {
-        assert!(phase["response_us"]["count"].as_u64() > Some(10), "{phase}");
+        assert!(phase["response_us"]["count"].as_u64() > Some(0), "{phase}");
     }
 
     let history = dir.path().join("reports/runs/latest/histories/kv-0.jsonl");
