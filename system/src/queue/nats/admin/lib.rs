@@ -4,7 +4,7 @@
 //! None of this runs per message, and the client library's parsers for it take long to optimise. As a crate of its
 //! own it is built without optimisation. The futures are boxed, or their callers would compile them.
 //!
-//! Each error is a sentence that names the stream, consumer or address.
+//! Errors are text for the user.
 
 pub mod consumer;
 pub mod monitor;
