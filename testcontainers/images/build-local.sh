@@ -14,6 +14,7 @@ kafka_version=4.1.0
 log_binding_version=2.24.3
 etcd_version=3.6.6
 java_image=queuebench/java:17
+go_flags='-trimpath -gcflags=all=-dwarf=false -ldflags=-w'
 
 here=$(cd "$(dirname "$0")" && pwd)
 work=$(mktemp -d)
@@ -37,8 +38,9 @@ build_nats() {
     say "building nats-server $nats_version with go"
     context=$work/nats
     mkdir "$context"
+    # shellcheck disable=SC2086 # several flags
     CGO_ENABLED=0 GOBIN=$context GOOS='' GOARCH='' \
-        go install -trimpath "github.com/nats-io/nats-server/v2@v$nats_version"
+        go install $go_flags "github.com/nats-io/nats-server/v2@v$nats_version"
     cp "$here/nats/Dockerfile" "$context/"
     docker build -q -t "$image" "$context" >/dev/null
     say "$image is made"
@@ -53,8 +55,9 @@ build_etcd() {
     mkdir "$context"
     # Its go.mod has replace directives, so it is built from a wrapper module.
     printf 'module queuebench/etcd\n\nrequire go.etcd.io/etcd/server/v3 v%s\n' "$etcd_version" >"$context/go.mod"
+    # shellcheck disable=SC2086 # several flags
     (cd "$context" && CGO_ENABLED=0 GOOS='' GOARCH='' \
-        go build -mod=mod -trimpath -o etcd go.etcd.io/etcd/server/v3)
+        go build $go_flags -mod=mod -o etcd go.etcd.io/etcd/server/v3)
     cp "$here/etcd/Dockerfile" "$context/"
     docker build -q -t "$image" "$context" >/dev/null
     say "$image is made"

@@ -115,7 +115,7 @@ fn go_arguments(directory: &Path) -> Result<Vec<String>, StartError> {
     let module = directory.join("go.mod");
     let text = format!("module queuebench/etcd\n\nrequire {GO_PACKAGE} v{VERSION}\n");
     fs::write(&module, text).map_err(StartError::io(format!("write {}", module.display())))?;
-    Ok(["build", "-mod=mod", "-trimpath", "-o", "etcd", GO_PACKAGE].map(str::to_owned).to_vec())
+    Ok(["build", "-mod=mod", "-o", "etcd", GO_PACKAGE].map(str::to_owned).to_vec())
 }
 
 /// The first listed member that matches the predicate.

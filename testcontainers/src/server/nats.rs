@@ -171,7 +171,7 @@ async fn monitor(server: &Running, path: &str) -> Result<serde_json::Value, Stri
 }
 
 fn go_arguments(_: &Path) -> Result<Vec<String>, StartError> {
-    Ok(vec!["install".into(), "-trimpath".into(), format!("{GO_PACKAGE}@v{VERSION}")])
+    Ok(vec!["install".into(), format!("{GO_PACKAGE}@v{VERSION}")])
 }
 
 /// The configuration file. Strings are quoted, so a path with spaces stays one word.

@@ -9,12 +9,16 @@ use crate::error::StartError;
 use crate::native::{Invocation, Program};
 use crate::options::StartOptions;
 
+/// Debug information takes a tenth of the build. Stack traces and profiles name their functions without it.
+const FLAGS: [&str; 3] = ["-trimpath", "-gcflags=all=-dwarf=false", "-ldflags=-w"];
+
 /// A server that is built from its Go sources.
 pub(crate) struct GoPackage {
     /// The executable's name.
     pub(crate) program: &'static str,
     pub(crate) version: &'static str,
-    /// Prepares the build's directory and returns the arguments with which `go` leaves the executable there.
+    /// Prepares the build's directory and returns the arguments with which `go` leaves the executable there. The
+    /// first is the subcommand.
     pub(crate) arguments: fn(&Path) -> Result<Vec<String>, StartError>,
 }
 
@@ -43,14 +47,26 @@ impl Installer for GoPackage {
                 let output = directory.display().to_string();
                 // No cgo, and no cross-compilation, whose result could not run here.
                 let env = [("GOBIN", output.as_str()), ("CGO_ENABLED", "0"), ("GOOS", ""), ("GOARCH", "")];
+                let mut args = (self.arguments)(directory)?;
+                args.splice(1..1, FLAGS.map(str::to_owned));
                 Ok(Invocation {
                     program: go,
-                    args: (self.arguments)(directory)?,
+                    args,
                     env: env.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec(),
                     directory: Some(directory.to_owned()),
                 })
             });
             built.await.map(Program::at)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    /// With other flags, Go would compile every package again.
+    #[test]
+    fn the_local_images_are_built_with_the_same_flags() {
+        let script = include_str!("../../../images/build-local.sh");
+        assert!(script.contains(&format!("go_flags='{}'\n", super::FLAGS.join(" "))));
     }
 }
