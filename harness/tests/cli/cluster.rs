@@ -4,7 +4,7 @@
 use queuebench_testcontainers::{Provisioner, Server, StartOptions, require, survey};
 use serde_json::Value;
 
-use super::{PROGRAM, assert_exit, assert_fails, page, queuebench, record, with_profile};
+use super::{PROGRAM, assert_exit, assert_fails, busy_turn, page, queuebench, record, with_profile};
 
 fn profile(fault: &str) -> String {
     format!(
@@ -39,6 +39,7 @@ partitions = 64
 
 /// Runs `nodes` nodes with the provisioner `via`; returns the record of the run and the page.
 fn run(nodes: u32, via: &str, fault: &str) -> (Value, String) {
+    let _turn = (nodes > 3).then(busy_turn);
     let dir = with_profile(&profile(fault).replace("nodes = 3", &format!("nodes = {nodes}")));
     assert_exit(&queuebench(dir.path(), &["run", "quick.toml", "--via", via]), 0);
     assert!(!dir.path().join("reports/runs/latest/shards").exists(), "the nodes' data is gone");

@@ -4,7 +4,7 @@ use queuebench_testcontainers::{Disk, require};
 use serde_json::Value;
 
 use super::servers::nats_is_available;
-use super::{QUICK, assert_exit, queuebench, record, text, with_profile, words};
+use super::{QUICK, assert_exit, busy_turn, queuebench, record, text, with_profile, words};
 
 /// One trial of 200 messages/s; `rest` is appended to the phase's table.
 fn run(faults: &str, seconds: u32, rest: &str) -> (Value, String) {
@@ -41,6 +41,7 @@ fn our_store_loses_nothing_when_all_members_lose_power() {
     if !fuse_is_available() {
         return;
     }
+    let _turn = busy_turn();
     let cuts: u32 = std::env::var("QUEUEBENCH_POWER_CUTS").map_or(5, |cuts| cuts.parse().unwrap());
     let kinds = ["power-cut", "torn-power-cut"].into_iter().cycle();
     let faults = (0..cuts)
