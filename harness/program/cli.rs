@@ -5,6 +5,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use queuebench_queue::with_causes;
 use queuebench_reports::folder::FolderError;
 use queuebench_reports::gate::GateError;
 use queuebench_reports::statistics::AUTO;
@@ -14,7 +15,6 @@ use tokio_util::sync::CancellationToken;
 use crate::exit::Exit;
 use crate::own_servers;
 use crate::profile::{Profile, ProfileError};
-use crate::ui::with_causes;
 use crate::units::Span;
 
 mod backends;
@@ -261,7 +261,7 @@ impl Cli {
             Command::Clusternode(args) => Ok(exit_of_server(Node::Cluster(args).run())),
         };
         result.unwrap_or_else(|error| {
-            say(&format!("error: {}", with_causes(&error)));
+            say(&format!("error: {}", with_causes(&*error)));
             exit_of(&error)
         })
     }

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use anyhow::Context as _;
+use queuebench_queue::with_causes;
 use queuebench_reports::folder::RunFolder;
 use queuebench_reports::histograms::Histograms;
 use queuebench_reports::record::{self, Run, Skipped, Subject, Warning};
@@ -21,7 +22,7 @@ use crate::consistency::Verdict;
 use crate::plan::mix;
 use crate::profile::Profile;
 use crate::subject::{Deployment, SubjectConfig, SubjectRequest, configure_at};
-use crate::ui::{Ui, with_causes};
+use crate::ui::Ui;
 
 mod calibrate;
 mod capacity;
@@ -260,7 +261,7 @@ impl ActiveRun {
             Ok(latest) => {
                 self.record.calibration = calibrate::least_disturbed(self.record.calibration, latest)
             }
-            Err(failure) => self.failures.push(format!("calibration: {}", with_causes(&failure))),
+            Err(failure) => self.failures.push(format!("calibration: {}", with_causes(&*failure))),
         }
     }
 

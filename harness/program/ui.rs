@@ -14,17 +14,6 @@ use queuebench_testcontainers::{Progress, Running};
 
 use crate::event::{Event, Snapshot};
 
-/// An error and its causes in one line. Many errors quote their cause, and `{:#}` would then print it twice.
-pub(crate) fn with_causes(error: &anyhow::Error) -> String {
-    let mut line = error.to_string();
-    for cause in error.chain().skip(1).map(ToString::to_string) {
-        if !line.ends_with(&cause) {
-            line = format!("{line}: {cause}");
-        }
-    }
-    line
-}
-
 /// The progress output of a run. Clones share the same terminal and log.
 #[derive(Clone, Debug)]
 pub struct Ui {
@@ -363,13 +352,6 @@ fn count(n: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_cause_that_its_error_quotes_is_printed_once() {
-        let error = crate::trial::TrialError::Thread(std::io::Error::other("no memory"));
-        let error = anyhow::Error::from(error).context("trial 1");
-        assert_eq!(with_causes(&error), "trial 1: cannot start a thread: no memory");
-    }
 
     #[test]
     fn figures_are_short_and_carry_their_unit() {

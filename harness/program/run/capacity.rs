@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use queuebench_queue::with_causes;
 use queuebench_reports::gate::Slo;
 use queuebench_reports::record::{
     Capacity, CapacitySearch, DeliveryVerdict, LoadVerdict, Probe, ProbeKind, Provisioner, Trial,
@@ -14,7 +15,6 @@ use super::trial_process::TrialParams;
 use crate::capacity::{Bounds, Search, Verdict};
 use crate::profile::{Consumers, Model, Phase, Profile, RateShape};
 use crate::subject::SubjectRequest;
-use crate::ui::with_causes;
 use crate::units::{Rate, Span};
 
 /// What a search looks for, and how.
@@ -110,7 +110,7 @@ impl ActiveRun {
                         searches[at].take(probe, verdict, finished);
                     }
                     Err(failure) => {
-                        let failure = with_causes(&failure);
+                        let failure = with_causes(&*failure);
                         bar.fail(&failure);
                         searches[at].failures += 1;
                         if searches[at].failures >= FAILURES_MAX {

@@ -3,6 +3,7 @@
 
 use std::time::Instant;
 
+use queuebench_queue::with_causes;
 use queuebench_reports::answer::{Undecided, imprecise, undecided};
 use queuebench_reports::statistics::{TRIALS_MIN, summarize};
 
@@ -10,7 +11,6 @@ use super::ActiveRun;
 use super::trial_process::TrialParams;
 use crate::profile::Profile;
 use crate::subject::SubjectRequest;
-use crate::ui::with_causes;
 
 /// Upper bound on the rounds of `auto`, whatever the time budget.
 const ROUNDS_MAX: u32 = 100;
@@ -126,7 +126,7 @@ impl ActiveRun {
                 }
             }
             Err(failure) => {
-                let failure = with_causes(&failure);
+                let failure = with_causes(&*failure);
                 bar.fail(&failure);
                 self.failures.push(format!("{} trial {}: {failure}", request.name, round + 1));
             }

@@ -6,6 +6,7 @@
 
 use std::time::{Duration, Instant};
 
+use queuebench_queue::with_causes;
 use queuebench_reports::record::Trial;
 use tokio_util::sync::CancellationToken;
 
@@ -13,7 +14,6 @@ use super::ActiveRun;
 use super::trial_process::TrialParams;
 use crate::profile::{Consumers, Model, Phase, Profile, RateShape};
 use crate::subject::SubjectRequest;
-use crate::ui::with_causes;
 use crate::units::Span;
 
 /// Time that the phases of a pass share. In a shorter pass, the new topic's start-up would dominate the p95.
@@ -106,7 +106,7 @@ impl ActiveRun {
                 }
                 Err(failure) => {
                     // The trials will hit the same failure and report it.
-                    bar.fail(&with_causes(&failure));
+                    bar.fail(&with_causes(&*failure));
                     return None;
                 }
             }

@@ -123,3 +123,46 @@ pub enum QueueError {
 pub(crate) fn close_result(backend: &'static str, outstanding: u64) -> Result<(), QueueError> {
     if outstanding == 0 { Ok(()) } else { Err(QueueError::CloseDeadline { backend, outstanding }) }
 }
+
+/// Formats an error and its causes in one line. The outermost error alone often says nothing ("error in the hyper legacy
+/// client"). Many errors quote their cause, which then appears once.
+#[doc(hidden)]
+pub fn with_causes(error: &dyn std::error::Error) -> String {
+    let mut line = error.to_string();
+    for cause in std::iter::successors(error.source(), |cause| cause.source()).map(ToString::to_string) {
+        if !line.contains(&cause) {
+            line = format!("{line}: {cause}");
+        }
+    }
+    line
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+
+    use super::*;
+
+    #[derive(Debug, thiserror::Error)]
+    enum Failure {
+        #[error("trial 1")]
+        Trial(#[source] Box<Failure>),
+        #[error("cannot start a thread: {0}")]
+        Thread(#[source] io::Error),
+        #[error("cannot open the log ({0}); check `dir`")]
+        Log(#[source] io::Error),
+    }
+
+    #[test]
+    fn each_cause_is_printed_once() {
+        let in_trial = |failure| with_causes(&Failure::Trial(Box::new(failure)));
+        assert_eq!(
+            in_trial(Failure::Thread(io::Error::other("no memory"))),
+            "trial 1: cannot start a thread: no memory"
+        );
+        assert_eq!(
+            in_trial(Failure::Log(io::Error::other("no space"))),
+            "trial 1: cannot open the log (no space); check `dir`"
+        );
+    }
+}

@@ -100,7 +100,7 @@ pub use any::{AnyQueue, SingleQueue};
 pub use client::{Client, ClientKind, Credentials};
 pub use composite::{Composite, CompositeConfig};
 pub use config::QueueConfig;
-pub use error::{AckError, PublishError, QueueError, SubscribeError};
+pub use error::{AckError, PublishError, QueueError, SubscribeError, with_causes};
 pub use memory::{Memory, MemoryConfig};
 pub use outbox::OutboxPublisher;
 pub use outcome::{Outcome, RejectReason, Submitted, Token, UnknownReason};

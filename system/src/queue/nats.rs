@@ -24,7 +24,7 @@ use async_nats::jetstream::consumer::AckPolicy;
 use async_nats::jetstream::{self, Context};
 use async_nats::{Client, Event, Subject};
 use parking_lot::Mutex;
-use queuebench_nats_admin::{self as admin, chain};
+use queuebench_nats_admin as admin;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -60,7 +60,7 @@ use super::{
     SubscribeOptions, compiled_here,
 };
 use crate::connections::{Connections, boxed_task, every};
-use crate::error::close_result;
+use crate::error::{close_result, with_causes};
 use connect::{OnEvent, failed};
 use delivery::{DeliveryContext, History};
 use inbox::Inbox;
@@ -268,7 +268,7 @@ impl Queue for Nats {
             let inbox = client
                 .subscribe(inbox_subject.clone())
                 .await
-                .map_err(|error| failed(format!("listening for messages: {}", chain(&error))))?;
+                .map_err(|error| failed(format!("listening for messages: {}", with_causes(&error))))?;
             let gone = CancellationToken::new();
             // The server delivers at most `max_ack_pending` unacknowledged messages.
             let most = match usize::try_from(consumer.max_ack_pending) {

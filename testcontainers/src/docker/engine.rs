@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bollard::Docker;
 use queuebench_queue::address::elsewhere;
+use queuebench_queue::with_causes;
 use testcontainers::core::client::docker_client_instance;
 use tokio::time::timeout;
 
@@ -44,7 +45,7 @@ impl Engine {
         let info = timeout(ANSWER_LIMIT, docker.info())
             .await
             .map_err(|_| engine(format!("no answer within {ANSWER_LIMIT:?}")))?
-            .map_err(|error| engine(explain(&error)))?;
+            .map_err(|error| engine(with_causes(&error)))?;
         let components = timeout(ANSWER_LIMIT, docker.version()).await.ok().and_then(Result::ok);
         let components = components.and_then(|version| version.components).unwrap_or_default();
         let security = info.security_options.unwrap_or_default();
@@ -69,19 +70,4 @@ impl Engine {
             chosen => chosen,
         }
     }
-}
-
-/// Formats an error with its causes; the outermost one alone ("error in the hyper legacy client") is useless.
-pub(crate) fn explain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(inner) = cause {
-        let inner_text = inner.to_string();
-        if !text.contains(&inner_text) {
-            text.push_str(": ");
-            text.push_str(&inner_text);
-        }
-        cause = inner.source();
-    }
-    text
 }

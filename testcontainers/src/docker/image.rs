@@ -7,11 +7,12 @@
 use std::time::Duration;
 
 use bollard::errors::Error;
+use queuebench_queue::with_causes;
 use testcontainers::GenericImage;
 use testcontainers::runners::AsyncRunner;
 use tokio::time::timeout;
 
-use super::engine::{Engine, explain};
+use super::engine::Engine;
 use super::own;
 use crate::error::StartError;
 use crate::native::Program;
@@ -62,7 +63,7 @@ pub(crate) async fn choose(
         match engine.docker.inspect_image(image).await {
             Ok(_) => return Ok(Choice::Present(image.to_owned())),
             Err(Error::DockerResponseServerError { status_code: 404, .. }) => {}
-            Err(error) => return Err(StartError::Engine { reason: explain(&error) }),
+            Err(error) => return Err(StartError::Engine { reason: with_causes(&error) }),
         }
     }
     let image = wanted.unwrap_or(official).to_owned();
@@ -74,7 +75,7 @@ pub(crate) async fn choose(
         Ok(Ok(_)) => Ok(Choice::Pull(image)),
         // A private image may be hidden from anonymous requests; the pull sends the user's credentials.
         Ok(Err(Error::DockerResponseServerError { status_code: 401 | 403, .. })) => Ok(Choice::Pull(image)),
-        Ok(Err(error)) => Err(unreachable(explain(&error))),
+        Ok(Err(error)) => Err(unreachable(with_causes(&error))),
         Err(_) => Err(unreachable(format!("the registry did not answer within {REGISTRY_LIMIT:?}"))),
     }
 }
@@ -97,7 +98,7 @@ pub(crate) async fn obtain(
     let waited = options.prepare_limit;
     match timeout(waited, generic(&image).pull_image()).await {
         Ok(Ok(_)) => Ok(Image::whole(image)),
-        Ok(Err(error)) => Err(StartError::Image { image, reason: explain(&error) }),
+        Ok(Err(error)) => Err(StartError::Image { image, reason: with_causes(&error) }),
         Err(_) => Err(StartError::PrepareLimit { what: step, waited }),
     }
 }

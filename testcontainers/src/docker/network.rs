@@ -5,9 +5,10 @@ use std::collections::HashMap;
 use bollard::Docker;
 use bollard::errors::Error;
 use bollard::models::{Ipam, IpamConfig, NetworkCreateRequest};
+use queuebench_queue::with_causes;
 use tokio::time::timeout;
 
-use super::engine::{Engine, explain};
+use super::engine::Engine;
 use super::server::{ENGINE_LIMIT, block_on_cleanup};
 use super::sweep;
 use crate::error::StartError;
@@ -48,7 +49,7 @@ impl OwnNetwork {
     ) -> Result<T, StartError> {
         let refused = |reason| StartError::Engine { reason: format!("network {}: {reason}", self.name) };
         match timeout(ENGINE_LIMIT, asked).await {
-            Ok(answer) => answer.map_err(|error| refused(explain(&error))),
+            Ok(answer) => answer.map_err(|error| refused(with_causes(&error))),
             Err(_) => Err(refused(format!("no answer within {ENGINE_LIMIT:?}"))),
         }
     }

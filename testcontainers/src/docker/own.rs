@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 use bollard::query_parameters::CreateImageOptionsBuilder;
 use bytes::Bytes;
 use futures_util::TryStreamExt;
+use queuebench_queue::with_causes;
 use tokio::process::Command;
 
-use super::engine::{Engine, explain};
+use super::engine::Engine;
 use crate::error::StartError;
 
 /// An image without a file.
@@ -30,7 +31,7 @@ pub(crate) async fn image(engine: &Engine) -> Result<String, StartError> {
     let made = engine.docker.create_image(Some(options), Some(archive), None).try_collect::<Vec<_>>().await;
     match made {
         Ok(_) => Ok(name),
-        Err(error) => Err(StartError::Image { image: name, reason: explain(&error) }),
+        Err(error) => Err(StartError::Image { image: name, reason: with_causes(&error) }),
     }
 }
 

@@ -7,13 +7,14 @@ use std::time::Duration;
 use bollard::query_parameters::{KillContainerOptions, WaitContainerOptions};
 use futures_util::StreamExt;
 use queuebench_faults::{MemberLinks, descendants};
+use queuebench_queue::with_causes;
 use testcontainers::core::error::WaitContainerError;
 use testcontainers::runners::AsyncRunner;
 use testcontainers::{ContainerAsync, GenericImage, TestcontainersError};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::engine::{Engine, explain};
+use super::engine::Engine;
 use super::logs::LogCopy;
 use super::peers::NetworkEndpoint;
 use super::{container, image, sweep};
@@ -96,7 +97,7 @@ impl DockerServer {
             Err(error) => {
                 // The testcontainers crate leaks a container that it created but could not start.
                 sweep::remove_server(&engine.docker, &workspace.unique_name).await;
-                let reason = explain(&error);
+                let reason = with_causes(&error);
                 return Err(match error {
                     TestcontainersError::WaitContainer(WaitContainerError::StartupTimeout) => {
                         workspace.not_ready(layout.address(), options.time_limit, &reason)
@@ -234,7 +235,7 @@ impl DockerServer {
         let pause = async {
             loop {
                 match container.pause().await {
-                    Err(error) if explain(&error).contains("unable to freeze") => {
+                    Err(error) if with_causes(&error).contains("unable to freeze") => {
                         sleep(FREEZE_INTERVAL).await
                     }
                     ended => return ended,
@@ -322,7 +323,11 @@ impl DockerServer {
         request: impl Future<Output = Result<T, E>>,
     ) -> Result<T, FaultError> {
         let answer = timeout(limit, request).await.map_err(|_| self.late(verb, limit))?;
-        answer.map_err(|error| FaultError::Refused { backend: self.backend, verb, reason: explain(&error) })
+        answer.map_err(|error| FaultError::Refused {
+            backend: self.backend,
+            verb,
+            reason: with_causes(&error),
+        })
     }
 
     fn late(&self, verb: &'static str, waited: Duration) -> FaultError {

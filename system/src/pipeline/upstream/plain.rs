@@ -15,6 +15,7 @@ use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
+use queuebench_queue::with_causes;
 use tokio::time::Instant;
 
 use super::PlainRequest;
@@ -73,7 +74,7 @@ impl PlainClient {
     ) -> Result<Response<Bytes>, CallError> {
         let call = async {
             let answer = self.0.request(request).await.map_err(|error| {
-                let reason = describe(&error);
+                let reason = with_causes(&error);
                 if error.is_connect() { CallError::Unreachable(reason) } else { CallError::Lost(reason) }
             })?;
             let (head, body) = answer.into_parts();
@@ -85,16 +86,4 @@ impl PlainClient {
         };
         tokio::time::timeout_at(deadline, call).await.unwrap_or(Err(CallError::TimedOut))
     }
-}
-
-/// Formats an error with its sources, where hyper puts the details.
-fn describe(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        text.push_str(": ");
-        text.push_str(&cause.to_string());
-        source = cause.source();
-    }
-    text
 }

@@ -14,12 +14,11 @@ use async_nats::rustls::Error as TlsError;
 use async_nats::rustls::crypto::ring;
 use async_nats::{Client, ConnectError, ConnectErrorKind, ConnectOptions, Event, ServerAddr};
 use futures_util::future::BoxFuture;
-use queuebench_nats_admin::chain;
 use tokio::time::{Instant, timeout_at};
 
 use super::config::setting;
 use super::{BACKEND, NatsAuth, NatsConfig};
-use crate::QueueError;
+use crate::{QueueError, with_causes};
 
 /// Pause between two rounds over the servers while opening.
 const ROUND_PAUSE: Duration = Duration::from_millis(100);
@@ -74,7 +73,7 @@ pub(super) fn connect_once<'a>(
                 let outcome = timeout_at(attempts.deadline, connecting).await;
                 if let Some(client) = attempts.classify(outcome.ok())? {
                     client.set_server_pool(std::slice::from_ref(&nowhere)).await.map_err(|error| {
-                        failed(format!("the connection broke at once: {}", chain(&error)))
+                        failed(format!("the connection broke at once: {}", with_causes(&error)))
                     })?;
                     return Ok(client);
                 }
@@ -114,13 +113,13 @@ impl<'a> Attempts<'a> {
                     return Err(failed(reason));
                 }
                 ConnectErrorKind::Tls | ConnectErrorKind::ServerParse => {
-                    return Err(failed(format!("no connection to {}: {}", addresses(), chain(&error))));
+                    return Err(failed(format!("no connection to {}: {}", addresses(), with_causes(&error))));
                 }
                 _ if is_tls(&error) => {
-                    let reason = format!("no TLS with {}: {}; check `tls`", addresses(), chain(&error));
+                    let reason = format!("no TLS with {}: {}; check `tls`", addresses(), with_causes(&error));
                     return Err(failed(reason));
                 }
-                _ => self.reason = chain(&error),
+                _ => self.reason = with_causes(&error),
             },
             None => {}
         }

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use async_nats::{Client, Subject};
 use bytes::Bytes;
-use queuebench_nats_admin::chain;
 use tokio::sync::Notify;
 use tokio_util::sync::DropGuard;
 
@@ -15,7 +14,7 @@ use super::BACKEND;
 use super::progress::InProgress;
 use crate::counters::Counters;
 use crate::message::Message;
-use crate::{AckError, Delivery, Position};
+use crate::{AckError, Delivery, Position, with_causes};
 
 /// The server takes an empty message for `+ACK`, and has nothing to copy.
 const ACK: Bytes = Bytes::new();
@@ -134,9 +133,9 @@ impl NatsDelivery {
     async fn answer(&self, payload: Bytes) -> Result<(), AckError> {
         let Some(reply) = &self.reply else { return Ok(()) };
         let sent = if self.context.confirm {
-            self.context.client.request(reply.clone(), payload).await.map(|_| ()).map_err(|e| chain(&e))
+            self.context.client.request(reply.clone(), payload).await.map(|_| ()).map_err(|e| with_causes(&e))
         } else {
-            self.context.client.publish(reply.clone(), payload).await.map_err(|e| chain(&e))
+            self.context.client.publish(reply.clone(), payload).await.map_err(|e| with_causes(&e))
         };
         sent.map_err(|reason| AckError { backend: BACKEND, reason })
     }

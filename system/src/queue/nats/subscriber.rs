@@ -13,7 +13,7 @@ use async_nats::jetstream::{Context, consumer};
 use async_nats::{Message, StatusCode, Subject};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use queuebench_nats_admin::{self as admin, chain};
+use queuebench_nats_admin as admin;
 use tokio::sync::watch;
 use tokio::time::{Instant, Interval};
 use tokio_util::sync::CancellationToken;
@@ -23,7 +23,7 @@ use super::delivery::{DeliveryContext, NatsDelivery, nack_all};
 use super::inbox::Inbox;
 use super::{BACKEND, NatsConfig, headers};
 use crate::connections::boxed_task;
-use crate::{SubscribeError, Subscriber};
+use crate::{SubscribeError, Subscriber, with_causes};
 
 /// How long a pull request stays open on the server.
 const EXPIRES: Duration = Duration::from_secs(30);
@@ -138,7 +138,7 @@ impl NatsSubscriber {
             .client
             .publish_with_reply(self.next_subject.clone(), self.inbox_subject.clone(), Bytes::from(request))
             .await
-            .map_err(|error| broken(&chain(&error)))
+            .map_err(|error| broken(&with_causes(&error)))
     }
 
     /// Turns a data message into a delivery, or handles a status message.

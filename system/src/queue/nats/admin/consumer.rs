@@ -5,7 +5,7 @@ use async_nats::jetstream::context::ConsumerInfoErrorKind;
 use async_nats::jetstream::{Context, ErrorCode};
 use serde_json::json;
 
-use crate::{Answer, chain, request};
+use crate::{Answer, request, with_causes};
 
 /// The settings that [`change`] sets, by their names on the server.
 const CHANGEABLE: [&str; 6] =
@@ -15,7 +15,7 @@ const CHANGEABLE: [&str; 6] =
 pub fn info<'a>(js: &'a Context, stream: &'a str, group: &'a str) -> Answer<'a, Option<Info>> {
     Box::pin(async move {
         let handle = js.get_stream_no_info(stream).await;
-        let handle = handle.map_err(|error| format!("stream `{stream}`: {}", chain(&error)))?;
+        let handle = handle.map_err(|error| format!("stream `{stream}`: {}", with_causes(&error)))?;
         match handle.consumer_info(group).await {
             Ok(info) => Ok(Some(info)),
             Err(error) => match error.kind() {
@@ -26,7 +26,7 @@ pub fn info<'a>(js: &'a Context, stream: &'a str, group: &'a str) -> Answer<'a, 
                 {
                     Ok(None)
                 }
-                _ => Err(format!("asking for consumer `{group}`: {}", chain(&error))),
+                _ => Err(format!("asking for consumer `{group}`: {}", with_causes(&error))),
             },
         }
     })
@@ -48,7 +48,9 @@ pub fn ensure<'a>(
             // Another client may have created the consumer after our lookup.
             Err(error) => match info(js, stream, group).await? {
                 Some(found) => Ok((false, found.config)),
-                None => Err(format!("creating consumer `{group}` of stream `{stream}`: {}", chain(&error))),
+                None => {
+                    Err(format!("creating consumer `{group}` of stream `{stream}`: {}", with_causes(&error)))
+                }
             },
         }
     })
@@ -73,6 +75,6 @@ pub fn change<'a>(
 pub fn delete<'a>(js: &'a Context, stream: &'a str, group: &'a str) -> Answer<'a, ()> {
     Box::pin(async move {
         let deleted = js.delete_consumer_from_stream(group, stream).await;
-        deleted.map(drop).map_err(|error| format!("deleting consumer `{group}`: {}", chain(&error)))
+        deleted.map(drop).map_err(|error| format!("deleting consumer `{group}`: {}", with_causes(&error)))
     })
 }

@@ -14,8 +14,8 @@ pub mod stream;
 /// A request's future.
 pub type Answer<'a, T> = futures_util::future::BoxFuture<'a, Result<T, String>>;
 
-/// An error and what caused it, in one line.
-pub fn chain(error: &dyn std::error::Error) -> String {
+/// The same as `queuebench_queue::with_causes`. That crate depends on this one.
+fn with_causes(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
     while let Some(cause) = source {

@@ -4,20 +4,20 @@ use async_nats::jetstream::Context;
 use bytes::Bytes;
 use serde_json::Value;
 
-use crate::chain;
+use crate::with_causes;
 
 /// The `config` of a stream or consumer. The request has no body: the JetStream client always sends JSON, which the
 /// server refuses in a consumer info request.
 pub(crate) async fn config(js: &Context, subject: String) -> Result<Value, String> {
     let answer = js.client().request(format!("$JS.API.{subject}"), Bytes::new()).await;
-    let answer = answer.map_err(|error| chain(&error))?;
+    let answer = answer.map_err(|error| with_causes(&error))?;
     let info =
         serde_json::from_slice(&answer.payload).map_err(|error| format!("no valid answer: {error}"))?;
     Ok(unless_refused(info)?.get("config").cloned().unwrap_or_default())
 }
 
 pub(crate) async fn send(js: &Context, subject: String, request: &Value) -> Result<(), String> {
-    unless_refused(js.request(subject, request).await.map_err(|error| chain(&error))?).map(drop)
+    unless_refused(js.request(subject, request).await.map_err(|error| with_causes(&error))?).map(drop)
 }
 
 /// The `existing` configuration with the settings `names` taken from `target`. An update replaces the whole

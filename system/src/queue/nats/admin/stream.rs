@@ -5,7 +5,7 @@ use async_nats::jetstream::stream::Config;
 use async_nats::jetstream::{self, Context, ErrorCode};
 use serde_json::Value;
 
-use crate::{Answer, chain, request};
+use crate::{Answer, request, with_causes};
 
 /// The settings that [`change`] sets, by their names on the server.
 const CHANGEABLE: [&str; 13] = [
@@ -48,18 +48,18 @@ pub fn ensure<'a>(js: &'a Context, wanted: &'a Config) -> Answer<'a, Ensured> {
                 GetStreamErrorKind::JetStream(answer)
                     if answer.error_code() == ErrorCode::STREAM_NOT_FOUND => {}
                 GetStreamErrorKind::JetStream(answer) => return Err(refused(answer)),
-                _ => return Err(not_shown(name, &chain(&error))),
+                _ => return Err(not_shown(name, &with_causes(&error))),
             },
         }
         let Err(error) = js.create_stream(wanted).await else { return Ok(Ensured::Created) };
         let CreateStreamErrorKind::JetStream(answer) = error.kind() else {
-            return Err(format!("creating stream `{name}`: {}", chain(&error)));
+            return Err(format!("creating stream `{name}`: {}", with_causes(&error)));
         };
         match answer.error_code() {
             ErrorCode::STREAM_SUBJECT_OVERLAP => Ok(Ensured::SubjectTaken),
             // Another client created the stream after our lookup.
             ErrorCode::STREAM_NAME_EXIST => {
-                js.get_stream(name).await.map(found).map_err(|error| not_shown(name, &chain(&error)))
+                js.get_stream(name).await.map(found).map_err(|error| not_shown(name, &with_causes(&error)))
             }
             _ => Err(refused(answer)),
         }
@@ -69,7 +69,7 @@ pub fn ensure<'a>(js: &'a Context, wanted: &'a Config) -> Answer<'a, Ensured> {
 /// How many messages the stream holds.
 pub fn messages<'a>(js: &'a Context, name: &'a str) -> Answer<'a, u64> {
     Box::pin(async move {
-        let stream = js.get_stream(name).await.map_err(|error| not_shown(name, &chain(&error)))?;
+        let stream = js.get_stream(name).await.map_err(|error| not_shown(name, &with_causes(&error)))?;
         Ok(stream.cached_info().state.messages)
     })
 }
@@ -94,7 +94,7 @@ pub fn change<'a>(js: &'a Context, target: &'a Config) -> Answer<'a, ()> {
 pub fn delete<'a>(js: &'a Context, name: &'a str) -> Answer<'a, ()> {
     Box::pin(async move {
         let deleted = js.delete_stream(name).await;
-        deleted.map(drop).map_err(|error| format!("deleting stream `{name}`: {}", chain(&error)))
+        deleted.map(drop).map_err(|error| format!("deleting stream `{name}`: {}", with_causes(&error)))
     })
 }
 

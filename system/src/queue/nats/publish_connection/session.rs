@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use async_nats::{Client, Event, HeaderMap, PublishError, Subject, Subscriber};
 use bytes::Bytes;
-use queuebench_nats_admin::chain;
 use serde::Deserialize;
 use tokio_util::sync::CancellationToken;
 
-use crate::QueueError;
 use crate::nats::NatsConfig;
 use crate::nats::connect::{connect_once, failed};
+use crate::{QueueError, with_causes};
 
 #[derive(Debug)]
 pub(super) struct Session {
@@ -57,7 +56,7 @@ impl Session {
         let acks = client
             .subscribe(format!("{inbox}.*"))
             .await
-            .map_err(|error| failed(format!("listening for acknowledgements: {}", chain(&error))))?;
+            .map_err(|error| failed(format!("listening for acknowledgements: {}", with_causes(&error))))?;
         probe(&client, &config.stream).await?;
         let replies =
             (0..config.max_in_flight).map(|slot| Subject::from(format!("{inbox}.{slot}"))).collect();
@@ -98,7 +97,7 @@ async fn probe(client: &Client, stream: &str) -> Result<(), QueueError> {
     let answer = client
         .request(format!("$JS.API.STREAM.INFO.{stream}"), Bytes::new())
         .await
-        .map_err(|error| failed(format!("stream `{stream}` does not answer: {}", chain(&error))))?;
+        .map_err(|error| failed(format!("stream `{stream}` does not answer: {}", with_causes(&error))))?;
     match serde_json::from_slice::<Probe>(&answer.payload) {
         Ok(Probe { error: None }) => Ok(()),
         Ok(Probe { error: Some(error) }) => Err(failed(format!(
