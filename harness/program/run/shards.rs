@@ -165,7 +165,7 @@ pub(super) async fn run_shards(
                 }
             }
             _ = sample.tick() => {
-                // Finding processes reads all of `/proc`, so it is done only where they can change: after a fault, and
+                // Finding processes reads many files, so it is done only where they can change: after a fault, and
                 // for servers of several processes. PostgreSQL forks one for each connection.
                 if !timeline.is_empty() || sampler.has_forks() {
                     sampler.follow(pids());

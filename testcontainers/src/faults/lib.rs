@@ -7,24 +7,9 @@
 mod disk;
 mod link_fault;
 mod links;
+mod processes;
 
 pub use disk::{Disk, DiskFault, Mount, unmount_stale};
 pub use link_fault::{Degradation, LinkFault};
 pub use links::{Links, MemberLinks};
-
-/// `root` and all its descendants, as `/proc` shows them now.
-pub fn descendants(root: i32) -> Vec<i32> {
-    let parents: Vec<(i32, i32)> = procfs::process::all_processes()
-        .into_iter()
-        .flatten()
-        .filter_map(|process| process.ok()?.stat().ok())
-        .map(|stat| (stat.pid, stat.ppid))
-        .collect();
-    let mut found = vec![root];
-    let mut next = 0;
-    while let Some(&parent) = found.get(next) {
-        found.extend(parents.iter().filter(|(pid, of)| *of == parent && *pid != parent).map(|(pid, _)| *pid));
-        next += 1;
-    }
-    found
-}
+pub use processes::descendants;
