@@ -4,7 +4,7 @@ use std::{path::Path, time::Duration};
 
 use queuebench_system::{
     kv::{
-        command::Command,
+        command::{Command, Delete, Operation, Step, Txn},
         server::{KvConfig, KvServer},
         service::{KvError, Limits},
         store::Store,
@@ -57,27 +57,53 @@ async fn compaction_keeps_up_with_thousands_of_writers() {
     server.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn deletes_make_room_once_the_quota_is_used_up() {
-    let _turn = ONE.lock().await;
-    let dir = tempfile::tempdir().unwrap();
-    let server = start(dir.path(), Limits { quota_bytes: QUOTA, ..Limits::default() }).await;
-    let kv = server.kv();
-    let put = |number: usize| Command::put(format!("k{number}"), vec![0; 1 << 16]);
+fn large_put(number: usize) -> Command {
+    Command::put(format!("k{number}"), vec![0; 1 << 16])
+}
+
+/// A store whose quota is used up, and the number of its large values.
+async fn full_store(dir: &Path) -> (KvServer, usize) {
+    let server = start(dir, Limits { quota_bytes: QUOTA, ..Limits::default() }).await;
     let mut written = 0;
     let full = loop {
-        match kv.write(&put(written), None).await {
+        match server.kv().write(&large_put(written), None).await {
             Ok(_) => written += 1,
             Err(full) => break full,
         }
     };
     assert!(matches!(full, KvError::NoSpace), "{full}");
-    for number in 0..written {
-        kv.write(&Command::delete(format!("k{number}")), None).await.unwrap();
-    }
-    let freed = async || (kv.node().machine().read(Store::bytes) <= QUOTA / 2).then_some(());
+    (server, written)
+}
+
+async fn takes_writes_again_below(server: KvServer, bytes: u64) {
+    let kv = server.kv();
+    let freed = async || (kv.node().machine().read(Store::bytes) <= bytes).then_some(());
     wait_for("deleted keys free their space", Duration::from_secs(10), freed).await;
     kv.set_alarm(false).await.unwrap();
-    kv.write(&put(0), None).await.unwrap();
+    kv.write(&large_put(0), None).await.unwrap();
     server.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn deletes_make_room_once_the_quota_is_used_up() {
+    let _turn = ONE.lock().await;
+    let dir = tempfile::tempdir().unwrap();
+    let (server, _) = full_store(dir.path()).await;
+    let all = Step::Delete(Delete { key: "k".into(), end: "l".into(), ..Delete::default() });
+    let delete = Txn { success: vec![Operation { step: Some(all) }], ..Txn::default() };
+    server.kv().write(&Command::txn(delete), None).await.unwrap();
+    takes_writes_again_below(server, QUOTA / 2).await;
+}
+
+/// Compactions run between these deletes. Below three quarters of the quota the store keeps history again.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn slow_deletes_free_a_quarter_of_the_quota() {
+    let _turn = ONE.lock().await;
+    let dir = tempfile::tempdir().unwrap();
+    let (server, written) = full_store(dir.path()).await;
+    for number in 0..written {
+        server.kv().write(&Command::delete(format!("k{number}")), None).await.unwrap();
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    takes_writes_again_below(server, QUOTA / 4 * 3).await;
 }
