@@ -101,9 +101,13 @@ async fn slow_deletes_free_a_quarter_of_the_quota() {
     let _turn = ONE.lock().await;
     let dir = tempfile::tempdir().unwrap();
     let (server, written) = full_store(dir.path()).await;
+    let (kv, three_quarters) = (server.kv(), QUOTA / 4 * 3);
+    let has_settled =
+        |store: &Store| store.compacted() == store.revision() || store.bytes() <= three_quarters;
     for number in 0..written {
-        server.kv().write(&Command::delete(format!("k{number}")), None).await.unwrap();
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        kv.write(&Command::delete(format!("k{number}")), None).await.unwrap();
+        let settled = async || kv.node().machine().read(has_settled).then_some(());
+        wait_for("the delete is compacted, or there is room", Duration::from_secs(10), settled).await;
     }
-    takes_writes_again_below(server, QUOTA / 4 * 3).await;
+    takes_writes_again_below(server, three_quarters).await;
 }
