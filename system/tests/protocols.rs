@@ -26,7 +26,7 @@ fn generated_code_is_that_of_the_protobuf_files() {
             .unwrap();
         for ending in ["rs", "bin"] {
             let name = format!("{package}.{ending}");
-            let kept = root.join("src").join(owner).join("generated").join(&name);
+            let kept = root.join("crates").join(owner).join("src/generated").join(&name);
             let wanted = std::fs::read(fresh.path().join(&name)).unwrap();
             if std::env::var_os("QUEUEBENCH_GENERATE").is_some() {
                 std::fs::write(&kept, &wanted).unwrap();
