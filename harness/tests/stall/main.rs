@@ -1,12 +1,11 @@
 //! A subject that stalls: the percentiles must match the calculated ones. This is a separate test binary,
 //! because other load on the same cores would be measured too.
 
-#[path = "liars/common.rs"]
+#[path = "../liars/common.rs"]
 mod common;
-#[path = "liars/liar.rs"]
+#[path = "../liars/liar.rs"]
 #[expect(dead_code, reason = "this test injects only one kind of fault")]
 mod liar;
-#[path = "stall/search.rs"]
 mod search;
 
 use std::sync::{Mutex, PoisonError};

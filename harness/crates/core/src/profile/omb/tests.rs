@@ -6,7 +6,7 @@ use super::*;
 use crate::profile::{Consumers, Model, Payload, Profile, RateShape};
 use crate::units::{Rate, Size};
 
-const ORDERS: &str = include_str!("../../../examples/omb-workload.yaml");
+const ORDERS: &str = include_str!("../../../../../examples/omb-workload.yaml");
 
 fn minutes(count: u64) -> Span {
     Span(Duration::from_secs(60 * count))

@@ -6,7 +6,7 @@ use super::*;
 use crate::profile::{Model, Phase, Profile, RateShape};
 use crate::units::Rate;
 
-const CLIMB: &str = include_str!("../../../examples/k6-options.json");
+const CLIMB: &str = include_str!("../../../../../examples/k6-options.json");
 
 fn imported(text: &str) -> Import {
     import(text, "load.json").unwrap_or_else(|error| panic!("{error}"))

@@ -11,7 +11,7 @@ fn main() {
         let changed = git(&["status", "--porcelain"]).is_some_and(|s| !s.is_empty());
         println!("cargo::rustc-env=QUEUEBENCH_COMMIT={commit}{}", if changed { "-dirty" } else { "" });
     }
-    println!("cargo::rerun-if-changed=program/build.rs");
+    println!("cargo::rerun-if-changed=build.rs");
     // A path that is not there would make every build a rebuild.
     for path in ["../.git/HEAD", "../.git/refs/heads"] {
         if std::path::Path::new(path).exists() {

@@ -1,24 +1,14 @@
 //! The program as a user runs it: exit codes, refusals, an interrupted run, a killed one.
 
-#[path = "cli/cluster.rs"]
 mod cluster;
-#[path = "cli/faults.rs"]
 mod faults;
-#[path = "cli/journeys.rs"]
 mod journeys;
-#[path = "cli/objectives.rs"]
 mod objectives;
-#[path = "cli/pipelines.rs"]
 mod pipelines;
-#[path = "cli/process.rs"]
 mod process;
-#[path = "cli/servers.rs"]
 mod servers;
-#[path = "cli/shards.rs"]
 mod shards;
-#[path = "cli/stores.rs"]
 mod stores;
-#[path = "cli/traces.rs"]
 mod traces;
 
 use std::path::Path;

@@ -1,8 +1,6 @@
 //! The harness against faulty queues: it counts every injected fault ("lie") exactly, and none for a correct queue.
 
-#[path = "liars/common.rs"]
 mod common;
-#[path = "liars/liar.rs"]
 mod liar;
 
 use std::time::Duration;

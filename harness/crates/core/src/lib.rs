@@ -1,0 +1,29 @@
+//! Loads and trials of queuebench. Use the crate `queuebench`, which exports these modules and adds runs and the
+//! command line.
+//!
+//! This crate holds the measured path and is optimised; `queuebench` is not, which halves the time to build both.
+//! Functions that parse profiles and settings are `#[inline]`: their caller then compiles the parsers, unoptimised.
+//! Items marked `#[doc(hidden)]` are public only for that crate and `queuebench-stores`, and may change.
+
+pub mod clock;
+pub mod cluster;
+pub mod consistency;
+pub mod envelope;
+pub mod event;
+pub mod ledger;
+#[doc(hidden)]
+pub mod line;
+pub mod operation;
+pub mod plan;
+pub mod profile;
+pub mod recorder;
+#[doc(hidden)]
+pub mod runtime;
+#[doc(hidden)]
+pub mod shard_result;
+pub mod store;
+pub mod subject;
+#[doc(hidden)]
+pub mod traffic;
+pub mod trial;
+pub mod units;
