@@ -1,4 +1,4 @@
-// The yardstick of benches/queue_memory.rs: a Go buffered channel of 152-byte messages whose counters a
+// The yardstick of benches/benches/queue_memory.rs: a Go buffered channel of 152-byte messages whose counters a
 // mutex guards, as a service would write it. Run:
 //
 //	cd benches/go_channel && go test -bench . -count 5 -benchtime 1s
