@@ -61,7 +61,7 @@ fuzz TARGET SECONDS="3600":
 
 # Everything a push must pass, without writing to the tree.
 verify:
-    .ci/format --check
+    cargo fmt --all --check
     cargo clippy --workspace --all-targets --locked -- -D warnings
     RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
     INSTA_UPDATE=no PROPTEST_DISABLE_FAILURE_PERSISTENCE=true cargo test --workspace --locked
@@ -76,7 +76,7 @@ packages:
 
 # Apply automatic fixes.
 fix:
-    .ci/format
+    cargo fmt --all
     cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 
 # Regenerate a run's report: `just report reports/runs/latest`.

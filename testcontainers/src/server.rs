@@ -14,9 +14,17 @@ use serde::{Serialize, Serializer};
 use crate::provisioner::UnknownWord;
 use crate::running::Running;
 
+mod clusternode;
+mod etcd;
+mod kafka;
+mod kv;
 mod layout;
+mod nats;
 mod node;
+mod postgres;
+mod rabbitmq;
 mod recipe;
+mod redis;
 
 #[cfg(test)]
 pub(crate) use layout::sample;
@@ -24,27 +32,17 @@ pub(crate) use layout::{Entry, Layout, Membership, Peer};
 pub(crate) use recipe::{ContainerSpec, Members, ProcessorQueue, Recipe, Replicas};
 use recipe::{Lookup, Readiness};
 
-/// Declares each server's module and lists its recipe. `cargo fmt` does not follow a macro, so `.ci/format` names every
-/// file.
-macro_rules! recipes {
-    ($($name:literal => $module:ident::$recipe:ident,)+) => {
-        $(mod $module;)+
-
-        /// Every server, in the order in which they are listed to a user.
-        const RECIPES: &[(&str, &dyn Recipe)] = &[$(($name, &$module::$recipe)),+];
-    };
-}
-
-recipes! {
-    "nats" => nats::Nats,
-    "kafka" => kafka::Kafka,
-    "redis" => redis::Redis,
-    "postgres" => postgres::Postgres,
-    "rabbitmq" => rabbitmq::Rabbitmq,
-    "etcd" => etcd::Etcd,
-    "kv" => kv::Kv,
-    "cluster" => clusternode::Clusternode,
-}
+/// Every server, in the order in which they are listed to a user.
+const RECIPES: &[(&str, &dyn Recipe)] = &[
+    ("nats", &nats::Nats),
+    ("kafka", &kafka::Kafka),
+    ("redis", &redis::Redis),
+    ("postgres", &postgres::Postgres),
+    ("rabbitmq", &rabbitmq::Rabbitmq),
+    ("etcd", &etcd::Etcd),
+    ("kv", &kv::Kv),
+    ("cluster", &clusternode::Clusternode),
+];
 
 /// A server that this crate can start. [`FromStr`] parses its name.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]

@@ -61,15 +61,6 @@ macro_rules! with_clients {
     };
 }
 
-/// Declares the clients' modules. `cargo fmt` does not follow a macro, so `.ci/format` names every file.
-macro_rules! modules {
-    ($(#[cfg($gate:meta)] $variant:ident(crate::$module:ident::$client:ident),)+) => {
-        $(#[cfg($gate)] pub mod $module;)+
-    };
-}
-
-with_clients!(modules);
-
 pub mod address;
 pub mod any;
 pub mod client;
@@ -84,11 +75,21 @@ mod counters;
 mod delivery;
 pub mod driver;
 mod error;
+#[cfg(feature = "kafka")]
+pub mod kafka;
 pub mod memory;
 pub mod message;
+#[cfg(feature = "nats")]
+pub mod nats;
 mod outbox;
 mod outcome;
+#[cfg(feature = "postgres")]
+pub mod postgres;
 pub mod producer;
+#[cfg(feature = "rabbitmq")]
+pub mod rabbitmq;
+#[cfg(feature = "redis")]
+pub mod redis;
 mod secret;
 mod slot_pool;
 mod statistics;
