@@ -3,7 +3,7 @@
 use clap::Args;
 use queuebench_reports::gate::Slo;
 
-use super::{RunOptions, Usage, compare, load_profile, quoted, trials_word};
+use super::{RunOptions, Usage, compare, load_profile, quoted, trials_word, warn};
 use crate::capacity::Bounds;
 use crate::exit::Exit;
 use crate::profile::Profile;
@@ -50,6 +50,12 @@ pub(super) struct Capacity {
 impl Capacity {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         self.check().map_err(Usage)?;
+        for slo in &self.slo {
+            // A bare 10 is easily meant as milliseconds.
+            if let Some(unit) = slo.assumed_unit() {
+                warn(&format!("--slo '{slo}' has no unit and is read as '{slo}{unit}'"));
+            }
+        }
         let gates: Gates = self.options.gates.read(&[])?;
         let profile = load_profile(&self.profile, &self.options)?;
         let durability = self.options.place.durability.map(Into::into);

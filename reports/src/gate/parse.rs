@@ -25,18 +25,17 @@ const OPERATORS: [(&str, Operator); 6] = [
 ];
 
 pub(super) fn gate(text: &str) -> Result<Gate, ParseGateError> {
-    let (target, operator, limit) = condition(text, target, false)?;
+    let (target, operator, limit) = condition(text, target)?;
     Ok(Gate { text: text.trim().to_owned(), target, operator, limit, any_baseline: false })
 }
 
-/// Parses a condition on a bare metric: `response_p99_us < 5ms`. The unit is required, because a bare 10 is easily
-/// meant as milliseconds.
+/// Parses a condition on a bare metric: `response_p99_us < 5ms`.
 pub(super) fn slo(text: &str) -> Result<Slo, ParseGateError> {
     let left = |key: &str| {
         let metric = metric(key).map_err(|expected| (0, expected))?;
         Ok((metric, metric.unit()))
     };
-    let (metric, operator, limit) = condition(text, left, true)?;
+    let (metric, operator, limit) = condition(text, left)?;
     match limit {
         Limit::Value(limit) => Ok(Slo::new(text.trim(), metric, operator, limit)),
         Limit::Baseline(_) => Err(ParseGateError {
@@ -51,7 +50,6 @@ pub(super) fn slo(text: &str) -> Result<Slo, ParseGateError> {
 fn condition<T>(
     text: &str,
     left: impl FnOnce(&str) -> Result<(T, Unit), SyntaxError>,
-    needs_unit: bool,
 ) -> Result<(T, Operator, Limit), ParseGateError> {
     let at = |byte: usize, expected: String| ParseGateError {
         gate: text.to_owned(),
@@ -71,8 +69,7 @@ fn condition<T>(
     let after = start + sign.len();
     let value = text[after..].trim();
     let value_start = after + (text[after..].len() - text[after..].trim_start().len());
-    let limit =
-        limit(value, unit, needs_unit).map_err(|(byte, expected)| at(value_start + byte, expected))?;
+    let limit = limit(value, unit).map_err(|(byte, expected)| at(value_start + byte, expected))?;
     Ok((target, operator, limit))
 }
 
@@ -116,7 +113,7 @@ fn metric(key: &str) -> Result<Metric, String> {
     })
 }
 
-fn limit(text: &str, unit: Unit, needs_unit: bool) -> Result<Limit, SyntaxError> {
+fn limit(text: &str, unit: Unit) -> Result<Limit, SyntaxError> {
     let end = text.find(|c: char| !matches!(c, '0'..='9' | '.' | '_')).unwrap_or(text.len());
     let number: f64 = text[..end].replace('_', "").parse().map_err(|_| {
         (0, format!("expected a number, optionally with {}, or 1.1x baseline", unit_words(unit)))
@@ -128,9 +125,6 @@ fn limit(text: &str, unit: Unit, needs_unit: bool) -> Result<Limit, SyntaxError>
             "baseline" => Ok(Limit::Baseline(number)),
             _ => Err((word_at, "expected x baseline after the factor".to_owned())),
         };
-    }
-    if needs_unit && word.is_empty() && !matches!(unit, Unit::Messages | Unit::Share) {
-        return Err((end, format!("expected a unit after the number: {}", unit_words(unit))));
     }
     let factor = unit_factor(unit, word).ok_or_else(|| {
         (word_at, format!("\"{word}\" is no unit of this metric; expected {}", unit_words(unit)))

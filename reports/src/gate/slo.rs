@@ -6,7 +6,7 @@ use super::{Operator, ParseGateError, parse};
 use crate::{
     figures::Scale,
     record::{Phase, Provisioner, Trial},
-    statistics::Metric,
+    statistics::{Metric, Unit},
 };
 
 /// `METRIC OP VALUE` in gate syntax: `response_p99_us < 5ms`.
@@ -31,6 +31,17 @@ impl Slo {
     /// The limit, in the record's unit.
     pub fn limit(&self) -> f64 {
         self.limit
+    }
+
+    /// The unit in which the limit was read, if the metric has one and the text names none.
+    pub fn assumed_unit(&self) -> Option<&'static str> {
+        let unit = match self.metric.unit() {
+            Unit::Microseconds => "us",
+            Unit::PerSecond => "/s",
+            Unit::Bytes => "B",
+            Unit::Messages | Unit::Share => return None,
+        };
+        (!self.text.ends_with(char::is_alphabetic)).then_some(unit)
     }
 
     /// Checks one phase of a trial against the objective.

@@ -221,7 +221,6 @@ fn an_objective_is_a_condition_on_one_metric() {
         ("response_p99_us", "expected <"),
         ("nats.steady.response_p99_us < 5ms", "there is no metric"),
         ("response_p99_us < 5 parsecs", "is no unit of this metric"),
-        ("response_p99_us < 10", "expected a unit after the number: ns, us, ms or s"),
         ("response_p99_us < 2x baseline", "a capacity search has no baseline"),
     ] {
         let error = text.parse::<Slo>().unwrap_err().to_string();
@@ -237,4 +236,17 @@ fn gate_names_are_validated_before_the_run() {
     assert!(error.contains("there are the subjects memory and the phases steady"), "{error}");
     gate.check_names(&["nats"], &["burst"]).unwrap_err();
     "*.delivery.lost == 0".parse::<Gate>().unwrap().check_names(&["kafka"], &[]).unwrap();
+}
+
+#[test]
+fn an_objective_without_a_unit_is_in_the_unit_of_the_record() {
+    for (text, limit, assumed) in [
+        ("response_p99_us < 5000", 5_000.0, Some("us")),
+        ("response_p99_us < 5ms", 5_000.0, None),
+        ("achieved_per_s > 100 ", 100.0, Some("/s")),
+        ("achieved_per_s > 1k", 1_000.0, None),
+    ] {
+        let slo: Slo = text.parse().unwrap();
+        assert_eq!((slo.limit(), slo.assumed_unit()), (limit, assumed), "{text}");
+    }
 }
