@@ -20,6 +20,7 @@ use crate::units::Span;
 mod backends;
 mod capacity;
 mod compare;
+mod completions;
 mod faults;
 mod gates;
 mod pipeline;
@@ -37,7 +38,7 @@ mod up;
 mod verify;
 
 #[cfg(not(feature = "servers"))]
-use own_servers::Unread as Verify;
+use own_servers::absent::Unread as Verify;
 use servers::{DurabilityArg, ServerOptions};
 #[cfg(feature = "servers")]
 use verify::Verify;
@@ -80,6 +81,8 @@ enum Command {
     /// List, print and check profiles
     #[command(subcommand)]
     Profiles(profiles::Profiles),
+    /// Print the script that completes commands and flags in a shell
+    Completions(completions::Completions),
     #[command(hide = true)]
     Victim,
     /// Print a trial's specification, for a scheduler that starts `shard` processes
@@ -244,7 +247,7 @@ impl Cli {
             #[cfg(feature = "servers")]
             Command::Verify(verify) => verify.run(),
             #[cfg(not(feature = "servers"))]
-            Command::Verify(verify) => Ok(exit_of_server(own_servers::hand_over(verify))),
+            Command::Verify(verify) => Ok(exit_of_server(own_servers::absent::refuse(verify))),
             Command::Capacity(capacity) => capacity.run(),
             Command::Report(report) => report.run(),
             Command::Runs(runs) => runs.run(),
@@ -252,6 +255,7 @@ impl Cli {
             Command::Backends(backends) => backends.run(),
             Command::Up(up) => up.run(),
             Command::Profiles(profiles) => profiles.run(),
+            Command::Completions(completions) => Ok(completions.run()),
             Command::Victim => shard::victim(),
             Command::Plan(plan) => plan.run(),
             Command::Shard(shard) => shard.run(),

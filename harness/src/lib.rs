@@ -20,17 +20,10 @@
 //! Nothing here averages percentiles, and no wall clock enters a result.
 
 pub mod capacity;
-#[cfg(any(test, not(feature = "servers")))]
-mod cargo;
 pub mod cli;
 pub mod exit;
 mod harness;
 pub mod merge;
-#[cfg(feature = "servers")]
-#[path = "own_servers/built_in.rs"]
-mod own_servers;
-#[cfg(not(feature = "servers"))]
-#[path = "own_servers/on_demand.rs"]
 mod own_servers;
 mod program;
 pub mod run;

@@ -1,20 +1,13 @@
 //! The running program: how it starts itself and our own servers.
 //!
-//! Our servers are subcommands of the program. If it was built without them, cargo builds the full program beside it.
-//! Either way a run measures the code that is checked out.
+//! Our servers are subcommands of the program, so a run measures the code that is checked out.
 
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
-use std::sync::OnceLock;
 
 use queuebench_testcontainers::{Server, StartOptions};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing_subscriber::EnvFilter;
-
-use crate::subject::Backend;
-
-/// The full program, once a program without our servers has built it.
-static FULL: OnceLock<PathBuf> = OnceLock::new();
 
 /// Sets up logging and the limit on open files, for every command that is not a server.
 pub(crate) fn prepare_process() {
@@ -27,7 +20,7 @@ pub(crate) fn prepare_process() {
     // A trial's log ends up in the record, so it has no colours. A user's program may have its own subscriber.
     let _ = if std::io::stderr().is_terminal() { log } else { log.with_ansi(false) }.try_init();
     // Hundreds of consumers, or a thousand clients of a store, need more than the usual 1,024 open files. The servers
-    // have `open_files::raise_limit`, but its crate would add their telemetry to the first build.
+    // have `open_files::raise_limit`, but a slim build lacks its crate.
     let maximum = getrlimit(Resource::Nofile).maximum;
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
         tracing::warn!(%error, "limit on open files cannot be raised");
@@ -37,9 +30,6 @@ pub(crate) fn prepare_process() {
 /// The program that runs trials and our servers. A build may replace this program's file during a run; the kernel then
 /// still has the old one.
 pub(crate) fn path() -> std::io::Result<PathBuf> {
-    if let Some(full) = FULL.get() {
-        return Ok(full.clone());
-    }
     let path = std::env::current_exe()?;
     Ok(if path.exists() { path } else { format!("/proc/{}/exe", std::process::id()).into() })
 }
@@ -51,21 +41,6 @@ fn node_name(server: Server) -> Option<&'static str> {
         Server::Cluster => Some("clusternode"),
         _ => None,
     }
-}
-
-/// Builds the full program if one of `backends` needs it and this is not it.
-#[cfg(not(feature = "servers"))]
-pub(crate) fn build_servers_for(mut backends: impl Iterator<Item = Backend>) -> anyhow::Result<()> {
-    if FULL.get().is_none() && backends.any(|backend| backend.is_store() || backend.has_own_processes()) {
-        let _ = FULL.set(crate::own_servers::full_program()?);
-    }
-    Ok(())
-}
-
-/// Does nothing: this is the full program.
-#[cfg(feature = "servers")]
-pub(crate) fn build_servers_for(_: impl Iterator<Item = Backend>) -> anyhow::Result<()> {
-    Ok(())
 }
 
 /// Makes `options` start our own build of `server`, if it is one of our nodes and no other program was given.

@@ -127,9 +127,7 @@ pub fn run(
         #[cfg(feature = "servers")]
         return operated::run(&spec.config, &plan, &trial, out, stop);
         #[cfg(not(feature = "servers"))]
-        anyhow::bail!(
-            "a shard of a store or cluster needs the feature `servers`: use `cargo run --release -p queuebench`"
-        );
+        anyhow::bail!(crate::own_servers::NOT_BUILT);
     }
     let runtime = QueueTrial::runtime()?;
     let workload = &trial.profile.workload;

@@ -1,10 +1,11 @@
 //! `queuebench backends`: lists which backends can start here, with which provisioner, and why others cannot.
 
 use clap::Args;
-use queuebench_testcontainers::{Availability, Provisioner, Server, StartOptions, survey};
+use queuebench_testcontainers::{Availability, Server, StartOptions, survey};
 
 use super::{print, runtime};
 use crate::exit::Exit;
+use crate::own_servers;
 use crate::program::with_own_program;
 use crate::subject::Backend;
 
@@ -21,24 +22,14 @@ impl Backends {
         let runtime = runtime()?;
         let mut ways = Vec::new();
         for server in Server::ALL {
-            let given = StartOptions::from_env(server);
-            let is_ours = given.program.is_none();
-            let mut options = with_own_program(server, given);
-            let is_unbuilt = !cfg!(feature = "servers") && is_ours && options.program.is_some();
-            if is_unbuilt {
-                // The survey starts the program, and the node's subcommand would start a build.
-                options.program_args.clear();
-            }
-            ways.extend(runtime.block_on(survey(server, &options)).into_iter().map(|mut way| {
-                if let Availability::Available { version, .. } = &mut way.availability
-                    && is_unbuilt
-                    && way.provisioner != Provisioner::External
-                {
-                    let how = "cargo builds it on first use".to_owned();
-                    way.availability = Availability::Obtainable { version: version.take(), how };
+            let options = with_own_program(server, StartOptions::from_env(server));
+            let mut found = runtime.block_on(survey(server, &options));
+            if let Err(error) = own_servers::require(server.name().parse().ok()) {
+                for way in &mut found {
+                    way.availability = Availability::Closed { reason: error.to_string() };
                 }
-                way
-            }));
+            }
+            ways.extend(found);
         }
         if self.json {
             print(&serde_json::to_string_pretty(&ways)?);

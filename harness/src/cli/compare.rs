@@ -157,7 +157,7 @@ pub(super) fn run_task(
         print(&faults::timeline(&profile, &subjects));
         return Ok(Exit::Done);
     }
-    crate::program::build_servers_for(subjects.iter().map(|subject| subject.backend))?;
+    crate::own_servers::require(subjects.iter().map(|subject| subject.backend))?;
     // Use the cargo alias, since the program is not on the PATH in a clone.
     let program = match profile.users.is_empty() {
         _ if subjects.iter().any(|subject| subject.backend.is_custom()) => "cargo run --release -- ",

@@ -59,7 +59,7 @@ impl Up {
                 bail!(Usage("--port applies to a single server; each member gets a free port".to_owned()))
             }
             Some(backend) => {
-                crate::program::build_servers_for([self.subject].into_iter())?;
+                crate::own_servers::require([self.subject])?;
                 runtime()?.block_on(self.run_members(backend))
             }
             None if servers.is_empty() => {

@@ -1,8 +1,6 @@
 //! Loads and trials of queuebench. Use the crate `queuebench`, which exports these modules and adds runs and the
 //! command line.
 //!
-//! This crate holds the measured path and is optimised; `queuebench` is not, which halves the time to build both.
-//! Functions that parse profiles and settings are `#[inline]`: their caller then compiles the parsers, unoptimised.
 //! Items marked `#[doc(hidden)]` are public only for that crate and `queuebench-stores`, and may change.
 
 pub mod clock;

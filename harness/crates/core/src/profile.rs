@@ -153,7 +153,6 @@ impl Profile {
     ///
     /// # Errors
     /// The first syntax error, or the first broken rule, with its line.
-    #[inline]
     pub fn parse(text: &str, origin: &str) -> Result<Self, ProfileError> {
         let mut profile: Self = toml::from_str(text).map_err(|e| ProfileError::of_toml(origin, text, &e))?;
         profile.source = error::Source::new(origin, text);

@@ -59,7 +59,6 @@ pub(super) enum Item<'a> {
 
 impl<'a> Document<'a> {
     /// `language` names the expected format in errors.
-    #[inline]
     pub(super) fn parse(text: &str, origin: &'a str, language: &str) -> Result<Self, ProfileError> {
         // The YAML parser reads JSON, except for comments and surrogate-pair escapes.
         let text = if language == JSON { normalize_json(text) } else { text.to_owned() };
@@ -270,7 +269,6 @@ struct Events<'t, 'o> {
 
 impl<'t> Events<'t, '_> {
     /// The next event and its line.
-    #[inline]
     fn next(&mut self) -> Result<(Event<'t>, usize), ProfileError> {
         match self.parser.next_event() {
             Some(Ok((event, span))) => Ok((event, span.start.line())),
@@ -283,7 +281,6 @@ impl<'t> Events<'t, '_> {
     }
 
     /// Reads the entries of a table whose start event has been consumed.
-    #[inline]
     fn entries(&mut self, depth: usize) -> Result<Entries, ProfileError> {
         let mut entries = Entries::new();
         loop {
@@ -305,7 +302,6 @@ impl<'t> Events<'t, '_> {
     }
 
     /// Reads the whole value that starts with the event `first`. `None` if it is null.
-    #[inline]
     fn value(&mut self, first: (Event<'t>, usize), depth: usize) -> Result<Option<Value>, ProfileError> {
         let (event, line) = first;
         if depth == MAX_DEPTH {

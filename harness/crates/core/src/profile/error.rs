@@ -157,23 +157,8 @@ fn suggestion(message: &str) -> Option<String> {
 pub(crate) fn did_you_mean<'a>(wrong: &str, known: impl IntoIterator<Item = &'a str>) -> String {
     let nearest = known
         .into_iter()
-        .map(|right| (distance(wrong, right), right))
+        .map(|right| (strsim::levenshtein(wrong, right), right))
         .filter(|&(distance, right)| distance <= right.len().div_ceil(2))
         .min();
     nearest.map(|(_, right)| format!(" (did you mean `{right}`?)")).unwrap_or_default()
-}
-
-/// Levenshtein's edit distance, over bytes: keys are ASCII.
-fn distance(a: &str, b: &str) -> usize {
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.bytes().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, y) in b.bytes().enumerate() {
-            let substitute = diagonal + usize::from(x != y);
-            diagonal = row[j + 1];
-            row[j + 1] = substitute.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[b.len()]
 }

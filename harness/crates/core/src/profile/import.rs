@@ -19,7 +19,6 @@ pub(super) struct Import {
 }
 
 /// Imports `text` if the extension of `path` belongs to another tool. Returns `None` for our own TOML profiles.
-#[inline]
 pub(super) fn import(text: &str, path: &str) -> Option<Result<Import, ProfileError>> {
     match Path::new(path).extension()?.to_str()?.to_ascii_lowercase().as_str() {
         "yaml" | "yml" => Some(omb::import(text, path)),

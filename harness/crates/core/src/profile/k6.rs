@@ -61,14 +61,12 @@ const WITHOUT_EFFECT: [&str; 36] = [
 const MESSAGE: Size = Size(256);
 
 /// Reads the options in the file `path`.
-#[inline]
 pub(super) fn import(text: &str, path: &str) -> Result<Import, ProfileError> {
     let document = Document::parse(text, path, JSON)?;
     let read = profile(&document.root(), path);
     document.finish(read)
 }
 
-#[inline]
 fn profile(options: &Table<'_>, path: &str) -> Result<Profile, ProfileError> {
     if options.has("root_group") || options.has("results") {
         let key = if options.has("results") { "results" } else { "root_group" };
@@ -100,7 +98,6 @@ fn profile(options: &Table<'_>, path: &str) -> Result<Profile, ProfileError> {
 }
 
 /// Reads the scenarios as k6 does: the shortcut keys define one scenario and cannot be combined with `scenarios`.
-#[inline]
 fn scenarios<'a>(options: &Table<'a>) -> Result<Vec<Scenario<'a>>, ProfileError> {
     let Some(scenarios) = options.table("scenarios")? else {
         return Ok(vec![Scenario::of_shortcuts(options)?]);
@@ -121,7 +118,6 @@ fn scenarios<'a>(options: &Table<'a>) -> Result<Vec<Scenario<'a>>, ProfileError>
 }
 
 /// Sorts scenarios by start and rejects overlaps, because phases run one after another.
-#[inline]
 fn in_sequence(mut scenarios: Vec<Scenario<'_>>) -> Result<Vec<Scenario<'_>>, ProfileError> {
     scenarios.sort_by_key(|scenario| scenario.start);
     let (mut end, mut last) = (Duration::ZERO, "");
@@ -146,7 +142,6 @@ fn in_sequence(mut scenarios: Vec<Scenario<'_>>) -> Result<Vec<Scenario<'_>>, Pr
 }
 
 /// Reports a broken profile rule at the scenario that caused it.
-#[inline]
 fn of_problem(problem: &Problem, scenarios: &[Scenario<'_>], options: &Table<'_>) -> ProfileError {
     let message = &problem.message;
     let mut phases = scenarios.iter().flat_map(|of| of.phases.iter().map(move |phase| (of, phase)));

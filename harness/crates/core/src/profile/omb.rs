@@ -47,14 +47,12 @@ const FORK_KEYS: [&str; 5] = [
 const KEY_COUNT: u32 = 10_000;
 
 /// Reads the workload in the file `path` and locates its payload file.
-#[inline]
 pub(super) fn import(text: &str, path: &str) -> Result<Import, ProfileError> {
     let document = Document::parse(text, path, "YAML")?;
     let read = profile(&document.root(), path);
     document.finish(read)
 }
 
-#[inline]
 fn profile(table: &Table<'_>, path: &str) -> Result<Profile, ProfileError> {
     if table.has("driverClass") {
         let message = "belongs to a driver file; give the workload file, and set the server with --at or [subjects] \
@@ -75,7 +73,6 @@ fn profile(table: &Table<'_>, path: &str) -> Result<Profile, ProfileError> {
     }
 }
 
-#[inline]
 fn workload(table: &Table<'_>, path: &str) -> Result<Workload, ProfileError> {
     // Profile validation rejects out-of-range values later.
     let count = |key| table.number(key).map(|count| count.unwrap_or(0));

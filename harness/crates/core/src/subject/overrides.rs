@@ -57,7 +57,6 @@ impl Source<'_> {
 
     /// Applies the profile's overrides to a queue's settings. In a composite's table, the `nats` and `kafka` tables
     /// apply to its children.
-    #[inline]
     pub(super) fn overlay(self, value: &mut Value) -> Result<(), SettingsError> {
         let Self { request, .. } = self;
         for (key, setting) in self.settings() {
@@ -74,7 +73,6 @@ impl Source<'_> {
         Ok(())
     }
 
-    #[inline]
     fn put(
         self,
         value: &mut Value,
@@ -94,7 +92,6 @@ impl Source<'_> {
     }
 
     /// Runs the queue's own validation.
-    #[inline]
     pub(super) fn validate(self, value: &Value) -> Result<(), SettingsError> {
         let queue = SubjectConfig::deserialize(value).map_err(|e| self.refuse(e))?.queue();
         queue.map_or(Ok(()), |queue| queue.validate()).map_err(|error| self.refuse_setting(error))

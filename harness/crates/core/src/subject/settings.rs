@@ -58,7 +58,6 @@ const MONITORING_PLACEHOLDER: &str = "http://127.0.0.1:8222";
 ///
 /// # Errors
 /// When an override is unknown or invalid.
-#[inline]
 pub fn configure(
     request: &SubjectRequest,
     profile: &Profile,
@@ -73,7 +72,6 @@ pub fn configure(
 
 /// [`configure`] for any servers.
 #[doc(hidden)]
-#[inline]
 pub fn configure_at(
     request: &SubjectRequest,
     profile: &Profile,
@@ -154,7 +152,6 @@ fn queue(backend: Backend, endpoints: &Endpoints<'_>, spec: QueueSpec<'_>) -> Op
 }
 
 /// The pipeline's settings. The addresses of its services are filled in when they run.
-#[inline]
 fn pipeline(source: Source<'_>, queue: Backend) -> Result<Value, SettingsError> {
     let Source { request, profile } = source;
     let promised =
@@ -175,7 +172,6 @@ fn pipeline(source: Source<'_>, queue: Backend) -> Result<Value, SettingsError> 
 }
 
 /// The settings of a store, as JSON that [`StoreConfig`] reads, under the key `store`.
-#[inline]
 fn configure_store(source: Source<'_>, members: &[&Running], name: &str) -> Result<Value, SettingsError> {
     let Source { request, profile } = source;
     if request.durability.is_some_and(|wanted| wanted != Durability::PowerLoss) {
@@ -201,7 +197,6 @@ fn configure_store(source: Source<'_>, members: &[&Running], name: &str) -> Resu
 
 /// The settings of a cluster, as JSON that [`ClusterConfig`] reads, under the key `cluster`. The nodes' addresses are
 /// filled in when they run.
-#[inline]
 fn configure_cluster(source: Source<'_>, name: &str) -> Result<Value, SettingsError> {
     let Source { request, profile } = source;
     if request.durability.is_some_and(|wanted| wanted != Durability::PowerLoss) {

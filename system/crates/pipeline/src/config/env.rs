@@ -175,19 +175,5 @@ impl Env {
 fn is_misspelling_of(name: &str, known: &str) -> bool {
     let most = if known.len() < 10 { 1 } else { 2 };
     name.eq_ignore_ascii_case(known)
-        || (name.len().abs_diff(known.len()) <= most && distance(name.as_bytes(), known.as_bytes()) <= most)
-}
-
-/// Levenshtein distance.
-fn distance(a: &[u8], b: &[u8]) -> usize {
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, a) in a.iter().enumerate() {
-        let mut diagonal = std::mem::replace(&mut row[0], i + 1);
-        for (j, b) in b.iter().enumerate() {
-            let changed = diagonal + usize::from(a != b);
-            diagonal = row[j + 1];
-            row[j + 1] = changed.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[b.len()]
+        || (name.len().abs_diff(known.len()) <= most && strsim::levenshtein(name, known) <= most)
 }

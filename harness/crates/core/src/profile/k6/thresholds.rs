@@ -20,7 +20,6 @@ struct Expression<'a> {
 }
 
 /// Converts the thresholds to gates. A threshold without a counterpart causes a remark, and a malformed one an error.
-#[inline]
 pub(super) fn gates(options: &Table<'_>, scenarios: &[Scenario<'_>]) -> Result<Vec<String>, ProfileError> {
     let Some(thresholds) = options.table("thresholds")? else { return Ok(Vec::new()) };
     let mut gates = Vec::new();
@@ -54,7 +53,6 @@ pub(super) fn gates(options: &Table<'_>, scenarios: &[Scenario<'_>]) -> Result<V
 }
 
 /// The phases that the tags select. `None` if a tag is unsupported or no phase matches.
-#[inline]
 fn phases<'s>(tags: &str, scenarios: &'s [Scenario<'_>]) -> Option<Vec<&'s str>> {
     let mut chosen: Vec<_> = scenarios.iter().collect();
     for tag in tags.split(',').map(str::trim).filter(|tag| !tag.is_empty()) {

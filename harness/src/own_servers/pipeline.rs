@@ -1,11 +1,9 @@
-//! Our servers as subcommands. They behave like the standalone programs of the same names.
+//! The pipeline's services as the subcommand `serve`.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
-pub(crate) use queuebench_system::cluster::program::{Args as ClusterArgs, run as clusternode};
-pub(crate) use queuebench_system::kv::program::{Args as KvArgs, run as kvnode};
 use queuebench_system::pipeline::program::{self, Program};
 
 #[derive(Clone, Copy, Debug, Args)]

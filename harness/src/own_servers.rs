@@ -1,0 +1,37 @@
+//! Our servers as subcommands. They behave like the standalone programs of the same names.
+
+#[cfg(not(feature = "servers"))]
+pub(crate) mod absent;
+#[cfg(feature = "pipeline")]
+mod pipeline;
+
+#[cfg(not(feature = "servers"))]
+pub(crate) use absent::{Unread as ClusterArgs, Unread as KvArgs, refuse as clusternode, refuse as kvnode};
+#[cfg(not(feature = "pipeline"))]
+pub(crate) use absent::{Unread as Serve, refuse as serve};
+#[cfg(feature = "pipeline")]
+pub(crate) use pipeline::{Serve, serve};
+#[cfg(feature = "servers")]
+pub(crate) use queuebench_system::{
+    cluster::program::{Args as ClusterArgs, run as clusternode},
+    kv::program::{Args as KvArgs, run as kvnode},
+};
+
+use crate::subject::Backend;
+
+/// What a slim build answers when it is asked for more.
+pub(crate) const NOT_BUILT: &str = "this program was built without the feature `servers`: use `cargo queuebench`, or \
+                                    install it without `--no-default-features`";
+
+/// Fails if this build lacks the servers or the trials of one of `backends`.
+pub(crate) fn require(backends: impl IntoIterator<Item = Backend>) -> anyhow::Result<()> {
+    for backend in backends {
+        let is_built = match backend {
+            _ if backend.of_pipeline().is_some() => cfg!(feature = "pipeline"),
+            _ if backend.is_store() || backend == Backend::Cluster => cfg!(feature = "servers"),
+            _ => true,
+        };
+        anyhow::ensure!(is_built, "{backend}: {NOT_BUILT}");
+    }
+    Ok(())
+}
