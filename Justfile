@@ -66,7 +66,7 @@ verify:
     RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
     INSTA_UPDATE=no PROPTEST_DISABLE_FAILURE_PERSISTENCE=true cargo test --workspace --locked
 
-# All of `.ci/run`, then the cluster examples, leader losses in containers, the k6 scenarios and the build on demand.
+# All of `.ci/run`, then `cargo semver-checks` against the last release, the image from source, and the long scenarios.
 verify-long:
     .ci/run --long
 

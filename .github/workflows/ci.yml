@@ -1,0 +1,36 @@
+name: ci
+on:
+  push:
+    branches: [main]
+  pull_request:
+permissions:
+  contents: read
+concurrency:
+  group: ci-${{ github.ref }}
+  cancel-in-progress: true
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    # `.ci/run` wants Debian and root. It starts a container engine, FUSE and network namespaces of its own.
+    container:
+      image: rust:1.95.0-bookworm
+      options: --privileged --init --volume /var/lib/docker
+    env:
+      # Not the runner's engine, whose containers would see neither our files nor our loopback.
+      DOCKER_HOST: unix:///run/queuebench-docker.sock
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version: stable
+          cache: false
+      - uses: mamba-org/setup-micromamba@v2
+      - run: .ci/run
+  image:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 40
+    steps:
+      - uses: actions/checkout@v4
+      - run: docker build -f harness/Dockerfile -t queuebench .
+      - run: docker run --rm queuebench compare queues --profile smoke --backends memory
