@@ -1,8 +1,16 @@
-//! Notes which compiler and commit the program was built from, for the record of every run.
+//! Notes which compiler and commit the program was built from, for the record of every run. Stops a build for
+//! another system than Linux.
 
 use std::process::Command;
 
 fn main() {
+    if std::env::var("CARGO_CFG_TARGET_OS").is_ok_and(|system| system != "linux") {
+        println!(
+            "cargo::error=queuebench runs only on Linux: on macOS and Windows, use its container image \
+             (docs/install.md)"
+        );
+        return;
+    }
     let rustc = std::env::var("RUSTC").unwrap_or_else(|_| "rustc".to_owned());
     let version = output_of(&rustc, &["--version"]).unwrap_or_else(|| "unknown".to_owned());
     println!("cargo::rustc-env=QUEUEBENCH_RUSTC={version}");
