@@ -10,6 +10,10 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::time::Duration;
 
+use netlink_packet_core::{NLM_F_DUMP, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
+use netlink_packet_sock_diag::inet::nlas::Nla;
+use netlink_packet_sock_diag::inet::{ExtensionFlags, InetRequest, SocketId, StateFlags};
+use netlink_packet_sock_diag::{AF_INET, AF_INET6, IPPROTO_TCP, SockDiagMessage};
 use procfs::ProcError;
 use procfs::process::{FDTarget, Process};
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
@@ -62,17 +66,7 @@ fn sockets_of(pids: &[i32]) -> Option<HashSet<u64>> {
     Some(sockets)
 }
 
-const IPV4: u8 = 2;
-const IPV6: u8 = 10;
-/// The length of a netlink message header.
-const HEADER_LEN: usize = 16;
-const ERROR: u16 = 2;
-const DONE: u16 = 3;
-/// Offsets of the socket's inode and of the attributes in a connection's description.
-const INODE: usize = 68;
-const ATTRIBUTES: usize = 72;
-/// The attribute that holds `struct tcp_info`, and where in it the counts are.
-const TCP_INFO: u16 = 2;
+/// Where `struct tcp_info` has the counts. The struct grows with the kernel, so only these two are read.
 const BYTES_ACKED: usize = 120;
 const BYTES_RECEIVED: usize = 128;
 /// More than the kernel writes at once.
@@ -87,7 +81,7 @@ fn connections() -> io::Result<HashMap<u64, u64>> {
     set_socket_timeout(&kernel, Timeout::Recv, Some(LIMIT))?;
     let mut carried = HashMap::new();
     let mut answer = vec![0; RESPONSE_BYTES];
-    for family in [IPV4, IPV6] {
+    for family in [AF_INET, AF_INET6] {
         send(&kernel, &dump_request(family), SendFlags::empty())?;
         let mut is_done = false;
         while !is_done {
@@ -99,63 +93,46 @@ fn connections() -> io::Result<HashMap<u64, u64>> {
 }
 
 /// Asks for all TCP connections of an address family, with their `tcp_info`.
-fn dump_request(family: u8) -> [u8; 72] {
-    const TCP: u8 = 6;
-    const SOCK_DIAG_BY_FAMILY: u16 = 20;
-    const REQUEST_AND_DUMP: u16 = 0x301;
-    const ESTABLISHED: u32 = 1 << 1;
-    const CLOSE_WAIT: u32 = 1 << 8;
-    let mut dump_request = [0; 72];
-    dump_request[..4].copy_from_slice(&72_u32.to_ne_bytes());
-    dump_request[4..6].copy_from_slice(&SOCK_DIAG_BY_FAMILY.to_ne_bytes());
-    dump_request[6..8].copy_from_slice(&REQUEST_AND_DUMP.to_ne_bytes());
-    dump_request[16..19].copy_from_slice(&[family, TCP, 1 << (TCP_INFO - 1)]);
-    // Those that carry anything; others may be many.
-    dump_request[20..24].copy_from_slice(&(ESTABLISHED | CLOSE_WAIT).to_ne_bytes());
-    dump_request
+fn dump_request(family: u8) -> Vec<u8> {
+    let mut request = NetlinkMessage::from(SockDiagMessage::InetRequest(InetRequest {
+        family,
+        protocol: IPPROTO_TCP,
+        extensions: ExtensionFlags::INFO,
+        // Those that carry anything; others may be many.
+        states: StateFlags::ESTABLISHED | StateFlags::CLOSE_WAIT,
+        // All zeros, which matches every socket of either family.
+        socket_id: SocketId::new_v4(),
+    }));
+    request.header.flags = NLM_F_REQUEST | NLM_F_DUMP;
+    request.finalize();
+    let mut bytes = vec![0; request.buffer_len()];
+    request.serialize(&mut bytes);
+    bytes
 }
 
 /// Parses one part of the response into `carried`; returns true if it was the last part.
 fn read(mut part: &[u8], carried: &mut HashMap<u64, u64>) -> io::Result<bool> {
-    while let Some((kind, message, rest)) = split(part) {
-        match kind {
-            DONE => return Ok(true),
-            ERROR => return Err(io::Error::other("the kernel provides no connection statistics")),
+    while !part.is_empty() {
+        let message = NetlinkMessage::deserialize(part).map_err(io::Error::other)?;
+        match message.payload {
+            NetlinkPayload::Done(_) => return Ok(true),
+            NetlinkPayload::Error(error) => return Err(error.to_io()),
+            NetlinkPayload::InnerMessage(SockDiagMessage::InetResponse(socket)) => {
+                let bytes = socket.nlas.iter().find_map(bytes_of);
+                carried.extend(bytes.map(|bytes| (u64::from(socket.header.inode), bytes)));
+            }
             _ => {}
         }
-        if let (Some(inode), Some(bytes)) = (number(message, INODE), bytes_of(message)) {
-            carried.insert(u64::from(u32::from_ne_bytes(inode)), bytes);
-        }
-        part = rest;
+        part = part.get((message.header.length as usize).next_multiple_of(4)..).unwrap_or_default();
     }
-    // Leftover bytes are a truncated message.
-    if part.is_empty() { Ok(false) } else { Err(io::ErrorKind::InvalidData.into()) }
-}
-
-/// The kind and content of the first message, and what follows it.
-fn split(part: &[u8]) -> Option<(u16, &[u8], &[u8])> {
-    let length = u32::from_ne_bytes(number(part, 0)?) as usize;
-    let message = part.get(HEADER_LEN..length)?;
-    let rest = part.get(length.next_multiple_of(4)..).unwrap_or_default();
-    Some((u16::from_ne_bytes(number(part, 4)?), message, rest))
+    Ok(false)
 }
 
 /// The sum of the bytes sent and acknowledged, and the bytes received.
-fn bytes_of(message: &[u8]) -> Option<u64> {
-    let mut attributes = message.get(ATTRIBUTES..)?;
-    loop {
-        let length = usize::from(u16::from_ne_bytes(number(attributes, 0)?));
-        let content = attributes.get(4..length)?;
-        if u16::from_ne_bytes(number(attributes, 2)?) == TCP_INFO {
-            let count = |at| number(content, at).map(u64::from_ne_bytes);
-            return Some(count(BYTES_ACKED)? + count(BYTES_RECEIVED)?);
-        }
-        attributes = attributes.get(length.next_multiple_of(4)..)?;
-    }
-}
-
-fn number<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {
-    bytes.get(at..at + N)?.try_into().ok()
+fn bytes_of(attribute: &Nla) -> Option<u64> {
+    let Nla::TcpInfo(info) = attribute else { return None };
+    let count = |at: usize| info.get(at..)?.first_chunk().copied().map(u64::from_ne_bytes);
+    Some(count(BYTES_ACKED)? + count(BYTES_RECEIVED)?)
 }
 
 #[cfg(test)]
@@ -193,7 +170,7 @@ mod tests {
 
     #[test]
     fn a_broken_answer_is_an_error_and_no_panic() {
-        let whole = dump_request(IPV4);
+        let whole = dump_request(AF_INET);
         let mut carried = HashMap::new();
         for cut in 1..whole.len() {
             assert!(read(&whole[..cut], &mut carried).is_err(), "cut at {cut}");
