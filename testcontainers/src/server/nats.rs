@@ -28,7 +28,7 @@ const OLDEST: (u32, u32) = (2, 12);
 /// The Go package of that version.
 const GO_PACKAGE: &str = "github.com/nats-io/nats-server/v2";
 /// The official image.
-const IMAGE: &str = "nats:2.12.2";
+const IMAGE: &str = "nats:2.15.2";
 /// The image that `testcontainers/images/build-local.sh` builds when no registry is reachable.
 const LOCAL_IMAGE: &str = "queuebench/nats:2.15.2";
 /// The configuration's file name.

@@ -22,7 +22,7 @@ const OLDEST: (u32, u32) = (7, 0);
 /// The package of conda-forge, and the program in it.
 const PROGRAM: &str = "redis-server";
 /// The official image.
-const IMAGE: &str = "redis:8";
+const IMAGE: &str = "redis:8.8";
 const CONFIG_FILE: &str = "redis.conf";
 /// The default port.
 const PORT: u16 = 6379;
