@@ -8,6 +8,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use queuebench_queue::Durability;
 use serde::de::{Deserialize, Deserializer, Error as _};
 use serde::{Serialize, Serializer};
 
@@ -109,6 +110,11 @@ impl Server {
         self.recipe().replicas().is_some()
     }
 
+    /// The class that a single server is set up for when none is asked for.
+    pub fn default_durability(self) -> Durability {
+        self.recipe().default_durability()
+    }
+
     /// Describes how the server differs from its usual set-up, such as resources reduced to fit this machine.
     pub fn shrunk(self) -> Option<String> {
         self.recipe().shrunk()
@@ -196,6 +202,15 @@ pub(crate) const MAX_MESSAGE_BYTES: usize = MAX_PAYLOAD_BYTES + 64 * 1024;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_official_image_has_the_version_that_is_installed() {
+        for server in Server::ALL {
+            let Some(image) = server.recipe().images().first() else { continue };
+            let tag = image.rsplit(':').next().unwrap().trim_start_matches('v');
+            assert_eq!(tag, server.recipe().installer().version(), "{server}");
+        }
+    }
 
     #[test]
     fn every_name_reads_back() {

@@ -25,9 +25,9 @@ pub(super) struct Up {
     /// How servers may be started
     #[arg(long, value_enum, default_value = "auto")]
     via: ViaArg,
-    /// What an acknowledgement must survive
-    #[arg(long, value_enum, value_name = "CLASS", default_value = "process-crash")]
-    durability: DurabilityArg,
+    /// What an acknowledgement must survive [default: process-crash; for postgres, power-loss]
+    #[arg(long, value_enum, value_name = "CLASS")]
+    durability: Option<DurabilityArg>,
     /// The client port, for a subject with one server; defaults to a free port
     #[arg(long, value_name = "PORT")]
     port: Option<u16>,
@@ -39,7 +39,7 @@ pub(super) struct Up {
 impl Up {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         let subject = self.subject;
-        if matches!(self.durability, DurabilityArg::NodeLoss) {
+        if matches!(self.durability, Some(DurabilityArg::NodeLoss)) {
             bail!(Usage("--durability node-loss needs replicas, and `up` starts single brokers".to_owned()));
         }
         let members =
@@ -111,7 +111,7 @@ impl Up {
             let step = ui.step(&format!("starting {}", backend.name()));
             let options = StartOptions {
                 via: self.via.into(),
-                durability: self.durability.into(),
+                durability: self.durability.map_or(backend.default_durability(), Into::into),
                 port: self.port,
                 progress: step.progress(),
                 ..StartOptions::from_env(backend)

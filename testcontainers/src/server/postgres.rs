@@ -71,6 +71,11 @@ impl Recipe for Postgres {
         Some(self)
     }
 
+    /// PostgreSQL ships with `fsync = on`, and nobody deploys it without.
+    fn default_durability(&self) -> Durability {
+        Durability::PowerLoss
+    }
+
     fn configuration(&self, layout: &Layout) -> Vec<(&'static str, String)> {
         vec![(CONFIG_FILE, config(layout))]
     }

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, LocalBoxFuture};
+use queuebench_queue::Durability;
 use rustix::process::Signal;
 
 use super::{Layout, Peer};
@@ -44,6 +45,11 @@ pub(crate) trait Recipe: Sync {
     /// The replication checks; `None` for a server that this crate does not replicate.
     fn replicas(&self) -> Option<&dyn Replicas> {
         None
+    }
+
+    /// See [`Server::default_durability`](super::Server::default_durability).
+    fn default_durability(&self) -> Durability {
+        Durability::ProcessCrash
     }
 
     /// See [`Server::shrunk`](super::Server::shrunk).

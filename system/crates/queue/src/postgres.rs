@@ -101,9 +101,14 @@ impl Postgres {
     /// # Errors
     /// [`QueueError::Setting`] for an invalid setting or a durability that the server does not provide,
     /// [`QueueError::Unreachable`] when it does not answer in time, else [`QueueError::Failed`].
-    pub async fn open(config: PostgresConfig) -> Result<Self, QueueError> {
+    pub async fn open(mut config: PostgresConfig) -> Result<Self, QueueError> {
         config.validate()?;
         let control = Box::<Control>::default();
+        if config.durability == Durability::ProcessCrash
+            && control.query(&config, "SHOW fsync").await? == ["on"]
+        {
+            config.durability = Durability::PowerLoss;
+        }
         if config.durability == Durability::PowerLoss {
             let fsync = control.query(&config, "SHOW fsync").await?.concat();
             if fsync != "on" {

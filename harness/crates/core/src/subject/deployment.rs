@@ -47,7 +47,8 @@ impl Deployment {
         // Stores always flush, and a composite's servers do if one child asks for it.
         let mut children = table.values().filter_map(toml::Value::as_table).filter_map(class);
         if !request.backend.is_store() && !children.any(|class| class == Durability::PowerLoss) {
-            this.durability = asked.unwrap_or(this.usual_durability());
+            let of_servers = request.backend.servers().iter().map(|server| server.default_durability());
+            this.durability = asked.unwrap_or(of_servers.fold(this.usual_durability(), Durability::max));
         }
         this
     }
