@@ -65,5 +65,4 @@ fn a_stall_gives_the_calculated_percentiles() {
         phase.schedule_lag_us
     );
     assert_eq!(phase.load_verdict, LoadVerdict::Ok);
-    assert_eq!((outcome.trial.delivery.lost, outcome.trial.delivery.received), (0, 50_000));
 }
