@@ -1,7 +1,7 @@
 //! Compares a run with a baseline: whether the two are comparable, and what their ratio shows.
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::Operator;
 use crate::{
@@ -26,8 +26,6 @@ const NON_LOAD_KEYS: [&str; 9] = [
     "drain_deadline",
     "judge_growth",
 ];
-/// Lists that a profile leaves out when they are empty.
-const LISTS: [&str; 2] = ["fault", "user"];
 
 /// A figure compared with the baseline's.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -87,24 +85,75 @@ pub fn differences(run: &Run, baseline: &Run) -> Vec<String> {
     found
 }
 
-/// Whether two profiles describe the same load. A key that only one has is ignored: the other comes from a version that
-/// used the default.
+/// Whether two profiles describe the same load.
 fn is_same_load(a: &Value, b: &Value) -> bool {
-    let list = |profile: &Value, key: &str| profile.get(key).and_then(Value::as_array).map_or(0, Vec::len);
-    let is_load = |key: &str| !NON_LOAD_KEYS.contains(&key);
-    LISTS.iter().all(|key| list(a, key) == list(b, key)) && agree(a, b, &is_load)
+    a.is_null() || b.is_null() || agree(a, b, "")
 }
 
-fn agree(a: &Value, b: &Value, counts: &dyn Fn(&str) -> bool) -> bool {
+/// Whether two values of the key `table` agree.
+fn agree(a: &Value, b: &Value, table: &str) -> bool {
     match (a, b) {
-        (Value::Object(a), Value::Object(b)) => a
-            .iter()
-            .filter(|(key, _)| counts(key))
-            .all(|(key, value)| b.get(key).is_none_or(|other| agree(value, other, &|_| true))),
-        (Value::Array(a), Value::Array(b)) => {
-            a.len() == b.len() && a.iter().zip(b).all(|(a, b)| agree(a, b, &|_| true))
+        (Value::Object(a), Value::Object(b)) => {
+            let mut keys = a
+                .keys()
+                .chain(b.keys())
+                .filter(|key| !table.is_empty() || !NON_LOAD_KEYS.contains(&key.as_str()));
+            keys.all(|key| {
+                let absent = meaning_of_absence(table, key);
+                let [a, b] =
+                    [a, b].map(|one| one.get(key).filter(|value| !value.is_null()).or(absent.as_ref()));
+                a.zip(b).is_none_or(|(a, b)| agree(a, b, key))
+            })
         }
-        (Value::Null, _) | (_, Value::Null) => true,
+        (Value::Array(a), Value::Array(b)) => {
+            a.len() == b.len() && a.iter().zip(b).all(|(a, b)| agree(a, b, table))
+        }
         (a, b) => a == b,
+    }
+}
+
+/// The value of a key that a recorded profile lacks; null for one that is only written when it is set. `None` if that is
+/// not known: the key is a subject's setting, or the record's version did not have it.
+fn meaning_of_absence(table: &str, key: &str) -> Option<Value> {
+    Some(match (table, key) {
+        ("", "fault" | "user") => json!([]),
+        ("", "shards") | ("workload", "topics" | "groups") => json!(1),
+        ("phase", "consumers") => json!("running"),
+        ("phase", "arrivals") => json!("constant"),
+        ("phase", "in_flight") => json!(20_000),
+        ("fault", "target") => json!("all"),
+        ("workload", "message_ids" | "trace")
+        | ("phase", "payload" | "keys" | "operation" | "rate")
+        | ("trace", "key" | "payload")
+        | ("payload", "size")
+        | ("user", "payload")
+        | ("fault" | "rate", _) => Value::Null,
+        _ => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_that_only_one_profile_sets_makes_another_load() {
+        let plain = json!({ "workload": { "payload": {} }, "phase": [{ "rate": {} }], "fault": [{}] });
+        for (table, key, value, is_same) in [
+            ("/phase/0", "payload", json!({ "size": "1MiB" }), false),
+            ("/phase/0", "keys", json!({ "kind": "none" }), false),
+            ("/phase/0", "in_flight", json!(1), false),
+            ("/phase/0/rate", "speed", json!(2.0), false),
+            ("/workload", "message_ids", json!("none"), false),
+            ("/workload/payload", "size", json!("1KiB"), false),
+            ("/fault/0", "target", json!("leader"), false),
+            ("/fault/0", "target", json!("all"), true),
+            ("", "shards", json!(1), true),
+            ("", "warm_up", json!("1s"), true),
+        ] {
+            let mut other = plain.clone();
+            other.pointer_mut(table).unwrap()[key] = value;
+            assert_eq!([is_same_load(&plain, &other), is_same_load(&other, &plain)], [is_same; 2], "{other}");
+        }
     }
 }
