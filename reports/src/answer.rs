@@ -7,6 +7,7 @@
 
 mod capacity;
 mod clients;
+pub(crate) mod evidence;
 mod failover;
 mod faults;
 mod load;
@@ -39,6 +40,12 @@ pub struct Answer {
 
 /// Builds the answer. The run's statistics must be filled in.
 pub fn answer(run: &Run) -> Answer {
+    let mut answer = of_measurements(run);
+    evidence::add(run, &mut answer);
+    answer
+}
+
+fn of_measurements(run: &Run) -> Answer {
     if let Some(search) = &run.capacity {
         return capacity::answer(run, search);
     }

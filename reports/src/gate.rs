@@ -280,7 +280,12 @@ impl Gate {
                 let matching = run.subjects.iter().filter(|subject| matches_name(pattern, &subject.name));
                 matching
                     .map(|subject| {
-                        self.judge(subject, "delivery", key, baseline, |subject| ledger(subject, count))
+                        self.judge(subject, "delivery", key, baseline, |subject| {
+                            // Without evidence, the number of lost messages is not known.
+                            let is_known = key != "lost"
+                                || subject.trials.iter().all(|trial| trial.outcome().cause().is_none());
+                            ledger(subject, count).filter(|_| is_known)
+                        })
                     })
                     .collect()
             }

@@ -14,6 +14,7 @@ mod capacity;
 mod delivery;
 mod environment;
 mod failover;
+mod outcome;
 mod phase;
 mod series;
 mod subject;
@@ -22,6 +23,7 @@ pub use capacity::{Capacity, CapacityLimit, CapacitySearch, Probe, ProbeKind};
 pub use delivery::{Delivery, DeliveryVerdict, Promise};
 pub use environment::{ContainerEngine, Environment};
 pub use failover::Failover;
+pub use outcome::{Doubt, Outcome, Witness};
 pub use phase::{Latency, LoadVerdict, Model, Phase};
 pub use series::{Series, Window};
 pub(crate) use subject::Count;
@@ -147,7 +149,7 @@ pub struct Warning {
 /// The verdicts of a run, over all subjects.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verdicts {
-    /// `kept` or `violated`; null when nothing was measured.
+    /// `kept` or `violated`; null when nothing was measured, or a subject is [not verified](Run::outcome).
     pub delivery: Option<DeliveryVerdict>,
     /// For a recorded history: `linearizable`, `violated` or `undecided`; null without one.
     pub consistency: Option<String>,

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::answer::evidence;
 use crate::record::{Interval, LoadVerdict, Phase, PhaseSummary, Run, Subject, Trial};
 use crate::words::distinct;
 
@@ -46,7 +47,9 @@ pub fn summarize(run: &mut Run) {
         subject.summary = summary;
     }
     run.comparisons = comparison::compare_all(run);
-    run.warnings.retain(|known| known.code.parse::<WarningCode>().is_err());
+    run.warnings
+        .retain(|known| known.code.parse::<WarningCode>().is_err() && known.code != evidence::NOT_VERIFIED);
+    run.warnings.splice(0..0, evidence::warnings(run));
     let found = warning::find(run);
     run.warnings.splice(0..0, found);
     run.verdicts.delivery = warning::delivery_verdict(run);

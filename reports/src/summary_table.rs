@@ -71,14 +71,15 @@ fn row(run: &Run, subject: &Subject, columns: &[(Metric, String)]) -> Vec<(Strin
         ));
     }
     cells.push((durability(subject.durability).to_owned(), String::new()));
-    cells.push((delivery(subject), String::new()));
+    cells.push((delivery(run, subject), String::new()));
     cells
 }
 
-fn delivery(subject: &Subject) -> String {
+fn delivery(run: &Run, subject: &Subject) -> String {
     let lost = subject.total(|delivery| delivery.lost);
     match (subject.trials.is_empty(), subject.broke_promise(), lost) {
         (true, ..) => "not measured".to_owned(),
+        _ if run.not_verified(subject).is_some() => "? not verified".to_owned(),
         (_, true, 0) => "✗ promise broken".to_owned(),
         (_, true, lost) => format!("✗ {} lost", crate::figures::count(lost)),
         (_, false, 0) => "✓ none lost".to_owned(),

@@ -66,10 +66,11 @@ fn affects(trial: &Trial, fault: &Fault, phase: &Phase) -> bool {
 
 /// Names the subjects that lost acknowledged messages in a power cut, whether or not that breaks their promise.
 pub(super) fn power_cut(run: &Run) -> Option<String> {
-    let was_cut = |trial: &Trial| trial.faults.iter().any(|fault| fault.kind.ends_with("power-cut"));
+    let was_cut = |trial: &Trial| trial.faults.iter().any(Fault::cut_power);
     let hit = run.subjects.iter().filter(|subject| subject.trials.iter().any(was_cut));
-    let (lost, kept): (Vec<_>, Vec<_>) =
+    let (lost, mut kept): (Vec<_>, Vec<_>) =
         hit.partition(|subject| subject.trials.iter().any(|trial| trial.delivery.lost > 0));
+    kept.retain(|subject| run.not_verified(subject).is_none());
     let names =
         |subjects: &[&Subject]| and(&subjects.iter().map(|subject| &*subject.name).collect::<Vec<_>>());
     let losers = format!("{} lost acknowledged {}", names(&lost), Counted::of(run).many());
@@ -175,19 +176,28 @@ fn recovery(trials: &[Vec<FaultRecovery>]) -> String {
         over(&|found| Some(found.iter().map(|after| after.unavailable_s).sum())).unwrap_or(0.0);
     let rate_s = over(&|found| worst(found, |after| after.rate_back_s));
     let p95_s = over(&|found| worst(found, |after| after.p95_back_s));
+    let delivery_s = over(&|found| worst(found, |after| after.delivery_back_s));
     let back = |what: &str, after_s: Option<f64>| match after_s {
         None => format!("{what} not back when the phase ended"),
         Some(after_s) => format!("{what} back after {after_s:.1} s"),
     };
-    if unavailable_s < MIN_OUTAGE_S && rate_s == Some(0.0) && p95_s == Some(0.0) {
+    if unavailable_s < MIN_OUTAGE_S && [rate_s, p95_s, delivery_s] == [Some(0.0); 3] {
         return "no measurable effect".to_owned();
     }
     let several = match trials[0].len() {
         1 => String::new(),
         faults => format!(" over {faults} faults; at worst"),
     };
+    let outage = if unavailable_s < MIN_OUTAGE_S {
+        "kept answering".to_owned()
+    } else {
+        format!("unavailable for {unavailable_s:.1} s")
+    };
+    let is_later = delivery_s.unwrap_or(f64::INFINITY) > rate_s.unwrap_or(f64::INFINITY);
+    let delivery =
+        if is_later { format!(", {}", back("delivery to consumers", delivery_s)) } else { String::new() };
     format!(
-        "unavailable for {unavailable_s:.1} s{several}, {}, {}",
+        "{outage}{several}, {}, {}{delivery}",
         back("the offered rate", rate_s),
         back("the old p95", p95_s)
     )
@@ -203,6 +213,7 @@ fn delivery_counts(run: &Run, subject: &Subject) -> String {
     let text: Vec<String> = counts
         .into_iter()
         .map(|(messages, label)| match messages {
+            0 if label == "lost" && run.not_verified(subject).is_some() => "loss not verified".to_owned(),
             0 => format!("none {label}"),
             messages => format!("{} {label}", count(messages)),
         })

@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use super::ExportError;
 use crate::{
     answer::answer,
-    record::{DeliveryVerdict, Run},
+    record::{Outcome, Run, Trial},
 };
 
 pub(super) fn summary(run: &Run) -> Result<String, ExportError> {
@@ -16,11 +16,8 @@ pub(super) fn summary(run: &Run) -> Result<String, ExportError> {
     if let Some(Value::Array(subjects)) = summary.get_mut("subjects") {
         for (value, subject) in subjects.iter_mut().zip(&run.subjects) {
             let Value::Object(fields) = value else { continue };
-            let verdict =
-                if subject.broke_promise() { DeliveryVerdict::Violated } else { DeliveryVerdict::Kept };
-            // A subject without trials gets no verdict; `kept` would be wrong.
-            let verdict = (!subject.trials.is_empty()).then_some(verdict);
-            let delivery = json!({
+            let outcome = run.outcome_of(subject);
+            let mut delivery = json!({
                 "attempted": subject.total(|d| d.attempted),
                 "acknowledged": subject.total(|d| d.acknowledged),
                 "rejected": subject.total(|d| d.rejected),
@@ -31,8 +28,12 @@ pub(super) fn summary(run: &Run) -> Result<String, ExportError> {
                 "reordered": subject.total(|d| d.reordered),
                 "corrupted": subject.total(|d| d.corrupted),
                 "stray": subject.total(|d| d.stray),
-                "verdict": verdict,
+                "verdict": outcome.as_ref().and_then(Outcome::verdict),
             });
+            if let Some(Outcome::NotVerified(cause)) = outcome {
+                delivery["not_verified"] = cause.into();
+                delivery["not_received"] = subject.trials.iter().map(Trial::not_received).sum::<u64>().into();
+            }
             fields.insert("trials".to_owned(), json!(subject.trials.len()));
             fields.insert("delivery".to_owned(), delivery);
         }

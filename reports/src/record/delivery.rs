@@ -15,7 +15,7 @@ pub struct Delivery {
     pub unknown: u64,
     /// Distinct messages received, in all groups.
     pub received: u64,
-    /// Acknowledged and never received, summed over groups.
+    /// Acknowledged, and not received although the queue was read to its end; summed over groups.
     pub lost: u64,
     /// Extra receipts.
     pub duplicated: u64,
@@ -37,7 +37,7 @@ pub struct Delivery {
     pub drain_deadline_passed: bool,
     /// What the subject's settings promise.
     pub promise: Promise,
-    /// Whether the promise was kept.
+    /// Whether a violation was found. [`Trial::outcome`](super::Trial::outcome) also weighs the evidence.
     pub verdict: DeliveryVerdict,
     /// One sentence per violated guarantee.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

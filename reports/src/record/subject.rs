@@ -200,6 +200,11 @@ pub struct Fault {
 }
 
 impl Fault {
+    /// Whether it was a power cut, torn or not.
+    pub(crate) fn cut_power(&self) -> bool {
+        self.kind.ends_with("power-cut")
+    }
+
     /// Whether the fault hit a client. A dead client delays deliveries, while acknowledgements continue.
     pub(crate) fn hit_client(&self) -> bool {
         self.target == "client"

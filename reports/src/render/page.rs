@@ -266,6 +266,9 @@ fn delivery_in_words(run: &Run) -> String {
     if run.trials().next().is_none() {
         return "nothing was measured".to_owned();
     }
+    if run.outcome().is_some_and(|outcome| outcome.cause().is_some()) {
+        return "delivery is not verified".to_owned();
+    }
     if lost == 0 {
         return "nothing acknowledged was lost".to_owned();
     }

@@ -69,6 +69,8 @@ pub(crate) fn state(run: &StoredRun) -> &'static str {
         "✗ gate broken"
     } else if run.partial {
         "△ incomplete"
+    } else if run.verdicts.delivery.is_none() {
+        "? not verified"
     } else {
         "✓ done"
     }

@@ -207,6 +207,9 @@ fn verdict(run: &Run, subject: &Subject) -> State {
             "promise broken".to_owned()
         });
     }
+    if run.not_verified(subject).is_some() {
+        return State::plain("?", "not verified");
+    }
     // The run reports an undecided history as a warning.
     let undecided = run.warnings.iter().any(|warning| {
         warning.code == "consistency-undecided" && warning.subject.as_ref() == Some(&subject.name)

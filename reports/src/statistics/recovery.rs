@@ -1,8 +1,8 @@
-//! Recovery after a fault, from the windows of a trial: how long the outage lasted, and when rate and latency were back
-//! to normal.
+//! Recovery after a fault, from the windows of a trial: how long the outage lasted, and when rate, latency and delivery
+//! were back to normal.
 //!
 //! The reference is the windows of the same phase that ended before its first fault. Times have the resolution of a
-//! window, except the outage, which is computed from the number of missing acknowledgements.
+//! window, except the outage, whose ends are computed from the number of missing acknowledgements.
 
 use super::bootstrap::median;
 use crate::record::{Fault, Phase, Trial, Window};
@@ -13,6 +13,8 @@ const RATE_BACK: f64 = 0.95;
 const P95_BACK: f64 = 1.1;
 /// Consecutive windows that must be back to normal.
 const RECOVERED_WINDOWS: usize = 2;
+/// Delivery has fallen back when it stays below this share of its rate before the fault, for this many windows.
+const RELAPSE: (f64, usize) = (0.75, 4);
 /// An effect counts only if it begins within this time after the fault ends.
 const EFFECT_WITHIN_S: f64 = 1.0;
 /// Minimum number of windows before the fault, to establish what is normal.
@@ -27,12 +29,14 @@ pub(crate) struct FaultRecovery {
     pub(crate) rate_back_s: Option<f64>,
     /// From the fault until the p95 response time recovered; `None` if it did not within the phase.
     pub(crate) p95_back_s: Option<f64>,
+    /// From the fault until consumers received at their old rate; `None` if they did not within the phase.
+    pub(crate) delivery_back_s: Option<f64>,
 }
 
 impl FaultRecovery {
-    /// From the fault until both rate and p95 recovered.
+    /// From the fault until rate, p95 and delivery recovered.
     pub(crate) fn recovery_s(self) -> Option<f64> {
-        Some(self.rate_back_s?.max(self.p95_back_s?))
+        Some(self.rate_back_s?.max(self.p95_back_s?).max(self.delivery_back_s?))
     }
 }
 
@@ -61,23 +65,49 @@ pub(crate) fn recovery_after(trial: &Trial, fault: &Fault) -> Option<FaultRecove
     }
     // A slowdown that begins long after the fault has another cause.
     let felt_until_s = fault.end_s.unwrap_or(fault.start_s) + EFFECT_WITHIN_S;
-    let back_s = |is_good: &dyn Fn(&Window) -> bool| {
+    let back_s = |not_before: usize, is_good: &dyn Fn(&Window) -> bool| {
         let felt = after.iter().take_while(|window| window.start_s <= felt_until_s);
         let Some(bad) = felt.clone().position(|window| !is_good(window)) else { return Some(0.0) };
         let lasts = |at: &usize| after[*at..].iter().take(RECOVERED_WINDOWS).all(|window| is_good(window));
-        let back = (bad..after.len()).find(lasts)?;
+        let back = (bad.max(not_before)..after.len()).find(lasts)?;
         Some((after[back].start_s - fault.start_s).max(0.0))
     };
-    let rate_back_s = back_s(&|window| answered(window) >= RATE_BACK * usual);
-    let p95_back_s = back_s(&|window| window.response_p95_us.is_some_and(|p95| p95 <= P95_BACK * slowest_us));
+    let rate_back_s = back_s(0, &|window| answered(window) >= RATE_BACK * usual);
+    let p95_back_s =
+        back_s(0, &|window| window.response_p95_us.is_some_and(|p95| p95 <= P95_BACK * slowest_us));
+    let delivered = |window: &Window| window.received as f64;
+    let usually_delivered = median(&before.iter().copied().map(delivered).collect::<Vec<_>>())?;
+    // The burst after a fail-over looks like a recovery, even if some consumers still get nothing.
+    let relapse = after.windows(RELAPSE.1).rposition(|stretch| {
+        stretch[0].start_s <= felt_until_s
+            && stretch.iter().all(|window| delivered(window) < RELAPSE.0 * usually_delivered)
+    });
+    let delivery_back_s =
+        back_s(relapse.unwrap_or(0), &|window| delivered(window) >= RATE_BACK * usually_delivered);
     // An outage that lasts into the next fault counts for that one from then on.
     let next_s =
         starts().filter(|at_s| *at_s > fault.start_s + EFFECT_WITHIN_S).fold(f64::INFINITY, f64::min);
     let until_s = fault.start_s + rate_back_s.unwrap_or(f64::INFINITY);
     let missing =
         after.iter().take_while(|window| window.start_s < until_s && window.start_s + length_s <= next_s);
-    let unavailable_s = missing.map(|window| (1.0 - answered(window) / usual).max(0.0) * length_s).sum();
-    Some(FaultRecovery { unavailable_s, rate_back_s, p95_back_s })
+    let shortfalls: Vec<f64> = missing.map(|window| (1.0 - answered(window) / usual).max(0.0)).collect();
+    let longest_wait =
+        if phase.errors + phase.unknown > 0 { f64::INFINITY } else { phase.response_us.max / 1e6 / length_s };
+    let dips = shortfalls.split(|shortfall| *shortfall <= 1.0 - RATE_BACK);
+    let unavailable_s = dips.fold(0.0, |sum, dip| sum + silence(dip, longest_wait)) * length_s;
+    Some(FaultRecovery { unavailable_s, rate_back_s, p95_back_s, delivery_back_s })
+}
+
+/// The time without responses in a dip of the rate, in windows. `dip` has the share of acknowledgements that each window
+/// lacks. A window with few responses shows a slow server, unless an outage begins or ends in it.
+fn silence(dip: &[f64], longest_wait: f64) -> f64 {
+    let has_silent = |windows: &[f64]| windows.iter().any(|shortfall| *shortfall >= 1.0);
+    if dip.len() <= 2 && !has_silent(dip) {
+        // An outage can be too short to fill a window. Some request has then waited for all of it.
+        return dip.iter().sum::<f64>().min(longest_wait);
+    }
+    let is_outage = |at: &usize| has_silent(&dip[at.saturating_sub(1)..dip.len().min(at + 2)]);
+    (0..dip.len()).filter(is_outage).map(|at| dip[at]).sum()
 }
 
 fn answered(window: &Window) -> f64 {
@@ -118,6 +148,30 @@ mod tests {
         assert!((found.rate_back_s.unwrap() - 1.3).abs() < 1e-9, "{found:?}");
         assert!((found.p95_back_s.unwrap() - 2.3).abs() < 1e-9, "{found:?}");
         assert_eq!(found.recovery_s(), found.p95_back_s);
+    }
+
+    #[test]
+    fn a_slow_server_is_not_unavailable() {
+        let slow: Vec<_> = (10..18).map(|at| (f64::from(at) / 2.0, 0.01, 6e4)).collect();
+        let found = after_a_kill(&slow).unwrap();
+        assert_eq!((found.unavailable_s, found.rate_back_s), (0.0, Some(3.8)));
+        assert_eq!([2.0, 0.1].map(|longest_wait| silence(&[0.5, 0.75], longest_wait)), [1.25, 0.1]);
+    }
+
+    #[test]
+    fn recovery_lasts_until_consumers_receive_again() {
+        let (mut run, _) = sample::raw(1);
+        let trial = &mut run.subjects[1].trials[0];
+        for window in &mut trial.series.windows {
+            window.response_p95_us = Some(900.0);
+            window.received = match window.start_s {
+                5.0..5.5 => 0,
+                6.5..9.0 => 500,
+                _ => 1_000,
+            };
+        }
+        let found = recovery_after(trial, &sample::fault("pause", "nats", 5.0, 9.0)).unwrap();
+        assert_eq!((found.rate_back_s, found.recovery_s()), (Some(0.0), Some(4.0)));
     }
 
     #[test]

@@ -36,14 +36,15 @@ pub(super) fn find(run: &Run) -> Vec<Warning> {
     found.warnings.into_iter().map(|(_, warning)| warning).collect()
 }
 
-/// `violated` if any trial's promise was broken, `None` when nothing was measured.
+/// `violated` if any trial's promise was broken, `None` when nothing was measured or a subject is not verified.
 pub(super) fn delivery_verdict(run: &Run) -> Option<DeliveryVerdict> {
     run.trials().next()?;
     let mut probes =
         run.capacity.iter().flat_map(|search| &search.subjects).flat_map(|subject| &subject.probes);
-    let violated =
-        run.subjects.iter().any(Subject::broke_promise) || probes.any(|probe| !probe.violations.is_empty());
-    Some(if violated { DeliveryVerdict::Violated } else { DeliveryVerdict::Kept })
+    if probes.any(|probe| !probe.violations.is_empty()) {
+        return Some(DeliveryVerdict::Violated);
+    }
+    run.outcome()?.verdict()
 }
 
 #[derive(Default)]
@@ -161,7 +162,7 @@ impl Warnings {
         if late > 0 {
             let text = format!(
                 "{} still had messages to deliver when the drain deadline passed in {late} of {}: what is \
-                 counted as lost may only be late.",
+                 missing may only be late.",
                 subject.name,
                 plural(subject.trials.len(), "trial")
             );

@@ -12,7 +12,7 @@ use crate::{
 /// A heading, the figure for one fault in one trial, and its formatter.
 type Column = (&'static str, fn(&Trial, &Fault) -> Option<f64>, fn(f64) -> String);
 
-const COLUMNS: [Column; 8] = [
+const COLUMNS: [Column; 9] = [
     ("Down, s", |trial, fault| Some(recovery_after(trial, fault)?.unavailable_s), seconds),
     ("Rate back, s", |trial, fault| recovery_after(trial, fault)?.rate_back_s, seconds),
     ("p95 back, s", |trial, fault| recovery_after(trial, fault)?.p95_back_s, seconds),
@@ -39,6 +39,7 @@ const COLUMNS: [Column; 8] = [
         },
         whole,
     ),
+    ("Delivery back, s", |trial, fault| recovery_after(trial, fault)?.delivery_back_s, seconds),
     ("Drained, s", drained_s, seconds),
 ];
 
@@ -108,7 +109,8 @@ pub(in crate::render) fn faults(run: &Run) -> Option<Table> {
                     .collect();
                 or_dash(median(&values).filter(|_| values.len() * 2 > subject.trials.len()).map(written))
             });
-            let counts = COUNTS.map(|(_, of)| match index {
+            let counts = COUNTS.map(|(heading, of)| match index {
+                0 if heading == "Lost" && run.not_verified(subject).is_some() => "?".to_owned(),
                 0 => count(subject.total(of)),
                 _ => String::new(),
             });
@@ -150,7 +152,7 @@ mod tests {
             window.backlog = Some(if (6.0..7.0).contains(&window.start_s) { 800 } else { 2 });
         }
         let row = &faults(&run).unwrap().rows[0];
-        assert_eq!(row[6..], ["1.0", "1.0", "1.5", "2.00", "900", "1.00", "800", "2.5"]);
+        assert_eq!(row[6..], ["1.0", "1.0", "1.5", "2.00", "900", "1.00", "800", "0.0", "2.5"]);
         assert_eq!(row[..2], ["nats: power cut", "1,234"]);
     }
 }

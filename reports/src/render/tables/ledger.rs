@@ -6,7 +6,7 @@ use super::{Name, State, name, promise};
 use crate::{
     figures::{count, significant},
     palette::Palette,
-    record::{Count, Run},
+    record::{Count, Outcome, Run},
     render::page::Table,
     words::{Counted, distinct},
 };
@@ -80,8 +80,16 @@ fn ledger_of(run: &Run, palette: &Palette, fields: &[Field]) -> Ledger {
                 subject: name(subject, palette),
                 counts: fields.iter().map(|(_, field)| count(subject.total(*field))).collect(),
                 promise: promise(subject),
-                verdict: if subject.broke_promise() { State::bad("broken") } else { State::good("kept") },
-                violations: violations.into_iter().map(str::to_owned).collect(),
+                verdict: match run.outcome_of(subject) {
+                    Some(Outcome::Kept) => State::good("kept"),
+                    Some(Outcome::Broken) => State::bad("broken"),
+                    _ => State::plain("?", "not verified"),
+                },
+                violations: violations
+                    .into_iter()
+                    .map(str::to_owned)
+                    .chain(run.not_verified(subject))
+                    .collect(),
             }
         })
         .collect();

@@ -95,7 +95,7 @@ impl WarningCode {
             Self::OfferedRateNotReached => "Did not keep up",
             Self::UnstableTrials => "Trials disagree",
             Self::CpuStolen => "Stolen CPU time",
-            Self::DrainDeadlinePassed => "Lost messages may only be late",
+            Self::DrainDeadlinePassed => "Missing messages may only be late",
             Self::ErrorsSeen => "Not all requests were accepted",
             Self::ClosedModelPercentiles => "Latency at full load",
             Self::CoresShared => "Shared cores",

@@ -1,0 +1,100 @@
+//! Says which subjects are not verified, and which errors their clients met.
+
+use crate::{
+    figures::count,
+    record::{Run, Subject, Trial, Warning},
+};
+
+/// The code of the warning about a subject that is not verified.
+pub(crate) const NOT_VERIFIED: &str = "not-verified";
+/// Fewer errors than this in every trial are not worth a sentence.
+const REPEATED: u64 = 3;
+
+/// A warning for each subject that is not verified.
+pub(crate) fn warnings(run: &Run) -> Vec<Warning> {
+    let warning = |subject: &Subject| {
+        let text = format!(
+            "{} is not verified: {}.",
+            subject.name,
+            run.not_verified(subject)?.trim_end_matches('.')
+        );
+        Some(Warning { code: NOT_VERIFIED.to_owned(), subject: Some(subject.name.clone()), text })
+    };
+    run.subjects.iter().filter_map(warning).collect()
+}
+
+/// Names the subjects that are not verified in the headline, and repeated client errors in the details.
+pub(super) fn add(run: &Run, answer: &mut super::Answer) {
+    let mut sentences: Vec<String> = warnings(run).into_iter().map(|warning| warning.text).collect();
+    let place = if run.subjects.iter().any(Subject::broke_promise) { 0 } else { sentences.len() };
+    sentences.insert(place, std::mem::take(&mut answer.headline));
+    answer.headline = sentences.join(" ").trim().to_owned();
+    answer.details.extend(run.subjects.iter().filter_map(client_errors));
+}
+
+fn client_errors(subject: &Subject) -> Option<String> {
+    let errors = || subject.trials.iter().filter_map(Trial::client_errors);
+    let (_, error) = errors().max().filter(|(most, _)| *most >= REPEATED)?;
+    let total = count(errors().map(|(count, _)| count).sum());
+    Some(format!(
+        "The client of {} met {total} errors, most often: {}.",
+        subject.name,
+        error.trim_end_matches('.')
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{answer::answer, gate::Gate, sample, statistics::summarize};
+
+    fn changed(change: impl FnOnce(&mut Run)) -> Run {
+        let (mut run, _) = sample::raw(1);
+        change(&mut run);
+        summarize(&mut run);
+        summarize(&mut run);
+        run
+    }
+
+    #[test]
+    fn without_evidence_no_part_of_the_report_clears_a_subject() {
+        let failure = Warning {
+            code: "trial-failed".to_owned(),
+            subject: None,
+            text: "nats trial 2: it did not start again\n  | its log".to_owned(),
+        };
+        let cut = sample::fault("power-cut", "nats", 5.0, 6.0);
+        for (run, cause) in [
+            (changed(|run| run.subjects[1].trials[0].set_not_verified("it hung")), "it hung."),
+            (changed(|run| run.subjects[1].trials[0].delivery.acknowledged = 0), "nothing was acknowledged."),
+            (changed(|run| run.warnings.push(failure)), "trial 2 failed: it did not start again."),
+            (changed(|run| run.subjects[1].trials[0].faults.push(cut)), "consumers had the messages"),
+        ] {
+            let headline = answer(&run).headline;
+            assert!(headline.starts_with(&format!("nats is not verified: {cause}")), "{headline}");
+            assert!(!headline.contains("lost no"), "{headline}");
+            assert_eq!(run.verdicts.delivery, None);
+            assert_eq!(run.warnings.iter().filter(|warning| warning.code == NOT_VERIFIED).count(), 1);
+            let summary = crate::terminal::summary(&run, None);
+            assert!(summary.contains("? not"), "{summary}");
+        }
+    }
+
+    #[test]
+    fn a_gate_on_loss_needs_evidence() {
+        let run = changed(|run| run.subjects[1].trials[0].set_not_verified("it hung"));
+        let holds = |gate: &str| gate.parse::<Gate>().unwrap().evaluate(&run, None).unwrap()[0].holds;
+        assert!(!holds("nats.delivery.lost == 0") && holds("kafka.delivery.lost == 0"));
+    }
+
+    #[test]
+    fn client_errors_are_quoted_when_they_repeat() {
+        let details = |errors| {
+            answer(&changed(|run| run.subjects[1].trials[0].set_client_errors(errors, "no")))
+                .details
+                .join(" ")
+        };
+        assert!(details(1_200).contains("The client of nats met 1,200 errors, most often: no."));
+        assert!(!details(1).contains("The client of"));
+    }
+}

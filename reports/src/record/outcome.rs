@@ -1,0 +1,187 @@
+//! What a trial proves: kept, broken, or not verified with its cause.
+//!
+//! A [`DeliveryVerdict`] says only whether a violation was found. The evidence is in the `extra` of a trial's last phase.
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::{Delivery, DeliveryVerdict, Run, Subject, Trial};
+use crate::figures::count;
+
+const NOT_VERIFIED: &str = "not_verified";
+const NOT_RECEIVED: &str = "not_received";
+const DOUBT: &str = "doubt";
+const WITNESS: &str = "witness";
+const CLIENT_ERRORS: &str = "client_errors";
+const CLIENT_ERROR: &str = "client_error";
+
+/// What the evidence says about a promise. A worse outcome is greater.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Outcome {
+    /// Messages were acknowledged, the queue could be read to its end, and no guarantee was violated.
+    Kept,
+    /// Nothing is proven either way, for this cause.
+    NotVerified(String),
+    /// A guarantee was violated.
+    Broken,
+}
+
+impl Outcome {
+    /// Why it is not verified; `None` for the other outcomes.
+    pub fn cause(&self) -> Option<&str> {
+        if let Self::NotVerified(cause) = self { Some(cause) } else { None }
+    }
+
+    /// The verdict, if there is one.
+    pub(crate) fn verdict(&self) -> Option<DeliveryVerdict> {
+        match self {
+            Self::Kept => Some(DeliveryVerdict::Kept),
+            Self::NotVerified(_) => None,
+            Self::Broken => Some(DeliveryVerdict::Violated),
+        }
+    }
+}
+
+/// Why a trial's consumers may not have seen the end of the queue.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Doubt {
+    /// The server answered, but more messages may come, for this reason.
+    Unfinished(String),
+    /// The server did not answer, with this error.
+    Unreadable(String),
+    /// Nothing arrives any more, but the backend does not count what it holds.
+    Uncounted,
+}
+
+/// The result of a queue beside the load that was read only after a power cut.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Witness {
+    pub delivery: Delivery,
+    pub not_verified: Option<String>,
+}
+
+impl Trial {
+    /// What the trial proves.
+    pub fn outcome(&self) -> Outcome {
+        if self.delivery.verdict == DeliveryVerdict::Violated {
+            return Outcome::Broken;
+        }
+        self.note(NOT_VERIFIED)
+            .or_else(|| self.missing_evidence())
+            .map_or(Outcome::Kept, Outcome::NotVerified)
+    }
+
+    /// The causes that follow from the counts, also in records that name none.
+    fn missing_evidence(&self) -> Option<String> {
+        let Delivery { acknowledged, lost, drain_deadline_passed, ref promise, .. } = self.delivery;
+        let received_before =
+            |at_s: f64| self.series.windows.iter().any(|window| window.start_s < at_s && window.received > 0);
+        let hides_cut = self.faults.iter().any(|fault| fault.cut_power() && received_before(fault.start_s));
+        if acknowledged == 0 {
+            Some("nothing was acknowledged".to_owned())
+        } else if lost > 0 && drain_deadline_passed && promise.delivery != "at-most-once" {
+            Some(format!("{} messages had not arrived when the trial ended", count(lost)))
+        } else if lost == 0 && hides_cut && self.witness().is_none() {
+            Some("consumers had the messages before the power cut, so this load cannot show what the disk kept".to_owned())
+        } else {
+            None
+        }
+    }
+
+    /// Records why the trial proves nothing. A violation still counts.
+    pub fn set_not_verified(&mut self, cause: impl Into<String>) {
+        self.set_note(NOT_VERIFIED, cause.into());
+    }
+
+    /// Acknowledged messages that did not arrive and are not proven lost, summed over groups.
+    pub fn not_received(&self) -> u64 {
+        self.note(NOT_RECEIVED).unwrap_or(0)
+    }
+
+    /// Counts the messages in `lost` as not received instead.
+    #[doc(hidden)]
+    pub fn withdraw_loss(&mut self) {
+        let missing = std::mem::take(&mut self.delivery.lost);
+        self.set_note(NOT_RECEIVED, missing);
+    }
+
+    /// Replaces the counts, and forgets what was concluded from the old ones.
+    #[doc(hidden)]
+    pub fn reset_delivery(&mut self, delivery: Delivery) {
+        self.delivery = delivery;
+        for phase in &mut self.phases {
+            phase.extra.retain(|key, _| key != NOT_VERIFIED && key != NOT_RECEIVED);
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn doubt(&self) -> Option<Doubt> {
+        self.note(DOUBT)
+    }
+
+    #[doc(hidden)]
+    pub fn set_doubt(&mut self, doubt: &Doubt) {
+        self.set_note(DOUBT, doubt);
+    }
+
+    #[doc(hidden)]
+    pub fn witness(&self) -> Option<Witness> {
+        self.note(WITNESS)
+    }
+
+    #[doc(hidden)]
+    pub fn set_witness(&mut self, witness: &Witness) {
+        self.set_note(WITNESS, witness);
+    }
+
+    /// The number of errors that the client went on after, and the most frequent one.
+    pub fn client_errors(&self) -> Option<(u64, String)> {
+        self.note(CLIENT_ERRORS).zip(self.note(CLIENT_ERROR))
+    }
+
+    #[doc(hidden)]
+    pub fn set_client_errors(&mut self, count: u64, most_frequent: &str) {
+        self.set_note(CLIENT_ERRORS, count);
+        self.set_note(CLIENT_ERROR, most_frequent);
+    }
+
+    /// Searches all phases, since merged shards may have ended in different ones.
+    fn note<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
+        T::deserialize(self.phases.iter().rev().find_map(|phase| phase.extra.get(key))?).ok()
+    }
+
+    fn set_note(&mut self, key: &str, value: impl Serialize) {
+        if let Some(phase) = self.phases.last_mut() {
+            phase.extra.insert(key.to_owned(), json!(value));
+        }
+    }
+}
+
+impl Run {
+    /// The worst outcome of a subject's trials; `None` if it had none. A trial that failed is not verified.
+    pub fn outcome_of(&self, subject: &Subject) -> Option<Outcome> {
+        let prefix = format!("{} trial ", subject.name);
+        let mut failures = self.warnings.iter().filter(|warning| warning.code == "trial-failed");
+        let failed = failures.find_map(|warning| {
+            // Further lines quote a log.
+            let (number, cause) = warning.text.strip_prefix(&prefix)?.lines().next()?.split_once(": ")?;
+            Some(Outcome::NotVerified(format!("trial {number} failed: {cause}")))
+        });
+        subject.trials.iter().map(Trial::outcome).chain(failed).max()
+    }
+
+    /// The worst outcome of all subjects; `None` if no trial was begun.
+    pub fn outcome(&self) -> Option<Outcome> {
+        self.subjects.iter().filter_map(|subject| self.outcome_of(subject)).max()
+    }
+
+    /// Why a subject is not verified, if that is its outcome.
+    pub(crate) fn not_verified(&self, subject: &Subject) -> Option<String> {
+        self.outcome_of(subject)?.cause().map(str::to_owned)
+    }
+}
