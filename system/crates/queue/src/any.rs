@@ -112,6 +112,10 @@ macro_rules! family {
                 match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.storage().await),+ }
             }
 
+            fn client_errors(&self) -> crate::ClientErrors {
+                match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.client_errors()),+ }
+            }
+
             fn statistics(&self) -> Statistics {
                 match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.statistics()),+ }
             }

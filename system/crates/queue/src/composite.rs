@@ -323,6 +323,10 @@ impl<Q: Queue> Queue for Composite<Q> {
     }
 
     /// Logical messages; `deduplicated` counts copies that were not delivered.
+    fn client_errors(&self) -> crate::ClientErrors {
+        self.inner.children.iter().map(|(_, queue)| queue.client_errors()).sum()
+    }
+
     fn statistics(&self) -> Statistics {
         let Inner { children, common, .. } = &*self.inner;
         let children: Vec<_> =

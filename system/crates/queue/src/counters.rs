@@ -1,7 +1,8 @@
-//! Lock-free counters of one client.
+//! The counters of one client.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use crate::client_errors::ErrorLog;
 use crate::{Outcome, Statistics};
 
 #[derive(Debug, Default)]
@@ -18,6 +19,7 @@ pub(crate) struct Counters {
     pub(crate) nacked: AtomicU64,
     pub(crate) reconnects: AtomicU64,
     pub(crate) partial: AtomicU64,
+    pub(crate) errors: ErrorLog,
 }
 
 impl Counters {

@@ -105,7 +105,7 @@ pub trait Driver: Sized + Send + Sync + 'static {
     /// Tells the server that a message is processed.
     fn ack(receipt: Self::Receipt) -> impl Future<Output = DriverResult<()>> + Send;
 
-    /// See [`Queue::depth`]. Without it, a trial with faults waits out its drain deadline.
+    /// See [`Queue::depth`]. Without it, a trial with faults waits out its drain deadline, and can seldom prove a loss.
     fn depth(&self) -> impl Future<Output = Result<Depth, QueueError>> + Send {
         async { Ok(Depth::default()) }
     }
@@ -198,6 +198,10 @@ impl<D: Driver> Queue for Driven<D> {
 
     async fn depth(&self) -> Result<Depth, QueueError> {
         self.driver.depth().await
+    }
+
+    fn client_errors(&self) -> crate::ClientErrors {
+        self.connections.counters.errors.read()
     }
 
     fn statistics(&self) -> Statistics {

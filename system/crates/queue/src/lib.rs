@@ -64,6 +64,7 @@ macro_rules! with_clients {
 pub mod address;
 pub mod any;
 pub mod client;
+mod client_errors;
 pub mod composite;
 mod config;
 #[cfg(feature = "conformance")]
@@ -99,6 +100,7 @@ mod wire;
 
 pub use any::{AnyQueue, SingleQueue};
 pub use client::{Client, ClientKind, Credentials};
+pub use client_errors::ClientErrors;
 pub use composite::{Composite, CompositeConfig};
 pub use config::QueueConfig;
 pub use error::{AckError, PublishError, QueueError, SubscribeError, with_causes};
@@ -160,6 +162,11 @@ pub trait Queue: Send + Sync + 'static {
 
     /// Counters of this client since it was opened; for a composite also each child's.
     fn statistics(&self) -> Statistics;
+
+    /// The errors that this client went on after, since it was opened.
+    fn client_errors(&self) -> ClientErrors {
+        ClientErrors::default()
+    }
 
     /// The server's version and the settings that decide durability and limits, as evidence for a report. The values
     /// come from the server, not from our configuration.

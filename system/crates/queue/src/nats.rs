@@ -352,6 +352,10 @@ impl Queue for Nats {
         })
     }
 
+    fn client_errors(&self) -> crate::ClientErrors {
+        self.inner.connections.counters.errors.read()
+    }
+
     fn statistics(&self) -> Statistics {
         self.inner.connections.counters.read(self.inner.config.max_messages)
     }

@@ -216,7 +216,7 @@ impl Outbox {
 
     /// Calls `connect` until it succeeds; `None` when nothing is left to send. After `limit`, waiting messages are
     /// rejected as not sent.
-    pub(crate) async fn reconnect<C, E, F: Future<Output = Result<C, E>>>(
+    pub(crate) async fn reconnect<C, E: fmt::Display, F: Future<Output = Result<C, E>>>(
         &self,
         stop: &CancellationToken,
         limit: Duration,
@@ -225,9 +225,14 @@ impl Outbox {
         let begin = Instant::now();
         let mut pause = Duration::from_millis(10);
         while !stop.is_cancelled() && !self.is_drained() {
-            if let Some(Ok(Ok(connection))) = stop.run_until_cancelled(timeout(limit, connect())).await {
-                self.counters.reconnects.fetch_add(1, Ordering::Relaxed);
-                return Some(connection);
+            match stop.run_until_cancelled(timeout(limit, connect())).await {
+                Some(Ok(Ok(connection))) => {
+                    self.counters.reconnects.fetch_add(1, Ordering::Relaxed);
+                    return Some(connection);
+                }
+                Some(Ok(Err(error))) => self.note_error(&error),
+                Some(Err(_)) => self.note_error(&"no connection in time"),
+                None => {}
             }
             if begin.elapsed() > limit {
                 self.give_up();
@@ -236,6 +241,11 @@ impl Outbox {
             pause = (pause * 2).min(LONGEST_PAUSE);
         }
         None
+    }
+
+    /// Counts an error that the publisher goes on after.
+    pub(crate) fn note_error(&self, error: &dyn fmt::Display) {
+        self.counters.errors.note("publishing", error);
     }
 
     /// Waits up to `deadline` for all outcomes. Returns the number of messages that still have none.

@@ -48,7 +48,8 @@ pub(super) async fn run<D: Driver>(
             let Some((message, token)) = next.pop() else { break };
             let in_flight =
                 InFlight { outbox: &outbox, token, outcome: Outcome::Unknown(UnknownReason::Disconnected) };
-            if let Ok(Ok(answer)) = timeout(TIME_LIMIT, D::send(&mut producer, message)).await {
+            let sending = timeout(TIME_LIMIT, D::send(&mut producer, message)).await;
+            if let Ok(Ok(answer)) = sending.map(|sent| sent.map_err(|error| outbox.note_error(&error))) {
                 drop(sent.send(in_flight.settle(answer)));
                 // Yield now and then. Otherwise a library that never waits would starve the reading of outcomes.
                 tokio::task::consume_budget().await;

@@ -31,7 +31,8 @@ impl<D: Driver> DrivenSubscriber<D> {
         let Driven { driver, connections } = queue;
         let (into, prefetched) = mpsc::channel(options.prefetch.clamp(1, super::MAX_IN_FLIGHT));
         let stop = connections.stop.child_token();
-        let receiving = receive(Arc::clone(driver), consumer, options, into);
+        let receiving =
+            receive(Arc::clone(driver), consumer, options, into, Arc::clone(&connections.counters));
         connections.spawn(stop.clone().run_until_cancelled_owned(receiving).map(drop));
         let (counters, closed) = (Arc::clone(&connections.counters), connections.closed.clone());
         Self { prefetched, counters, closed, _stops_task: stop.drop_guard() }
@@ -49,6 +50,7 @@ async fn receive<D: Driver>(
     mut consumer: D::Consumer,
     options: SubscribeOptions,
     into: mpsc::Sender<Received<Option<D::Receipt>>>,
+    counters: Arc<Counters>,
 ) {
     while let Ok(room) = into.reserve().await {
         match D::receive(&mut consumer).await {
@@ -64,12 +66,13 @@ async fn receive<D: Driver>(
                 room.send(Received { message, redelivered, receipt });
             }
             Err(error) => {
-                tracing::debug!(backend = D::NAME, %error, "receiving connection broke");
+                counters.errors.note("receiving", &error);
                 drop(consumer);
                 consumer = loop {
                     sleep(PAUSE).await;
-                    if let Ok(consumer) = in_time(D::NAME, driver.consumer(&options)).await {
-                        break consumer;
+                    match in_time(D::NAME, driver.consumer(&options)).await {
+                        Ok(consumer) => break consumer,
+                        Err(error) => counters.errors.note("subscribing", &error),
                     }
                 };
             }

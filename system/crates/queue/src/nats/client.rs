@@ -40,6 +40,7 @@ impl Client for Nats {
             replicas: spec.replicas.into(),
             durability: spec.durability,
             max_in_flight: spec.in_flight.max(1),
+            ping_interval_ms: NatsConfig::ping_interval_ms_for(spec.replicas.into()),
             monitor_url: spec.monitoring.map(str::to_owned),
             ..default
         }

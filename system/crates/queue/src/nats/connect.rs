@@ -2,26 +2,31 @@
 //!
 //! A publishing connection does not reconnect by itself. Data written to a broken socket is lost silently, so its owner
 //! (`publish_connection`) must decide what to resend before any newer message goes out. Other connections reconnect by themselves,
-//! without limit, at most four seconds apart.
+//! without limit, at most four seconds apart, and to the next server each time.
 //!
 //! The futures are boxed. The client library's code then compiles once, with this crate, and not again in every program
 //! and test that uses a queue.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use async_nats::rustls::Error as TlsError;
 use async_nats::rustls::crypto::ring;
-use async_nats::{Client, ConnectError, ConnectErrorKind, ConnectOptions, Event, ServerAddr};
-use futures_util::future::BoxFuture;
+use async_nats::{
+    Client, ConnectError, ConnectErrorKind, ConnectOptions, Event, ReconnectToServer, ServerAddr,
+};
+use futures_util::future::{BoxFuture, select_all};
 use tokio::time::{Instant, timeout_at};
 
 use super::config::setting;
 use super::{BACKEND, NatsAuth, NatsConfig};
 use crate::{QueueError, with_causes};
 
-/// Pause between two rounds over the servers while opening.
+/// Pause between two attempts at one server while opening.
 const ROUND_PAUSE: Duration = Duration::from_millis(100);
+/// How long a server may take to answer before the next one is tried as well.
+const HEAD_START: Duration = Duration::from_millis(200);
 
 /// No connection is ever made to port 0, so a client that knows only this address gives up at once.
 const NOWHERE: &str = "nats://127.0.0.1:0";
@@ -37,49 +42,69 @@ pub(super) fn connect<'a>(
     on_event: OnEvent,
 ) -> BoxFuture<'a, Result<Client, QueueError>> {
     Box::pin(async move {
-        let addresses = addresses(config)?;
-        let mut attempts = Attempts::new(config);
-        loop {
-            let options = options(config, name, subscription_capacity, &on_event).await?;
-            let outcome = timeout_at(attempts.deadline, options.connect(addresses.as_slice())).await;
-            if let Some(client) = attempts.classify(outcome.ok())? {
-                return Ok(client);
-            }
-            attempts.pause().await;
-        }
+        first_to_answer(config, 0, options(config, name, subscription_capacity, &on_event).await?).await
     })
 }
 
-/// A connection that does not reconnect. [`Event::Disconnected`] reports that it broke.
+/// A connection that does not reconnect. [`Event::Disconnected`] reports that it broke. Each `turn` prefers the next
+/// server.
 pub(super) fn connect_once<'a>(
     config: &'a NatsConfig,
     name: &'a str,
+    turn: usize,
     capacity: usize,
     on_event: OnEvent,
 ) -> BoxFuture<'a, Result<Client, QueueError>> {
     Box::pin(async move {
-        let addresses = addresses(config)?;
         let nowhere = NOWHERE.parse::<ServerAddr>().map_err(|error| failed(error.to_string()))?;
-        let mut attempts = Attempts::new(config);
-        loop {
-            for address in &addresses {
-                let options = options(config, name, capacity, &on_event)
-                    .await?
-                    .client_capacity(capacity)
-                    .max_reconnects(1)
-                    .reconnect_delay_callback(|_| Duration::ZERO);
-                // A slice, as in `connect`: the library's code is compiled once for each type of address.
-                let connecting = options.connect(std::slice::from_ref(address));
+        let options = options(config, name, capacity, &on_event)
+            .await?
+            .client_capacity(capacity)
+            // A change of the cluster would otherwise fill the pool again.
+            .ignore_discovered_servers()
+            .max_reconnects(1)
+            .reconnect_delay_callback(|_| Duration::ZERO);
+        let client = first_to_answer(config, turn, options).await?;
+        let emptied = client.set_server_pool(std::slice::from_ref(&nowhere)).await;
+        emptied.map_err(|error| failed(format!("the connection broke at once: {}", with_causes(&error))))?;
+        Ok(client)
+    })
+}
+
+/// Tries all servers at once, each a little after the one before it. A frozen server accepts connections and then says
+/// nothing, so waiting for one after the other would spend the whole timeout on it.
+async fn first_to_answer(
+    config: &NatsConfig,
+    turn: usize,
+    options: ConnectOptions,
+) -> Result<Client, QueueError> {
+    let (addresses, options) = (&addresses(config)?, &options);
+    let attempts = (0..).zip(turn..turn + addresses.len()).map(|(place, server)| {
+        Box::pin(async move {
+            let mut attempts = Attempts::new(config);
+            if place > 0 {
+                tokio::time::sleep(HEAD_START.min(config.connect_timeout() / 8) * place).await;
+            }
+            loop {
+                let connecting = in_turn_from(server, options.clone()).connect(addresses.as_slice());
                 let outcome = timeout_at(attempts.deadline, connecting).await;
                 if let Some(client) = attempts.classify(outcome.ok())? {
-                    client.set_server_pool(std::slice::from_ref(&nowhere)).await.map_err(|error| {
-                        failed(format!("the connection broke at once: {}", with_causes(&error)))
-                    })?;
                     return Ok(client);
                 }
+                attempts.pause().await;
             }
-            attempts.pause().await;
-        }
+        })
+    });
+    select_all(attempts).await.0
+}
+
+/// Connects to the server at `first`, and reconnects to the next one each time. The library's own choice may be the
+/// server that has just gone silent.
+fn in_turn_from(first: usize, options: ConnectOptions) -> ConnectOptions {
+    let turn = AtomicUsize::new(first);
+    options.reconnect_to_server_callback(move |servers, _| {
+        let next = turn.fetch_add(1, Relaxed).checked_rem(servers.len());
+        std::future::ready(next.map(|at| ReconnectToServer { addr: servers[at].addr.clone(), delay: None }))
     })
 }
 
@@ -112,10 +137,10 @@ impl<'a> Attempts<'a> {
                         format!("server at {} refused the log-in as {who}: check `auth`", addresses());
                     return Err(failed(reason));
                 }
-                ConnectErrorKind::Tls | ConnectErrorKind::ServerParse => {
+                ConnectErrorKind::Configuration | ConnectErrorKind::ServerParse => {
                     return Err(failed(format!("no connection to {}: {}", addresses(), with_causes(&error))));
                 }
-                _ if is_tls(&error) => {
+                kind if kind == ConnectErrorKind::Tls || is_tls(&error) => {
                     let reason = format!("no TLS with {}: {}; check `tls`", addresses(), with_causes(&error));
                     return Err(failed(reason));
                 }
@@ -172,7 +197,8 @@ async fn options(
         // The only subjects that we publish to were checked when the configuration was read, or come from
         // the server.
         .skip_subject_validation(true)
-        .retain_servers_order()
+        // Every server must have a certificate for the address that it is reached at.
+        .verify_discovered_servers_by_ip()
         .event_callback(move |event| {
             on_event(&event);
             std::future::ready(())
@@ -200,6 +226,9 @@ async fn options(
         if tls.handshake_first {
             options = options.tls_first();
         }
+    } else {
+        // Each address and each server decides for itself.
+        options = options.tls_optional();
     }
     Ok(options)
 }

@@ -74,7 +74,7 @@ impl PublishConnection {
         counters: Arc<Counters>,
         stop: CancellationToken,
     ) -> Result<Arc<Self>, QueueError> {
-        let (session, acks) = Session::open(&config, &name, 1).await?;
+        let (session, acks) = Session::open(&config, &name, 1, 0).await?;
         let connection = Arc::new(Self {
             slots: Slots::new(config.max_in_flight),
             max_payload: AtomicUsize::new(session.client.max_payload()),

@@ -166,7 +166,7 @@ impl NatsSubscriber {
                 self.requested = unused.map_or(0, |unused| self.requested.saturating_sub(unused));
                 if !matches!(status, StatusCode::TIMEOUT | StatusCode::NOT_FOUND) {
                     let reason = message.description.unwrap_or_default();
-                    tracing::debug!(group = %self.group, %status, reason, "request for messages ended");
+                    self.context.counters.errors.note("receiving", &format_args!("{status} {reason}"));
                     self.consumer_may_be_gone = true;
                     if status.as_u16() == 400 || reason.starts_with("Exceeded") {
                         self.refusals += 1;
@@ -210,7 +210,7 @@ impl NatsSubscriber {
                     return Ok(());
                 }
                 Err(error) => {
-                    tracing::debug!(group = %self.group, %error, "cannot query the consumer");
+                    self.context.counters.errors.note("querying the consumer", &error);
                     return Ok(());
                 }
             }
@@ -269,7 +269,7 @@ impl NatsSubscriber {
                 Wake::Check if std::mem::take(&mut self.flowing) => self.last_heard = Instant::now(),
                 Wake::Check => {
                     if self.requested > 0 && self.last_heard.elapsed() > SILENCE {
-                        tracing::debug!(group = %self.group, "request for messages lost");
+                        self.context.counters.errors.note("receiving", &"the server sent no heartbeat");
                         self.requested = 0;
                     }
                 }

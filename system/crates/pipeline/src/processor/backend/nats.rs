@@ -23,6 +23,7 @@ fn queues(config: &ProcessorConfig) -> Result<Queues, ConfigError> {
         auth,
         stream: config.nats_stream.clone(),
         replicas: config.nats_replicas as usize,
+        ping_interval_ms: NatsConfig::ping_interval_ms_for(config.nats_replicas as usize),
         subject: subject(&config.nats_stream),
         // In existing deployments the stream covers `diplom.*`.
         stream_takes: (config.nats_stream == DEFAULT_STREAM).then(|| "diplom.*".to_owned()),

@@ -1,15 +1,22 @@
 //! One TCP connection for publishing, with an inbox of its own for the acknowledgements.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_nats::{Client, Event, HeaderMap, PublishError, Subject, Subscriber};
 use bytes::Bytes;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use serde::Deserialize;
 use tokio_util::sync::CancellationToken;
 
+use crate::connections::every;
 use crate::nats::NatsConfig;
 use crate::nats::connect::{connect_once, failed};
 use crate::{QueueError, with_causes};
+
+/// How often a stream that does not answer is asked again.
+const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Debug)]
 pub(super) struct Session {
@@ -41,6 +48,7 @@ impl Session {
         config: &NatsConfig,
         name: &str,
         number: u64,
+        turn: usize,
     ) -> Result<(Arc<Self>, Subscriber), QueueError> {
         let broken = CancellationToken::new();
         let on_break = broken.clone();
@@ -51,7 +59,7 @@ impl Session {
         };
         // Twice the in-flight limit. Each message gets at most one response per session, so this never fills.
         let capacity = config.max_in_flight * 2 + 64;
-        let client = connect_once(config, name, capacity, Arc::new(on_event)).await?;
+        let client = connect_once(config, name, turn, capacity, Arc::new(on_event)).await?;
         let inbox = client.new_inbox();
         let acks = client
             .subscribe(format!("{inbox}.*"))
@@ -94,9 +102,15 @@ impl Session {
 
 /// Checks that the stream responds. A restarted server accepts connections before its streams accept messages.
 async fn probe(client: &Client, stream: &str) -> Result<(), QueueError> {
-    let answer = client
-        .request(format!("$JS.API.STREAM.INFO.{stream}"), Bytes::new())
-        .await
+    // A request that went to a frozen leader is never answered, also when another server leads a moment later.
+    let (mut requests, mut again) = (FuturesUnordered::new(), every(PROBE_INTERVAL));
+    let answer = loop {
+        tokio::select! {
+            _ = again.tick() => requests.push(client.request(format!("$JS.API.STREAM.INFO.{stream}"), Bytes::new())),
+            Some(answer) = requests.next() => break answer,
+        }
+    };
+    let answer = answer
         .map_err(|error| failed(format!("stream `{stream}` does not answer: {}", with_causes(&error))))?;
     match serde_json::from_slice::<Probe>(&answer.payload) {
         Ok(Probe { error: None }) => Ok(()),

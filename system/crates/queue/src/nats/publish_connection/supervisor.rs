@@ -19,7 +19,7 @@ use crate::{Outcome, QueueError, RejectReason, UnknownReason};
 const ACK_BATCH: usize = 256;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
 /// Why a session is over.
 enum End {
@@ -31,19 +31,23 @@ pub(super) async fn run(connection: SettleOnDrop, mut session: Arc<Session>, mut
     let connection = &connection.0;
     let mut ticker = interval(connection.tick_length());
     ticker.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    let mut turn = 0;
     loop {
         let mut quarantine = Vec::new();
         let end = serve(connection, &session, &mut acks, &mut ticker, &mut quarantine).await;
         *connection.state.write() = State::Down;
         match end {
             End::Stop => return,
-            End::Broken(reason) => connection.after_break(reason),
+            End::Broken(reason) => {
+                connection.counters.errors.note("publishing", &reason);
+                connection.after_break(reason);
+            }
         }
         let number = session.number + 1;
         drop(session);
         // No response from the old session can arrive any more.
         quarantine.into_iter().for_each(|slot| connection.free(slot));
-        let Some(next) = reopen(connection, &mut ticker, number).await else { return };
+        let Some(next) = reopen(connection, &mut ticker, number, &mut turn).await else { return };
         (session, acks) = next;
         connection.counters.reconnects.fetch_add(1, Relaxed);
         tracing::info!(connection = %connection.name, session = number, "publishing again");
@@ -93,14 +97,18 @@ async fn reopen(
     connection: &PublishConnection,
     ticker: &mut Interval,
     number: u64,
+    turn: &mut usize,
 ) -> Option<(Arc<Session>, Subscriber)> {
     let mut pause = FIRST_PAUSE;
     loop {
         let wait = pause;
         pause = (pause * 2).min(LONGEST_PAUSE);
+        // A server that is cut off from its cluster still takes connections.
+        *turn += 1;
+        let turn = *turn;
         let attempt = async move {
             tokio::time::sleep(wait).await;
-            let (session, acks) = Session::open(&connection.config, &connection.name, number).await?;
+            let (session, acks) = Session::open(&connection.config, &connection.name, number, turn).await?;
             connection.max_payload.store(session.client.max_payload(), Relaxed);
             connection.replay(&session).await?;
             Ok::<_, QueueError>((session, acks))
@@ -118,7 +126,10 @@ async fn reopen(
         };
         match outcome {
             Ok(next) => return Some(next),
-            Err(error) => tracing::warn!(connection = %connection.name, %error, "still not publishing"),
+            Err(error) => {
+                tracing::warn!(connection = %connection.name, %error, "still not publishing");
+                connection.counters.errors.note("publishing", &error);
+            }
         }
     }
 }
