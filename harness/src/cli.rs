@@ -19,6 +19,7 @@ use crate::units::Span;
 
 mod backends;
 mod capacity;
+mod checks;
 mod compare;
 mod completions;
 mod faults;

@@ -37,7 +37,7 @@ pub fn merge(folders: &[PathBuf]) -> anyhow::Result<(ShardResult, Histograms)> {
     }
     // An operated subject has no ledger, and its counts are summed already.
     if let Some(promise) = whole.promise {
-        trial.delivery = whole.record.ledger.judge(promise, whole.groups);
+        whole.record.ledger.judge_trial(&mut trial, promise, whole.groups);
         // A shard's consumers also receive other shards' messages, so the shards' backlogs cannot be summed.
         trial.series.count_backlog(u64::from(whole.groups));
     }

@@ -1,6 +1,6 @@
 //! A run: all trials of all subjects, into one folder.
 //!
-//! Servers are started once and serve all trials; every trial is a fresh process
+//! Servers are started once and serve all trials, unless one damages them. Every trial is a fresh process
 //! ([`shard`](crate::shard)) over a fresh stream or topic. Trials of the subjects are interleaved, in an
 //! order that rotates from round to round. The record is written after every trial, so a run that is killed
 //! leaves what it measured.
@@ -35,6 +35,7 @@ mod nemesis;
 mod nodes;
 mod preparation;
 mod process;
+mod renewal;
 mod rounds;
 mod sampler;
 mod secrets;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use parking_lot::Mutex;
-use queuebench_reports::record::{DeliveryVerdict, Trial};
+use queuebench_reports::record::{Outcome, Trial};
 use queuebench_testcontainers::{Progress, Running};
 
 use crate::event::{Event, Snapshot};
@@ -257,12 +257,13 @@ impl TrialBar {
             self.end("interrupted before anything was measured");
             return;
         }
-        let delivery = match trial.delivery.verdict {
-            DeliveryVerdict::Kept if trial.delivery.lost > 0 => {
+        let delivery = match trial.outcome() {
+            Outcome::Kept if trial.delivery.lost > 0 => {
                 format!("{} missing, which breaks no promise", trial.delivery.lost)
             }
-            DeliveryVerdict::Kept => "✓ promise kept".to_owned(),
-            DeliveryVerdict::Violated => format!("✗ {}", trial.delivery.violations.join(", ")),
+            Outcome::Kept => "✓ promise kept".to_owned(),
+            Outcome::NotVerified(cause) => format!("? not verified: {cause}"),
+            _ => format!("✗ {}", trial.delivery.violations.join(", ")),
         };
         self.end(&format!("{}; {delivery}", phases.join(", ")));
     }

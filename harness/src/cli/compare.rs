@@ -7,6 +7,7 @@ use queuebench_reports::export;
 use queuebench_reports::record::DeliveryVerdict;
 use queuebench_testcontainers::{External, Server, Via};
 
+use super::checks::{check_gates, check_pipelines, check_settings, subjects_of};
 use super::{
     RunOptions, Usage, ViaArg, faults, load_profile, print, quoted, remote_servers, runtime, say,
     stop_on_signal,
@@ -14,9 +15,8 @@ use super::{
 use crate::exit::Exit;
 use crate::profile::Profile;
 use crate::run::{self, Gates, RunReport, RunSpec, Task};
-use crate::subject::{Backend, Deployment, Endpoints, SubjectRequest, configure_at, longest_message};
+use crate::subject::{Backend, Deployment, SubjectRequest};
 use crate::ui::Ui;
-use crate::units::Size;
 
 /// Compares backends under one profile.
 pub(super) fn queues(backends: &[Backend], profile: &str, options: RunOptions) -> anyhow::Result<Exit> {
@@ -70,17 +70,7 @@ pub(super) fn file(file: &Path, options: RunOptions) -> anyhow::Result<Exit> {
     let name = file.display().to_string();
     let profile = load_profile(&name, &options)?;
     let durability = options.place.durability.map(Into::into);
-    let mut names: Vec<_> = profile.subjects.keys().cloned().collect();
-    if names.is_empty() {
-        // Queues have no use for an operation.
-        let is_for_stores = profile.phases.iter().any(|phase| phase.operation.is_some());
-        let all = if is_for_stores { &Backend::STORES[..] } else { &Backend::COMPARED };
-        names = all.iter().map(|b| b.name().to_owned()).collect();
-    }
-    let subjects = names
-        .iter()
-        .map(|name| SubjectRequest::new(name, &profile, durability).map_err(Usage))
-        .collect::<Result<Vec<_>, _>>()?;
+    let subjects = subjects_of(&profile, durability)?;
     let all = |is: fn(Backend) -> bool| subjects.iter().all(|subject| is(subject.backend));
     let compared = if all(|backend| backend == Backend::Cluster) {
         "cluster"
@@ -103,9 +93,7 @@ pub(super) fn execute(
     options: RunOptions,
 ) -> anyhow::Result<Exit> {
     let gates = options.gates.read(&profile.gates)?;
-    let names: Vec<_> = subjects.iter().map(|s| s.name.as_str()).collect();
-    let phases: Vec<_> = profile.phases.iter().filter(|p| p.measured).map(|p| p.name.as_str()).collect();
-    gates.check_names(&names, &phases).map_err(|e| Usage(e.to_string()))?;
+    check_gates(&gates, &profile, &subjects)?;
     run_task(compared, subjects, profile, command, options, gates, Task::Rounds)
 }
 
@@ -137,21 +125,7 @@ pub(super) fn run_task(
     check_servers(&options, &subjects)?;
     // Find bad files and settings before any server starts.
     let (longest, _) = profile.check_files_verbose(&mut say)?;
-    for subject in &subjects {
-        let is_external =
-            |server| Deployment::of(subject).at.is_some() || external_server(&options, server).is_some();
-        let external =
-            subject.backend.servers().iter().copied().filter(|server| is_external(*server)).collect();
-        let config = configure_at(subject, &profile, &Endpoints { running: Vec::new(), external }, "probe")?;
-        let limit = longest_message(subject.backend, &config, is_external);
-        let limit = limit.map(|bytes| Size(bytes as u64));
-        if let Some(limit) = limit.filter(|limit| longest > *limit) {
-            let (profile, subject) = (&profile.name, &subject.name);
-            let message =
-                format!("profile {profile} has messages of {longest}, and {subject} takes at most {limit}");
-            return Err(Usage(message).into());
-        }
-    }
+    check_settings(&profile, &subjects, longest, &|server| external_server(&options, server).is_some())?;
     let require = required(&options.require, &subjects)?;
     if options.dry_run {
         print(&faults::timeline(&profile, &subjects));
@@ -275,13 +249,7 @@ fn check_users(profile: &Profile, subjects: &[SubjectRequest]) -> Result<(), Usa
         return Ok(());
     }
     let name = &profile.name;
-    if let Some(other) = subjects.iter().find(|subject| subject.backend.of_pipeline().is_none()) {
-        let other = &other.name;
-        return Err(Usage(format!(
-            "profile {name} has users, which need a pipeline, but {other} is not a pipeline: see \
-             `queuebench compare pipeline`"
-        )));
-    }
+    check_pipelines(profile, subjects)?;
     if cfg!(feature = "journeys") {
         return Ok(());
     }
@@ -349,9 +317,9 @@ fn exit(report: &RunReport) -> Exit {
     if !report.missing.is_empty() {
         reasons.push(Exit::Missing);
     }
-    let measured = report.run.subjects.iter().any(|s| !s.trials.is_empty());
+    let has_verdict = report.run.verdicts.delivery.is_some();
     // An undecided consistency check fails the run, as it does in `verify`.
-    if !report.failures.is_empty() || !measured || consistency == Some("undecided") {
+    if !report.failures.is_empty() || !has_verdict || consistency == Some("undecided") {
         reasons.push(Exit::Failed);
     }
     Exit::worst(reasons)

@@ -46,7 +46,8 @@ impl Profiles {
             },
             Self::Check { file } => {
                 let profile = Profile::load(&file.display().to_string(), warn)?;
-                let (_, trace) = profile.check_files_verbose(&mut say)?;
+                let (longest, trace) = profile.check_files_verbose(&mut say)?;
+                super::checks::check_profile(&profile, longest)?;
                 print(&format!("{} is a profile: {}", file.display(), profile.name));
                 if let (Some(source), Some(trace)) = (&profile.workload.trace, trace) {
                     print(&format!("its trace {} is {trace}", source.path.display()));

@@ -103,6 +103,10 @@ impl Merge {
             "{} acknowledged, {} received, {} lost, {} duplicated, {} unknown",
             delivery.acknowledged, delivery.received, delivery.lost, delivery.duplicated, delivery.unknown
         ));
+        if let Some(cause) = result.record.trial.outcome().cause() {
+            print(&format!("not verified: {cause}"));
+            return Ok(Exit::Failed);
+        }
         Ok(if delivery.violations.is_empty() { Exit::Done } else { Exit::Violated })
     }
 

@@ -101,7 +101,7 @@ impl ActiveRun {
                 };
                 let title = format!("[{number}] {}, {} at {}", request.name, word(kind), per_second(rate));
                 let bar = self.ui.work(title, profile.planned_duration());
-                match self.pass(request, &pass, &bar).await {
+                match self.pass_on_sound_servers(request, &pass, &bar).await {
                     Ok(finished) => {
                         self.shares_of_others.extend(finished.usage.share_of_others());
                         let provisioner = self.record.subjects[at].provisioner;
@@ -206,6 +206,7 @@ fn judge(
     let delivery = &trial.delivery;
     let phase = trial.phases.iter().find(|phase| phase.name == PHASE);
     let mut reasons = delivery.violations.clone();
+    reasons.extend(trial.outcome().cause().map(str::to_owned));
     let mut load_verdict = LoadVerdict::OfferedRateNotReached;
     match phase {
         None => reasons.push("its warm-up did not end".to_owned()),

@@ -73,12 +73,12 @@ impl<'a> ServerSet<'a> {
         Ok(members)
     }
 
-    /// Breaks `victims`, waits, and returns when they serve again.
+    /// Breaks `victims`, waits for `wait`, and returns when they serve again.
     pub(super) async fn apply_fault(
         self,
         kind: FaultKind,
         victims: &[usize],
-        wait: Duration,
+        wait: impl Future,
         seed: u64,
     ) -> Result<(), Cause> {
         let servers = || victims.iter().map(|victim| &self.members()[*victim]);
@@ -90,13 +90,13 @@ impl<'a> ServerSet<'a> {
                 for (number, disk) in (0..).zip(disks().filter(|_| kind.cuts_power())) {
                     disk.cut_power((kind == FaultKind::TornPowerCut).then(|| mix(seed, number)))?;
                 }
-                sleep(wait).await;
+                wait.await;
                 all(servers().map(Running::restart)).await?;
             }
             FaultKind::KillConsumer | FaultKind::KillProducer => had_effect = false,
             FaultKind::Pause => {
                 all(servers().map(Running::pause)).await?;
-                sleep(wait).await;
+                wait.await;
                 all(servers().map(Running::resume)).await?;
             }
             FaultKind::Restart => all(servers().map(Running::restart)).await?,
@@ -111,7 +111,7 @@ impl<'a> ServerSet<'a> {
                     return Err(Cause::NoEffect(kind.name()));
                 };
                 cluster.break_links(victims, fault).await?;
-                sleep(wait).await;
+                wait.await;
                 had_effect = cluster.heal_links(victims).await?;
             }
             FaultKind::SlowDisk(_)
@@ -120,7 +120,7 @@ impl<'a> ServerSet<'a> {
             | FaultKind::FailingDisk => {
                 let fault = kind.of_disk().ok_or(Cause::NoEffect(kind.name()))?;
                 disks().for_each(|disk| disk.inject(fault));
-                sleep(wait).await;
+                wait.await;
                 had_effect = disks().map(|disk| disk.heal()).sum::<u64>() > 0;
                 // After a write error some servers end, and others switch their storage off for good.
                 let saw_errors = matches!(kind, FaultKind::FullDisk | FaultKind::FailingDisk);

@@ -113,9 +113,9 @@ impl ActiveRun {
         let left = self.spec.profile.budget.0.saturating_sub(self.begun.elapsed());
         let bar = if rounds.is_none() { bar.within(left) } else { bar };
         let position = u32::try_from(position)?;
-        let pass =
-            TrialParams { label: round.to_string(), index: round, position, profile: &self.spec.profile };
-        match self.pass(request, &pass, &bar).await {
+        let profile = self.spec.profile.clone();
+        let pass = TrialParams { label: round.to_string(), index: round, position, profile: &profile };
+        match self.pass_on_sound_servers(request, &pass, &bar).await {
             Ok(finished) => {
                 self.shares_of_others.extend(finished.usage.share_of_others());
                 let trial = &finished.result.record.trial;

@@ -362,9 +362,20 @@ impl Servers {
         found
     }
 
+    /// Stops the servers that were started for `request`, so that [`start_for`](Self::start_for) starts fresh ones.
+    pub(super) async fn discard(&mut self, request: &SubjectRequest) {
+        let ours: Vec<_> = self.breakable(request).iter().map(|set| set.server()).collect();
+        let deployment = Deployment::of(request);
+        self.stop_where(|entry| ours.contains(&entry.backend) && entry.deployment == deployment).await;
+    }
+
     /// Stops all of them.
     pub(super) async fn stop(&mut self) {
-        for entry in self.running.drain(..) {
+        self.stop_where(|_| true).await;
+    }
+
+    async fn stop_where(&mut self, is_meant: impl Fn(&Entry) -> bool) {
+        for entry in self.running.extract_if(.., |entry| is_meant(entry)).collect::<Vec<_>>() {
             let stopped = match entry.server {
                 Ok(Started::One(server)) if server.provisioner() != containers::Provisioner::External => {
                     server.stop(STOP_DEADLINE).await

@@ -10,6 +10,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use queuebench_reports::record::{self, Durability};
 use queuebench_testcontainers::{Disk, FaultError, Running, Server, StartError};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::failover::kill_and_restart;
@@ -36,6 +37,8 @@ pub(super) struct Timeline<'a> {
     done: Mutex<Vec<record::Fault>>,
     deaths: Mutex<Vec<record::Failover>>,
     over: CancellationToken,
+    /// The run's stop signal. It undoes the faults in progress at once, and no other one begins.
+    stop: CancellationToken,
 }
 
 /// A fault that could not be done or undone.
@@ -81,6 +84,14 @@ impl<'a> Timeline<'a> {
         Self { server_faults, nodes, queue, seed, locks, ..Self::default() }
     }
 
+    pub(super) fn stopped_by(self, stop: &CancellationToken) -> Self {
+        Self { over: stop.child_token(), stop: stop.clone(), ..self }
+    }
+
+    pub(super) fn cuts_power(&self) -> bool {
+        self.server_faults.iter().any(|(fault, _)| fault.kind.cuts_power())
+    }
+
     /// Adds those of `faults` that hit a client.
     pub(super) fn kill_clients(&mut self, faults: &[Fault], victim: &Victim) {
         let kills = faults.iter().filter(|fault| fault.kind.hits_client());
@@ -119,7 +130,7 @@ impl<'a> Timeline<'a> {
         });
         // Wait for all faults before reporting the first failure, so that none is left half done.
         let (servers, clients) = tokio::join!(join_all(servers), join_all(clients));
-        servers.into_iter().chain(clients).collect()
+        if self.stop.is_cancelled() { Ok(()) } else { servers.into_iter().chain(clients).collect() }
     }
 
     /// Marks the trial as over. Faults in progress are undone on schedule, and those not yet begun fail.
@@ -175,7 +186,11 @@ impl<'a> Timeline<'a> {
                 .await?;
                 self.deaths.lock().push(died);
             }
-            _ => set.apply_fault(fault.kind, &victims, wait, seed).await?,
+            _ => {
+                // In a block, so that the time counts from when the servers are broken.
+                let wait = async { timeout(wait, self.stop.cancelled()).await };
+                set.apply_fault(fault.kind, &victims, wait, seed).await?;
+            }
         }
         self.end(place, &name, origin, bar);
         Ok(())

@@ -39,12 +39,12 @@ impl ActiveRun {
         bar: &TrialBar,
     ) -> anyhow::Result<Finished> {
         let Self { servers, stop, .. } = self;
-        let name = format!("qb-{}-{}-{}", self.short_id, request.plain_name(), pass.label);
+        let name = format!("qb-{}-{}-{}", self.short_id, short_name(request), pass.label);
         let mut config = configure_at(request, pass.profile, &servers.endpoints(request), &name)?;
         let services = self.services(&mut config, &servers.endpoints(request), &name).await?;
         let nodes = self.nodes(&mut config, &name, bar).await?;
         let trial_id = self.trial_id(request, &pass.label);
-        let spec = ShardSpec {
+        let mut spec = ShardSpec {
             index: pass.index,
             position: pass.position,
             ..ShardSpec::new(request, config, pass.profile.clone(), self.spec.seed, trial_id)
@@ -58,7 +58,10 @@ impl ActiveRun {
             stop.run_until_cancelled(set.until_in_sync()).await.transpose()?;
         }
         let seed = mix(self.spec.seed, pass.index.into());
-        let mut timeline = Timeline::new(&pass.profile.faults, sets, nodes.as_ref(), &name, seed);
+        let mut timeline =
+            Timeline::new(&pass.profile.faults, sets, nodes.as_ref(), &name, seed).stopped_by(stop);
+        // A subject that keeps its power needs no witness queue.
+        spec.profile.faults.retain(|fault| !fault.kind.cuts_power() || timeline.cuts_power());
         if Victim::is_possible(request.backend) {
             timeline.kill_clients(&pass.profile.faults, &Victim::new(spec.config.clone(), trial_id));
         }
@@ -74,7 +77,9 @@ impl ActiveRun {
         let tasks = watched.as_ref().map(TaskWatch::count);
         let trial_context = TrialContext { bar, pids: &pids, tasks, timeline: &timeline, stop };
         let mut finished = run_shards(&spec, shards, &scratch, &trial_context).await;
-        if let Ok(Finished { result, .. }) = &mut finished {
+        if let Ok(Finished { result, faults, .. }) = &mut finished {
+            // The outcome depends on them.
+            result.record.trial.faults.clone_from(faults);
             // A pipeline's client cannot see the queue behind the gateway.
             if services.is_some() && Deployment::of(request).usual_durability() == Durability::NodeLoss {
                 result.durability = record::Durability::NodeLoss;
@@ -148,4 +153,14 @@ impl ActiveRun {
         let hash = |text: &str| text.bytes().fold(0, |hash, byte| mix(hash, u64::from(byte)));
         mix(mix(xxhash_rust::xxh3::xxh3_64(self.record.id.as_bytes()), hash(&request.name)), hash(label))
     }
+}
+
+/// A subject's part in the names of its queues. PostgreSQL has the tightest limit on those.
+fn short_name(request: &SubjectRequest) -> String {
+    const LONGEST: usize = 16;
+    let name = request.plain_name();
+    if name.len() <= LONGEST {
+        return name;
+    }
+    format!("{}-{:06x}", &name[..LONGEST - 7], xxhash_rust::xxh3::xxh3_64(name.as_bytes()) >> 40)
 }

@@ -10,9 +10,9 @@ use queuebench::clock;
 use queuebench::subject::null::{Null, NullPublisher, NullSubscriber};
 use queuebench_system::message::Message;
 use queuebench_system::queue::{
-    AckError, Completions, Delivery, DeliveryPromise, Depth, Durability, Outcome, Position, Promise,
-    PublishError, Publisher, Queue, QueueError, Statistics, Submitted, SubscribeError, SubscribeOptions,
-    Subscriber, Token,
+    AckError, ClientErrors, Completions, Delivery, DeliveryPromise, Depth, Durability, Outcome, Position,
+    Promise, PublishError, Publisher, Queue, QueueError, Statistics, Submitted, SubscribeError,
+    SubscribeOptions, Subscriber, Token,
 };
 use tokio::sync::Mutex;
 
@@ -49,6 +49,14 @@ pub(crate) enum Lie {
     RefuseConsumers { attempts: u64 },
     /// Reports that it is empty while it recovers, and delivers these messages only afterwards.
     HideWhileRecovering { every: u64 },
+    /// Keeps these messages for a redelivery that comes after the trial, and counts them in its depth.
+    Withhold { every: u64 },
+    /// Acknowledges and drops, and has no count of its depth.
+    LoseUncounted { every: u64 },
+    /// Its client skips every message with an error.
+    Undecodable,
+    /// Delivers `after` messages, and then refuses everything.
+    Die { after: u64 },
     /// Does not respond in the first part of every period.
     Stall { period: Duration, length: Duration },
 }
@@ -135,7 +143,20 @@ impl Queue for Liar {
     }
 
     async fn depth(&self) -> Result<Depth, QueueError> {
-        self.inner.depth().await
+        match self.lie {
+            Lie::Withhold { .. } => Ok(Depth { ready: Some(0), unacknowledged: Some(self.told()) }),
+            Lie::LoseUncounted { .. } => Ok(Depth::default()),
+            Lie::Die { .. } => Err(QueueError::Failed { backend: "liar", reason: "gone".to_owned() }),
+            _ => self.inner.depth().await,
+        }
+    }
+
+    fn client_errors(&self) -> ClientErrors {
+        let mut errors = ClientErrors::default();
+        if self.lie == Lie::Undecodable {
+            errors.note(&"unknown codec");
+        }
+        errors
     }
 
     fn statistics(&self) -> Statistics {
@@ -207,7 +228,12 @@ impl LiarPublisher {
 impl Publisher for LiarPublisher {
     async fn publish(&self, message: Message, token: Token) -> Result<Submitted, PublishError> {
         match self.lie {
-            Lie::Lose { every } if self.lies(every) => {}
+            Lie::Lose { every } | Lie::Withhold { every } | Lie::LoseUncounted { every }
+                if self.lies(every) => {}
+            Lie::Undecodable => {}
+            Lie::Die { after } if self.seen.fetch_add(1, Ordering::SeqCst) >= after => {
+                return Err(PublishError::Full);
+            }
             Lie::Duplicate { every } if self.lies(every) => {
                 self.forward(message.clone()).await?;
                 self.forward(message).await?;

@@ -1,6 +1,7 @@
 //! The harness against faulty queues: it counts every injected fault ("lie") exactly, and none for a correct queue.
 
 mod common;
+mod evidence;
 mod liar;
 
 use std::time::Duration;

@@ -24,6 +24,7 @@ mod block_on;
 mod blocks;
 mod consumer;
 mod coordinator;
+mod drain;
 mod in_flight;
 mod outcome;
 mod phase;
@@ -32,6 +33,7 @@ mod sender;
 mod topic;
 mod usage;
 mod users;
+pub(crate) mod witness;
 mod workers;
 
 #[doc(hidden)]

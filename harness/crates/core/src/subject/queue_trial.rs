@@ -18,7 +18,7 @@ use super::custom::Custom;
 use super::{Opening, SettingsError, SubjectConfig, Task, with_queues};
 use crate::event::{Event, Order};
 use crate::plan::Plan;
-use crate::trial::{self, Topic, TrialError, TrialOutcome, TrialSpec};
+use crate::trial::{self, Topic, TrialError, TrialOutcome, TrialSpec, witness};
 
 /// How long reading the settings, closing and removing may take each.
 const CLOSE_DEADLINE: Duration = Duration::from_secs(10);
@@ -57,23 +57,41 @@ impl QueueTrial<'_> {
 
     /// Opens the queues of a built-in backend and runs the trial.
     pub fn over_built_in(self, config: &SubjectConfig) -> Result<PassResult, SettingsError> {
-        with_queues(&self.spec.subject.clone(), config, self.topics(), self.runtime, self)
+        // A pipeline has one queue, and its processor reads it all the time.
+        let has_witness = self.needs_witness() && config.queue().is_some();
+        with_queues(&self.spec.subject.clone(), config, self.topics(has_witness), self.runtime, self)
     }
 
     /// Opens the queues of a user's backend and runs the trial.
     pub fn over_custom(self, custom: Custom, settings: &Value) -> anyhow::Result<PassResult> {
-        (custom.run)(settings, Opening { topics: self.topics(), runtime: self.runtime, task: self })
+        (custom.run)(
+            settings,
+            Opening { topics: self.topics(self.needs_witness()), runtime: self.runtime, task: self },
+        )
     }
 
-    fn topics(&self) -> Range<u16> {
-        self.spec.first_topic..self.spec.first_topic.saturating_add(self.spec.profile.workload.topics)
+    /// One shard of a trial has the witness. Shards without a coordinator get no faults.
+    fn needs_witness(&self) -> bool {
+        let TrialSpec { shard, profile, .. } = &self.spec;
+        shard.index == 0 && (shard.of == 1 || self.orders.is_some()) && witness::is_needed(profile)
+    }
+
+    fn topics(&self, has_witness: bool) -> Range<u16> {
+        let end = self.spec.first_topic.saturating_add(self.spec.profile.workload.topics);
+        self.spec.first_topic..end.saturating_add(has_witness.into())
     }
 
     fn over(self, topics: &[Arc<dyn Topic>]) -> PassResult {
         let emit = self.emit;
         let mut on_event = |event: Event| emit(&event);
-        let outcome =
-            trial::run_erased(topics, &self.plan, &self.spec, self.stop, self.orders, &mut on_event);
+        let (loaded, spare) = topics.split_at(self.spec.profile.workload.topics.into());
+        let load = |events: &mut dyn FnMut(Event)| {
+            trial::run_erased(loaded, &self.plan, &self.spec, self.stop, self.orders, events)
+        };
+        let outcome = match spare.first() {
+            Some(queue) => witness::run_beside(queue, &self.spec, self.stop, &mut on_event, load),
+            None => load(&mut on_event),
+        };
         let settings = crate::runtime::block_on(self.runtime, async {
             // The settings of all topics are the same but for their names.
             let settings = tokio::time::timeout(CLOSE_DEADLINE, topics[0].effective_settings()).await;

@@ -25,7 +25,7 @@ const BATCH: usize = 512;
 
 /// Deliveries a consumer may hold unacknowledged. NATS drains a backlog fastest with pulls of 500 and some
 /// thousands pending.
-const PREFETCH: usize = 4_096;
+pub(super) const PREFETCH: usize = 4_096;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 

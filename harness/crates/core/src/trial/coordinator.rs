@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use queuebench_queue::Storage;
 use queuebench_reports::record::Backlog;
@@ -10,12 +10,13 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::arrival::Arrival;
 use super::assemble::{self, Collected, PhaseMark};
 use super::barrier::Barrier;
+use super::consumer::PREFETCH;
+use super::drain::{self, Drain, QUEUE_POLL_INTERVAL};
 use super::phase::{LEAD_NS, PhaseOrder, with_progress};
 use super::usage::OwnUsage;
-use super::workers::{POLL_INTERVAL, WorkerPool};
+use super::workers::WorkerPool;
 use super::{Topic, TrialError, TrialOutcome, TrialSpec};
 use crate::clock::{self, Nanos};
 use crate::event::{Event, Order, Snapshot};
@@ -27,8 +28,8 @@ use crate::runtime;
 
 /// Between phases, consumers may catch up this long, so that a backlog does not carry into the next phase.
 const CATCH_UP: Duration = Duration::from_secs(10);
-/// How often the queue's depth is polled while no messages arrive.
-const QUEUE_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long consumers may still receive after an interruption or a failure.
+const BRIEF_DRAIN: Duration = Duration::from_secs(2);
 
 /// The trial's main thread.
 struct Coordinator<'a> {
@@ -132,10 +133,7 @@ impl Coordinator<'_> {
         // Drain the backlog, also after an interruption or a failure.
         pool.paused.send_replace(false);
         events(Event::Draining { outstanding: pool.outstanding() });
-        let drain = match (&failure, self.stop.is_cancelled()) {
-            (None, false) => profile.drain_deadline.0,
-            _ => Duration::from_secs(2).min(profile.drain_deadline.0),
-        };
+        let mut drain = Drain::new(self.topics, &pool);
         let phases = profile.phases.len();
         let deadline_passed = match &failure {
             None => {
@@ -143,15 +141,31 @@ impl Coordinator<'_> {
                 let totals = || Snapshot { emptied: emptied.load(Ordering::Relaxed), ..pool.totals(origin) };
                 tokio::select! {
                     passed = barrier.end(phases, totals, self.stop, events) => passed,
-                    never = self.watch_queue(&pool, &emptied) => never,
+                    never = drain.watch(&emptied) => never,
                 }
             }
             Some(_) => None,
         };
-        let deadline_passed = match deadline_passed {
-            Some(passed) => passed,
-            None => !self.drain(&pool, drain).await,
+        let deadline = profile.drain_deadline.0;
+        let ending = async {
+            let passed = match deadline_passed {
+                Some(passed) => passed,
+                None => !drain.wait(deadline).await,
+            };
+            let doubt = drain.doubt(passed, profile).await;
+            (passed && doubt.is_some(), doubt)
         };
+        let cut_short = self.stop.child_token();
+        if failure.is_some() {
+            cut_short.cancel();
+        }
+        let ended = cut_short.run_until_cancelled(ending).await;
+        let (deadline_passed, doubt) = match ended {
+            Some(ended) => ended,
+            // This shard's counts say nothing about what the others miss.
+            None => (!drain.wait(BRIEF_DRAIN.min(deadline)).await || barrier.is_coordinated(), None),
+        };
+        let errors = drain::client_errors(self.topics);
         let usage = OwnUsage::now().with_network();
         let (producers, consumers) = pool.join().await?;
         if let Some(error) = failure {
@@ -172,7 +186,15 @@ impl Coordinator<'_> {
         let groups = profile.workload.groups;
         let promise = Ledger::promise_to(profile.workload.has_keys(), self.topics[0].promise());
         let judge = |ledger: &Ledger, _: &[_]| ledger.judge(promise, groups);
-        assemble::assemble(collected, self.plan, self.spec, groups, &judge, events)
+        let mut outcome = assemble::assemble(collected, self.plan, self.spec, groups, &judge, events)?;
+        if let Some(doubt) = &doubt {
+            outcome.trial.set_doubt(doubt);
+        }
+        if let Some(error) = errors.most_frequent() {
+            outcome.trial.set_client_errors(errors.count(), error);
+        }
+        outcome.ledger.judge_trial(&mut outcome.trial, promise, groups);
+        Ok(outcome)
     }
 
     async fn phase(
@@ -243,6 +265,9 @@ impl Coordinator<'_> {
             let build_s = clock::seconds(sent_by.saturating_sub(start));
             *backlog = Some(Backlog { messages: pool.outstanding(), build_s, ..Backlog::default() });
         }
+        if phase.consumers == Consumers::Paused && !self.spec.embedded {
+            self.warn_of_prefetch(&phase.name, pool.outstanding(), events).await;
+        }
         if let (Some((messages, at)), Some(backlog)) = (parity, backlog.as_mut()) {
             backlog.time_to_parity_s = clock::seconds(at.saturating_sub(resumed));
             #[expect(clippy::cast_precision_loss, reason = "a count of messages")]
@@ -258,51 +283,25 @@ impl Coordinator<'_> {
         })
     }
 
-    /// Waits until consumers have received all acknowledged messages; false if the deadline passes first.
-    async fn drain(&self, pool: &WorkerPool, deadline: Duration) -> bool {
-        let arrived = async {
-            let (begin, mut empty_since) = (Instant::now(), None);
-            loop {
-                let arrival = pool.arrival();
-                if arrival.is_complete() || self.is_exhausted(arrival, &mut empty_since).await {
-                    return;
-                }
-                // Frequent wake-ups during a long drain would show in the CPU per message.
-                let pause = (begin.elapsed() / 50).clamp(POLL_INTERVAL, QUEUE_POLL_INTERVAL);
-                tokio::time::sleep(if arrival.is_silent() { QUEUE_POLL_INTERVAL } else { pause }).await;
-            }
+    /// A paused consumer's client goes on fetching. That part of a backlog drains from memory, not from the server.
+    async fn warn_of_prefetch(&self, phase: &str, backlog: u64, events: &mut dyn FnMut(Event)) {
+        let workload = &self.spec.profile.workload;
+        let backlog = backlog / u64::from(workload.groups);
+        let most = backlog.min(PREFETCH as u64 * u64::from(workload.consumers) * u64::from(workload.topics));
+        // A hundredth of the backlog does not change the time to drain it.
+        if most * 100 <= backlog {
+            return;
+        }
+        let Some(depth) = self.stop.run_until_cancelled(drain::depth(self.topics)).await else { return };
+        let held = match depth.ok().and_then(|depth| depth.unacknowledged) {
+            Some(held @ 1..) => format!("had prefetched {}", held.min(backlog)),
+            // A log's server does not know what its readers have buffered.
+            _ => "may have prefetched some".to_owned(),
         };
-        timeout(deadline, arrived).await.is_ok() || pool.outstanding() == 0
-    }
-
-    /// Keeps `emptied` up to date: true while nothing is received and the queue is empty.
-    async fn watch_queue(&self, pool: &WorkerPool, emptied: &AtomicBool) -> ! {
-        let mut empty_since = None;
-        loop {
-            let arrival = pool.arrival();
-            let empty = self.is_exhausted(arrival, &mut empty_since).await;
-            emptied.store(empty, Ordering::Relaxed);
-            tokio::time::sleep(QUEUE_POLL_INTERVAL).await;
-        }
-    }
-
-    /// Whether nothing more will arrive: consumers are idle, and the queue has reported itself empty for long enough.
-    async fn is_exhausted(&self, arrival: Arrival, empty_since: &mut Option<Instant>) -> bool {
-        if arrival.is_silent() && self.is_empty().await {
-            return empty_since.get_or_insert_with(Instant::now).elapsed() >= arrival.empty_for();
-        }
-        *empty_since = None;
-        false
-    }
-
-    /// Whether every topic reports a depth of zero.
-    async fn is_empty(&self) -> bool {
-        for queue in self.topics {
-            let depth = timeout(Duration::from_secs(2), queue.depth()).await;
-            if !matches!(depth, Ok(Ok(depth)) if depth.total() == Some(0)) {
-                return false;
-            }
-        }
-        true
+        let text = format!(
+            "phase {phase}: paused consumers {held} of the {backlog} waiting messages, which shortens the drain; \
+             consumers = \"absent\" leaves them all at the server"
+        );
+        events(Event::Warning { text });
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
-use queuebench_queue::{Depth, Promise, Queue, QueueError, Storage};
+use queuebench_queue::{ClientErrors, Depth, Promise, Queue, QueueError, Statistics, Storage};
 
 use super::TrialError;
 use super::consumer::{self, ConsumerResult, ConsumerTask};
@@ -20,6 +20,8 @@ type Pending<'a, T, E = QueueError> = LocalBoxFuture<'a, Result<T, E>>;
 pub(crate) trait Topic: Send + Sync {
     fn promise(&self) -> Promise;
     fn depth(&self) -> Pending<'_, Depth>;
+    fn statistics(&self) -> Statistics;
+    fn client_errors(&self) -> ClientErrors;
     fn storage(&self) -> Pending<'_, Option<Storage>>;
     fn effective_settings(&self) -> Pending<'_, BTreeMap<String, String>>;
     fn close(&self, deadline: Duration) -> Pending<'_, ()>;
@@ -38,6 +40,14 @@ struct Erased<Q>(Arc<Q>);
 impl<Q: Queue> Topic for Erased<Q> {
     fn promise(&self) -> Promise {
         self.0.promise()
+    }
+
+    fn statistics(&self) -> Statistics {
+        self.0.statistics()
+    }
+
+    fn client_errors(&self) -> ClientErrors {
+        self.0.client_errors()
     }
 
     fn depth(&self) -> Pending<'_, Depth> {

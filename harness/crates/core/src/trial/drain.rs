@@ -1,0 +1,146 @@
+//! Waits for the messages that are outstanding after the load, and finds out whether consumers saw the queue's end.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use queuebench_queue::{ClientErrors, Depth};
+use queuebench_reports::record::Doubt;
+use tokio::time::{sleep, timeout};
+
+use super::Topic;
+use super::arrival::Arrival;
+use super::workers::{POLL_INTERVAL, WorkerPool};
+use crate::profile::{Consumers, Profile};
+
+/// How often the queue's depth is polled while no messages arrive.
+pub(super) const QUEUE_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long one query of the depth may take.
+const DEPTH_LIMIT: Duration = Duration::from_secs(5);
+/// How long past the drain a queue may take to answer, and to stay empty.
+const LAST_LOOK: Duration = Duration::from_secs(15);
+
+/// The end of one trial.
+pub(super) struct Drain<'a> {
+    topics: &'a [Arc<dyn Topic>],
+    pool: &'a WorkerPool,
+    /// Since when the queue has been empty, and the number of client errors at that time.
+    empty_since: Option<(Instant, u64)>,
+    /// Whether the latest look found that nothing more will arrive.
+    is_exhausted: bool,
+}
+
+impl<'a> Drain<'a> {
+    pub(super) fn new(topics: &'a [Arc<dyn Topic>], pool: &'a WorkerPool) -> Self {
+        Self { topics, pool, empty_since: None, is_exhausted: false }
+    }
+
+    /// Waits until nothing more will arrive; false if the deadline passes first.
+    pub(super) async fn wait(&mut self, deadline: Duration) -> bool {
+        let arrived = async {
+            let begin = Instant::now();
+            loop {
+                let arrival = self.arrival();
+                if arrival.is_complete() || self.poll(arrival).await {
+                    return;
+                }
+                // Frequent wake-ups during a long drain would show in the CPU per message.
+                let pause = (begin.elapsed() / 50).clamp(POLL_INTERVAL, QUEUE_POLL_INTERVAL);
+                sleep(if arrival.is_silent() { QUEUE_POLL_INTERVAL } else { pause }).await;
+            }
+        };
+        timeout(deadline, arrived).await.is_ok()
+    }
+
+    /// Keeps `emptied` up to date: true while nothing is received and the queue is empty.
+    pub(super) async fn watch(&mut self, emptied: &AtomicBool) -> ! {
+        loop {
+            emptied.store(self.poll(self.arrival()).await, Ordering::Relaxed);
+            sleep(QUEUE_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Why consumers may not have seen the end of the queue; `None` if they have. Call it while they still receive.
+    pub(super) async fn doubt(&mut self, deadline_passed: bool, profile: &Profile) -> Option<Doubt> {
+        let totals = self.pool.totals(0);
+        // A server that delivered the last message that was sent has shown that it can be read.
+        if !deadline_passed && !self.arrival().counts_uncertain && totals.sent == totals.acknowledged {
+            return None;
+        }
+        let (begin, deadline) = (Instant::now(), profile.drain_deadline);
+        while !self.is_exhausted {
+            let (depth, arrival) = (depth(self.topics).await.map(Depth::total), self.arrival());
+            self.observe(arrival, depth == Ok(Some(0)));
+            let is_late = begin.elapsed() >= LAST_LOOK && !self.is_exhausted;
+            let why = match depth {
+                Ok(Some(held @ 1..)) => {
+                    format!("the queue still held {held} at the drain_deadline of {deadline}")
+                }
+                Ok(None) if arrival.is_silent() && !self.may_redeliver(profile) => {
+                    return Some(Doubt::Uncounted);
+                }
+                Ok(None) => format!("more may have come after the drain_deadline of {deadline}"),
+                Ok(Some(0)) if is_late => "the queue did not stay empty and free of errors".to_owned(),
+                Err(error) if is_late => return Some(Doubt::Unreadable(error)),
+                _ => {
+                    sleep(QUEUE_POLL_INTERVAL).await;
+                    continue;
+                }
+            };
+            return Some(Doubt::Unfinished(why));
+        }
+        None
+    }
+
+    /// Whether deliveries may have gone astray, so that the server holds them until its ack wait ends.
+    fn may_redeliver(&self, profile: &Profile) -> bool {
+        let were_present = profile.phases.iter().any(|phase| phase.consumers != Consumers::Absent);
+        let was_disturbed = !profile.faults.is_empty() || client_errors(self.topics).count() > 0;
+        were_present && was_disturbed || profile.faults.iter().any(|fault| fault.kind.hits_client())
+    }
+
+    fn arrival(&self) -> Arrival {
+        let mut arrival = self.pool.arrival();
+        // A message that two consumers received counts twice, and hides one that is missing.
+        arrival.counts_uncertain |=
+            arrival.is_complete() && self.topics.iter().any(|topic| topic.statistics().redelivered > 0);
+        arrival
+    }
+
+    /// Whether nothing more will arrive: consumers are idle, and the queue has reported itself empty for long enough.
+    async fn poll(&mut self, arrival: Arrival) -> bool {
+        let is_empty = arrival.is_silent() && depth(self.topics).await.map(Depth::total) == Ok(Some(0));
+        self.observe(arrival, is_empty);
+        self.is_exhausted
+    }
+
+    fn observe(&mut self, arrival: Arrival, is_empty: bool) {
+        self.empty_since = (is_empty && arrival.is_silent()).then(|| {
+            // The silence of a client that still fails proves nothing.
+            let errors = client_errors(self.topics).count();
+            self.empty_since.filter(|(_, before)| *before == errors).unwrap_or((Instant::now(), errors))
+        });
+        self.is_exhausted = self.empty_since.is_some_and(|(since, _)| since.elapsed() >= arrival.empty_for());
+    }
+}
+
+/// The depth of all topics together, or why a server did not tell it.
+pub(super) async fn depth(topics: &[Arc<dyn Topic>]) -> Result<Depth, String> {
+    let add = |a: Option<u64>, b: Option<u64>| Some(a? + b?);
+    let mut all = Depth { ready: Some(0), unacknowledged: Some(0) };
+    for topic in topics {
+        let answer = timeout(DEPTH_LIMIT, topic.depth())
+            .await
+            .map_err(|_| format!("no answer within {DEPTH_LIMIT:?}"))?;
+        let one = answer.map_err(|error| error.to_string())?;
+        all = Depth {
+            ready: add(all.ready, one.ready),
+            unacknowledged: add(all.unacknowledged, one.unacknowledged),
+        };
+    }
+    Ok(all)
+}
+
+pub(super) fn client_errors(topics: &[Arc<dyn Topic>]) -> ClientErrors {
+    topics.iter().map(|topic| topic.client_errors()).sum()
+}

@@ -1,0 +1,97 @@
+//! The witness queue shows what a disk kept in a power cut.
+//!
+//! Consumers that keep up receive each message before the disk can lose it. So a second queue on the same servers gets
+//! a light load of its own, and is read only afterwards.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use queuebench_reports::record::Witness;
+use tokio::sync::{mpsc, oneshot};
+use tokio_util::sync::CancellationToken;
+
+use super::{Topic, TrialError, TrialOutcome, TrialSpec, run_erased};
+use crate::event::{Event, Order};
+use crate::ledger::Ledger;
+use crate::plan::{Plan, Shard};
+use crate::profile::{Consumers, Profile};
+use crate::units::Span;
+
+/// One message every 5 ms finds a server that flushes even a little late.
+const RATE_PER_S: u64 = 200;
+/// A long trial lowers the rate, so that the queue can be read within the drain deadline.
+const MESSAGES_MAX: u64 = 50_000;
+
+/// Whether the power is cut after consumers have subscribed.
+pub(crate) fn is_needed(profile: &Profile) -> bool {
+    let absent = profile.phases.iter().take_while(|phase| phase.consumers == Consumers::Absent);
+    let unread: Duration = absent.map(|phase| phase.duration.0).sum();
+    profile.faults.iter().any(|fault| fault.kind.cuts_power() && fault.at.0 >= unread)
+}
+
+/// Runs `load` with a witness in `queue` beside it, and judges both as one trial.
+pub(crate) fn run_beside(
+    queue: &Arc<dyn Topic>,
+    spec: &TrialSpec,
+    stop: &CancellationToken,
+    events: &mut dyn FnMut(Event),
+    load: impl FnOnce(&mut dyn FnMut(Event)) -> Result<TrialOutcome, TrialError>,
+) -> Result<TrialOutcome, TrialError> {
+    let workload = &spec.profile.workload;
+    let rate = (MESSAGES_MAX / spec.profile.planned_duration().as_secs().max(1)).clamp(1, RATE_PER_S);
+    let own = TrialSpec {
+        profile: Arc::new(profile(&spec.profile, rate)),
+        shard: Shard::WHOLE,
+        first_topic: spec.first_topic + workload.topics,
+        ..spec.clone()
+    };
+    let stop = stop.child_token();
+    let (begin, orders) = mpsc::channel(1);
+    let (ready, is_ready) = oneshot::channel();
+    let (mut outcome, witness) = std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().name("witness".to_owned());
+        let thread = thread.spawn_scoped(scope, || {
+            let plan = Arc::new(Plan::new(&own.profile, own.seed, own.shard).expect("it needs no files"));
+            let mut ready = Some(ready);
+            let mut on_event = |_| drop(ready.take());
+            run_erased(std::slice::from_ref(queue), &plan, &own, &stop, Some(orders), &mut on_event)
+        })?;
+        // Its first event comes when its queue is ready. That must be before the load, when the disks are flushed.
+        let _: Result<(), _> = is_ready.blocking_recv();
+        let mut begin = Some(begin);
+        let outcome = load(&mut |event| {
+            if let Event::Started { at_ns, .. } = event
+                && let Some(begin) = begin.take()
+            {
+                // Without further orders, it ends by its own counts.
+                let _ = begin.try_send(Order::Begin { phase: 0, at_ns });
+            }
+            events(event);
+        });
+        let outcome = outcome.inspect_err(|_| stop.cancel())?;
+        let witness = thread.join().map_err(|_| TrialError::Panicked("witness".to_owned()))??;
+        Ok::<_, TrialError>((outcome, witness.trial))
+    })?;
+    let text = format!(
+        "a witness queue on the same servers got {rate} messages/s and was read after the power cut, to show what \
+         the disks kept; the delivery counts include its messages"
+    );
+    events(Event::Warning { text });
+    let not_verified = witness.outcome().cause().map(str::to_owned);
+    outcome.trial.set_witness(&Witness { delivery: witness.delivery, not_verified });
+    let promise = Ledger::promise_to(workload.has_keys(), queue.promise());
+    outcome.ledger.judge_trial(&mut outcome.trial, promise, workload.groups);
+    Ok(outcome)
+}
+
+fn profile(load: &Profile, rate: u64) -> Profile {
+    let text = format!(
+        "name = 'witness'\nworkload.payload = '128B'\n\
+         phase = [{{ name = 'witness', model = 'open', rate = '{rate}/s', duration = '1s', consumers = 'absent' }}]"
+    );
+    let mut profile = Profile::parse(&text, "witness").expect("the text is a profile at any rate");
+    profile.phases[0].duration = Span(load.planned_duration());
+    profile.drain_deadline = load.drain_deadline;
+    profile.faults = load.faults.iter().copied().filter(|fault| !fault.kind.hits_client()).collect();
+    profile
+}
