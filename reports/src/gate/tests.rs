@@ -243,8 +243,8 @@ fn an_objective_without_a_unit_is_in_the_unit_of_the_record() {
     for (text, limit, assumed) in [
         ("response_p99_us < 5000", 5_000.0, Some("us")),
         ("response_p99_us < 5ms", 5_000.0, None),
-        ("achieved_per_s > 100 ", 100.0, Some("/s")),
-        ("achieved_per_s > 1k", 1_000.0, None),
+        ("throughput_per_s > 100 ", 100.0, Some("/s")),
+        ("throughput_per_s > 1k", 1_000.0, None),
     ] {
         let slo: Slo = text.parse().unwrap();
         assert_eq!((slo.limit(), slo.assumed_unit()), (limit, assumed), "{text}");
