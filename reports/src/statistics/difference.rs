@@ -15,7 +15,7 @@ const EFFECT: f64 = 10.0;
 /// Student's interval of the mean. `differences` holds at least two.
 pub(super) fn fixed95(differences: &[f64]) -> Interval {
     let (n, mean, variance) = moments(differences);
-    around(mean, student(n - 1.0) * (variance / n).sqrt())
+    around(mean, student(ALPHA, n - 1.0) * (variance / n).sqrt())
 }
 
 /// A confidence sequence for the mean, valid at all checks together; unbounded while there is too little data.
@@ -42,7 +42,7 @@ pub(super) fn unpaired95(first: &[f64], second: &[f64]) -> Interval {
         return around(mean2 - mean1, 0.0);
     }
     let freedom = both.powi(2) / (share1.powi(2) / (n1 - 1.0) + share2.powi(2) / (n2 - 1.0));
-    around(mean2 - mean1, student(freedom) * both.sqrt())
+    around(mean2 - mean1, student(ALPHA, freedom) * both.sqrt())
 }
 
 /// Widens the interval to include `value`: the reported median may lie outside the interval of the mean.
@@ -71,56 +71,13 @@ pub(super) fn significant_difference(first: &[f64], second: &[f64], margin: f64)
     let pooled = ((n1 - 1.0) * variance1 + (n2 - 1.0) * variance2) / freedom;
     let difference = (mean2 - mean1).abs();
     let t = difference / (pooled * (1.0 / n1 + 1.0 / n2)).sqrt().max(f64::MIN_POSITIVE);
-    (difference > 0.0 && t > margin * point(&ONE_IN_A_THOUSAND, freedom)).then_some(t)
+    (difference > 0.0 && t > margin * student(0.001, freedom)).then_some(t)
 }
 
-/// The 97.5 % point of Student's distribution.
-fn student(freedom: f64) -> f64 {
-    point(&FIVE_IN_A_HUNDRED, freedom)
-}
-
-/// Degrees of freedom, and the two-sided critical value of Student's t.
-type Points = [(f64, f64)];
-
-const FIVE_IN_A_HUNDRED: [(f64, f64); 17] = [
-    (1.0, 12.706),
-    (2.0, 4.303),
-    (3.0, 3.182),
-    (4.0, 2.776),
-    (5.0, 2.571),
-    (6.0, 2.447),
-    (7.0, 2.365),
-    (8.0, 2.306),
-    (9.0, 2.262),
-    (10.0, 2.228),
-    (12.0, 2.179),
-    (15.0, 2.131),
-    (20.0, 2.086),
-    (30.0, 2.042),
-    (60.0, 2.000),
-    (120.0, 1.980),
-    (f64::INFINITY, 1.960),
-];
-const ONE_IN_A_THOUSAND: [(f64, f64); 9] = [
-    (4.0, 8.610),
-    (5.0, 6.869),
-    (6.0, 5.959),
-    (8.0, 5.041),
-    (10.0, 4.587),
-    (15.0, 4.073),
-    (30.0, 3.646),
-    (60.0, 3.460),
-    (f64::INFINITY, 3.291),
-];
-
-/// Interpolates a table of critical values, which are nearly linear in one over the degrees of freedom.
-fn point(points: &Points, freedom: f64) -> f64 {
-    let freedom = freedom.max(points[0].0);
-    let at = points.iter().rposition(|(from, _)| *from <= freedom).unwrap_or(0);
-    let (low, value) = points[at];
-    let Some((high, next)) = points.get(at + 1) else { return value };
-    let share = (1.0 / low - 1.0 / freedom) / (1.0 / low - 1.0 / high);
-    value + (next - value) * share
+/// The two-sided critical value of Student's t at the significance level `alpha`.
+fn student(alpha: f64, freedom: f64) -> f64 {
+    // Rounding can take Welch's degrees of freedom just below 1.
+    distrs::StudentsT::ppf(1.0 - alpha / 2.0, freedom.max(1.0))
 }
 
 #[cfg(test)]
@@ -134,7 +91,7 @@ mod tests {
     #[test]
     fn student_t_quantiles_match_the_tables() {
         for (freedom, point) in [(2.0, 4.303), (11.0, 2.201), (25.0, 2.060), (50.0, 2.009), (1e9, 1.960)] {
-            assert!((student(freedom) - point).abs() < 2e-3, "{freedom}: {}", student(freedom));
+            assert!((student(ALPHA, freedom) - point).abs() < 2e-3, "{freedom}: {}", student(ALPHA, freedom));
         }
     }
 
