@@ -12,9 +12,11 @@ use crate::envelope;
 use crate::profile::{Payload, ProfileError, Recording, Trace, fitted};
 use crate::units::Size;
 
-/// Bodies in the pool of a random or JSON payload. Enough that a backend's compression finds no repeats
-/// within a batch; few enough to stay in the cache at usual sizes.
-const POOL: usize = 64;
+/// The least size of the messages in the pool of a random or JSON payload. A body comes again only after this much
+/// data, which is more than a batch or a compressor's window holds.
+const POOL_BYTES: usize = 4 << 20;
+/// The fewest bodies in such a pool.
+const POOL_MIN: usize = 61;
 
 /// The bodies of a phase, built before it starts.
 #[derive(Clone, Debug)]
@@ -51,13 +53,15 @@ impl Bodies {
     ) -> Result<Self, ProfileError> {
         let body_len = |size: u64| usize::try_from(size).unwrap_or(usize::MAX).saturating_sub(envelope::LEN);
         let pool: Vec<Bytes> = match payload {
-            Payload::Fixed { size } => vec![random(body_len(size.0), 1.0, seed)],
+            Payload::Fixed { size } => {
+                let mut body = vec![0; body_len(size.0)];
+                random(&mut body, 1.0, seed);
+                vec![body.into()]
+            }
             Payload::Random { size, random_ratio } => {
-                (0..POOL as u64).map(|i| random(body_len(size.0), *random_ratio, mix(seed, i))).collect()
+                pool(body_len(size.0), |body, index| random(body, *random_ratio, mix(seed, index)))
             }
-            Payload::Json { size } => {
-                (0..POOL as u64).map(|i| json(body_len(size.0), mix(seed, i))).collect()
-            }
+            Payload::Json { size } => pool(body_len(size.0), |body, index| json(body, mix(seed, index))),
             Payload::File { .. } => payload.read_file()?.into_iter().collect(),
             Payload::Trace { size, .. } => {
                 let trace = Arc::clone(trace.expect("validated: the payload's trace is there"));
@@ -112,15 +116,27 @@ impl Bodies {
     }
 }
 
-#[inline]
-fn place(n: u64, of: usize) -> usize {
-    // A pool's length is a power of two unless it comes from a file, and a division takes tens of cycles.
-    let place = if of.is_power_of_two() { n & (of as u64 - 1) } else { n % of as u64 };
-    usize::try_from(place).expect("an index into memory")
+/// Builds the bodies side by side, so the processor prefetches the next one.
+fn pool(len: usize, fill: impl Fn(&mut [u8], u64)) -> Vec<Bytes> {
+    // A shard or a producer takes every k-th slot. With a prime count it still goes through the whole pool.
+    let mut count = POOL_BYTES.div_ceil(len.saturating_add(envelope::LEN)).max(POOL_MIN);
+    while (2..=count.isqrt()).any(|divisor| count.is_multiple_of(divisor)) {
+        count += 1;
+    }
+    let ranges = (0..count).map(|index| index * len..(index + 1) * len);
+    let mut all = vec![0; count * len];
+    ranges.clone().zip(0..).for_each(|(range, index)| fill(&mut all[range], index));
+    let all = Bytes::from(all);
+    ranges.map(|range| all.slice(range)).collect()
 }
 
-fn random(len: usize, random_ratio: f64, seed: u64) -> Bytes {
-    let mut body = vec![0; len];
+#[inline]
+fn place(n: u64, of: usize) -> usize {
+    usize::try_from(n % of as u64).expect("an index into memory")
+}
+
+fn random(body: &mut [u8], random_ratio: f64, seed: u64) {
+    let len = body.len();
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
@@ -129,11 +145,10 @@ fn random(len: usize, random_ratio: f64, seed: u64) -> Bytes {
     )]
     let random_len = (len as f64 * random_ratio) as usize;
     Pcg64Mcg::seed_from_u64(seed).fill_bytes(&mut body[..random_len.min(len)]);
-    Bytes::from(body)
 }
 
-/// A JSON document of exactly `len` bytes (padded with spaces), as repetitive as typical JSON.
-fn json(len: usize, seed: u64) -> Bytes {
+/// Fills `body` with a JSON document (padded with spaces), as repetitive as typical JSON.
+fn json(body: &mut [u8], seed: u64) {
     use std::fmt::Write as _;
     let mut text = String::from("{\"readings\":[");
     let mut n = seed;
@@ -149,13 +164,13 @@ fn json(len: usize, seed: u64) -> Bytes {
             (n >> 24) % 1_000,
             n & 1 == 0
         );
-        if text.len() + item.len() + 2 > len {
+        if text.len() + item.len() + 2 > body.len() {
             break;
         }
         text.push_str(&item);
     }
     text.push_str("]}");
-    let mut body = text.into_bytes();
-    body.resize(len, b' ');
-    Bytes::from(body)
+    let len = text.len().min(body.len());
+    body[..len].copy_from_slice(&text.as_bytes()[..len]);
+    body[len..].fill(b' ');
 }

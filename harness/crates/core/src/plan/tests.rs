@@ -112,6 +112,19 @@ fn json_bodies_are_json_of_the_right_size() {
 }
 
 #[test]
+fn a_batch_of_a_mebibyte_holds_no_body_twice() {
+    let size = crate::units::Size(256);
+    for payload in [Payload::Random { size, random_ratio: 1.0 }, Payload::Json { size }] {
+        let whole = Bodies::new(&payload, None, 1).unwrap();
+        for of in [1, 2, 3, 8, 25, 64] {
+            let bodies = whole.for_shard(Shard { index: 0, of });
+            let distinct: std::collections::HashSet<_> = (0..4_096).map(|slot| bodies.body(slot)).collect();
+            assert_eq!(distinct.len(), 4_096, "{payload:?} in {of} shards");
+        }
+    }
+}
+
+#[test]
 fn compressible_bodies_have_the_configured_share_of_zeros() {
     let payload = Payload::Random { size: crate::units::Size(1_048), random_ratio: 0.25 };
     let bodies = Bodies::new(&payload, None, 1).unwrap();
