@@ -7,20 +7,18 @@
 
 mod capacity;
 mod clients;
-pub(crate) mod evidence;
+mod evidence;
 mod failover;
 mod faults;
-mod load;
 mod ranking;
 
 pub(crate) use capacity::slo_words;
 pub(crate) use faults::describe_fault;
-pub(crate) use load::{
-    headline_phase, latency_phase, load_of, phases_of, planned, rate_varies, throughput_phase,
-};
 
 use crate::{
+    columns::ranking_metrics,
     figures::count,
+    load::{headline_phase, load_of},
     record::{DeliveryVerdict, Run, Subject},
     statistics::{Metric, measured_phases},
     words::{Counted, and},
@@ -116,23 +114,6 @@ fn pairs(run: &Run, find: fn(&Run, &str, Metric) -> Vec<[usize; 2]>) -> Vec<Unde
         find(run, phase, *metric).into_iter().map(named).collect()
     };
     events.iter().chain(&usual).flat_map(open).collect()
-}
-
-/// A metric in a phase.
-type PhaseMetric = (Metric, String);
-
-/// Returns the metrics to rank by: those of events (recovery, drain time), and those of normal operation (response
-/// time, throughput).
-pub(crate) fn ranking_metrics(run: &Run) -> (Vec<PhaseMetric>, Vec<PhaseMetric>) {
-    let has =
-        |metric, phase: &str| run.subjects.iter().any(|subject| subject.figure(phase, metric).is_some());
-    let first = |metric: Metric| {
-        measured_phases(run).into_iter().find(|phase| has(metric, phase)).map(|phase| (metric, phase))
-    };
-    let events = [Metric::Recovery, Metric::DrainTime].into_iter().filter_map(first).collect();
-    let latency = headline_phase(run).map(|phase| (Metric::ResponseP95, phase));
-    let throughput = throughput_phase(run).map(|phase| (Metric::Throughput, phase));
-    (events, latency.into_iter().chain(throughput).collect())
 }
 
 /// Whether more than 1 % of the requests have no response time. A full queue must not win by rejecting quickly.

@@ -13,12 +13,11 @@
 
 use std::{fmt, str::FromStr};
 
-use serde::{Deserialize, Serialize};
-
 use crate::{
-    figures::{Scale, significant},
+    figures::significant,
     ratio,
     record::{Count, Run, Subject},
+    scale::Scale,
     statistics::{Metric, Unit, by_round, measured_phases, ratio_across},
 };
 
@@ -26,7 +25,8 @@ mod baseline;
 mod parse;
 mod slo;
 
-pub use baseline::{AgainstBaseline, differences};
+pub use crate::record::{AgainstBaseline, GateResult};
+pub use baseline::differences;
 pub use parse::ParseGateError;
 pub use slo::Slo;
 
@@ -117,28 +117,6 @@ enum Limit {
     Value(f64),
     /// A multiple of the baseline's figure.
     Baseline(f64),
-}
-
-/// The result of a gate for one subject and phase.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct GateResult {
-    /// The gate as written.
-    pub gate: String,
-    /// The subject's name.
-    pub subject: String,
-    /// The phase's name; `delivery` for the ledger.
-    pub phase: String,
-    /// Key of the metric.
-    pub metric: String,
-    /// The measured value; `None` when the subject has no such figure, which fails the gate.
-    pub value: Option<f64>,
-    /// The limit; `None` when the baseline has no such figure, which fails the gate.
-    pub limit: Option<f64>,
-    /// False only if the gate is broken; true also when there is too little data. See [`Self::outcome`].
-    pub holds: bool,
-    /// The comparison with the baseline, if the gate uses one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub baseline: Option<AgainstBaseline>,
 }
 
 /// The outcome of a gate.

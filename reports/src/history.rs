@@ -6,9 +6,9 @@ use indexmap::IndexMap;
 use serde::Serialize;
 
 use crate::{
-    figures::Scale,
     ratio,
     record::Interval,
+    scale::Scale,
     sort::sort_by,
     statistics::{Metric, changes, median},
     stored::StoredRun,

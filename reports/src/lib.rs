@@ -19,16 +19,19 @@
 extern crate self as queuebench_reports;
 
 pub mod answer;
+mod columns;
 pub mod export;
 mod figures;
 pub mod folder;
 pub mod gate;
 pub mod history;
+mod load;
 pub mod merge;
 mod palette;
 mod ratio;
 pub mod record;
 pub mod render;
+mod scale;
 mod scaling;
 pub mod statistics;
 pub mod stored;

@@ -8,12 +8,11 @@
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
-use crate::gate::GateResult;
-
 mod capacity;
 mod delivery;
 mod environment;
 mod failover;
+mod gate;
 mod outcome;
 mod phase;
 mod series;
@@ -23,6 +22,7 @@ pub use capacity::{Capacity, CapacityLimit, CapacitySearch, Probe, ProbeKind};
 pub use delivery::{Delivery, DeliveryVerdict, Promise};
 pub use environment::{ContainerEngine, Environment};
 pub use failover::Failover;
+pub use gate::{AgainstBaseline, GateResult};
 pub use outcome::{Doubt, Outcome, Witness};
 pub use phase::{Latency, LoadVerdict, Model, Phase};
 pub use series::{Series, Window};

@@ -10,7 +10,6 @@
 //! negative, so the best fit that meets this constraint wins. A fit needs at least three processor counts.
 
 use crate::{
-    answer,
     figures::{rate, significant},
     record::{Run, Subject, Trial},
     sort::sort_by,
@@ -63,7 +62,7 @@ const GROWTH: f64 = 1.1;
 
 /// Every backend of the run that was measured with at least two counts of processors.
 pub(crate) fn scalings(run: &Run) -> Vec<Scaling> {
-    let Some(phase) = answer::throughput_phase(run) else { return Vec::new() };
+    let Some(phase) = crate::load::throughput_phase(run) else { return Vec::new() };
     let backends = distinct(run.subjects.iter().map(|subject| &subject.backend));
     let disturbing = [WarningCode::MachineBusy, WarningCode::CpuStolen].map(WarningCode::as_str);
     let disturbed = run.warnings.iter().any(|warning| disturbing.contains(&warning.code.as_str()));

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::answer::evidence;
 use crate::record::{Interval, LoadVerdict, Phase, PhaseSummary, Run, Subject, Trial};
 use crate::words::distinct;
 
@@ -14,6 +13,7 @@ mod changes;
 mod comparison;
 mod difference;
 mod failover;
+mod fault_set;
 mod metric;
 mod recovery;
 mod run_comparison;
@@ -21,8 +21,10 @@ mod warning;
 
 pub(crate) use changes::changes;
 pub(crate) use failover::{FailoverFigure, failover_median, failovers};
+pub(crate) use fault_set::{FaultSet, fault_set};
 pub(crate) use queuebench_numerics::bootstrap::{self, median};
 pub(crate) use recovery::{FaultRecovery, phase_of, recovery_after};
+pub(crate) use warning::not_verified;
 
 pub use comparison::{AUTO, KEY_METRICS, NOISE_THRESHOLD};
 pub(crate) use comparison::{Rule, is_decided};
@@ -48,11 +50,18 @@ pub fn summarize(run: &mut Run) {
     }
     run.comparisons = comparison::compare_all(run);
     run.warnings
-        .retain(|known| known.code.parse::<WarningCode>().is_err() && known.code != evidence::NOT_VERIFIED);
-    run.warnings.splice(0..0, evidence::warnings(run));
+        .retain(|known| known.code.parse::<WarningCode>().is_err() && known.code != warning::NOT_VERIFIED);
+    run.warnings.splice(0..0, not_verified(run));
     let found = warning::find(run);
     run.warnings.splice(0..0, found);
     run.verdicts.delivery = warning::delivery_verdict(run);
+}
+
+impl Subject {
+    /// A metric's summary in a phase; `None` if it was not measured.
+    pub(crate) fn figure(&self, phase: &str, metric: Metric) -> Option<Interval> {
+        self.summary.get(phase)?.get(metric.key()).copied()
+    }
 }
 
 /// Names of the measured phases of a run, in order of time.

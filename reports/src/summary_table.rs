@@ -1,11 +1,13 @@
 //! The table of the answer in plain cells, for Markdown and terminals.
 
 use crate::{
-    answer::load_of,
+    columns::summary_columns,
     figures::with_unit,
+    load::load_of,
     record::{Run, Subject},
+    scale::column_scale,
     statistics::Metric,
-    words::{Counted, column_scale, describe_permitted_loss, durability, provisioner, summary_columns},
+    words::{Counted, describe_permitted_loss, durability, provisioner},
 };
 
 /// The table of the answer.

@@ -1,14 +1,12 @@
-//! Wording and column choices that the report, the summaries and the terminal share.
+//! Wording that the report, the summaries and the terminal share.
 
 use std::borrow::Borrow;
 
 use indexmap::IndexSet;
 
 use crate::{
-    answer::{headline_phase, latency_phase, ranking_metrics, throughput_phase},
-    figures::{Scale, count, rate},
+    figures::{count, rate},
     record::{Capacity, CapacityLimit, Durability, Provisioner, Run, Subject},
-    statistics::Metric,
 };
 
 /// What the load of a run consists of.
@@ -37,28 +35,6 @@ impl Counted {
         match self {
             Self::Messages => "Messages",
             Self::Operations => "Operations",
-        }
-    }
-
-    /// A metric's heading for a narrow column, with its unit.
-    pub(crate) fn short_heading(self, metric: Metric, unit: &str) -> String {
-        match metric {
-            Metric::Throughput => format!("{}/s", self.many()),
-            Metric::CpuPerMessage => format!("CPU {unit}/{}", self.one()),
-            Metric::RssPeak => format!("memory {unit}"),
-            Metric::ResponseP95 => format!("p95 {unit}"),
-            Metric::ResponseP99 => format!("p99 {unit}"),
-            Metric::Recovery => format!("recovers in {unit}"),
-            Metric::DrainTime => format!("drains in {unit}"),
-            other => format!("{} {unit}", other.title()),
-        }
-    }
-
-    /// A metric in words.
-    pub(crate) fn metric(self, metric: Metric) -> &'static str {
-        match (self, metric) {
-            (Self::Operations, Metric::CpuPerMessage) => "CPU per operation",
-            _ => metric.title(),
         }
     }
 
@@ -168,27 +144,6 @@ pub(crate) fn survives(durability: Durability) -> &'static str {
     }
 }
 
-/// The columns of the answer: a metric in the phase that shows it best.
-pub(crate) fn answer_columns(run: &Run) -> Vec<(Metric, String)> {
-    let highest = throughput_phase(run).or_else(|| headline_phase(run));
-    let (mut columns, _) = ranking_metrics(run);
-    if let Some(phase) = latency_phase(run) {
-        columns.extend([(Metric::ResponseP95, phase.clone()), (Metric::ResponseP99, phase)]);
-    }
-    if let Some(phase) = highest {
-        columns.extend([(Metric::Throughput, phase.clone())]);
-        columns.extend([(Metric::CpuPerMessage, phase.clone()), (Metric::RssPeak, phase)]);
-    }
-    columns
-}
-
-/// The columns of the summary tables. After a capacity search, the rate that it found replaces the throughput.
-pub(crate) fn summary_columns(run: &Run) -> Vec<(Metric, String)> {
-    let mut columns = answer_columns(run);
-    columns.retain(|(metric, _)| run.capacity.is_none() || *metric != Metric::Throughput);
-    columns
-}
-
 /// Whether a search ran out of time without a result: it found no rate, but not because every rate failed.
 pub(crate) fn is_unfinished(capacity: &Capacity) -> bool {
     let failed = !capacity.probes.is_empty() && capacity.probes.iter().all(|probe| !probe.holds);
@@ -218,16 +173,4 @@ pub(crate) fn capacity_flag(capacity: &Capacity) -> Option<&'static str> {
         (_, CapacityLimit::UpperBound) => Some("at least: no higher rate allowed"),
         (_, CapacityLimit::Time) => Some("at least: time was up"),
     }
-}
-
-/// The unit of a metric in every table, so that a figure is rounded the same everywhere. p95 and p99 share one unit,
-/// because readers compare them.
-pub(crate) fn column_scale(run: &Run, phase: &str, metric: Metric) -> Scale {
-    let tail = [Metric::ResponseP95, Metric::ResponseP99];
-    let metrics = if tail.contains(&metric) { &tail[..] } else { &[metric] };
-    let figures = run
-        .subjects
-        .iter()
-        .flat_map(|subject| metrics.iter().filter_map(|metric| subject.figure(phase, *metric)));
-    Scale::of(metric.unit(), figures.map(|interval| interval.median))
 }

@@ -2,30 +2,16 @@
 
 use crate::{
     figures::count,
-    record::{Run, Subject, Trial, Warning},
+    record::{Run, Subject, Trial},
+    statistics::not_verified,
 };
 
-/// The code of the warning about a subject that is not verified.
-pub(crate) const NOT_VERIFIED: &str = "not-verified";
 /// Fewer errors than this in every trial are not worth a sentence.
 const REPEATED: u64 = 3;
 
-/// A warning for each subject that is not verified.
-pub(crate) fn warnings(run: &Run) -> Vec<Warning> {
-    let warning = |subject: &Subject| {
-        let text = format!(
-            "{} is not verified: {}.",
-            subject.name,
-            run.not_verified(subject)?.trim_end_matches('.')
-        );
-        Some(Warning { code: NOT_VERIFIED.to_owned(), subject: Some(subject.name.clone()), text })
-    };
-    run.subjects.iter().filter_map(warning).collect()
-}
-
 /// Names the subjects that are not verified in the headline, and repeated client errors in the details.
 pub(super) fn add(run: &Run, answer: &mut super::Answer) {
-    let mut sentences: Vec<String> = warnings(run).into_iter().map(|warning| warning.text).collect();
+    let mut sentences: Vec<String> = not_verified(run).into_iter().map(|warning| warning.text).collect();
     let place = if run.subjects.iter().any(Subject::broke_promise) { 0 } else { sentences.len() };
     sentences.insert(place, std::mem::take(&mut answer.headline));
     answer.headline = sentences.join(" ").trim().to_owned();
@@ -46,7 +32,7 @@ fn client_errors(subject: &Subject) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{answer::answer, gate::Gate, sample, statistics::summarize};
+    use crate::{answer::answer, gate::Gate, record::Warning, sample, statistics::summarize};
 
     fn changed(change: impl FnOnce(&mut Run)) -> Run {
         let (mut run, _) = sample::raw(1);
@@ -74,7 +60,7 @@ mod tests {
             assert!(headline.starts_with(&format!("nats is not verified: {cause}")), "{headline}");
             assert!(!headline.contains("lost no"), "{headline}");
             assert_eq!(run.verdicts.delivery, None);
-            assert_eq!(run.warnings.iter().filter(|warning| warning.code == NOT_VERIFIED).count(), 1);
+            assert_eq!(run.warnings.iter().filter(|warning| warning.code == "not-verified").count(), 1);
             let summary = crate::terminal::summary(&run, None);
             assert!(summary.contains("? not"), "{summary}");
         }

@@ -6,13 +6,15 @@
 
 use std::cmp::Reverse;
 
-use super::{faults, has_high_error_share, load::load_of};
+use super::has_high_error_share;
 use crate::{
+    load::load_of,
     ratio::{Amount, Ratio, Share},
     record::{Comparison, ComparisonVerdict, Durability, Interval, Provisioner, Run, Subject},
+    scale::column_scale,
     sort::sort_by,
-    statistics::{Direction, Metric, is_decided, is_limited},
-    words::{Counted, and, capitalized, column_scale, survives},
+    statistics::{Direction, FaultSet, Metric, fault_set, is_decided, is_limited},
+    words::{Counted, and, capitalized, survives},
 };
 
 /// The ranking of all subjects by one metric, in sentences.
@@ -44,7 +46,7 @@ impl<'r> Entry<'r> {
 struct Conditions {
     is_embedded: bool,
     durability: Durability,
-    faults: faults::FaultSet,
+    faults: FaultSet,
 }
 
 /// Ranks a run's subjects by one metric in one phase.
@@ -152,7 +154,7 @@ impl<'r> Ranker<'r> {
                 // An embedded queue uses no network, so it is never comparable with a server.
                 is_embedded: subject.provisioner == Provisioner::Embedded,
                 durability: subject.durability,
-                faults: faults::fault_set(subject, phase),
+                faults: fault_set(subject, phase),
             };
             match groups.iter_mut().find(|(known, _)| *known == conditions) {
                 Some((_, group)) => group.push(entry),
@@ -198,7 +200,7 @@ impl<'r> Ranker<'r> {
     fn why_missing(&self, subject: &Subject) -> &'static str {
         match self.metric {
             _ if subject.trials.is_empty() => "completed no trial",
-            Metric::Recovery if faults::fault_set(subject, self.phase).is_empty() => "no fault hit it",
+            Metric::Recovery if fault_set(subject, self.phase).is_empty() => "no fault hit it",
             Metric::Recovery => "had not recovered when the phase ended",
             Metric::DrainTime => "did not catch up",
             _ => "no responses",

@@ -4,8 +4,9 @@ use serde_json::json;
 
 use super::{ExportError, figures};
 use crate::{
-    figures::{Scale, significant},
+    figures::significant,
     record::Run,
+    scale::Scale,
     statistics::{Direction, Unit},
 };
 

@@ -1,11 +1,10 @@
 //! Compares a run with a baseline: whether the two are comparable, and what their ratio shows.
 
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::Operator;
 use crate::{
-    record::Run,
+    record::{AgainstBaseline, Run},
     words::{durability, plural},
 };
 
@@ -26,18 +25,6 @@ const NON_LOAD_KEYS: [&str; 9] = [
     "drain_deadline",
     "judge_growth",
 ];
-
-/// A figure compared with the baseline's.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct AgainstBaseline {
-    /// The figure divided by the baseline's.
-    pub ratio: f64,
-    /// Interval of the ratio; absent when either run has fewer than three trials.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ci95: Option<[f64; 2]>,
-    /// Whether there is enough data to decide the gate.
-    pub decided: bool,
-}
 
 impl AgainstBaseline {
     /// Returns whether `ratio OP times` may hold, and the evidence.

@@ -4,8 +4,8 @@ use std::{fmt, str::FromStr};
 
 use super::{Operator, ParseGateError, parse};
 use crate::{
-    figures::Scale,
     record::{Phase, Provisioner, Trial},
+    scale::Scale,
     statistics::{Metric, Unit},
 };
 

@@ -4,7 +4,6 @@ use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
 use super::{Delivery, DeliveryVerdict, Failover, LoadVerdict, Phase, Series, Settings, Window};
-use crate::statistics::Metric;
 
 /// One system under comparison with its settings.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -29,11 +28,6 @@ pub struct Subject {
 }
 
 impl Subject {
-    /// A metric's summary in a phase; `None` if it was not measured.
-    pub(crate) fn figure(&self, phase: &str, metric: Metric) -> Option<Interval> {
-        self.summary.get(phase)?.get(metric.key()).copied()
-    }
-
     /// A count of the ledger, summed over trials.
     pub(crate) fn total(&self, count: Count) -> u64 {
         self.trials.iter().map(|trial| count(&trial.delivery)).sum()

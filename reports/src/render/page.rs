@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::{EXPLORE, RenderError, curves::Width, sections, sheet::Caption, tables};
 use crate::{
-    answer::{self, answer},
+    answer::answer,
     histograms::Histograms,
     palette::Palette,
     record::{DeliveryVerdict, Provisioner, Run},
@@ -308,12 +308,12 @@ fn interval_note(run: &Run) -> String {
         ),
         (.., trials) => format!("Medians over {trials} trials; below each is its 95 % bootstrap interval."),
     };
-    if let Some(phase) = answer::headline_phase(run) {
+    if let Some(phase) = crate::load::headline_phase(run) {
         note.push_str(&format!(
             " Response time runs from the moment {} was due to its {}, {}.",
             Counted::of(run).a(),
             Counted::of(run).answer(),
-            answer::load_of(run, &phase)
+            crate::load::load_of(run, &phase)
         ));
     }
     if run.subjects.iter().any(|subject| subject.provisioner == Provisioner::Embedded) {

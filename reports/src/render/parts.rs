@@ -9,7 +9,7 @@ use super::{
     sheet::{Caption, Margin, Size, chart},
     value_labels::ValueLabels,
 };
-use crate::{figures::Scale, statistics::Unit};
+use crate::{scale::Scale, statistics::Unit};
 
 const SIZE: Size = Size { width: 288, height: 158 };
 const MARGIN: Margin = Margin { left: 88.0, right: 14.0, top: 22.0, bottom: 24.0 };

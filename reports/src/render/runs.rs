@@ -14,12 +14,12 @@ use super::{
     tables,
 };
 use crate::{
-    answer::load_of,
-    figures::{Figure, Scale},
     histograms::{Histograms, Kind},
+    load::load_of,
     palette::Palette,
     ratio,
     record::{ComparisonVerdict, Interval, Run},
+    scale::{Figure, Scale},
     statistics::{Metric, RunComparison, compare_runs},
     words::{and, distinct},
 };

@@ -8,13 +8,13 @@ use super::{
     sheet::Caption,
 };
 use crate::{
-    answer::{load_of, phases_of},
-    figures::Scale,
     histograms::Histograms,
+    load::{load_of, phases_of},
     palette::Palette,
     record::{Interval, Model, Run, Subject},
+    scale::{Scale, column_scale},
     statistics::{Metric, Unit, measured_phases},
-    words::{Counted, column_scale, or_dash, plural},
+    words::{Counted, or_dash, plural},
 };
 
 mod capacity;

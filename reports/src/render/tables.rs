@@ -3,14 +3,14 @@
 use serde::Serialize;
 
 use crate::{
-    answer::{load_of, phases_of, rate_varies},
-    figures::{Figure, count},
+    columns::summary_columns,
+    figures::count,
+    load::{load_of, phases_of, rate_varies},
     palette::Palette,
     record::{Provisioner, Run, Subject},
+    scale::{Figure, column_scale},
     statistics::{Metric, is_limited, measured_phases},
-    words::{
-        Counted, capitalized, column_scale, describe_permitted_loss, durability, provisioner, summary_columns,
-    },
+    words::{Counted, capitalized, describe_permitted_loss, durability, provisioner},
 };
 
 mod faults;

@@ -22,6 +22,22 @@ const STOLEN_SHARE: f64 = 0.05;
 /// With fewer cores, subject, load generator and consumers compete for CPU.
 const CORES_TO_SHARE: u32 = 4;
 
+/// The code of the warning about a subject that is not verified.
+pub(super) const NOT_VERIFIED: &str = "not-verified";
+
+/// A warning for each subject that is not verified.
+pub(crate) fn not_verified(run: &Run) -> Vec<Warning> {
+    let warning = |subject: &Subject| {
+        let text = format!(
+            "{} is not verified: {}.",
+            subject.name,
+            run.not_verified(subject)?.trim_end_matches('.')
+        );
+        Some(Warning { code: NOT_VERIFIED.to_owned(), subject: Some(subject.name.clone()), text })
+    };
+    run.subjects.iter().filter_map(warning).collect()
+}
+
 /// All warnings of a run, the most serious first.
 pub(super) fn find(run: &Run) -> Vec<Warning> {
     let mut found = Warnings::default();

@@ -2,7 +2,7 @@
 
 use super::{Sections, Tick, in_unit, section};
 use crate::{
-    figures::{Scale, count, significant},
+    figures::{count, significant},
     record::{Failover, Subject},
     render::{
         axis::{Axis, count_tick, latency_tick},
@@ -10,6 +10,7 @@ use crate::{
         page::{Chart, Section, Table, Variant},
         sheet::Caption,
     },
+    scale::Scale,
     statistics::{FailoverFigure, failover_median, failovers},
     words::or_dash,
 };

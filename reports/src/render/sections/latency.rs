@@ -4,9 +4,9 @@ use hdrhistogram::Histogram;
 
 use super::Sections;
 use crate::{
-    answer::{headline_phase, latency_phase, load_of},
     figures::{millis, significant},
     histograms::Kind,
+    load::{headline_phase, latency_phase, load_of},
     record::Subject,
     render::{
         axis::{Axis, percent_tick},

@@ -2,8 +2,8 @@
 
 use super::Sections;
 use crate::{
-    answer::latency_phase,
     figures::significant,
+    load::latency_phase,
     record::{Subject, Trial, Window},
     render::{
         axis::{Axis, count_tick, latency_tick, trimmed},

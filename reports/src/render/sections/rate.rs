@@ -2,8 +2,8 @@
 
 use super::{Sections, section};
 use crate::{
-    answer::{phases_of, planned, rate_varies},
     figures::millis,
+    load::{phases_of, planned, rate_varies},
     record::Model,
     render::{
         curves::{self, Curve, Width},

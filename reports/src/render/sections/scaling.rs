@@ -4,8 +4,8 @@ use plotters::style::text_anchor::HPos;
 
 use super::{Sections, section};
 use crate::{
-    answer::load_of,
     figures::{millis, rate, significant},
+    load::load_of,
     render::{
         axis::{Axis, rate_tick, trimmed},
         canvas::Ink,

@@ -4,11 +4,12 @@ use serde::Serialize;
 
 use super::{Column, Name, State, name, short_load};
 use crate::{
+    columns::answer_columns,
     palette::Palette,
     ratio,
     record::{ComparisonVerdict, Run, Subject},
     statistics::{Metric, Rule},
-    words::{Counted, answer_columns, capitalized},
+    words::{Counted, capitalized},
 };
 
 /// Pairs of subjects against each other.

@@ -4,9 +4,10 @@ use serde::Serialize;
 
 use super::{Name, name};
 use crate::{
-    figures::{Scale, significant},
+    figures::significant,
     palette::Palette,
     record::Run,
+    scale::Scale,
     statistics::Unit,
     words::{plural, unquoted},
 };

@@ -1,10 +1,9 @@
 //! Selects the phases for the headline and describes their load.
 
-use super::faults;
 use crate::{
     figures::rate,
     record::{Model, Phase, Run},
-    statistics::{is_limited, measured_phases},
+    statistics::{fault_set, is_limited, measured_phases},
     words::Counted,
 };
 
@@ -14,7 +13,7 @@ pub(crate) fn headline_phase(run: &Run) -> Option<String> {
     let open = |name: &String| phases_of(run, name).all(|phase| phase.model == Model::Open);
     let mut candidates: Vec<String> = measured_phases(run).into_iter().filter(open).collect();
     let is_fault_free =
-        |name: &String| run.subjects.iter().all(|subject| faults::fault_set(subject, name).is_empty());
+        |name: &String| run.subjects.iter().all(|subject| fault_set(subject, name).is_empty());
     if candidates.iter().any(is_fault_free) {
         candidates.retain(is_fault_free);
     }
