@@ -18,7 +18,9 @@ use crate::{
     common::{listen, wait_for},
 };
 
-const KEPT: u64 = 1000;
+const KEPT: i64 = 1000;
+/// The store leaves a smaller excess than this alone.
+const STEP: i64 = 256;
 const QUOTA: u64 = 1 << 20;
 const WRITERS: i64 = 2000;
 const WRITES: i64 = 20;
@@ -38,22 +40,27 @@ async fn start(dir: &Path, limits: Limits) -> KvServer {
 async fn compaction_keeps_up_with_thousands_of_writers() {
     let _turn = ONE.lock().await;
     let dir = tempfile::tempdir().unwrap();
-    let server = start(dir.path(), Limits { history_revisions: KEPT, ..Limits::default() }).await;
+    let server =
+        start(dir.path(), Limits { history_revisions: KEPT.unsigned_abs(), ..Limits::default() }).await;
+    let history = |store: &Store| store.revision() - store.compacted();
     let mut writers = JoinSet::new();
     for writer in 0..WRITERS {
         let kv = server.kv().clone();
         writers.spawn(async move {
-            let mut longest = 0;
             for _ in 0..WRITES {
                 kv.write(&Command::put(format!("k{writer}"), "v"), None).await.unwrap();
-                longest = longest.max(kv.node().machine().read(|store| store.revision() - store.compacted()));
             }
-            longest
+            kv.node().machine().read(history)
         });
     }
     let longest = writers.join_all().await.into_iter().max().unwrap();
-    assert!(server.kv().node().machine().read(Store::revision) > WRITERS * WRITES);
-    assert!(longest < WRITERS * WRITES / 2, "{longest} revisions were kept, {KEPT} are wanted");
+    let machine = server.kv().node().machine();
+    assert!(machine.read(Store::revision) > WRITERS * WRITES);
+    // Each writer adds a revision while a compaction passes through the log, one before the next is proposed, and one
+    // while that passes.
+    assert!(longest <= KEPT + STEP + 3 * WRITERS, "{longest} revisions were kept under load");
+    let settled = async || (KEPT..KEPT + STEP).contains(&machine.read(history)).then_some(());
+    wait_for("the history is back at its limit", Duration::from_secs(10), settled).await;
     server.shutdown().await;
 }
 
