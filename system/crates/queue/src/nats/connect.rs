@@ -60,7 +60,7 @@ pub(super) fn connect_once<'a>(
         let options = options(config, name, capacity, &on_event)
             .await?
             .client_capacity(capacity)
-            // A change of the cluster would otherwise fill the pool again.
+            // Servers that the cluster announces must not fill the pool again.
             .ignore_discovered_servers()
             .max_reconnects(1)
             .reconnect_delay_callback(|_| Duration::ZERO);
@@ -137,7 +137,7 @@ impl<'a> Attempts<'a> {
                         format!("server at {} refused the log-in as {who}: check `auth`", addresses());
                     return Err(failed(reason));
                 }
-                ConnectErrorKind::Configuration | ConnectErrorKind::ServerParse => {
+                ConnectErrorKind::ServerParse => {
                     return Err(failed(format!("no connection to {}: {}", addresses(), with_causes(&error))));
                 }
                 kind if kind == ConnectErrorKind::Tls || is_tls(&error) => {
@@ -197,8 +197,6 @@ async fn options(
         // The only subjects that we publish to were checked when the configuration was read, or come from
         // the server.
         .skip_subject_validation(true)
-        // Every server must have a certificate for the address that it is reached at.
-        .verify_discovered_servers_by_ip()
         .event_callback(move |event| {
             on_event(&event);
             std::future::ready(())
@@ -226,9 +224,6 @@ async fn options(
         if tls.handshake_first {
             options = options.tls_first();
         }
-    } else {
-        // Each address and each server decides for itself.
-        options = options.tls_optional();
     }
     Ok(options)
 }
