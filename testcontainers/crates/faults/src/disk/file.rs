@@ -22,6 +22,8 @@ pub(super) struct Content {
     backing: Arc<File>,
     length: u64,
     flushed_length: u64,
+    /// The shortest length since the last flush. All data beyond it was appended.
+    shortest: u64,
     /// The flushed content of each sector that has changed since, by offset.
     undo: BTreeMap<u64, Vec<u8>>,
 }
@@ -29,7 +31,7 @@ pub(super) struct Content {
 impl Content {
     pub(super) fn new(directory: &Path) -> io::Result<Self> {
         let backing = Arc::new(tempfile::tempfile_in(directory)?);
-        Ok(Self { backing, length: 0, flushed_length: 0, undo: BTreeMap::new() })
+        Ok(Self { backing, length: 0, flushed_length: 0, shortest: 0, undo: BTreeMap::new() })
     }
 
     pub(super) fn length(&self) -> u64 {
@@ -52,6 +54,7 @@ impl Content {
         self.save(length, self.length)?;
         self.backing.set_len(length)?;
         self.length = length;
+        self.shortest = self.shortest.min(length);
         Ok(())
     }
 
@@ -69,16 +72,23 @@ impl Content {
     pub(super) fn flush(&mut self) -> Arc<File> {
         self.undo.clear();
         self.flushed_length = self.length;
+        self.shortest = self.length;
         Arc::clone(&self.backing)
     }
 
     /// Reverts to the last flush. If `torn`, about half of the overwritten sectors and a prefix of the appended data
-    /// survive.
+    /// survive. A truncation survives with the appends after it, as on ext4, where it frees the old blocks.
     pub(super) fn revert(&mut self, torn: Option<&mut Pcg64Mcg>) -> io::Result<()> {
         let mut length = self.flushed_length;
-        if let Some(random) = torn.filter(|_| self.length >= length) {
-            self.undo.retain(|_, _| random.random());
-            length = length.max(random.random_range(length..=self.length) / SECTOR * SECTOR);
+        let shortest = self.shortest;
+        if let Some(random) = torn
+            && (shortest == length || random.random())
+        {
+            self.undo.retain(|offset, sector| {
+                sector.truncate(usize::try_from(shortest.saturating_sub(*offset)).unwrap_or(usize::MAX));
+                !sector.is_empty() && random.random()
+            });
+            length = shortest.max(random.random_range(shortest..=self.length) / SECTOR * SECTOR);
         }
         self.backing.set_len(length)?;
         for (offset, sector) in &self.undo {

@@ -133,6 +133,24 @@ fn a_torn_cut_keeps_what_was_flushed_and_whole_sectors_of_the_rest() {
 }
 
 #[test]
+fn a_torn_cut_never_puts_truncated_bytes_among_later_appends() {
+    let Some(Fixture { mount, at, .. }) = &fixture() else { return };
+    let path = at.path().join("log");
+    let appended = [vec![1; 700], vec![2; 9_000]].concat();
+    let was_undone = |seed: &u64| {
+        fs::write(&path, [1; 5_000]).unwrap();
+        mount.disk.sync();
+        open(&path).set_len(700).unwrap();
+        open(&path).write_all_at(&appended[700..], 700).unwrap();
+        mount.disk.cut_power(Some(*seed)).unwrap();
+        let left = fs::read(&path).unwrap();
+        assert!(left == [1; 5_000] || left.len() >= 700 && appended.starts_with(&left), "seed {seed}");
+        left == [1; 5_000]
+    };
+    assert!((1..32).contains(&(0..32).filter(was_undone).count()));
+}
+
+#[test]
 fn each_fault_reaches_the_writer_and_ends() {
     let Some(Fixture { mount: Mount { disk, .. }, at, .. }) = &fixture() else { return };
     let file = open(&at.path().join("log"));
