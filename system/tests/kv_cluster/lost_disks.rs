@@ -119,6 +119,15 @@ async fn a_rolled_back_majority_elects_no_leader_while_the_intact_member_runs() 
     let members = cluster.json(2, "/raft/members").await.unwrap();
     assert_eq!(members["members"].as_array().unwrap().len(), 2, "{members}");
     assert_eq!(cluster.get(2, "/kv/k").await.unwrap().body, "new");
+    // After a start without the flag, it acts again.
+    cluster.stop(3).await;
+    cluster.stop(2).await;
+    cluster.spawn(2);
+    cluster.until_status(2, "/healthz", StatusCode::OK).await;
+    cluster.stop(2).await;
+    cluster.spawn_with(2, &["--force-new-cluster"]);
+    cluster.wait_for_leader(&[2]).await;
+    assert_eq!(cluster.get(2, "/kv/k").await.unwrap().body, "new");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -56,7 +56,7 @@ pub struct Args {
     #[arg(long, env = "KV_JOIN", value_parser = FalseyValueParser::new())]
     join: bool,
     /// Turn this node's data directory into a single-node cluster, after the other members are permanently lost; acts
-    /// once, so the next start needs no --force-new-cluster
+    /// once, and again only after a start without it
     #[arg(long, env = "KV_FORCE_NEW_CLUSTER", value_parser = FalseyValueParser::new())]
     force_new_cluster: bool,
     /// Log entries after which a snapshot is taken

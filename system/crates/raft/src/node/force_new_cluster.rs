@@ -37,7 +37,8 @@ pub(super) async fn force_once(
     let done = identity.participation.was_forced();
     if wanted && done {
         tracing::warn!(
-            "an earlier start already created the new cluster; remove the setting that forces one"
+            "no new cluster is forced, because an earlier start with this setting created one; if the majority is \
+             lost again, start once without the setting, stop the node, and start it again with the setting"
         );
     } else if wanted {
         make(log, snapshot, identity, url).await?;
