@@ -95,3 +95,19 @@ fn a_trace_that_cannot_be_read_is_refused_with_its_line_before_anything_starts()
     assert_fails(&run(), 2, "more than 16MiB");
     assert!(!dir.path().join("reports").exists(), "no run was started");
 }
+
+#[test]
+fn a_trace_without_a_key_field_has_no_keys_unless_the_profile_names_the_field() {
+    for (name, content) in [("t.csv", "timestamp,payload\n1,a\n"), ("t.jsonl", "{\"payload\":\"a\"}\n")] {
+        let run = |payload: String| {
+            let dir = with_profile(&super::QUICK.replace("\"128B\"", &payload));
+            std::fs::write(dir.path().join(name), content).expect("the file is written");
+            (queuebench(dir.path(), &[&super::COMPARE[..], &["--trials", "1"]].concat()), dir)
+        };
+        let (plain, dir) = run(format!("{{ kind = 'trace', path = '{name}' }}"));
+        assert_exit(&plain, 0);
+        assert_eq!(record(dir.path())["profile"]["workload"]["keys"]["kind"], "none");
+        let (named, _) = run(format!("{{ kind = 'trace' }}\n[workload.trace]\npath = '{name}'\nkey = 'key'"));
+        assert_fails(&named, 2, "`key`");
+    }
+}

@@ -307,6 +307,15 @@ mod tests {
     }
 
     #[test]
+    fn the_records_of_a_trace_that_lack_a_key_have_no_order() {
+        let mut consumer = ConsumerLedger::new(0, 1, 2).with_keyless(Some(1));
+        for (key, sequence) in [(1, 1), (1, 0), (0, 3), (0, 2)] {
+            consumer.receive(0, key, sequence, || false);
+        }
+        assert_eq!(consumer.reordered(), 1);
+    }
+
+    #[test]
     fn an_order_promised_to_one_consumer_only_binds_with_one() {
         let promise = queue::Promise { ordered_among_consumers: false, ..PROMISE };
         assert_eq!(ledger(&[0, 1], &[&[1, 0]]).judge(promise, 1).verdict, DeliveryVerdict::Violated);

@@ -122,7 +122,7 @@ fn key_names(keys: Keys, trace: Option<&Recording>) -> Vec<Bytes> {
         Keys::Uniform { count } | Keys::Zipf { count, .. } => {
             (0..count).map(|key| Bytes::from(format!("key-{key:06}"))).collect()
         }
-        Keys::Trace => trace.map(|t| t.keys.clone()).unwrap_or_default(),
+        Keys::Trace => trace.map(|t| t.keys.to_vec()).unwrap_or_default(),
     }
 }
 

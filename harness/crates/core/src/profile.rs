@@ -249,7 +249,7 @@ impl Profile {
     ///
     /// # Errors
     /// When there is neither such a name nor such a file, or the text is not a profile.
-    pub fn load(name_or_path: &str, remark: impl FnMut(&str)) -> Result<Self, ProfileError> {
+    pub fn load(name_or_path: &str, mut remark: impl FnMut(&str)) -> Result<Self, ProfileError> {
         if let Some(text) = builtin::text(name_or_path) {
             return Self::parse(text, &format!("profile {name_or_path}"));
         }
@@ -266,6 +266,18 @@ impl Profile {
         }
         let mut profile = Self::parse(&text, name_or_path)?;
         profile.resolve_paths(std::path::Path::new(name_or_path).parent());
+        // Only a field that the profile names itself must be there.
+        let has_default_fields = !profile.source.has("workload", "trace");
+        if let Some(trace) =
+            profile.workload.trace.as_mut().filter(|trace| has_default_fields && trace.lacks_key())
+        {
+            remark(&format!(
+                "{} begins without a field `key`, so its messages have no keys",
+                trace.path.display()
+            ));
+            (trace.key, profile.workload.keys) = (None, Keys::None);
+            profile.check()?;
+        }
         Ok(profile)
     }
 

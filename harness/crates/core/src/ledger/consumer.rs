@@ -23,6 +23,9 @@ pub struct ConsumerLedger {
     reordered_redelivered: u64,
     #[serde(default)]
     pub(super) log: LogView,
+    /// The number that stands for "no key" in a trace. Such messages have no order.
+    #[serde(skip)]
+    keyless: Option<usize>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -57,7 +60,12 @@ impl ConsumerLedger {
             reordered: 0,
             reordered_redelivered: 0,
             log: LogView::default(),
+            keyless: None,
         }
+    }
+
+    pub(crate) fn with_keyless(self, keyless: Option<usize>) -> Self {
+        Self { keyless, ..self }
     }
 
     /// Records an intact message of this trial; returns true on its first receipt. A repeated receipt counts as
@@ -82,7 +90,7 @@ impl ConsumerLedger {
             from.duplicates += 1;
             return false;
         }
-        if sequence < *next {
+        if sequence < *next && self.keyless != Some(key as usize) {
             self.reordered += 1;
             self.reordered_redelivered += u64::from(redelivered());
         } else {

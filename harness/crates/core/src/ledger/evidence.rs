@@ -18,7 +18,7 @@ impl Ledger {
             Some(why) if missing > 0 && promise.delivery != DeliveryPromise::AtMostOnce => {
                 trial.withdraw_loss();
                 trial.set_not_verified(format!(
-                    "{missing} acknowledged messages were not received, and {why}"
+                    "consumers did not receive {missing} of the acknowledged messages, and {why}"
                 ));
             }
             Some(why) if matches!(doubt, Some(Doubt::Unreadable(_))) => trial.set_not_verified(why),

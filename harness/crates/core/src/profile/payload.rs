@@ -84,23 +84,20 @@ impl Payload {
     pub(crate) fn read_file(&self) -> Result<Option<Bytes>, ProfileError> {
         let Self::File { path, size } = self else { return Ok(None) };
         let unreadable = |reason: &str| ProfileError::unreadable(&path.display().to_string(), reason);
-        if let Some(size) = size {
-            // Read no more than one message's worth.
-            let mut content = Vec::new();
-            let file = std::fs::File::open(path).map_err(|e| unreadable(&e.to_string()))?;
-            file.take(size.0).read_to_end(&mut content).map_err(|e| unreadable(&e.to_string()))?;
-            if content.is_empty() {
-                return Err(unreadable(&format!("it is empty, so it cannot be repeated to {size}")));
+        // Read no more than one message's worth: a device or a pipe may have no end.
+        let most = size.unwrap_or(Size(MAX_PAYLOAD_BYTES));
+        let mut content = Vec::new();
+        let file = std::fs::File::open(path).map_err(|e| unreadable(&e.to_string()))?;
+        file.take(most.0).read_to_end(&mut content).map_err(|e| unreadable(&e.to_string()))?;
+        match size {
+            Some(size) if content.is_empty() => {
+                Err(unreadable(&format!("it is empty, so it cannot be repeated to {size}")))
             }
-            return Ok(Some(fitted(&content, Some(*size)).into_owned().into()));
+            None if (content.len() + envelope::LEN) as u64 > most.0 => Err(unreadable(&format!(
+                "its bytes make a message of more than {most}; `size` takes a part of them"
+            ))),
+            _ => Ok(Some(fitted(&content, *size).into_owned().into())),
         }
-        let length = std::fs::metadata(path).map_err(|e| unreadable(&e.to_string()))?.len();
-        if length > MAX_PAYLOAD_BYTES - envelope::LEN as u64 {
-            let most = Size(MAX_PAYLOAD_BYTES);
-            return Err(unreadable(&format!("its {length} bytes make a message of more than {most}")));
-        }
-        let content = std::fs::read(path).map_err(|e| unreadable(&e.to_string()))?;
-        Ok(Some(Bytes::from(content)))
     }
 }
 

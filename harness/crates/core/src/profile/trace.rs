@@ -13,6 +13,7 @@ use super::{ProfileError, any_case};
 
 mod csv_rows;
 mod json_rows;
+mod key_names;
 mod number;
 mod recording;
 mod row;
@@ -134,6 +135,11 @@ impl TraceSource {
             key: has_keys.then(|| "key".to_owned()),
             payload: Some("payload".to_owned()),
         })
+    }
+
+    /// Whether the key's field is all that the trace lacks.
+    pub(super) fn lacks_key(&self) -> bool {
+        !recording::begins_well(self) && recording::begins_well(&Self { key: None, ..self.clone() })
     }
 
     /// Reads the trace.

@@ -51,6 +51,7 @@ impl WorkerPool {
         let workload = &trial.profile.workload;
         let phases = plan.phases.len();
         let keys = u32::try_from(plan.keys.len()).unwrap_or(u32::MAX);
+        let keyless = plan.keys.iter().position(|key| key.is_empty()).filter(|_| workload.has_keys());
         let shard = trial.shard;
         let here = workload.all_producers();
         let all_producers = here.saturating_mul(shard.of);
@@ -77,7 +78,8 @@ impl WorkerPool {
                     topic,
                     group,
                     index,
-                    ledger: ConsumerLedger::of_topic(topic, group, all_producers, keys, sends),
+                    ledger: ConsumerLedger::of_topic(topic, group, all_producers, keys, sends)
+                        .with_keyless(keyless),
                     recorder: ReceiveRecorder::new(phases, Windows::new(windows.clone())),
                     paused: pool.paused.subscribe(),
                     absent: at_first == Consumers::Absent,

@@ -1,6 +1,5 @@
 //! A trace in memory, at 24 bytes per record plus its content.
 
-use std::collections::HashMap;
 use std::fmt;
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Write as _};
@@ -10,6 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use jiff::Timestamp;
 
+use super::key_names::{KeyIndex, KeyNames};
 use super::row::{DetectedFormat, Fields, Row};
 use super::time::{DateOrder, TimeError, Times, order_of};
 use super::{Trace, TraceFormat, TraceRecord, TraceSource, csv_rows, json_rows};
@@ -32,7 +32,7 @@ const MAGIC: &[u8; 16] = b"queuebench trace";
 #[derive(Default)]
 pub(crate) struct Recording {
     /// The distinct keys, in order of first appearance.
-    pub(crate) keys: Vec<Bytes>,
+    pub(crate) keys: KeyNames,
     records: Vec<Record>,
     /// All bodies one after the other.
     content: Vec<u8>,
@@ -72,7 +72,7 @@ impl Recording {
         let mut read = |order| {
             let mut builder = RecordingBuilder {
                 recording: Self::default(),
-                index: HashMap::new(),
+                index: KeyIndex::default(),
                 times: Times::new(&source.time_format, order),
                 unclear: None,
                 size,
@@ -106,7 +106,7 @@ impl Recording {
         for length in [of_keys, self.records.len(), self.content.len()] {
             file.write_all(&(length as u64).to_le_bytes())?;
         }
-        for key in &self.keys {
+        for key in self.keys.iter() {
             let length = u32::try_from(key.len()).map_err(io::Error::other)?;
             file.write_all(&length.to_le_bytes())?;
             file.write_all(key)?;
@@ -133,18 +133,17 @@ impl Recording {
             [read_array(&mut file)?, read_array(&mut file)?, read_array(&mut file)?].map(u64::from_le_bytes);
         let [of_keys, of_records, of_content] = lengths;
         // Do not preallocate from the header's lengths: the file may be truncated.
-        let mut keys = Vec::new();
-        file.by_ref().take(of_keys).read_to_end(&mut keys)?;
-        let mut keys = Bytes::from(keys);
-        let mut recording = Self::default();
-        while let Some((length, _)) = keys.split_first_chunk::<4>() {
-            let length = u32::from_le_bytes(*length) as usize;
-            let _ = keys.split_to(4);
-            if length > keys.len() {
+        let (mut keys, mut key) = (KeyNames::<Vec<u8>>::default(), Vec::new());
+        let mut section = file.by_ref().take(of_keys.min(u32::MAX.into()));
+        while section.limit() > 0 {
+            let length = u32::from_le_bytes(read_array(&mut section)?);
+            key.clear();
+            if section.by_ref().take(length.into()).read_to_end(&mut key)? < length as usize {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
-            recording.keys.push(keys.split_to(length));
+            keys.push(&key);
         }
+        let mut recording = Self { keys: keys.freeze(), ..Self::default() };
         for _ in 0..of_records {
             recording.records.push(Record {
                 at_ns: i64::from_le_bytes(read_array(&mut file)?),
@@ -241,7 +240,7 @@ impl Recording {
             key: self.key(n),
             body: Bytes::copy_from_slice(self.body(n)),
         });
-        Trace { keys: self.keys.clone(), records: records.collect() }
+        Trace { keys: self.keys.to_vec(), records: records.collect() }
     }
 }
 
@@ -260,7 +259,9 @@ impl fmt::Debug for Recording {
 
 impl From<&Trace> for Recording {
     fn from(trace: &Trace) -> Self {
-        let mut recording = Self { keys: trace.keys.clone(), ..Self::default() };
+        let mut keys = KeyNames::<Vec<u8>>::default();
+        trace.keys.iter().for_each(|key| keys.push(key));
+        let mut recording = Self { keys: keys.freeze(), ..Self::default() };
         for TraceRecord { at_ns, key, body } in &trace.records {
             recording.push(i64::try_from(*at_ns).unwrap_or(i64::MAX), *key, body);
         }
@@ -289,11 +290,25 @@ fn rows(
         key: source.key.as_deref(),
         payload: source.payload.as_deref(),
     };
+    // A device or a pipe has no size to check, and may have no end.
+    if !fs::metadata(&source.path).map_err(|e| e.to_string())?.is_file() {
+        return Err("it is not a regular file".to_owned());
+    }
     let file = text::open(&source.path).map_err(|e: io::Error| e.to_string())?;
     match source.format {
         TraceFormat::Jsonl | TraceFormat::Json => json_rows::read(file, &fields, each),
         TraceFormat::Csv => csv_rows::read(file, &fields, each),
     }
+}
+
+/// Whether the first record has the fields that `source` names.
+pub(super) fn begins_well(source: &TraceSource) -> bool {
+    let mut has_row = false;
+    let _ = rows(source, false, &mut |_| {
+        has_row = true;
+        Err(String::new())
+    });
+    has_row
 }
 
 /// Whether the day or the month comes first, according to the first unambiguous date.
@@ -310,7 +325,7 @@ fn order(source: &TraceSource, needs_times: bool) -> Option<DateOrder> {
 /// Builds a recording row by row.
 struct RecordingBuilder<'a> {
     recording: Recording,
-    index: HashMap<String, u32>,
+    index: KeyIndex,
     times: Times<'a>,
     /// A date whose order of day and month is ambiguous.
     unclear: Option<String>,
@@ -334,16 +349,7 @@ impl RecordingBuilder<'_> {
                 }
             },
         };
-        let key = match self.index.get(&*row.key) {
-            Some(&known) => known,
-            None => {
-                let next =
-                    u32::try_from(self.recording.keys.len()).map_err(|_| "too many keys".to_owned())?;
-                self.recording.keys.push(Bytes::copy_from_slice(row.key.as_bytes()));
-                self.index.insert(row.key.to_string(), next);
-                next
-            }
-        };
+        let key = self.index.number_of(row.key.as_bytes());
         self.recording.push(at_ns, key, row.body.as_bytes());
         let count = self.recording.len();
         if count.is_multiple_of(CLOCK_CHECK_RECORDS) && Instant::now() >= self.next_progress {
@@ -355,7 +361,8 @@ impl RecordingBuilder<'_> {
     }
 
     fn finish(self, detected: &DetectedFormat) -> Result<Recording, String> {
-        let Self { mut recording, times, say, origin, .. } = self;
+        let Self { mut recording, index, times, say, origin, .. } = self;
+        recording.keys = index.finish();
         let records = &mut recording.records;
         records.sort_by_key(|record| record.at_ns);
         let (Some(first), Some(last)) = (records.first(), records.last()) else {

@@ -72,7 +72,7 @@ fn saved(name: &str, content: &[u8], needs_times: bool) -> Result<(Records, Stri
     let trace = Recording::read(&source, needs_times, &mut |_| ()).map_err(|error| error.to_string())?;
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
     let record = |n| {
-        let key = text(&trace.keys[trace.key(n) as usize]);
+        let key = text(trace.keys.get(trace.key(n) as usize));
         (trace.due_ns(n, 1.0) / 1_000_000, key, text(trace.body(n)))
     };
     Ok(((0..trace.len()).map(record).collect(), trace.summary()))
