@@ -1,20 +1,26 @@
 //! Replicas, broken links and broken disks, on NATS and our store. `just test-production` does the other servers.
 
+mod verdicts;
+
 use queuebench_testcontainers::{Disk, require};
 use serde_json::Value;
 
 use super::servers::nats_is_available;
 use super::{QUICK, assert_exit, busy_turn, queuebench, record, text, with_profile, words};
 
-/// One trial of 200 messages/s; `rest` is appended to the phase's table.
-fn run(faults: &str, seconds: u32, rest: &str) -> (Value, String) {
-    let dir = with_profile(&format!(
-        "name = 'faults'\ntrials = 1\ndrain_deadline = '90s'\nfault = [{faults}]\n[workload]\npayload = '128B'\n\
+/// A folder with a profile of one trial at 200 messages/s; `rest` is appended to the phase's table.
+fn profile(top: &str, faults: &str, seconds: u32, rest: &str) -> tempfile::TempDir {
+    with_profile(&format!(
+        "name = 'faults'\ntrials = 1\n{top}\nfault = [{faults}]\n[workload]\npayload = '128B'\n\
          [[phase]]\nname = 'steady'\nmodel = 'open'\nrate = '200/s'\nduration = '{seconds}s'\n{rest}"
-    ));
+    ))
+}
+
+fn run(faults: &str, seconds: u32, rest: &str) -> (Value, String) {
+    let dir = profile("drain_deadline = '90s'", faults, seconds, rest);
     let run = queuebench(dir.path(), &["run", "quick.toml", "--via", "native", "--require", "all"]);
     assert_exit(&run, 0);
-    (record(dir.path()), text(&run.stdout))
+    (record(dir.path()), words(&text(&run.stdout)).join(" "))
 }
 
 fn fuse_is_available() -> bool {
@@ -56,22 +62,27 @@ fn our_store_loses_nothing_when_all_members_lose_power() {
 }
 
 #[test]
-fn three_replicas_are_slowed_by_a_slow_link_and_survive_losing_their_leader() {
+fn a_slow_link_between_replicas_delays_every_message_that_is_sent_meanwhile() {
     if !nats_is_available() {
         return;
     }
-    let faults = "{ at = '1s', kind = 'slow-link', latency = '100ms', duration = '2s' }, \
-                  { at = '4s', kind = 'kill', target = 'leader', duration = '1s' }";
-    let (record, _) = run(faults, 8, "[subjects.nats]\nreplicas = 3\nack_wait_ms = 3000");
+    let fault = "{ at = '1s', kind = 'slow-link', latency = '100ms', duration = '6s' }";
+    let (record, _) = run(fault, 8, "[subjects.nats]\nreplicas = 3\nack_wait_ms = 3000");
+    // Three quarters of the messages meet the fault. A busy machine only adds to their times, whenever they end.
+    let response = &record["subjects"][0]["trials"][0]["phases"][0]["response_us"];
+    assert!(response["p50"].as_f64() >= Some(200e3), "there and back: {response}");
+}
+
+#[test]
+fn three_replicas_survive_losing_their_leader() {
+    if !nats_is_available() {
+        return;
+    }
+    let fault = "{ at = '1s', kind = 'kill', target = 'leader', duration = '1s' }";
+    let (record, _) = run(fault, 8, "[subjects.nats]\nreplicas = 3\nack_wait_ms = 3000");
     assert_eq!(record["subjects"][0]["durability"], "node-loss");
     let trial = &record["subjects"][0]["trials"][0];
-    let slowed = trial["series"]["windows"].as_array().unwrap().iter();
-    let slowed = slowed.filter(|window| window["start_s"].as_f64() < trial["faults"][1]["start_s"].as_f64());
-    assert!(
-        slowed.filter_map(|window| window["response_p50_us"].as_f64()).any(|us| us >= 200e3),
-        "there and back: {trial}"
-    );
-    assert!(trial["faults"][1]["target"].as_str().unwrap().ends_with("(leader)"));
+    assert!(trial["faults"][0]["target"].as_str().unwrap().ends_with("(leader)"));
     assert_eq!(trial["delivery"]["promise"]["ordered_per_key"], false);
     assert_eq!(trial["delivery"]["lost"], 0);
 }
