@@ -52,6 +52,26 @@ impl Ledger {
         Ok(())
     }
 
+    /// Like [`merge`](Self::merge), but the first consumer of each topic and group gets the receipts of all. The verdict
+    /// is the same, and memory does not grow with the number of consumers.
+    #[doc(hidden)]
+    pub fn absorb(&mut self, mut other: Self) -> Result<(), String> {
+        for mut consumer in std::mem::take(&mut other.consumers) {
+            let place = (consumer.topic(), consumer.group());
+            if let Some(first) = self.consumers.iter_mut().find(|it| (it.topic(), it.group()) == place) {
+                first.take_receipts(&mut consumer);
+            }
+            self.consumers.push(consumer);
+        }
+        self.merge(other)
+    }
+
+    /// Received messages that another process sent by the same plan.
+    #[doc(hidden)]
+    pub fn strays_of_same_plan(&self) -> u64 {
+        self.consumers.iter().map(|consumer| consumer.of_same_plan).sum()
+    }
+
     /// The promise that applies to a load with or without keys. A backend may distribute messages without a key as it
     /// likes, so it promises no order for them.
     pub fn promise_to(has_keys: bool, promise: queue::Promise) -> queue::Promise {
@@ -364,6 +384,16 @@ mod tests {
         left.merge(right).unwrap();
         assert_eq!(left.judge(PROMISE, 1).lost, 1);
         assert!(left.merge(ledger(&[], &[])).unwrap_err().contains("producer 0"));
+    }
+
+    #[test]
+    fn absorbing_keeps_the_verdict_and_one_set_of_receipts() {
+        let apart = ledger(&[0, 1, 2, 3, 4], &[&[1, 0, 0], &[1, 2], &[4, 2, 2]]);
+        let promise = queue::Promise { ordered_among_consumers: false, ..PROMISE };
+        let (verdict, mut whole) = (apart.judge(promise, 1), Ledger::default());
+        whole.absorb(apart).unwrap();
+        assert_eq!(whole.judge(promise, 1), verdict);
+        assert_eq!(whole.consumers.iter().filter_map(|it| it.seen_of(0)).count(), 1);
     }
 
     #[test]

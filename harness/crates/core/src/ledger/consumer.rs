@@ -17,6 +17,9 @@ pub struct ConsumerLedger {
     producers: Vec<FromProducer>,
     corrupted: u64,
     stray: u64,
+    /// The stray messages that another process sent by the same plan.
+    #[serde(default)]
+    pub(super) of_same_plan: u64,
     reordered: u64,
     /// The reordered messages that were redeliveries.
     #[serde(default)]
@@ -57,6 +60,7 @@ impl ConsumerLedger {
             producers,
             corrupted: 0,
             stray: 0,
+            of_same_plan: 0,
             reordered: 0,
             reordered_redelivered: 0,
             log: LogView::default(),
@@ -112,6 +116,22 @@ impl ConsumerLedger {
     /// Counts a message that is not of this trial.
     pub fn stray_one(&mut self) {
         self.stray += 1;
+    }
+
+    pub(crate) fn stray_of_same_plan(&mut self) {
+        self.stray += 1;
+        self.of_same_plan += 1;
+    }
+
+    /// Takes over what another consumer of the same topic and group received. That one keeps its other counts.
+    pub(super) fn take_receipts(&mut self, other: &mut Self) {
+        if self.producers.len() < other.producers.len() {
+            self.producers.resize_with(other.producers.len(), FromProducer::default);
+        }
+        for (ours, theirs) in self.producers.iter_mut().zip(std::mem::take(&mut other.producers)) {
+            ours.duplicates += theirs.duplicates + ours.seen.absorb(&theirs.seen);
+        }
+        self.log.absorb(&std::mem::take(&mut other.log));
     }
 
     /// Which group it consumed for.

@@ -52,15 +52,21 @@ impl LogView {
 
     /// At how many positions the readers of one topic found different messages.
     pub(super) fn diverged<'a>(readers: impl Iterator<Item = &'a Self>) -> u64 {
-        let mut joined = BTreeMap::<u32, Partition>::new();
-        for (number, partition) in readers.flat_map(|reader| &reader.partitions) {
-            let all = joined.entry(*number).or_default();
+        let mut joined = Self::default();
+        readers.for_each(|reader| joined.absorb(reader));
+        let found = joined.partitions.values().flat_map(|partition| &partition.found);
+        found.filter(|found| **found == DIVERGED).count() as u64
+    }
+
+    /// Joins the view of another reader of the topic.
+    pub(super) fn absorb(&mut self, other: &Self) {
+        self.jumps_back += other.jumps_back;
+        for (number, partition) in &other.partitions {
+            let all = self.partitions.entry(*number).or_default();
             for (offset, found) in partition.found.iter().enumerate().filter(|(_, found)| **found != UNREAD) {
                 all.note(offset, *found);
             }
         }
-        joined.values().flat_map(|partition| &partition.found).filter(|found| **found == DIVERGED).count()
-            as u64
     }
 }
 

@@ -149,8 +149,12 @@ impl Block {
     /// The set bits, ascending.
     fn iter(&self) -> impl Iterator<Item = u64> {
         (0..WORDS).flat_map(move |word| {
-            let bits = self.word(word);
-            (0..64_u64).filter(move |bit| bits >> bit & 1 == 1).map(move |bit| word as u64 * 64 + bit)
+            let mut bits = self.word(word);
+            (0..bits.count_ones()).map(move |_| {
+                let lowest = bits.trailing_zeros();
+                bits &= bits - 1;
+                word as u64 * 64 + u64::from(lowest)
+            })
         })
     }
 
