@@ -25,6 +25,7 @@ mod completions;
 mod faults;
 mod gates;
 mod pipeline;
+mod placement;
 mod plan;
 mod profiles;
 mod remote_servers;
@@ -86,6 +87,15 @@ enum Command {
     Completions(completions::Completions),
     #[command(hide = true)]
     Victim,
+    /// Run shards for the runner at the other end of standard input and output (used by `--on`)
+    #[command(hide = true)]
+    Agent {
+        #[arg(long)]
+        in_pod: bool,
+    },
+    /// Keep a pod alive for its agent (used by `--on kubernetes`)
+    #[command(hide = true)]
+    Pod { start_timeout: Span },
     /// Print a trial's specification, for a scheduler that starts `shard` processes
     Plan(plan::Plan),
     /// Run one shard of a trial in this process (for schedulers and for queuebench itself)
@@ -167,7 +177,7 @@ struct RunOptions {
     /// Inject this fault during the longest measured phase, instead of the profile's faults
     #[arg(long, value_enum, value_name = "NAME")]
     faults: Option<scenario::Scenario>,
-    /// Check everything and print the timeline of a trial; start nothing
+    /// Check everything and print the timeline of a trial, or the Job of `--on kubernetes`; start nothing
     #[arg(long)]
     dry_run: bool,
     /// How servers may be started
@@ -190,6 +200,8 @@ struct RunOptions {
     json: bool,
     #[command(flatten)]
     gates: gates::GateOptions,
+    #[command(flatten)]
+    placement: placement::PlacementOptions,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -258,6 +270,8 @@ impl Cli {
             Command::Profiles(profiles) => profiles.run(),
             Command::Completions(completions) => Ok(completions.run()),
             Command::Victim => shard::victim(),
+            Command::Agent { in_pod } => placement::agent(in_pod),
+            Command::Pod { start_timeout } => placement::pod(start_timeout),
             Command::Plan(plan) => plan.run(),
             Command::Shard(shard) => shard.run(),
             Command::Merge(merge) => merge.run(),
@@ -352,7 +366,7 @@ fn trials_word(trials: u32) -> String {
 }
 
 /// Quotes `text` as one shell word, for the command that repeats a run.
-fn quoted(text: &str) -> String {
+pub(crate) fn quoted(text: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./,:=@%+".contains(c);
     if !text.is_empty() && text.chars().all(is_plain) {
         return text.to_owned();

@@ -1,73 +1,183 @@
-//! Merges the results of a trial's shards into one.
+//! Merges the results of a trial's shards into one, with one shard's results in memory at a time.
 //!
 //! Ledgers are merged before they are judged, so a message that one shard sent and another received is not lost.
 //! Phases, histograms and series are merged like the shards of a run ([`queuebench_reports::merge`]).
 
-use std::path::PathBuf;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use indexmap::IndexMap;
 use queuebench_reports::histograms::Histograms;
-use queuebench_reports::record::{self, Provisioner, Run, Subject};
+use queuebench_reports::record::{self, Provisioner, Run, Subject, Warning};
 
-use crate::shard::{self, ShardResult};
+use crate::ledger::Ledger;
+use crate::plan::Shard;
+use crate::shard::{self, Origin, ShardResult};
+
+mod overlap;
+
+use overlap::Overlap;
 
 /// Reads the folders of all shards of a trial and joins them.
 ///
 /// # Errors
 /// Names the folder that cannot be read, the shard that is missing or duplicated, or what differs.
 pub fn merge(folders: &[PathBuf]) -> anyhow::Result<(ShardResult, Histograms)> {
-    let mut shards = Vec::new();
-    for folder in folders {
-        shards.push(shard::read(folder).with_context(|| format!("in {}", folder.display()))?);
-    }
-    shards.sort_by_key(|(result, _)| result.shard.index);
-    check_complete(&shards)?;
-    let runs =
-        shards.iter_mut().map(|(result, histograms)| (as_run(result), std::mem::take(histograms))).collect();
-    let (mut run, histograms) = queuebench_reports::merge::merge(runs)?;
-    let mut trial = run.subjects.pop().and_then(|mut s| s.trials.pop()).context("no shard was given")?;
-
-    let mut results = shards.into_iter().map(|(result, _)| result);
-    let mut whole = results.next().context("no shard was given")?;
-    for other in results {
-        whole.record.ledger.merge(other.record.ledger).map_err(anyhow::Error::msg)?;
-        whole.record.started_ns = whole.record.started_ns.min(other.record.started_ns);
-        whole.record.partial |= other.record.partial;
-    }
-    // An operated subject has no ledger, and its counts are summed already.
-    if let Some(promise) = whole.promise {
-        whole.record.ledger.judge_trial(&mut trial, promise, whole.groups);
-        // A shard's consumers also receive other shards' messages, so the shards' backlogs cannot be summed.
-        trial.series.count_backlog(u64::from(whole.groups));
-    }
-    whole.record.trial = trial;
-    whole.shard = crate::plan::Shard::WHOLE;
-    Ok((whole, histograms))
+    Merged::of(folders).map(|merged| (merged.result, merged.histograms))
 }
 
-fn check_complete(shards: &[(ShardResult, Histograms)]) -> anyhow::Result<()> {
-    let Some((first, _)) = shards.first() else { bail!("no shard was given") };
-    for (place, (result, _)) in (0_u16..).zip(shards) {
-        if result.shard.of != first.shard.of || result.trial_id != first.trial_id {
-            bail!(
-                "shard {} belongs to a different trial than shard {}",
-                result.shard.index,
-                first.shard.index
-            );
+/// The results of one or more shards.
+pub(crate) struct Merged {
+    pub(crate) result: ShardResult,
+    pub(crate) histograms: Histograms,
+    origin: Option<Origin>,
+    pub(crate) warnings: Vec<Warning>,
+}
+
+impl Merged {
+    pub(crate) fn of(folders: &[PathBuf]) -> anyhow::Result<Self> {
+        let (first, others) = folders.split_first().context("no shard was given")?;
+        let mut whole = Self::read(first)?;
+        let (mut ledger, mut overlap) = (Ledger::default(), Overlap::default());
+        let (started_at, Shard { index, of }) = (whole.own_start(), whole.result.shard);
+        let mut indices = BTreeSet::from([index]);
+        let mut take = |shard: &mut Self| {
+            let late = shard.own_start().zip(started_at).map(|(own, first)| own.duration_since(first));
+            overlap.place(&mut shard.result.record.trial, late.unwrap_or_default().as_secs_f64());
+            ledger.absorb(std::mem::take(&mut shard.result.record.ledger)).map_err(anyhow::Error::msg)
+        };
+        take(&mut whole)?;
+        for folder in others {
+            let mut shard = Self::read(folder)?;
+            let other = shard.result.shard.index;
+            if let Some(what) = whole.difference(&shard) {
+                bail!("shard {other} belongs to a different trial than shard {index}: {what} differs");
+            }
+            ensure!(indices.insert(other), "shard {other} of {of} was given twice");
+            take(&mut shard)
+                .and_then(|()| whole.add(shard))
+                .with_context(|| format!("in {}", folder.display()))?;
         }
-        if result.shard.index != place {
-            bail!("shard {place} of {} is missing or another one was given twice", first.shard.of);
+        if let Some(missing) = (0..of).find(|index| !indices.contains(index)) {
+            bail!("shard {missing} is missing: {} shards of {of} were given", indices.len());
+        }
+        for text in overlap.finish(&mut whole.result.record.trial) {
+            whole.warn("shards-apart", text);
+        }
+        let ShardResult { shard, record, promise, groups, .. } = &mut whole.result;
+        // An operated subject has no ledger, and its counts are summed already.
+        if let Some(promise) = *promise {
+            ledger.judge_trial(&mut record.trial, promise, *groups);
+            // A shard's consumers also receive other shards' messages, so the shards' backlogs cannot be summed.
+            record.trial.series.count_backlog(u64::from(*groups));
+        }
+        (*shard, record.ledger) = (Shard::WHOLE, ledger);
+        Ok(whole)
+    }
+
+    fn read(folder: &Path) -> anyhow::Result<Self> {
+        let read = || {
+            let (result, origin, histograms) = shard::read_with_origin(folder)?;
+            let Shard { index, of } = result.shard;
+            ensure!(index < of, "a trial of {of} shards has no shard {index}");
+            shard::check_ran_once(&result)?;
+            Ok(Self { result, histograms, origin, warnings: Vec::new() })
+        };
+        read().with_context(|| format!("in {}", folder.display()))
+    }
+
+    /// When the load began, if the shard chose that itself.
+    fn own_start(&self) -> Option<jiff::Timestamp> {
+        self.origin.as_ref().filter(|origin| !origin.coordinated).map(|origin| origin.started_at)
+    }
+
+    /// What shows that `other` followed another plan.
+    fn difference(&self, other: &Self) -> Option<&'static str> {
+        let (a, b) = (&self.result, &other.result);
+        let origins = self.origin.as_ref().zip(other.origin.as_ref());
+        let checks = [
+            ("the trial's id", a.trial_id == b.trial_id),
+            ("the number of shards", a.shard.of == b.shard.of),
+            ("the subject", a.subject == b.subject),
+            ("the round", a.record.trial.index == b.record.trial.index),
+            ("the number of groups", a.groups == b.groups),
+            ("the promise", a.promise == b.promise),
+            ("the backend", origins.is_none_or(|(a, b)| a.backend == b.backend)),
+            ("the seed", origins.is_none_or(|(a, b)| a.seed == b.seed)),
+            ("the profile or one of its files", origins.is_none_or(|(a, b)| a.load == b.load)),
+            ("the coordination", origins.is_none_or(|(a, b)| a.coordinated == b.coordinated)),
+        ];
+        checks.into_iter().find(|(_, is_same)| !is_same).map(|(what, _)| what)
+    }
+
+    /// Adds all of a shard but its ledger.
+    fn add(&mut self, shard: Self) -> anyhow::Result<()> {
+        let so_far = (as_run(&self.result), std::mem::take(&mut self.histograms));
+        let (mut run, histograms) =
+            queuebench_reports::merge::merge(vec![so_far, (as_run(&shard.result), shard.histograms)])?;
+        self.histograms = histograms;
+        let record = &mut self.result.record;
+        record.trial = run.subjects.pop().and_then(|mut it| it.trials.pop()).context("it has no trial")?;
+        record.started_ns = record.started_ns.min(shard.result.record.started_ns);
+        record.partial |= shard.result.record.partial;
+        if let Some(bound) =
+            run.warnings.into_iter().find(|it| it.code == queuebench_reports::merge::WINDOW_BOUND)
+        {
+            self.warn(&bound.code, bound.text);
+        }
+        let (Some(ours), Some(theirs)) = (&mut self.origin, shard.origin) else {
+            let text = "Shards of an earlier version record neither their plan nor their start. The rates are right \
+                        only if all shards ran at the same time.";
+            self.warn("shards-unchecked", text.to_owned());
+            return Ok(());
+        };
+        ours.started_at = ours.started_at.min(theirs.started_at);
+        // Not refused: the same server may have another address on each machine.
+        let mut keys = ours.settings.keys().chain(theirs.settings.keys());
+        if let Some(key) = keys.find(|key| ours.settings.get(*key) != theirs.settings.get(*key)).cloned() {
+            let text =
+                format!("The shards differ in the setting `{key}`. The report shows that of the first.");
+            self.warn("shard-settings-differ", text);
+        }
+        Ok(())
+    }
+
+    fn warn(&mut self, code: &str, text: String) {
+        let warning = Warning { code: code.to_owned(), subject: None, text };
+        if !self.warnings.contains(&warning) {
+            self.warnings.push(warning);
         }
     }
-    if shards.len() != usize::from(first.shard.of) {
-        bail!("{} shards of {} were given", shards.len(), first.shard.of);
+
+    /// The record of a run of this one trial, without its statistics.
+    pub(crate) fn to_run(&self) -> Run {
+        let mut run = as_run(&self.result);
+        run.compared = "queues".to_owned();
+        run.warnings.clone_from(&self.warnings);
+        run.started_at =
+            self.origin.as_ref().map_or_else(jiff::Timestamp::now, |it| it.started_at).to_string();
+        let (subject, quoted) = (&mut run.subjects[0], &self.result.server_settings);
+        let version = quoted.iter().find(|(key, _)| *key == "version" || key.ends_with("_version"));
+        subject.version = version.map(|(_, version)| version.clone()).unwrap_or_default();
+        if let Some(origin) = &self.origin {
+            (run.profile, run.seed, run.environment) =
+                (origin.profile.clone(), origin.seed, origin.environment.clone());
+            (subject.backend, subject.settings) = (origin.backend.clone(), origin.settings.clone());
+            if origin.embedded {
+                (subject.provisioner, subject.version) =
+                    (Provisioner::Embedded, env!("CARGO_PKG_VERSION").to_owned());
+            }
+        }
+        subject
+            .settings
+            .extend(quoted.iter().map(|(key, value)| (format!("server.{key}"), value.clone().into())));
+        run
     }
-    Ok(())
 }
 
 /// Wraps a single trial in a run.
-pub(crate) fn as_run(result: &ShardResult) -> Run {
+fn as_run(result: &ShardResult) -> Run {
     Run {
         partial: result.record.partial,
         subjects: vec![Subject {

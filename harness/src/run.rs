@@ -6,6 +6,7 @@
 //! leaves what it measured.
 
 use std::path::PathBuf;
+use std::rc::Rc;
 use std::time::Instant;
 
 use anyhow::Context as _;
@@ -35,13 +36,15 @@ mod nemesis;
 mod nodes;
 mod preparation;
 mod process;
+pub(crate) mod remote;
 mod renewal;
 mod rounds;
 mod sampler;
-mod secrets;
+pub(crate) mod secrets;
 mod servers;
 mod services;
 mod shard_coordinator;
+mod shard_handle;
 mod shards;
 mod timeline;
 mod trial_process;
@@ -50,9 +53,11 @@ mod warm_up;
 pub use capacity::CapacityTask;
 use environment::CpuTicks;
 pub use gates::Gates;
+use remote::Machines;
 use servers::Servers;
 use shards::Finished;
 pub use shards::ShardFailure;
+pub(crate) use shards::time_limit;
 pub use timeline::TimelineError;
 
 /// What is done with the subjects.
@@ -120,15 +125,30 @@ impl RunReport {
 /// When the folder cannot be written. A subject that cannot be started is skipped and listed; a trial that
 /// fails is listed; neither is an error here.
 pub async fn run(spec: RunSpec, ui: &Ui, stop: &CancellationToken) -> anyhow::Result<RunReport> {
+    run_on(spec, None, ui, stop).await
+}
+
+/// As [`run`], with the shards on `machines` if there are any.
+pub(crate) async fn run_on(
+    spec: RunSpec,
+    machines: Option<Rc<Machines>>,
+    ui: &Ui,
+    stop: &CancellationToken,
+) -> anyhow::Result<RunReport> {
     let (started_at, started_ns) = (jiff::Timestamp::now(), clock::now());
     let short_id = format!("{:06x}", (uuid_seed() ^ spec.seed) & 0xff_ffff);
     let id = RunFolder::id_of(started_at, &spec.profile.name, &short_id);
-    let (profile, environment) = (secrets::shown(&spec.profile)?, environment::gather(&spec.out).await);
+    let profile = secrets::shown(&spec.profile)?;
+    let environment = match &machines {
+        Some(machines) => machines.environment().await?,
+        None => environment::gather(&spec.out).await,
+    };
     spec.gates.check_fit(&profile, &environment)?;
     let folder = RunFolder::create(&spec.out, &id)?;
     ui.log_to(folder.log_file()?);
     let mut work = ActiveRun {
         servers: Servers::new(&spec, &short_id, folder.path(), ui, stop),
+        machines,
         ui: ui.clone(),
         stop: stop.clone(),
         record: Run {
@@ -189,6 +209,8 @@ pub(crate) fn empty_record(id: String) -> Run {
 struct ActiveRun {
     spec: RunSpec,
     servers: Servers,
+    /// With these, the run starts no server and reaches none.
+    machines: Option<Rc<Machines>>,
     ui: Ui,
     stop: CancellationToken,
     record: Run,
@@ -225,7 +247,9 @@ impl ActiveRun {
         if calibrates_first {
             self.calibrate().await;
         }
-        self.prepare(if is_one_at_a_time { &[] } else { &wanted }).await;
+        if self.machines.is_none() {
+            self.prepare(if is_one_at_a_time { &[] } else { &wanted }).await;
+        }
         let mut ticks = CpuTicks::now();
         if is_one_at_a_time {
             self.one_at_a_time(&wanted).await?;
@@ -239,7 +263,7 @@ impl ActiveRun {
                 self.calibrate().await;
             }
             // Restart the count: minutes of building servers would dilute the stolen share.
-            ticks = CpuTicks::now();
+            ticks = CpuTicks::now().filter(|_| self.machines.is_none());
             for (at, request) in requests.iter().enumerate() {
                 self.warm_up(at, request).await;
             }
@@ -258,7 +282,15 @@ impl ActiveRun {
     }
 
     async fn calibrate(&mut self) {
-        match calibrate::calibrate(self.folder.path(), self.spec.seed, &self.ui, &self.stop).await {
+        match calibrate::calibrate(
+            self.folder.path(),
+            self.spec.seed,
+            self.machines.as_deref(),
+            &self.ui,
+            &self.stop,
+        )
+        .await
+        {
             Ok(latest) => {
                 self.record.calibration = calibrate::least_disturbed(self.record.calibration, latest)
             }
@@ -270,32 +302,44 @@ impl ActiveRun {
     async fn start_subjects(&mut self, wanted: &[SubjectRequest]) -> anyhow::Result<Vec<SubjectRequest>> {
         let mut ready = Vec::new();
         for request in wanted.iter().cloned() {
-            if let Err(reason) = self.servers.start_for(&request).await {
-                self.ui.say(&format!("skipping {}: {reason}", request.name));
-                let is_required = |name: &str| self.spec.require.iter().any(|required| required == name);
-                let is_missed = is_required(&request.name) || self.servers.absent(&request).any(is_required);
-                let skipped = Skipped { subject: request.name, reason };
-                self.missing.extend(is_missed.then(|| skipped.clone()));
-                self.record.skipped.push(skipped);
-                continue;
-            }
+            let started = match &self.machines {
+                Some(machines) => machines.probe(&request, &self.spec).await?.map(Some),
+                None => self.servers.start_for(&request).await.map(|()| None),
+            };
+            let probed = match started {
+                Ok(probed) => probed,
+                Err(reason) => {
+                    self.ui.say(&format!("skipping {}: {reason}", request.name));
+                    let is_required = |name: &str| self.spec.require.iter().any(|required| required == name);
+                    let is_missed =
+                        is_required(&request.name) || self.servers.absent(&request).any(is_required);
+                    let skipped = Skipped { subject: request.name, reason };
+                    self.missing.extend(is_missed.then(|| skipped.clone()));
+                    self.record.skipped.push(skipped);
+                    continue;
+                }
+            };
             // Wrong settings are found before the first trial.
             let config =
                 configure_at(&request, &self.spec.profile, &self.servers.endpoints(&request), "probe")?;
-            self.record.subjects.push(Subject {
+            let mut subject = Subject {
                 name: request.name.clone(),
                 backend: request.backend.name().to_owned(),
                 version: self.servers.version(&request),
                 provisioner: self.servers.provisioner(&request),
                 // The requested class, until a trial reports the client's promise.
-                durability: match self.servers.provisioner(&request) {
-                    record::Provisioner::Embedded => record::Durability::Volatile,
-                    _ => crate::shard::recorded_durability(Deployment::of(&request).durability),
+                durability: match request.backend.is_embedded() {
+                    true => record::Durability::Volatile,
+                    false => crate::shard::recorded_durability(Deployment::of(&request).durability),
                 },
                 settings: visible_settings(&config),
                 trials: Vec::new(),
                 summary: indexmap::IndexMap::default(),
-            });
+            };
+            if let Some(probed) = probed {
+                probed.describe(&mut subject);
+            }
+            self.record.subjects.push(subject);
             self.warn_of_conditions(&request);
             ready.push(request);
         }
@@ -371,6 +415,7 @@ impl ActiveRun {
         for failure in self.failures.clone() {
             self.warn("trial-failed", None, failure);
         }
+        self.record.warnings.extend(self.record.subjects.iter().flat_map(remote::clock_warnings));
         queuebench_reports::statistics::summarize(&mut self.record);
         // If a required subject is missing, no load ran and there is nothing to judge.
         if self.missing.is_empty() {
@@ -399,7 +444,7 @@ impl ActiveRun {
 }
 
 /// A subject's configuration as the record shows it: without secrets and the names that differ from trial to trial.
-fn visible_settings(config: &serde_json::Value) -> record::Settings {
+pub(crate) fn visible_settings(config: &serde_json::Value) -> record::Settings {
     let mut config = config.clone();
     secrets::hide(&mut config);
     if let Some(store) = config.get("store").and_then(|v| v.as_object()) {

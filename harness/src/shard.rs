@@ -1,7 +1,7 @@
 //! One shard of one trial, as a process of its own.
 //!
 //! It reads a [`ShardSpec`], runs its part of the plan and writes events as JSON lines to standard output. It leaves
-//! `trial.json` (record and ledger), `histograms.hlog` and nothing else in its folder. It knows of no other shard, so
+//! `trial.json` (record and ledger) and `histograms.hlog` in its folder. It knows of no other shard, so
 //! an existing scheduler can start many, and [`merge`](crate::merge) joins their results. `queuebench plan` prints the
 //! specification for them.
 
@@ -13,20 +13,25 @@ use std::time::Duration;
 use anyhow::Context as _;
 use queuebench_queue as queue;
 use queuebench_reports::histograms::Histograms;
-use queuebench_reports::record::Durability;
+use queuebench_reports::record::{DeliveryVerdict, Durability};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
+use crate::clock;
+use crate::envelope::Envelope;
 use crate::event::{Event, Order};
 use crate::ledger::Ledger;
 use crate::plan::{Plan, Shard};
 use crate::profile::{MessageIds, Profile};
 use crate::subject::{QueueTrial, SubjectConfig, SubjectRequest, custom};
-use crate::trial::TrialSpec;
+use crate::trial::{ShardClocks, TrialSpec};
 
 #[cfg(feature = "servers")]
 mod operated;
+mod origin;
+
+pub(crate) use origin::{Origin, files_of};
 
 #[doc(inline)]
 pub use queuebench_harness::shard_result::ShardResult;
@@ -92,6 +97,28 @@ impl ShardSpec {
 pub const RECORD_FILE: &str = "trial.json";
 /// The file name of a shard's histograms.
 pub const HISTOGRAMS_FILE: &str = "histograms.hlog";
+/// With shards on several machines: the end-to-end latencies of the messages that this one sent and received.
+pub(crate) const OWN_LATENCIES_FILE: &str = "own.hlog";
+
+/// A line on a coordinated shard's standard input.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum Input {
+    Order(Order),
+    /// How far each shard's clock is ahead of the runner's.
+    Clocks {
+        offsets_ns: Vec<i64>,
+    },
+}
+
+/// How a shard is tied to the others.
+#[derive(Default)]
+pub(crate) struct Coordination {
+    pub(crate) orders: Option<mpsc::Receiver<Order>>,
+    pub(crate) clocks: Option<Arc<ShardClocks>>,
+    /// Whether a runner started it, which knows the plan and starts each shard once.
+    pub(crate) has_runner: bool,
+}
 
 /// Runs a shard in this process: events go to standard output, results to `out`. With `orders`, a shard coordinator
 /// decides when phases begin and when the trial ends. Without, the shard decides by its own counts.
@@ -105,13 +132,27 @@ pub fn run(
     orders: Option<mpsc::Receiver<Order>>,
     stop: &CancellationToken,
 ) -> anyhow::Result<()> {
+    run_with(spec, shard, out, Coordination { orders, ..Coordination::default() }, stop)
+}
+
+pub(crate) fn run_with(
+    spec: ShardSpec,
+    shard: Shard,
+    out: &Path,
+    Coordination { orders, clocks, has_runner }: Coordination,
+    stop: &CancellationToken,
+) -> anyhow::Result<()> {
+    let plan = Arc::new(Plan::new(&spec.profile, spec.seed, shard)?);
+    let origin = (!has_runner).then(|| Origin::of(&spec, orders.is_some())).transpose()?;
     let profile = Arc::new(spec.profile);
-    let plan = Arc::new(Plan::new(&profile, spec.seed, shard)?);
+    // A scheduler may start an index twice. With one id, each copy would take the other's messages for its own.
+    let own_id =
+        (!has_runner && orders.is_none()).then(|| Envelope::id_of_process(spec.trial_id, rand::random()));
     // Shards can share topics only under a coordinator. Without one, each has its own topics and uses its own counts.
     let share = if orders.is_some() { 0 } else { shard.index };
     let topics = profile.workload.topics;
     let first_topic = share.saturating_mul(topics);
-    let trial = TrialSpec {
+    let mut trial = TrialSpec {
         subject: spec.subject.clone(),
         index: spec.index,
         position: spec.position,
@@ -129,11 +170,13 @@ pub fn run(
         #[cfg(not(feature = "servers"))]
         anyhow::bail!(crate::own_servers::NOT_BUILT);
     }
+    trial.trial_id = own_id.unwrap_or(spec.trial_id);
     let runtime = QueueTrial::runtime()?;
     let workload = &trial.profile.workload;
     let (trial_id, groups) = (spec.trial_id, workload.groups);
     let has_keys = workload.has_keys();
-    let task = QueueTrial { plan, runtime: &runtime, orders, stop, spec: trial, emit };
+    let task =
+        QueueTrial { plan, runtime: &runtime, orders, clocks: clocks.clone(), stop, spec: trial, emit };
     let (outcome, promise, server_settings) = match custom::of_config(&spec.config) {
         Some(custom) => task.over_custom(custom, &spec.config[custom.name])??,
         None => {
@@ -145,7 +188,7 @@ pub fn run(
     let promise = Ledger::promise_to(has_keys, promise);
     let (record, histograms) = outcome.into_shard_record();
     let durability = recorded_durability(promise.durability);
-    let result = ShardResult {
+    let mut result = ShardResult {
         shard,
         trial_id,
         subject: spec.subject,
@@ -156,8 +199,36 @@ pub fn run(
         durability,
         server_settings,
     };
-    write(out, &result, &histograms)?;
+    if let Some(clocks) = clocks {
+        write_histograms(
+            out,
+            OWN_LATENCIES_FILE,
+            &clocks.own_latencies(&result.subject, &result.record.trial)?,
+        )?;
+    }
+    let ran_once = check_ran_once(&result);
+    if let Err(cause) = &ran_once {
+        let trial = &mut result.record.trial;
+        trial.withdraw_loss();
+        (trial.delivery.verdict, trial.delivery.violations) = (DeliveryVerdict::Kept, Vec::new());
+        trial.set_not_verified(cause.to_string());
+    }
+    let started_at =
+        jiff::Timestamp::now() - Duration::from_nanos(clock::now().saturating_sub(result.record.started_ns));
+    let origin = serde_json::to_value(origin.map(|origin| Origin { started_at, ..origin }))?;
+    write_files(out, &result.to_json_with_origin(&origin)?, &histograms)?;
     runtime.shutdown_timeout(Duration::from_secs(1));
+    ran_once
+}
+
+/// Two copies of a shard share its topics, so neither one's ledger says anything about the server.
+pub(crate) fn check_ran_once(result: &ShardResult) -> anyhow::Result<()> {
+    let (index, strays) = (result.shard.index, result.record.ledger.strays_of_same_plan());
+    anyhow::ensure!(
+        strays == 0,
+        "shard {index} ran twice: it received {strays} messages of its other copy; make a new plan and start each \
+         index once"
+    );
     Ok(())
 }
 
@@ -183,11 +254,18 @@ fn emit(event: &Event) {
 /// # Errors
 /// Names the file that cannot be written.
 pub fn write(out: &Path, result: &ShardResult, histograms: &Histograms) -> anyhow::Result<()> {
-    std::fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
-    let log = histograms.to_hlog(jiff::Timestamp::now())?;
-    replace(&out.join(HISTOGRAMS_FILE), log.as_bytes())?;
+    write_files(out, &result.to_json()?, histograms)
+}
+
+fn write_files(out: &Path, record: &[u8], histograms: &Histograms) -> anyhow::Result<()> {
+    write_histograms(out, HISTOGRAMS_FILE, histograms)?;
     // Written last: if this file exists, the others do.
-    replace(&out.join(RECORD_FILE), &result.to_json()?)
+    replace(&out.join(RECORD_FILE), record)
+}
+
+fn write_histograms(out: &Path, name: &str, histograms: &Histograms) -> anyhow::Result<()> {
+    std::fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
+    replace(&out.join(name), histograms.to_hlog(jiff::Timestamp::now())?.as_bytes())
 }
 
 fn replace(path: &Path, content: &[u8]) -> anyhow::Result<()> {
@@ -202,12 +280,19 @@ fn replace(path: &Path, content: &[u8]) -> anyhow::Result<()> {
 /// # Errors
 /// Names the file that is missing or malformed.
 pub fn read(folder: &Path) -> anyhow::Result<(ShardResult, Histograms)> {
+    read_with_origin(folder).map(|(result, _, histograms)| (result, histograms))
+}
+
+pub(crate) fn read_with_origin(folder: &Path) -> anyhow::Result<(ShardResult, Option<Origin>, Histograms)> {
     let path = folder.join(RECORD_FILE);
     let text = std::fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    let result = serde_json::from_slice(&text).with_context(|| format!("{} is malformed", path.display()))?;
-    let path = folder.join(HISTOGRAMS_FILE);
-    let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    let histograms =
-        Histograms::from_hlog(&text).with_context(|| format!("{} is malformed", path.display()))?;
-    Ok((result, histograms))
+    let malformed = || format!("{} is malformed", path.display());
+    let (result, origin) = ShardResult::from_json(&text).with_context(malformed)?;
+    let origin = serde_json::from_value(origin).with_context(malformed)?;
+    Ok((result, origin, read_histograms(&folder.join(HISTOGRAMS_FILE))?))
+}
+
+pub(crate) fn read_histograms(path: &Path) -> anyhow::Result<Histograms> {
+    let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+    Histograms::from_hlog(&text).with_context(|| format!("{} is malformed", path.display()))
 }

@@ -9,12 +9,12 @@ use queuebench_testcontainers::{External, Server, Via};
 
 use super::checks::{check_gates, check_pipelines, check_settings, subjects_of};
 use super::{
-    RunOptions, Usage, ViaArg, faults, load_profile, print, quoted, remote_servers, runtime, say,
+    RunOptions, Usage, ViaArg, faults, load_profile, placement, print, quoted, remote_servers, runtime, say,
     stop_on_signal,
 };
 use crate::exit::Exit;
 use crate::profile::Profile;
-use crate::run::{self, Gates, RunReport, RunSpec, Task};
+use crate::run::{Gates, RunReport, RunSpec, Task};
 use crate::subject::{Backend, Deployment, SubjectRequest};
 use crate::ui::Ui;
 
@@ -120,6 +120,7 @@ pub(super) fn run_task(
         profile.check()?;
         command.extend(scenario.to_possible_value().map(|value| format!(" --faults {}", value.get_name())));
     }
+    let placement = placement::read(&options, &subjects, &mut profile, &task)?;
     faults::check(&profile, &subjects, options.via)?;
     check_users(&profile, &subjects)?;
     check_servers(&options, &subjects)?;
@@ -128,7 +129,11 @@ pub(super) fn run_task(
     check_settings(&profile, &subjects, longest, &|server| external_server(&options, server).is_some())?;
     let require = required(&options.require, &subjects)?;
     if options.dry_run {
-        print(&faults::timeline(&profile, &subjects));
+        let timeline = faults::timeline(&profile, &subjects);
+        if placement.is_some() {
+            say(&timeline);
+        }
+        print(&placement.as_ref().map_or(timeline, placement::preview));
         return Ok(Exit::Done);
     }
     crate::own_servers::require(subjects.iter().map(|subject| subject.backend))?;
@@ -175,6 +180,7 @@ pub(super) fn run_task(
     if let Some(shards) = options.shards {
         command.push_str(&format!(" --shards {shards}"));
     }
+    command.push_str(&options.placement.words());
     command.push_str(&options.gates.words());
     let spec = RunSpec {
         task,
@@ -195,7 +201,7 @@ pub(super) fn run_task(
         if !remote_servers::announce(&of_environment, &spec.profile, &stop).await {
             return Ok(None);
         }
-        Box::pin(run::run(spec, &ui, &stop)).await.map(Some)
+        placement::run(spec, placement, &ui, &stop).await
     })?;
     let Some(report) = report else { return Ok(Exit::Interrupted) };
     show(&report, options.json)?;

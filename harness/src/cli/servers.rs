@@ -27,6 +27,12 @@ pub(super) struct ServerOptions {
 }
 
 impl ServerOptions {
+    /// The address that `--at` gives for this kind of server, as it was written.
+    pub(super) fn address_of(&self, server: Server) -> Option<String> {
+        let mut given = self.at.iter().filter_map(|text| text.split_once('='));
+        given.rfind(|(name, _)| name.parse().ok() == Some(server)).map(|(_, address)| address.to_owned())
+    }
+
     /// Parses `--at` and `--replicas` into `servers` and the subjects. Clap does not parse the addresses, because its
     /// errors would print a password.
     pub(super) fn apply(&mut self, subjects: &mut [SubjectRequest]) -> Result<(), Usage> {

@@ -1,16 +1,20 @@
 //! `queuebench shard` and `queuebench merge`.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use anyhow::Context as _;
 use clap::Args;
 use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
 
 use super::{Usage, print, quoted, runtime, stop_on_signal};
 use crate::event::Order;
 use crate::exit::Exit;
+use crate::merge::Merged;
 use crate::plan;
-use crate::shard::{self, ShardSpec};
+use crate::shard::{self, Coordination, Input, ShardSpec};
+use crate::trial::ShardClocks;
 
 /// One shard of one trial.
 #[derive(Debug, Args)]
@@ -32,6 +36,9 @@ pub(super) struct Shard {
     /// Wait for orders on standard input, one JSON object a line, before each phase and at the end
     #[arg(long, hide = true)]
     conducted: bool,
+    /// The other shards have other clocks, whose offsets come with the orders
+    #[arg(long, hide = true, requires = "conducted")]
+    own_clock: bool,
 }
 
 impl Shard {
@@ -56,8 +63,11 @@ impl Shard {
         // Signals need a runtime that lives as long as the trial.
         let runtime = runtime()?;
         let stop = runtime.block_on(async { stop_on_signal() });
-        let orders = self.conducted.then(orders);
-        shard::run(spec, plan::Shard { index: self.index, of: self.of }, &self.out, orders, &stop)?;
+        let shard = plan::Shard { index: self.index, of: self.of };
+        let clocks = self.own_clock.then(|| Arc::new(ShardClocks::new(shard)));
+        let orders = self.conducted.then(|| orders(clocks.clone(), stop.clone()));
+        let coordination = Coordination { orders, clocks, has_runner: self.with_parent };
+        shard::run_with(spec, shard, &self.out, coordination, &stop)?;
         Ok(if stop.is_cancelled() && !self.with_parent { Exit::Interrupted } else { Exit::Done })
     }
 }
@@ -67,17 +77,25 @@ pub(super) fn victim() -> anyhow::Result<Exit> {
     runtime()?.block_on(crate::victim::Victim::serve()).map(|()| Exit::Done)
 }
 
-/// Reads orders from standard input on a thread. The channel closes and the thread ends at end of input; otherwise the
-/// thread lives until the process exits.
-fn orders() -> mpsc::Receiver<Order> {
+/// Reads orders from standard input on a thread, up to the order to end. If the input ends before that, the runner is
+/// gone, and the load stops.
+fn orders(clocks: Option<Arc<ShardClocks>>, stop: CancellationToken) -> mpsc::Receiver<Order> {
     let (sender, orders) = mpsc::channel(16);
     std::thread::spawn(move || {
         for line in std::io::stdin().lines().map_while(Result::ok) {
-            let Ok(order) = serde_json::from_str(&line) else { continue };
-            if sender.blocking_send(order).is_err() {
-                return;
+            match (serde_json::from_str(&line), &clocks) {
+                (Ok(Input::Order(order)), _) => {
+                    let is_heard = sender.blocking_send(order).is_ok();
+                    if !is_heard || matches!(order, Order::End { .. }) {
+                        return;
+                    }
+                }
+                (Ok(Input::Clocks { offsets_ns }), Some(clocks)) => clocks.set(&offsets_ns),
+                _ => {}
             }
         }
+        super::say("stopping: the orders ended before the trial did");
+        stop.cancel();
     });
     orders
 }
@@ -95,9 +113,14 @@ pub(super) struct Merge {
 
 impl Merge {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
-        let (result, histograms) = crate::merge::merge(&self.folders)?;
-        shard::write(&self.out, &result, &histograms)?;
-        self.write_run(&result)?;
+        let merged = Merged::of(&self.folders)?;
+        let result = &merged.result;
+        shard::write(&self.out, result, &merged.histograms)?;
+        self.write_run(&merged)?;
+        for warning in merged.warnings.iter().filter(|it| it.code != queuebench_reports::merge::WINDOW_BOUND)
+        {
+            super::warn(&warning.text);
+        }
         let delivery = &result.record.trial.delivery;
         print(&format!(
             "{} acknowledged, {} received, {} lost, {} duplicated, {} unknown",
@@ -111,19 +134,13 @@ impl Merge {
     }
 
     /// Also writes the result as a run of one trial, so that `queuebench report` can render it.
-    fn write_run(&self, result: &shard::ShardResult) -> anyhow::Result<()> {
-        let mut run = crate::merge::as_run(result);
-        run.started_at = jiff::Timestamp::now().to_string();
+    fn write_run(&self, merged: &Merged) -> anyhow::Result<()> {
+        let mut run = merged.to_run();
         run.command = "cargo queuebench merge".to_owned();
         for folder in &self.folders {
             run.command.push_str(&format!(" {}", quoted(&folder.display().to_string())));
         }
         run.command.push_str(&format!(" --out {}", quoted(&self.out.display().to_string())));
-        for subject in &mut run.subjects {
-            let quoted = result.server_settings.iter();
-            subject.settings =
-                quoted.map(|(key, value)| (format!("server.{key}"), value.clone().into())).collect();
-        }
         queuebench_reports::statistics::summarize(&mut run);
         let path = self.out.join(queuebench_reports::folder::RECORD_FILE);
         std::fs::write(&path, serde_json::to_vec_pretty(&run)?)

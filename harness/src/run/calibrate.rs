@@ -5,6 +5,7 @@ use std::path::Path;
 use queuebench_reports::record::Calibration;
 use tokio_util::sync::CancellationToken;
 
+use super::remote::Machines;
 use super::shards::{TrialContext, run_shards};
 use super::timeline::Timeline;
 use crate::profile::{MessageIds, Profile};
@@ -50,6 +51,7 @@ pub(super) fn least_disturbed(one: Option<Calibration>, other: Option<Calibratio
 pub(super) async fn calibrate(
     folder: &Path,
     seed: u64,
+    machines: Option<&Machines>,
     ui: &Ui,
     stop: &CancellationToken,
 ) -> anyhow::Result<Option<Calibration>> {
@@ -66,10 +68,15 @@ pub(super) async fn calibrate(
         embedded: true,
     };
     let scratch = folder.join("shards").join("calibration");
+    let remote = match machines {
+        Some(machines) => Some(machines.prepare(&spec, 1, None).await?),
+        None => None,
+    };
     let trial_context = TrialContext {
         bar: &ui.hidden(),
         pids: &Vec::<i32>::new,
         tasks: None,
+        remote: remote.as_ref(),
         timeline: &Timeline::default(),
         stop,
     };

@@ -14,6 +14,15 @@ const ENGINE_LIMIT: Duration = Duration::from_secs(5);
 
 /// Collects what can be read about this machine without privileges, and leaves the rest empty.
 pub async fn gather(out: &Path) -> Environment {
+    Environment {
+        container_engine: container_engine().await,
+        data_filesystem: filesystem(out),
+        ..of_machine()
+    }
+}
+
+/// The same for a machine that only generates load.
+pub(crate) fn of_machine() -> Environment {
     let cpu = procfs::CpuInfo::current().ok();
     let memory = procfs::Meminfo::current().ok();
     Environment {
@@ -24,9 +33,9 @@ pub async fn gather(out: &Path) -> Environment {
         kernel: fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default().trim().to_owned(),
         rustc: env!("QUEUEBENCH_RUSTC").to_owned(),
         git_commit: option_env!("QUEUEBENCH_COMMIT").map(str::to_owned),
-        container_engine: container_engine().await,
+        container_engine: None,
         virtualization: virtualization(cpu.as_ref()),
-        data_filesystem: filesystem(out),
+        data_filesystem: None,
         cpu_governor: fs::read_to_string("/sys/devices/system/cpu/cpu0/cpufreq/scaling_governor")
             .ok()
             .map(|g| g.trim().to_owned()),

@@ -10,15 +10,22 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use super::shards::ShardFailure;
-use crate::event::{Event, Order};
+use crate::event::Event;
 use crate::plan::Shard;
-use crate::shard::ShardSpec;
+use crate::shard::{Input, ShardSpec};
 
 /// A shard's index and one of its events; `None` when its output has ended.
 pub(super) type ShardEvent = (usize, Option<Event>);
 
 /// How much of the end of a failed process's standard error is kept.
 const STDERR_TAIL_BYTES: usize = 4_096;
+
+/// Whether a shard reads the same clock as the others of its trial.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Clock {
+    Shared,
+    Own,
+}
 
 /// A running shard.
 pub(super) struct ShardProcess {
@@ -27,6 +34,7 @@ pub(super) struct ShardProcess {
     out: PathBuf,
     listener: JoinHandle<()>,
     stderr_tail: JoinHandle<String>,
+    is_terminated: bool,
 }
 
 impl ShardProcess {
@@ -36,6 +44,7 @@ impl ShardProcess {
     pub(super) fn start(
         spec: &ShardSpec,
         shard: Shard,
+        clock: Clock,
         out: &Path,
         events: mpsc::Sender<ShardEvent>,
     ) -> anyhow::Result<Self> {
@@ -53,7 +62,10 @@ impl ShardProcess {
             .arg(&out)
             .arg("--with-parent");
         if shard.of > 1 {
-            command.arg("--conducted").stdin(Stdio::piped());
+            command
+                .arg("--conducted")
+                .args((clock == Clock::Own).then_some("--own-clock"))
+                .stdin(Stdio::piped());
         } else {
             command.stdin(Stdio::null());
         }
@@ -72,6 +84,7 @@ impl ShardProcess {
             out,
             listener: tokio::spawn(listen(stdout, usize::from(shard.index), events)),
             stderr_tail: tokio::spawn(stderr_tail(stderr)),
+            is_terminated: false,
         })
     }
 
@@ -80,9 +93,9 @@ impl ShardProcess {
         &self.out
     }
 
-    /// Sends an order; does nothing if the shard has ended.
-    pub(super) async fn order(&mut self, order: &Order) {
-        let (Some(pipe), Ok(mut line)) = (&mut self.orders, serde_json::to_string(order)) else { return };
+    /// Sends a line; does nothing if the shard has ended.
+    pub(super) async fn send(&mut self, input: &Input) {
+        let (Some(pipe), Ok(mut line)) = (&mut self.orders, serde_json::to_string(input)) else { return };
         line.push('\n');
         if let Err(error) = pipe.write_all(line.as_bytes()).await {
             tracing::debug!(%error, "a shard accepts no more commands");
@@ -95,27 +108,26 @@ impl ShardProcess {
     }
 
     /// Sends SIGTERM. The shard drains briefly and writes what it measured.
-    pub(super) fn terminate(&self) {
+    pub(super) fn terminate(&mut self) {
+        // A second signal would end it before it has removed its topics.
+        if std::mem::replace(&mut self.is_terminated, true) {
+            return;
+        }
         if let Some(pid) = self.pid().and_then(rustix::process::Pid::from_raw) {
             // The process may have ended already, which is fine.
             let _ = rustix::process::kill_process(pid, rustix::process::Signal::TERM);
         }
     }
 
-    /// Kills the process.
-    pub(super) async fn kill(&mut self) -> anyhow::Result<()> {
-        self.child.kill().await.context("cannot kill the shard's process")
-    }
-
-    /// Waits for the process to exit. Call it after its output has ended.
+    /// Waits for the process to exit. Call it once, after its output has ended.
     ///
     /// # Errors
     /// The end of its standard error, if it failed.
-    pub(super) async fn wait(mut self) -> anyhow::Result<()> {
+    pub(super) async fn wait(&mut self) -> anyhow::Result<()> {
         let status = self.child.wait().await.context("cannot wait for the shard's process")?;
-        let stderr_tail = self.stderr_tail.await.unwrap_or_default();
+        let stderr_tail = (&mut self.stderr_tail).await.unwrap_or_default();
         // The listener ends when the pipe closes.
-        let _ = self.listener.await;
+        let _ = (&mut self.listener).await;
         if status.success() {
             return Ok(());
         }
@@ -141,7 +153,7 @@ async fn listen(stdout: ChildStdout, index: usize, events: mpsc::Sender<ShardEve
     let _ = events.send((index, None)).await;
 }
 
-async fn stderr_tail(mut stderr: ChildStderr) -> String {
+pub(super) async fn stderr_tail(mut stderr: ChildStderr) -> String {
     let mut text = Vec::new();
     let mut chunk = [0; 1024];
     while let Ok(n @ 1..) = stderr.read(&mut chunk).await {

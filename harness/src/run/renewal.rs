@@ -17,7 +17,7 @@ impl ActiveRun {
         pass: &TrialParams<'_>,
         bar: &TrialBar,
     ) -> anyhow::Result<Finished> {
-        if self.servers.absent(request).next().is_some() {
+        if self.machines.is_none() && self.servers.absent(request).next().is_some() {
             bar.remark("starting fresh servers, since an earlier trial may have damaged the old ones");
             self.servers.forget_failures();
             self.servers.start_for(request).await.map_err(anyhow::Error::msg)?;

@@ -47,6 +47,7 @@ struct Sample {
 }
 
 /// The samples of one trial.
+#[derive(Default)]
 pub(super) struct TrialUsage {
     samples: Vec<Sample>,
     /// Whether any of the subject's processes could be read.
@@ -151,6 +152,14 @@ impl TrialUsage {
         (self.subject_observed && elapsed_s >= 1.0).then(|| used_s / elapsed_s)
     }
 
+    /// The cores that the harness used in each whole window from `started` on.
+    pub(super) fn harness_cores(&self, started: Nanos, window_ns: Nanos) -> Vec<f64> {
+        let used_by = |window: u64| self.at(started + window * window_ns, |sample| sample.harness_cpu_s);
+        (0..)
+            .map_while(|window| Some((used_by(window + 1)? - used_by(window)?) / clock::seconds(window_ns)))
+            .collect()
+    }
+
     /// Writes the sampled usage into the record of a trial whose load began at `started`.
     pub(super) fn fill(&self, trial: &mut Trial, started: Nanos) {
         if self.subject_observed {
@@ -168,7 +177,7 @@ impl TrialUsage {
                 let used = self.at(from + length_ns, of)? - self.at(from, of)?;
                 Some(used.max(0.0) / trial.series.window_s)
             };
-            window.harness_cpu_cores = cores(|sample| sample.harness_cpu_s);
+            window.harness_cpu_cores = cores(|sample| sample.harness_cpu_s).or(window.harness_cpu_cores);
             if !self.subject_observed {
                 continue;
             }

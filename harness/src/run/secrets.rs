@@ -13,7 +13,7 @@ const SECRET_WORDS: &[&str] =
     &["password", "passphrase", "passwd", "secret", "token", "seed", ".pem", "jaas", "oauthbearer"];
 
 /// The profile as it is recorded, with its secrets hidden.
-pub(super) fn shown(profile: &Profile) -> serde_json::Result<Value> {
+pub(crate) fn shown(profile: &Profile) -> serde_json::Result<Value> {
     let mut value = serde_json::to_value(profile)?;
     // Only `subjects` holds server settings.
     if let Some(subjects) = value.get_mut("subjects") {

@@ -59,7 +59,7 @@ impl Started {
 const STORE_NODES: usize = 3;
 
 /// How long a server at a given address may take to answer.
-const EXTERNAL_LIMIT: Duration = Duration::from_secs(10);
+pub(super) const EXTERNAL_LIMIT: Duration = Duration::from_secs(10);
 /// How long a server may take to stop at the end.
 const STOP_DEADLINE: Duration = Duration::from_secs(15);
 

@@ -1,22 +1,27 @@
 //! Runs all shards of one trial: starts, coordinates and samples them, and merges their results.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use queuebench_reports::histograms::Histograms;
 use queuebench_reports::record;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use super::process::{ShardEvent, ShardProcess};
+use super::process::{Clock, ShardEvent, ShardProcess};
+use super::remote::RemoteTrial;
 use super::sampler::{Sampler, TrialUsage};
 use super::shard_coordinator::ShardCoordinator;
+use super::shard_handle::ShardHandle;
 use super::timeline::Timeline;
 use crate::clock;
 use crate::event::{Event, Order};
 use crate::plan::Shard;
+use crate::profile::Profile;
 use crate::shard::{self, ShardResult, ShardSpec};
 use crate::ui::TrialBar;
 
@@ -39,6 +44,8 @@ pub(super) struct TrialContext<'a> {
     pub(super) tasks: Option<Arc<AtomicU64>>,
     pub(super) timeline: &'a Timeline<'a>,
     pub(super) stop: &'a CancellationToken,
+    /// Present if the shards run on other machines.
+    pub(super) remote: Option<&'a RemoteTrial>,
 }
 
 /// Why a trial's processes produced no result.
@@ -55,11 +62,16 @@ pub enum ShardFailure {
 /// Time allowed beyond the planned duration, for connecting, overrun, catching up, draining and closing.
 const SLACK: Duration = Duration::from_secs(120);
 /// How long the shards may take to end after a stop signal.
-const STOP_LIMIT: Duration = Duration::from_secs(45);
+pub(super) const STOP_LIMIT: Duration = Duration::from_secs(45);
 /// How often the coordinator checks whether an order is due.
 const ORDER_INTERVAL: Duration = Duration::from_millis(20);
 /// The capacity of the event channel; when it is full, the shards' listeners wait.
 const EVENTS_MAX: usize = 256;
+
+/// How long a trial may take before it is killed.
+pub(crate) fn time_limit(profile: &Profile) -> Duration {
+    profile.planned_duration() * 2 + profile.drain_deadline.0 * 2 + SLACK
+}
 
 /// Runs the trial in `of` shards, whose folders are below `out`.
 pub(super) async fn run_shards(
@@ -68,16 +80,28 @@ pub(super) async fn run_shards(
     out: &Path,
     trial_context: &TrialContext<'_>,
 ) -> anyhow::Result<Finished> {
-    let &TrialContext { bar, pids, ref tasks, timeline, stop } = trial_context;
+    let &TrialContext { bar, pids, ref tasks, timeline, stop, remote } = trial_context;
     let (event_sender, mut events) = mpsc::channel::<ShardEvent>(EVENTS_MAX);
-    let shard = |index| ShardProcess::start(spec, Shard { index, of }, out, event_sender.clone());
+    let shard = |index| {
+        let (shard, events) = (Shard { index, of }, event_sender.clone());
+        match remote {
+            Some(remote) => Ok(ShardHandle::Remote(remote.start(shard, out, events))),
+            None => ShardProcess::start(spec, shard, Clock::Shared, out, events).map(ShardHandle::Local),
+        }
+    };
+    // Events must flow while the clocks are measured, so an order waits here meanwhile.
+    let mut due_orders = FuturesUnordered::new();
+    let synchronise = async |order| match remote {
+        Some(remote) => remote.synchronise(order).await,
+        None => Ok(order),
+    };
     // The first one creates what the trial needs on the servers; the others find it there.
     let mut shards = vec![shard(0)?];
     let mut running = 1_usize;
     let mut coordinator = (of > 1).then(|| ShardCoordinator::new(&spec.profile, of, Instant::now()));
 
     let mut sampler = Sampler::new(pids(), tasks.clone());
-    sampler.watch_harness(shards[0].pid());
+    sampler.watch_harness(shards[0].local_pid());
     let mut warnings = Vec::new();
     let (origin, started) = oneshot::channel();
     let mut origin = Some(origin);
@@ -90,16 +114,23 @@ pub(super) async fn run_shards(
     };
     tokio::pin!(play);
     let mut played = timeline.is_empty();
-    let time_limit = spec.profile.planned_duration() * 2 + spec.profile.drain_deadline.0 * 2 + SLACK;
+    let time_limit = time_limit(&spec.profile);
     let deadline = tokio::time::sleep(time_limit);
     tokio::pin!(deadline);
     let mut stopping = false;
-    let mut late = false;
+    // The first failure is the cause of all later ones.
+    let mut failure = None;
+    let mut started_ns = 0;
     // The first shard removes what it created, so it ends when the others have.
     let mut last_order = None;
     let mut sample = tokio::time::interval(Sampler::INTERVAL);
     let mut order_tick = tokio::time::interval(ORDER_INTERVAL);
     while running > 0 {
+        if !stopping && (failure.is_some() || stop.is_cancelled()) {
+            stopping = true;
+            shards.iter_mut().for_each(ShardHandle::terminate);
+            deadline.as_mut().reset(tokio::time::Instant::now() + STOP_LIMIT);
+        }
         tokio::select! {
             Some((index, event)) = events.recv() => {
                 let Some(event) = event else {
@@ -107,21 +138,21 @@ pub(super) async fn run_shards(
                     if running == 1
                         && let Some(order) = last_order.take()
                     {
-                        shards[0].order(&order).await;
+                        shards[0].order(order).await;
                     }
-                    if coordinator.as_ref().is_some_and(|coordinator| !coordinator.has_ended()) && !stopping {
-                        // The others would wait for it for ever.
-                        stopping = true;
-                        shards.iter().for_each(ShardProcess::terminate);
-                    }
+                    let is_early = !stopping && coordinator.as_ref().is_some_and(|it| !it.has_ended());
+                    failure = failure.or(shards[index].wait().await.err()).or_else(|| {
+                        let text = format!("shard {index} on {} was stopped early", shards[index].machine());
+                        is_early.then(|| ShardFailure::Failed(text).into())
+                    });
                     continue;
                 };
                 if let Some(coordinator) = &mut coordinator {
                     coordinator.observe(index, &event, Instant::now());
-                    if shards.len() == 1 && matches!(event, Event::Waiting { .. }) {
+                    if shards.len() == 1 && !stopping && matches!(event, Event::Waiting { .. }) {
                         for index in 1..of {
                             let more = shard(index)?;
-                            sampler.watch_harness(more.pid());
+                            sampler.watch_harness(more.local_pid());
                             shards.push(more);
                             running += 1;
                         }
@@ -136,6 +167,7 @@ pub(super) async fn run_shards(
                         if let Some(origin) = origin.take() {
                             sampler.follow(pids());
                             sampler.begin();
+                            started_ns = at_ns;
                             let _ = origin.send(at_ns);
                             bar.event(&event);
                         }
@@ -153,17 +185,18 @@ pub(super) async fn run_shards(
                     _ => {}
                 }
             },
-            _ = order_tick.tick(), if coordinator.is_some() => {
+            _ = order_tick.tick(), if coordinator.is_some() && !stopping => {
                 let order = coordinator.as_mut().and_then(|c| c.decide(Instant::now(), clock::now()));
-                match order {
-                    Some(order @ Order::End { .. }) => {
-                        send_order(&mut shards[1..], &order).await;
-                        last_order = Some(order);
-                    }
-                    Some(order) => send_order(&mut shards, &order).await,
-                    None => {}
-                }
+                due_orders.extend(order.map(&synchronise));
             }
+            Some(order) = due_orders.next() => match order {
+                Ok(order @ Order::End { .. }) => {
+                    send_order(&mut shards[1..], order).await;
+                    last_order = Some(order);
+                }
+                Ok(order) => send_order(&mut shards, order).await,
+                Err(error) => failure = failure.or(Some(error)),
+            },
             _ = sample.tick() => {
                 // Finding processes reads many files, so it is done only where they can change: after a fault, and
                 // for servers of several processes. PostgreSQL forks one for each connection.
@@ -176,37 +209,31 @@ pub(super) async fn run_shards(
                 played = true;
                 result?;
             }
-            () = stop.cancelled(), if !stopping => {
-                stopping = true;
-                shards.iter().for_each(ShardProcess::terminate);
-                deadline.as_mut().reset(tokio::time::Instant::now() + STOP_LIMIT);
-            }
+            () = stop.cancelled(), if !stopping => {}
             () = &mut deadline => {
-                for shard in &mut shards {
-                    shard.kill().await?;
-                }
-                late = true;
+                shards.clear();
+                let limit = if stopping { STOP_LIMIT } else { time_limit };
+                failure = failure.or(Some(ShardFailure::TimeLimit(limit).into()));
                 break;
             }
         }
     }
     sampler.sample();
     drop(origin);
+    while due_orders.next().await.is_some() {}
     timeline.close();
     // Undo the faults before the next trial. After a stop there is none, and the servers are about to be stopped.
     let broken = if played || stop.is_cancelled() { Ok(()) } else { play.await };
-    if late {
-        let limit = if stop.is_cancelled() { STOP_LIMIT } else { time_limit };
-        return Err(ShardFailure::TimeLimit(limit).into());
-    }
-    let folders: Vec<PathBuf> = shards.iter().map(|shard| shard.out().to_owned()).collect();
-    for shard in shards {
-        shard.wait().await?;
-    }
     // Report a shard's failure first: it explains why a fault never became due.
+    failure.map_or(Ok(()), Err)?;
     broken?;
+    let mut folders = Vec::new();
+    for shard in shards {
+        folders.push(shard.results().await?);
+    }
     let (result, histograms) = match &folders[..] {
-        [folder] if of == 1 => shard::read(folder)?,
+        // Of several, only the first has started if the trial was interrupted before its load.
+        [folder] => shard::read(folder)?,
         folders => {
             warnings.push(
                 "latencies over time are the highest of its shards in each window, an upper bound".to_owned(),
@@ -215,10 +242,16 @@ pub(super) async fn run_shards(
         }
     };
     let (faults, deaths) = timeline.take();
-    Ok(Finished { result, histograms, usage: sampler.finish(), warnings, faults, deaths })
+    let mut finished = Finished { result, histograms, usage: sampler.finish(), warnings, faults, deaths };
+    if let Some(remote) = remote {
+        // This machine's samples say nothing of the shards, and their clocks nothing of the run.
+        (finished.usage, finished.result.record.started_ns) = (TrialUsage::default(), started_ns);
+        remote.complete(&mut finished, &folders).await?;
+    }
+    Ok(finished)
 }
 
-async fn send_order(shards: &mut [ShardProcess], order: &Order) {
+async fn send_order(shards: &mut [ShardHandle<'_>], order: Order) {
     for shard in shards {
         shard.order(order).await;
     }

@@ -75,7 +75,12 @@ impl ActiveRun {
         let watched =
             pass.profile.judge_growth.then(|| services.as_ref().map(Services::watch_tasks)).flatten();
         let tasks = watched.as_ref().map(TaskWatch::count);
-        let trial_context = TrialContext { bar, pids: &pids, tasks, timeline: &timeline, stop };
+        let remote = match &self.machines {
+            Some(machines) => Some(machines.prepare(&spec, shards, Some((request, &name))).await?),
+            None => None,
+        };
+        let trial_context =
+            TrialContext { bar, pids: &pids, tasks, timeline: &timeline, stop, remote: remote.as_ref() };
         let mut finished = run_shards(&spec, shards, &scratch, &trial_context).await;
         if let Ok(Finished { result, faults, .. }) = &mut finished {
             // The outcome depends on them.

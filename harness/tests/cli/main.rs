@@ -3,11 +3,15 @@
 mod cluster;
 mod faults;
 mod journeys;
+mod kubernetes;
+mod merging;
+mod nats;
 mod objectives;
 mod pipelines;
 mod process;
 mod servers;
 mod shards;
+mod ssh;
 mod stores;
 mod traces;
 

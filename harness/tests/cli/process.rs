@@ -63,7 +63,7 @@ pub(super) fn wait_until(what: &str, condition: impl Fn() -> bool) {
     wait_for(what, Duration::from_secs(60), condition);
 }
 
-fn wait_for(what: &str, limit: Duration, condition: impl Fn() -> bool) {
+pub(super) fn wait_for(what: &str, limit: Duration, condition: impl Fn() -> bool) {
     let deadline = Instant::now() + limit;
     while !condition() {
         assert!(Instant::now() < deadline, "waited {limit:?} until {what}");

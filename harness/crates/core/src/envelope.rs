@@ -76,6 +76,20 @@ impl Envelope {
         buffer[start..start + 8].copy_from_slice(&checksum.to_le_bytes());
     }
 
+    /// The trial id of one process among several that may follow the same plan. It keeps the upper half of the plan's.
+    #[doc(hidden)]
+    pub fn id_of_process(of_plan: u64, random: u64) -> u64 {
+        of_plan ^ random >> 32
+    }
+
+    /// Whether a stray message comes from another process with the same plan.
+    #[cold]
+    pub(crate) fn is_of_same_plan(payload: &[u8], trial_id: u64) -> bool {
+        payload.len() >= LEN
+            && u32::from_le_bytes(array(payload, 44)) == MAGIC
+            && u64::from_le_bytes(array(payload, 8)) >> 32 == trial_id >> 32
+    }
+
     /// Opens a received payload. A payload that carries this trial's id or our magic but fails its checksum
     /// or its length is corrupted; everything else that is not ours is stray.
     pub fn open(payload: &[u8], trial_id: u64) -> Received {

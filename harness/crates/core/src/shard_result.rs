@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use queuebench_queue as queue;
 use queuebench_reports::record::Durability;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::plan::Shard;
 use crate::store::StoreResult;
@@ -35,6 +36,20 @@ pub struct ShardResult {
     pub server_settings: BTreeMap<String, String>,
 }
 
+/// `trial.json`: a result, and what its shard knew beside it.
+#[derive(Serialize)]
+struct WithOrigin<'a> {
+    #[serde(flatten)]
+    result: &'a ShardResult,
+    origin: &'a Value,
+}
+
+#[derive(Deserialize)]
+struct OnlyOrigin {
+    #[serde(default)]
+    origin: Value,
+}
+
 impl ShardResult {
     /// A ledger grows with the number of messages. This function is neither generic nor inlined, so its serializers are
     /// compiled with this crate's optimisation and not with the caller's.
@@ -42,5 +57,18 @@ impl ShardResult {
     #[inline(never)]
     pub fn to_json(&self) -> serde_json::Result<Vec<u8>> {
         serde_json::to_vec(self)
+    }
+
+    #[doc(hidden)]
+    #[inline(never)]
+    pub fn to_json_with_origin(&self, origin: &Value) -> serde_json::Result<Vec<u8>> {
+        serde_json::to_vec(&WithOrigin { result: self, origin })
+    }
+
+    /// The result and its origin, which is null if it has none.
+    #[doc(hidden)]
+    #[inline(never)]
+    pub fn from_json(json: &[u8]) -> serde_json::Result<(Self, Value)> {
+        Ok((serde_json::from_slice(json)?, serde_json::from_slice::<OnlyOrigin>(json)?.origin))
     }
 }

@@ -22,6 +22,7 @@ mod assemble;
 mod barrier;
 mod block_on;
 mod blocks;
+mod clocks;
 mod consumer;
 mod coordinator;
 mod drain;
@@ -38,6 +39,8 @@ mod workers;
 
 #[doc(hidden)]
 pub use arrival::Arrival;
+#[doc(hidden)]
+pub use clocks::ShardClocks;
 #[doc(hidden)]
 pub use consumer::subscription;
 pub(crate) use coordinator::run_erased;
@@ -158,7 +161,7 @@ pub fn run_topics<Q: Queue>(
     orders: Option<mpsc::Receiver<Order>>,
     events: &mut dyn FnMut(Event),
 ) -> Result<TrialOutcome, TrialError> {
-    run_erased(&erase(topics), plan, spec, stop, orders, events)
+    run_erased(&erase(topics), plan, spec, stop, orders, None, events)
 }
 
 #[cfg(test)]

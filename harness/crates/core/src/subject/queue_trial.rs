@@ -31,6 +31,8 @@ pub struct QueueTrial<'a> {
     /// Runs the connections that belong to the queue rather than to a producer or consumer.
     pub runtime: &'a Runtime,
     pub orders: Option<mpsc::Receiver<Order>>,
+    /// Present if the shards are on several machines.
+    pub clocks: Option<Arc<trial::ShardClocks>>,
     pub stop: &'a CancellationToken,
     pub spec: TrialSpec,
     pub emit: fn(&Event),
@@ -86,7 +88,15 @@ impl QueueTrial<'_> {
         let mut on_event = |event: Event| emit(&event);
         let (loaded, spare) = topics.split_at(self.spec.profile.workload.topics.into());
         let load = |events: &mut dyn FnMut(Event)| {
-            trial::run_erased(loaded, &self.plan, &self.spec, self.stop, self.orders, events)
+            trial::run_erased(
+                loaded,
+                &self.plan,
+                &self.spec,
+                self.stop,
+                self.orders,
+                self.clocks.as_ref(),
+                events,
+            )
         };
         let outcome = match spare.first() {
             Some(queue) => witness::run_beside(queue, &self.spec, self.stop, &mut on_event, load),

@@ -13,7 +13,7 @@ use crate::event::{Event, Order, Snapshot};
 
 /// How often a waiting shard reports its totals.
 const TICK: Duration = Duration::from_millis(25);
-/// If no order arrives for this long, the coordinator counts as gone and the shard decides by its own counts.
+/// If no order arrives for this long, the coordinator counts as gone.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Receives the shard coordinator's orders, if there is one.
@@ -30,7 +30,8 @@ impl Barrier {
         self.orders.is_some()
     }
 
-    /// Waits for the order to begin `phase` and returns its start time; `None` if no such order comes.
+    /// Waits for the order to begin `phase` and returns its start time; `None` without a coordinator. If the
+    /// order does not come, it cancels `stop`: nobody would collect the results of further load.
     pub(super) async fn begin(
         &mut self,
         phase: usize,
@@ -38,14 +39,14 @@ impl Barrier {
         stop: &CancellationToken,
         events: &mut dyn FnMut(Event),
     ) -> Option<Nanos> {
-        loop {
-            match self.next(phase, &totals, stop, events).await? {
-                Order::Begin { phase: begun, at_ns } if begun == phase => return Some(at_ns),
-                // Ignore an order for another phase.
-                Order::Begin { .. } => {}
-                Order::End { .. } => return None,
+        self.orders.as_ref()?;
+        while let Some(Order::Begin { phase: begun, at_ns }) = self.next(phase, &totals, stop, events).await {
+            if begun == phase {
+                return Some(at_ns);
             }
         }
+        stop.cancel();
+        None
     }
 
     /// Waits for the order to end, and returns whether the drain deadline passed with messages outstanding; `None` if

@@ -12,6 +12,7 @@ use queuebench_queue::{
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use super::clocks::ConsumerClock;
 use super::phase::ReplySender;
 use super::{Topic, TrialError, TrialSpec};
 use crate::clock;
@@ -53,6 +54,8 @@ pub(super) struct ConsumerSpec {
     pub(super) index: u16,
     pub(super) ledger: ConsumerLedger,
     pub(super) recorder: ReceiveRecorder,
+    /// Present if producers have other clocks.
+    pub(super) clock: Option<ConsumerClock>,
     /// True while consumers must not receive.
     pub(super) paused: watch::Receiver<bool>,
     /// Whether it subscribes only when it is first resumed.
@@ -124,7 +127,16 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Cons
     let ConsumerTask { trial, spec, received, ready } = task;
     let options = subscription(trial.trial_id, trial.first_topic + spec.topic, spec.group);
     let ConsumerSpec {
-        group, index, mut ledger, mut recorder, mut paused, absent, stop, last_received, ..
+        group,
+        index,
+        mut ledger,
+        mut recorder,
+        mut clock,
+        mut paused,
+        absent,
+        stop,
+        last_received,
+        ..
     } = spec;
     let mut ready = Some(ready);
     if absent {
@@ -204,16 +216,25 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Cons
                         }
                         if ledger.receive(producer, key, sequence, || delivery.redelivered()) {
                             fresh += 1;
-                            recorder.receive(usize::from(envelope.phase), envelope.due, now);
+                            let due = clock.as_mut().map_or(envelope.due, |it| it.receive(&envelope, now));
+                            recorder.receive(usize::from(envelope.phase), due, now);
                         }
                     }
                     Received::Corrupted => ledger.corrupted_one(),
+                    Received::Stray
+                        if Envelope::is_of_same_plan(&delivery.message().payload, trial.trial_id) =>
+                    {
+                        ledger.stray_of_same_plan()
+                    }
                     Received::Stray => ledger.stray_one(),
                 }
             }
             failed_acks += Delivery::ack_all(&mut batch).await as u64;
             Progress::add(&received.done, fresh);
         }
+    }
+    if let Some(clock) = clock {
+        clock.finish();
     }
     Ok(ConsumerResult { ledger, recorder, failed_acks })
 }

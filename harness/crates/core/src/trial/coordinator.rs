@@ -17,7 +17,7 @@ use super::drain::{self, Drain, QUEUE_POLL_INTERVAL};
 use super::phase::{LEAD_NS, PhaseOrder, with_progress};
 use super::usage::OwnUsage;
 use super::workers::WorkerPool;
-use super::{Topic, TrialError, TrialOutcome, TrialSpec};
+use super::{ShardClocks, Topic, TrialError, TrialOutcome, TrialSpec};
 use crate::clock::{self, Nanos};
 use crate::event::{Event, Order, Snapshot};
 use crate::ledger::Ledger;
@@ -37,6 +37,7 @@ struct Coordinator<'a> {
     plan: &'a Arc<Plan>,
     spec: &'a TrialSpec,
     stop: &'a CancellationToken,
+    clocks: Option<&'a Arc<ShardClocks>>,
 }
 
 /// As [`run_topics`](super::run_topics), over queues whose type is erased.
@@ -46,10 +47,11 @@ pub(crate) fn run_erased(
     spec: &TrialSpec,
     stop: &CancellationToken,
     orders: Option<mpsc::Receiver<Order>>,
+    clocks: Option<&Arc<ShardClocks>>,
     events: &mut dyn FnMut(Event),
 ) -> Result<TrialOutcome, TrialError> {
     assert_eq!(topics.len(), usize::from(spec.profile.workload.topics), "one queue for each topic");
-    let coordinator = Coordinator { topics, plan, spec, stop };
+    let coordinator = Coordinator { topics, plan, spec, stop: &stop.child_token(), clocks };
     let runtime = runtime::on_this_thread()?;
     let mut samples = Vec::new();
     let mut outcome = runtime::block_on(&runtime, async {
@@ -92,7 +94,7 @@ impl Coordinator<'_> {
         let profile = &self.spec.profile;
         let window_ns = profile.window_ns();
         let windows = WindowClock::new(window_ns);
-        let pool = WorkerPool::spawn(self.topics, self.plan, self.spec, &windows).await?;
+        let pool = WorkerPool::spawn(self.topics, self.plan, self.spec, &windows, self.clocks).await?;
 
         let ordered_start = barrier.begin(0, || pool.totals(clock::now()), self.stop, events).await;
         let before = OwnUsage::now().with_network();
@@ -104,9 +106,6 @@ impl Coordinator<'_> {
         let mut backlog = None;
         let mut failure = None;
         for index in 0..profile.phases.len() {
-            if self.stop.is_cancelled() {
-                break;
-            }
             let start = match index {
                 0 => origin,
                 _ => {
@@ -114,6 +113,9 @@ impl Coordinator<'_> {
                     ordered_start.unwrap_or_else(|| clock::now() + LEAD_NS)
                 }
             };
+            if self.stop.is_cancelled() {
+                break;
+            }
             match self.phase(&pool, index, (origin, start), &mut backlog, events).await {
                 Ok(mark) => {
                     marks.push(mark);

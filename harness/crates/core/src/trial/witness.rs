@@ -54,7 +54,7 @@ pub(crate) fn run_beside(
             let plan = Arc::new(Plan::new(&own.profile, own.seed, own.shard).expect("it needs no files"));
             let mut ready = Some(ready);
             let mut on_event = |_| drop(ready.take());
-            run_erased(std::slice::from_ref(queue), &plan, &own, &stop, Some(orders), &mut on_event)
+            run_erased(std::slice::from_ref(queue), &plan, &own, &stop, Some(orders), None, &mut on_event)
         })?;
         // Its first event comes when its queue is ready. That must be before the load, when the disks are flushed.
         let _: Result<(), _> = is_ready.blocking_recv();

@@ -10,6 +10,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::arrival::Arrival;
+use super::clocks::{ConsumerClock, ShardClocks};
 use super::consumer::{self, ConsumerHandle, ConsumerResult, ConsumerSpec};
 use super::phase::{Halt, PhaseOrder, ReplyReceiver, all_answered};
 use super::producer::{self, ProducerHandle, ProducerResult, ProducerSpec};
@@ -47,6 +48,7 @@ impl WorkerPool {
         plan: &Arc<Plan>,
         trial: &TrialSpec,
         windows: &WindowClock,
+        clocks: Option<&Arc<ShardClocks>>,
     ) -> Result<Self, TrialError> {
         let workload = &trial.profile.workload;
         let phases = plan.phases.len();
@@ -81,6 +83,7 @@ impl WorkerPool {
                     ledger: ConsumerLedger::of_topic(topic, group, all_producers, keys, sends)
                         .with_keyless(keyless),
                     recorder: ReceiveRecorder::new(phases, Windows::new(windows.clone())),
+                    clock: clocks.map(|clocks| ConsumerClock::new(clocks, here, phases)),
                     paused: pool.paused.subscribe(),
                     absent: at_first == Consumers::Absent,
                     stop: pool.consumer_stop.clone(),

@@ -1,0 +1,94 @@
+//! What other machines add to a record: their CPU use, their CPU limits, and the uncertainty of their clocks.
+
+use std::time::Duration;
+
+use queuebench_reports::histograms::{Histograms, Key, Kind, new_histogram};
+use queuebench_reports::record::{Latency, LoadVerdict, Phase, Subject, Trial, Warning};
+
+use super::protocol::CpuUse;
+use crate::clock::{self, Nanos};
+use crate::run::shards::Finished;
+
+/// Keys of `Phase::extra`.
+const UNCERTAINTY: &str = "clock_uncertainty_us";
+const OWN_ONLY: &str = "end_to_end_own_only";
+
+/// Without `--clock-tolerance`, the uncertainty may be this share of the median latency.
+const TOLERATED_SHARE: f64 = 0.1;
+/// A shard that stands still for more than this share of a phase moves its p99.
+const THROTTLED_SHARE_MAX: f64 = 0.01;
+
+/// Adds the CPU use of one machine. Returns a warning for each measured phase in which it was throttled.
+pub(super) fn add_cpu(trial: &mut Trial, cpu: &CpuUse, machine: &str) -> Vec<String> {
+    for (window, cores) in trial.series.windows.iter_mut().zip(&cpu.cores) {
+        *window.harness_cpu_cores.get_or_insert(0.0) += cores;
+    }
+    let mut warnings = Vec::new();
+    for (phase, throttled_s) in trial.phases.iter_mut().zip(&cpu.throttled_s) {
+        if phase.measured && *throttled_s > THROTTLED_SHARE_MAX * (phase.end_s - phase.start_s) {
+            phase.load_verdict = LoadVerdict::GeneratorLimited;
+            warnings.push(format!(
+                "phase {}: {machine} was throttled by its CPU limit, so the load generator was the limit; raise \
+                 that limit or add shards",
+                phase.name
+            ));
+        }
+    }
+    warnings
+}
+
+/// Notes each phase's uncertainty. Where it is too large, the latencies in `own` replace those of all messages.
+pub(super) fn add_clocks(
+    finished: &mut Finished,
+    uncertainties: impl Iterator<Item = Nanos>,
+    own: &Histograms,
+    tolerance: Option<Duration>,
+) -> anyhow::Result<()> {
+    let Trial { index, phases, series, .. } = &mut finished.result.record.trial;
+    // A phase's messages arrive until the next phase begins.
+    let ends: Vec<f64> = phases.iter().skip(1).map(|next| next.start_s).chain([f64::INFINITY]).collect();
+    let (none, mut replaced) = (new_histogram(), Vec::new());
+    for ((phase, uncertainty), end_s) in phases.iter_mut().zip(uncertainties).zip(ends) {
+        phase.extra.insert(UNCERTAINTY.to_owned(), uncertainty.div_ceil(1_000).into());
+        let tolerated_s =
+            tolerance.map_or(TOLERATED_SHARE * phase.end_to_end_us.p50 / 1e6, |it| it.as_secs_f64());
+        if clock::seconds(uncertainty) <= tolerated_s {
+            continue;
+        }
+        let key = Key::new(&finished.result.subject, *index, &phase.name, Kind::EndToEnd);
+        phase.end_to_end_us = Latency::from_nanoseconds(own.get(&key).unwrap_or(&none));
+        phase.extra.insert(OWN_ONLY.to_owned(), true.into());
+        replaced.push(key);
+        for window in &mut series.windows {
+            if window.start_s + series.window_s > phase.start_s && window.start_s < end_s {
+                window.end_to_end_p95_us = None;
+            }
+        }
+    }
+    for (key, span, all) in std::mem::take(&mut finished.histograms).iter() {
+        let kept = if replaced.contains(key) { own.get(key).unwrap_or(&none) } else { all };
+        finished.histograms.add(key.clone(), span, kept)?;
+    }
+    Ok(())
+}
+
+/// Says how the subject's end-to-end latencies were timed, if several clocks took part.
+pub(in crate::run) fn clock_warnings(subject: &Subject) -> Vec<Warning> {
+    let measured = subject.trials.iter().flat_map(|trial| &trial.phases).filter(|phase| phase.measured);
+    let (own, all): (Vec<_>, Vec<_>) = measured.partition(|phase| phase.extra.contains_key(OWN_ONLY));
+    let warning = |phases: &[&Phase], code: &str, effect: &str| {
+        let uncertainty = phases.iter().filter_map(|phase| phase.extra.get(UNCERTAINTY)?.as_u64()).max()?;
+        let names: indexmap::IndexSet<&str> = phases.iter().map(|phase| phase.name.as_str()).collect();
+        let (name, phases) = (&subject.name, Vec::from_iter(names).join(", "));
+        let text = format!(
+            "{name} in {phases}: the offsets between the shards' clocks are known within ±{uncertainty} µs. {effect}"
+        );
+        Some(Warning { code: code.to_owned(), subject: Some(name.clone()), text })
+    };
+    let corrected = "End-to-end latencies are corrected by them, and are as uncertain.";
+    let sampled = "That is above the --clock-tolerance, so end-to-end latency covers only the messages that a shard \
+                   both sent and received. The ledger covers all messages.";
+    let warnings =
+        [warning(&all, "clock-uncertainty", corrected), warning(&own, "own-messages-timed", sampled)];
+    warnings.into_iter().flatten().collect()
+}

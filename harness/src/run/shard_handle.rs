@@ -1,0 +1,62 @@
+//! A running shard, on this machine or another.
+
+use std::path::PathBuf;
+
+use super::process::ShardProcess;
+use super::remote::RemoteShard;
+use crate::event::Order;
+use crate::shard::Input;
+
+/// Dropping it ends the shard.
+pub(super) enum ShardHandle<'a> {
+    Local(ShardProcess),
+    Remote(RemoteShard<'a>),
+}
+
+impl ShardHandle<'_> {
+    pub(super) fn machine(&self) -> &str {
+        match self {
+            Self::Local(_) => "this machine",
+            Self::Remote(shard) => shard.name(),
+        }
+    }
+
+    pub(super) fn local_pid(&self) -> Option<i32> {
+        match self {
+            Self::Local(process) => process.pid(),
+            Self::Remote(_) => None,
+        }
+    }
+
+    /// Sends an order whose time is on the runner's clock.
+    pub(super) async fn order(&mut self, order: Order) {
+        match self {
+            Self::Local(process) => process.send(&Input::Order(order)).await,
+            Self::Remote(shard) => shard.order(order),
+        }
+    }
+
+    /// Makes the shard drain briefly and write what it measured.
+    pub(super) fn terminate(&mut self) {
+        match self {
+            Self::Local(process) => process.terminate(),
+            Self::Remote(shard) => shard.terminate(),
+        }
+    }
+
+    /// How the shard ended. Call it once, after its last event.
+    pub(super) async fn wait(&mut self) -> anyhow::Result<()> {
+        match self {
+            Self::Local(process) => process.wait().await,
+            Self::Remote(shard) => shard.wait().await,
+        }
+    }
+
+    /// The folder of its results on this machine.
+    pub(super) async fn results(self) -> anyhow::Result<PathBuf> {
+        match self {
+            Self::Local(process) => Ok(process.out().to_owned()),
+            Self::Remote(shard) => shard.results().await,
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! `--on kubernetes` against a real cluster of at least two nodes. `.ci/kubernetes` starts one and sets the variables:
+//!
+//! - `QUEUEBENCH_TEST_KUBECONFIG`: an administrator's configuration. Without it, the tests are skipped.
+//! - `QUEUEBENCH_TEST_IMAGE`: an image with this build of `queuebench` and with `nats-server`.
+//! - `QUEUEBENCH_TEST_SERVERS`, optional: more servers for pods to load, as `kafka=ADDRESS postgres=ADDRESS`.
+
+use std::env::var;
+use std::process::{Child, Command, Output, Stdio};
+use std::time::Duration;
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::nats::{Streams, complete_phase, has_warning, light_load};
+use super::process::wait_for;
+use super::{assert_exit, assert_fails, command, finish, record, signal, text, with_profile, words};
+
+const LIMIT: Duration = Duration::from_secs(240);
+
+/// A namespace that admits only restricted pods, with NATS in a pod and its password in a Secret. The program runs as a
+/// user with the documented rights.
+struct Namespace {
+    name: String,
+    config: String,
+    image: String,
+    dir: TempDir,
+}
+
+impl Namespace {
+    #[expect(clippy::print_stderr, reason = "says why a test is skipped")]
+    fn create(duration: &str) -> Option<Self> {
+        let config = var("QUEUEBENCH_TEST_KUBECONFIG")
+            .inspect_err(|_| eprintln!("skipped: see .ci/kubernetes"))
+            .ok()?;
+        let (name, image) =
+            (format!("qb-test-{:x}", rand::random::<u32>()), var("QUEUEBENCH_TEST_IMAGE").expect("set"));
+        let this = Self { name, config, image, dir: with_profile(&light_load(duration)) };
+        let Self { name, image, .. } = &this;
+        this.kubectl(&format!("create namespace {name}"));
+        this.write("role.yaml", include_str!("../../examples/kubernetes/role.yaml"));
+        this.kubectl("create -f role.yaml");
+        this.kubectl("create rolebinding tester --role queuebench --user tester");
+        this.kubectl(
+            "create secret generic login --from-literal NATS_USER=me --from-literal NATS_PASSWORD=hunter2",
+        );
+        this.kubectl("wait serviceaccount/default --for create --timeout 2m");
+        this.kubectl(&format!(
+            "run nats --image {image} --command -- nats-server -js -m 8222 --user me --pass hunter2"
+        ));
+        this.kubectl(&format!("label namespace {name} pod-security.kubernetes.io/enforce=restricted"));
+        this.kubectl("wait pod/nats --for condition=Ready --timeout 2m");
+        let config = this.kubectl("config view --minify --flatten -o json");
+        let mut config: Value = serde_json::from_str(&config).expect("it is JSON");
+        config["contexts"][0]["context"]["namespace"] = json!(name);
+        config["users"][0]["user"]["as"] = json!("tester");
+        this.write("kubeconfig", &config.to_string());
+        this.set_template("", "");
+        Some(this)
+    }
+
+    fn write(&self, file: &str, content: &str) {
+        std::fs::write(self.dir.path().join(file), content).expect("the file is written");
+    }
+
+    /// With small requests, the pods of several tests fit on small nodes.
+    fn set_template(&self, of_pod: &str, resources: &str) {
+        let container = format!("{{ name: shard, resources: {{ requests: {{ cpu: 100m }}, {resources} }} }}");
+        self.write("pod.yaml", &format!("spec: {{ containers: [{container}], {of_pod} }}"));
+    }
+
+    fn try_kubectl(&self, line: &str) -> Output {
+        let mut kubectl = Command::new("kubectl");
+        kubectl.args(["--kubeconfig", &self.config, "--namespace", &self.name]).args(words(line));
+        kubectl.current_dir(self.dir.path()).output().expect("kubectl starts")
+    }
+
+    #[track_caller]
+    fn kubectl(&self, line: &str) -> String {
+        let output = self.try_kubectl(line);
+        assert_exit(&output, 0);
+        text(&output.stdout)
+    }
+
+    fn begin_with(&self, options: &str) -> Child {
+        let line = format!(
+            "compare queues --profile quick.toml --require all --on kubernetes --image {} --secret login \
+             --pod-template pod.yaml {options}",
+            self.image
+        );
+        let mut run = command(self.dir.path(), &words(&line));
+        run.env("KUBECONFIG", "kubeconfig")
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("it starts")
+    }
+
+    fn begin(&self, options: &str) -> Child {
+        let address = self.kubectl("get pod nats -o jsonpath={.status.podIP}");
+        self.begin_with(&format!("--backends nats --at nats={address}:4222 {options}"))
+    }
+
+    fn streams(&self) -> Streams {
+        let pod = format!("/api/v1/namespaces/{}/pods/nats:8222", self.name);
+        Streams::parse(&self.kubectl(&format!("get --raw {pod}/proxy/{}", Streams::PATH)))
+    }
+
+    #[track_caller]
+    fn assert_clean(&self) {
+        assert_eq!(self.kubectl("get jobs -o name"), "");
+        assert!(self.streams().are_gone());
+    }
+}
+
+impl Drop for Namespace {
+    fn drop(&mut self) {
+        self.try_kubectl(&format!("delete namespace {} --wait=false", self.name));
+    }
+}
+
+/// Each look starts `kubectl`, so it is taken once a second.
+fn poll(what: &str, condition: impl Fn() -> bool) {
+    wait_for(what, LIMIT, || {
+        std::thread::sleep(Duration::from_secs(1));
+        condition()
+    });
+}
+
+#[test]
+fn four_pods_lose_nothing_and_time_messages_as_pods_with_one_clock_do() {
+    let Some(namespace) = Namespace::create("5s") else { return };
+    let measure = || {
+        let run = finish(namespace.begin("--shards 4 --clock-tolerance 1s"), LIMIT);
+        assert_exit(&run, 0);
+        namespace.assert_clean();
+        let record = record(namespace.dir.path());
+        assert!(has_warning(&record, "known within ±") && !record.to_string().contains("hunter2"));
+        let latency = &complete_phase(&record["subjects"][0], 2_000)["end_to_end_us"];
+        assert_eq!(latency["count"], 2_000);
+        (text(&run.stderr), ["p50", "p90"].map(|key| latency[key].as_f64().unwrap()))
+    };
+    let nodes = namespace.kubectl("get nodes -o jsonpath={.items[*].metadata.name}");
+    let (said, spread) = measure();
+    let used: Vec<_> =
+        words(&nodes).into_iter().filter(|node| said.contains(&format!(" on {node}"))).collect();
+    assert!(used.len() > 1, "{said}");
+    namespace.set_template(&format!("nodeName: {}", used[0]), "");
+    let (_, together) = measure();
+    // Without the correction, a quarter of the messages would seem 5 s late. The margin is for a busy machine.
+    assert!((0..2).all(|at| (spread[at] - together[at]).abs() < 500_000.0), "{spread:?} and {together:?} µs");
+}
+
+#[test]
+fn a_deleted_pod_fails_its_trial_by_name_and_the_next_trial_runs_until_ctrl_c() {
+    let Some(namespace) = Namespace::create("10m") else { return };
+    let run = namespace.begin("--shards 2 --trials 2");
+    poll("the load begins", || namespace.streams().have_load());
+    // The first shard owns the topic.
+    let pod = namespace.kubectl("get pods -l batch.kubernetes.io/job-completion-index=0 -o name");
+    namespace.kubectl(&format!("delete {pod}"));
+    poll("the second trial begins", || namespace.streams().have_load());
+    signal(run.id(), Signal::INT);
+    assert_fails(&finish(run, LIMIT), 130, &format!("nats trial 1: {}", pod.trim().replace('/', " ")));
+    let trial = &record(namespace.dir.path())["subjects"][0]["trials"][0];
+    assert_eq!(json!([trial["index"], trial["delivery"]["lost"]]), json!([1, 0]));
+    namespace.assert_clean();
+}
+
+#[test]
+fn a_killed_runner_leaves_no_load_no_topic_and_no_running_pod() {
+    let Some(namespace) = Namespace::create("10m") else { return };
+    let run = namespace.begin("--shards 2");
+    poll("the load begins", || namespace.streams().have_load());
+    signal(run.id(), Signal::KILL);
+    finish(run, LIMIT);
+    poll("the topic is removed", || namespace.streams().are_gone());
+    namespace.kubectl("wait jobs --all --for condition=Complete --timeout 4m");
+}
+
+#[test]
+fn pods_that_cannot_start_or_are_throttled_are_named() {
+    let Some(mut namespace) = Namespace::create("2s") else { return };
+    for (of_pod, wanted) in [
+        ("nodeSelector: { no-such: label }", "is pending: Unschedulable"),
+        ("securityContext: { runAsUser: 0 }", "violates PodSecurity"),
+    ] {
+        namespace.set_template(of_pod, "");
+        assert_fails(&finish(namespace.begin("--start-timeout 6s"), LIMIT), 1, wanted);
+    }
+
+    namespace.set_template("", "limits: { cpu: 100m }");
+    namespace
+        .write("quick.toml", &light_load("2s").replace("'open', rate = '400/s'", "'closed', in_flight = 64"));
+    assert_fails(&finish(namespace.begin_with("--backends null"), LIMIT), 0, "pod queuebench-");
+    let record = record(namespace.dir.path());
+    assert!(has_warning(&record, "was throttled by its CPU limit"), "{}", record["warnings"]);
+    assert_eq!(record["subjects"][0]["trials"][0]["phases"][0]["load_verdict"], "generator-limited");
+
+    namespace.image = "localhost/absent:local".to_owned();
+    namespace.write("pod.yaml", "spec: { containers: [{ name: shard, imagePullPolicy: Never }] }");
+    assert_fails(&finish(namespace.begin(""), LIMIT), 1, "cannot run: ErrImageNeverPull");
+    namespace.assert_clean();
+}
+
+#[test]
+fn four_pods_lose_nothing_on_other_servers() {
+    for server in words(&var("QUEUEBENCH_TEST_SERVERS").unwrap_or_default()) {
+        let Some(namespace) = Namespace::create("3s") else { return };
+        let backend = server.split('=').next().unwrap();
+        assert_exit(
+            &finish(namespace.begin_with(&format!("--shards 4 --backends {backend} --at {server}")), LIMIT),
+            0,
+        );
+        complete_phase(&record(namespace.dir.path())["subjects"][0], 1_200);
+    }
+}
