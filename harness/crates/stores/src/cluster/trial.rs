@@ -42,6 +42,9 @@ pub fn run(
     let written: Vec<Written> = leaves.iter().flat_map(|left| left.written.iter().cloned()).collect();
     let runtime = on_this_thread()?;
     let found = block_on_local(&runtime, held(config, &written));
+    if found.iter().all(|held| matches!(held, KeysOnNode::Unreachable(_))) {
+        trial.trial.set_not_verified("no node could be read at the end");
+    }
     let mut lost = BTreeSet::new();
     for (endpoint, held) in config.endpoints.iter().zip(found) {
         match held {

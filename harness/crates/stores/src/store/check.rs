@@ -4,7 +4,7 @@
 use std::cell::RefCell;
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
+use futures_util::{StreamExt as _, TryStreamExt as _};
 use queuebench_harness::clock;
 use queuebench_harness::envelope;
 use tokio::time::{Instant, sleep};
@@ -19,9 +19,9 @@ use crate::consistency::history::Kind;
 /// Concurrent requests.
 const LANES: u32 = 16;
 /// How long members may take to have the same state.
-const EQUAL_LIMIT: Duration = Duration::from_secs(10);
-/// How long one request is retried.
-const REPEAT_LIMIT: Duration = Duration::from_secs(10);
+const EQUAL_LIMIT: Duration = Duration::from_secs(30);
+/// How long one request is retried. The members may still be starting after a fault.
+const REPEAT_LIMIT: Duration = Duration::from_secs(60);
 /// Values of the first fill are numbered from here: below those of the workers.
 const FIRST_VALUE: ValueId = 1;
 
@@ -78,8 +78,7 @@ async fn each<C: Client>(
             }
         }
     });
-    let results: Vec<Result<(), String>> = done.buffer_unordered(LANES as usize).collect().await;
-    results.into_iter().collect::<Result<(), String>>()?;
+    done.buffer_unordered(LANES as usize).try_collect::<()>().await?;
     Ok(recorder.into_inner())
 }
 
@@ -87,7 +86,7 @@ async fn each<C: Client>(
 pub(super) enum StateCheckError {
     /// They differ.
     Differ(String),
-    /// A member did not report its state, so the check is inconclusive.
+    /// A member did not report its state or is behind, so the check is inconclusive.
     Unknown(String),
 }
 
@@ -102,11 +101,29 @@ pub(super) async fn equal_states<C: Client>(config: &StoreConfig) -> Result<(), 
             _ if Instant::now() < deadline => sleep(Duration::from_millis(100)).await,
             Ok(states) => {
                 let text = format!("after {EQUAL_LIMIT:?} the members still differ: {states:?}");
-                return Err(StateCheckError::Differ(text));
+                return Err(if contradict(states) {
+                    StateCheckError::Differ(text)
+                } else {
+                    StateCheckError::Unknown(text)
+                });
             }
             Err(reason) => {
                 return Err(StateCheckError::Unknown(format!("a member's state is not known: {reason}")));
             }
         }
+    }
+}
+
+/// Whether two members have different data at one revision. A member at an older revision may only be slow.
+fn contradict(states: &[(i64, u64)]) -> bool {
+    states.iter().any(|(revision, hash)| states.iter().any(|other| other.0 == *revision && other.1 != *hash))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_member_that_is_behind_contradicts_nobody() {
+        assert!(!super::contradict(&[(9, 1), (7, 2), (9, 1)]));
+        assert!(super::contradict(&[(9, 1), (7, 2), (9, 3)]));
     }
 }

@@ -125,6 +125,9 @@ fn with_client<C: Client>(
         verdict = verdict.max(Verdict::Undecided);
     }
     judge(&mut trial, verdict, judged.lost, &findings);
+    if verdict == Verdict::Undecided && spec.shard.of == 1 {
+        trial.trial.set_not_verified(format!("its history is undecided: {}", findings.join("; ")));
+    }
     let result = StoreResult { consistency: verdict, operations: entries.len(), keys: judged.keys, findings };
     Ok((trial, result))
 }
