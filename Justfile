@@ -17,6 +17,10 @@ test-production *ARGS:
     for fault in kill-leader kill-follower pause-leader cut-leader slow-link slow-disk full-disk power-cut rolling-restart; do cargo compare-queues --backends nats,kafka,rabbitmq,postgres --replicas 3 --profile failover --trials 1 --require all --faults $fault {{ARGS}} || exit; done
     QUEUEBENCH_POWER_CUTS=50 cargo test -p queuebench --test cli all_members_lose_power
 
+# Pauses and kills each of three replicas, and holds our client's outage against a fresh client's; ten minutes.
+test-outages BACKENDS="nats,kafka,rabbitmq,postgres":
+    QUEUEBENCH_OUTAGES={{BACKENDS}} cargo test -p queuebench-testcontainers --test outages -- --nocapture
+
 # Overhead of the link proxies and the FUSE disk without faults; three minutes.
 fault-costs ROUNDS="3":
     cargo build --release
