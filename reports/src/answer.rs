@@ -1,7 +1,7 @@
 //! Summarizes a run's comparisons in plain sentences.
 //!
 //! The headline depends on the load: recovery after a fault, drain time after a backlog, the limit after a capacity
-//! search, otherwise response time and throughput. It states a difference only if the interval's verdict supports it.
+//! search, otherwise what consumers get. It states a difference only if the interval's verdict supports it.
 //! Every subject appears, with its figure or the reason why it has none. Broken promises come first: a fast queue that
 //! loses messages has not won.
 
@@ -10,6 +10,8 @@ mod clients;
 mod evidence;
 mod failover;
 mod faults;
+mod headline;
+mod phrases;
 mod ranking;
 
 pub(crate) use capacity::slo_words;
@@ -18,6 +20,7 @@ pub(crate) use faults::describe_fault;
 use crate::{
     columns::ranking_metrics,
     figures::count,
+    key_settings::key_settings,
     load::{headline_phase, load_of},
     record::{DeliveryVerdict, Run, Subject},
     statistics::{Metric, measured_phases},
@@ -36,50 +39,73 @@ pub struct Answer {
     pub details: Vec<String>,
 }
 
-/// Builds the answer. The run's statistics must be filled in.
-pub fn answer(run: &Run) -> Answer {
-    let mut answer = of_measurements(run);
-    evidence::add(run, &mut answer);
-    answer
+/// The most sentences in a headline.
+const HEADLINE_SENTENCES: usize = 2;
+
+/// The sentences of an answer by their role, so that a short summary can choose among them.
+#[derive(Debug, Default)]
+pub(crate) struct Sentences {
+    pub(crate) headline: Vec<String>,
+    /// What happened, beyond the figures.
+    pub(crate) findings: Vec<String>,
+    /// Each subject's key settings.
+    pub(crate) settings: Vec<String>,
+    /// What the tables show too.
+    pub(crate) figures: Vec<String>,
 }
 
-fn of_measurements(run: &Run) -> Answer {
-    if let Some(search) = &run.capacity {
-        return capacity::answer(run, search);
-    }
+/// Builds the answer. The run's statistics must be filled in.
+pub fn answer(run: &Run) -> Answer {
+    let Sentences { headline, findings, settings, figures } = sentences(run);
+    Answer { headline: headline.join(" "), details: [findings, figures, settings, skipped(run)].concat() }
+}
+
+pub(crate) fn sentences(run: &Run) -> Sentences {
+    let mut all =
+        run.capacity.as_ref().map_or_else(|| of_trials(run), |search| capacity::answer(run, search));
+    all.headline.splice(0..0, broken_promises(run).into_iter().chain(evidence::not_verified(run)));
+    let overflow = all.headline.split_off(HEADLINE_SENTENCES.min(all.headline.len()));
+    all.findings.splice(0..0, overflow);
+    all.findings.extend(run.subjects.iter().filter_map(evidence::client_errors));
+    all.settings = run.subjects.iter().filter_map(|subject| settings(run, subject)).collect();
+    all
+}
+
+fn of_trials(run: &Run) -> Sentences {
     if !run.subjects.iter().any(|subject| subject.summary.values().any(|phase| !phase.is_empty())) {
-        let details = unmeasured(run).into_iter().chain(skipped(run)).collect();
-        return Answer { headline: "Nothing was measured.".to_owned(), details };
+        return Sentences {
+            headline: vec!["Nothing was measured.".to_owned()],
+            findings: unmeasured(run),
+            ..Sentences::default()
+        };
     }
     let (events, usual) = ranking_metrics(run);
-    let rank = |(metric, phase): &(Metric, String)| ranking::by_metric(run, phase, *metric);
-    let (events, usual): (Vec<_>, Vec<_>) =
-        (events.iter().map(rank).collect(), usual.iter().map(rank).collect());
-    let outage = faults::outage(run).filter(|_| events.is_empty());
-    let (main, others) = if events.is_empty() { (usual, events) } else { (events, usual) };
-    let statement = main.iter().map(|one| one.headline.as_str()).collect::<Vec<_>>().join(" ");
-    let mut headline = broken_promises(run);
-    let mut details = Vec::new();
-    match faults::power_cut(run).or(outage) {
-        Some(losses) if headline.is_empty() => headline = losses,
-        losses => details.extend(losses),
+    let losses = faults::power_cut(run).or_else(|| faults::outage(run).filter(|_| events.is_empty()));
+    let mut all = Sentences { headline: Vec::from_iter(losses), ..Sentences::default() };
+    let is_broken = run.subjects.iter().any(Subject::broke_promise);
+    all.findings.extend(run.subjects.iter().filter_map(|subject| faults::sentence(run, subject)));
+    for metrics in [events, usual] {
+        let rankings: Vec<_> =
+            metrics.iter().map(|(metric, phase)| ranking::by_metric(run, phase, *metric)).collect();
+        let (leading, rest) = headline::sentences(&rankings);
+        let place = if all.headline.is_empty() && !is_broken { &mut all.headline } else { &mut all.figures };
+        place.extend(leading);
+        all.figures.extend(rest);
+        all.figures
+            .extend(rankings.into_iter().map(|ranking| ranking.figures).filter(|_| run.subjects.len() > 1));
     }
-    if headline.is_empty() {
-        headline = statement;
-    } else {
-        details.push(statement);
-    }
-    details.extend(run.subjects.iter().filter_map(|subject| faults::sentence(run, subject)));
-    details.extend(main.into_iter().flat_map(|one| one.more));
-    details.extend(others.into_iter().flat_map(|one| std::iter::once(one.headline).chain(one.more)));
-    details.extend(run.subjects.iter().filter_map(|subject| failover::sentence(run, subject)));
-    details.extend(clients::sentences(run));
-    details.extend(measured_phases(run).iter().filter_map(|phase| fell_behind(run, phase)));
-    details.extend(headline_phase(run).and_then(|phase| refused(run, &phase)));
-    details.extend(crate::scaling::scalings(run).iter().map(crate::scaling::Scaling::words));
-    details.extend(skipped(run));
-    details.retain(|sentence| !sentence.is_empty());
-    Answer { headline, details }
+    all.findings.extend(run.subjects.iter().filter_map(|subject| failover::sentence(run, subject)));
+    all.findings.extend(clients::sentences(run));
+    all.findings.extend(measured_phases(run).iter().filter_map(|phase| fell_behind(run, phase)));
+    all.findings.extend(headline_phase(run).and_then(|phase| refused(run, &phase)));
+    all.findings.extend(crate::scaling::scalings(run).iter().map(crate::scaling::Scaling::words));
+    all
+}
+
+fn settings(run: &Run, subject: &Subject) -> Option<String> {
+    let (key, changed) = (key_settings(run, subject), subject.setup().changed_defaults.join(", "));
+    let changed = if changed.is_empty() { changed } else { format!("; not default: {changed}") };
+    (!key.is_empty()).then(|| format!("{}: {key}{changed}.", subject.name))
 }
 
 /// A main comparison that needs more trials.
@@ -121,7 +147,7 @@ fn has_high_error_share(subject: &Subject, phase: &str) -> bool {
     subject.figure(phase, Metric::ErrorShare).is_some_and(|share| share.median > MAX_ERROR_SHARE)
 }
 
-fn broken_promises(run: &Run) -> String {
+fn broken_promises(run: &Run) -> Option<String> {
     let mut sentences = Vec::new();
     for subject in run.subjects.iter().filter(|subject| subject.broke_promise()) {
         let broken =
@@ -130,17 +156,17 @@ fn broken_promises(run: &Run) -> String {
         let acknowledged = subject.total(|delivery| delivery.acknowledged);
         sentences.push(if lost > 0 {
             format!(
-                "{} lost {} of {} acknowledged {}.",
+                "{} lost {} of {} acknowledged {}",
                 subject.name,
                 count(lost),
                 count(acknowledged),
                 Counted::of(run).many()
             )
         } else {
-            format!("{} broke its {}.", subject.name, Counted::of(run).promise())
+            format!("{} broke its {}", subject.name, Counted::of(run).promise())
         });
     }
-    sentences.join(" ")
+    (!sentences.is_empty()).then(|| format!("{}.", sentences.join("; ")))
 }
 
 fn fell_behind(run: &Run, phase: &str) -> Option<String> {

@@ -2,8 +2,8 @@
 
 use crate::{
     figures::rate,
-    record::{Model, Phase, Run},
-    statistics::{fault_set, is_limited, measured_phases},
+    record::{Model, Phase, Run, Subject},
+    statistics::{consumers_fell_behind, fault_set, is_limited, measured_phases},
     words::Counted,
 };
 
@@ -20,7 +20,9 @@ pub(crate) fn headline_phase(run: &Run) -> Option<String> {
     candidates
         .iter()
         .filter(|name| {
-            run.subjects.iter().all(|subject| !is_limited(subject, name) && !subject.fell_behind(name))
+            run.subjects
+                .iter()
+                .all(|subject| !is_limited(subject, name) && !is_overloaded(run, subject, name))
         })
         .max_by(|a, b| offered(run, a).total_cmp(&offered(run, b)))
         .or(candidates.first())
@@ -47,8 +49,8 @@ pub(crate) fn throughput_phase(run: &Run) -> Option<String> {
         Counted::Operations => closed.iter().rev().max_by_key(|name| clients(name)),
     };
     // If all subjects kept up in an open phase, its throughput only reflects the offered rate.
-    let is_overloaded = |name: &&String| run.subjects.iter().any(|subject| subject.fell_behind(name));
-    selected.copied().or_else(|| measured.iter().rfind(is_overloaded)).cloned()
+    let overloads = |name: &&String| run.subjects.iter().any(|subject| is_overloaded(run, subject, name));
+    selected.copied().or_else(|| measured.iter().rfind(overloads)).cloned()
 }
 
 /// Describes a phase's load: "at 2,000 messages/s", "with 256 in flight", or the phase's name. A store's phases always
@@ -71,13 +73,11 @@ pub(crate) fn load_of(run: &Run, phase: &str) -> String {
 
 /// Whether the phase has a ramp, steps, a spike or a trace, which a mean rate describes poorly.
 pub(crate) fn rate_varies(run: &Run, phase: &str) -> bool {
-    planned(run, phase).is_some_and(|planned| planned["rate"].is_object() || planned["rate"].is_array())
+    run.planned(phase).is_some_and(|planned| planned["rate"].is_object() || planned["rate"].is_array())
 }
 
-/// Returns a phase's definition in the profile.
-pub(crate) fn planned<'r>(run: &'r Run, phase: &str) -> Option<&'r serde_json::Value> {
-    let phases = run.profile.get("phase").and_then(serde_json::Value::as_array);
-    phases.into_iter().flatten().find(|planned| planned["name"] == phase)
+fn is_overloaded(run: &Run, subject: &Subject, phase: &str) -> bool {
+    subject.fell_behind(phase) || consumers_fell_behind(run, subject, phase)
 }
 
 fn offered(run: &Run, phase: &str) -> f64 {

@@ -1,18 +1,16 @@
 //! Assigns each subject a colour that it keeps in every chart and table.
 //!
 //! The well-known queues have fixed palette indices; other subjects take the next free ones in record order. The
-//! colours are distinguishable for colour-blind readers and have AA contrast in both schemes (`render/page.css`).
+//! earlier colours differ most, and all have AA contrast in both schemes (`render/chart.css`).
 
-use indexmap::IndexMap;
+use indexmap::{IndexMap, IndexSet};
 
 use crate::record::Run;
 
 /// Number of colours.
-pub(crate) const PLACES: u8 = 10;
+pub(crate) const PLACES: u8 = 16;
 /// Indices reserved for the well-known queues.
 const KNOWN: [(u8, &str); 4] = [(0, "memory"), (1, "nats"), (2, "kafka"), (3, "composite")];
-/// The first index for other subjects.
-const FREE: u8 = 4;
 
 /// Maps subjects to palette indices.
 #[derive(Clone, Debug, Default)]
@@ -28,23 +26,14 @@ impl Palette {
 
     /// A palette for these subject names, which may repeat.
     pub(crate) fn of_names<'a>(names: impl IntoIterator<Item = &'a str>) -> Self {
-        let mut palette = Self::default();
-        for name in names {
-            if !palette.places.contains_key(name) {
-                let place = palette.free_place(name);
-                palette.places.insert(name.to_owned(), place);
-            }
-        }
-        palette
-    }
-
-    fn free_place(&self, name: &str) -> u8 {
-        if let Some((place, _)) = KNOWN.iter().find(|(_, known)| *known == name) {
-            return *place;
-        }
-        let taken = |place: u8| self.places.values().any(|other| *other == place);
-        // With more subjects than colours the last ones share the last colour; every mark has its name beside it.
-        (FREE..PLACES).chain(0..FREE).find(|place| !taken(*place)).unwrap_or(PLACES - 1)
+        let names: IndexSet<&str> = names.into_iter().collect();
+        let known = |name: &str| KNOWN.iter().find(|(_, known)| *known == name).map(|(place, _)| *place);
+        let reserved: Vec<u8> = names.iter().filter_map(|name| known(name)).collect();
+        // With more subjects than colours they repeat; every mark has its name beside it.
+        let mut free = (0..PLACES).filter(|place| !reserved.contains(place)).cycle();
+        let places =
+            names.iter().filter_map(|name| Some(((*name).to_owned(), known(name).or_else(|| free.next())?)));
+        Self { places: places.collect() }
     }
 
     /// The palette index of a subject.

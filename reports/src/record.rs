@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 mod capacity;
 mod delivery;
 mod environment;
+mod facts;
 mod failover;
 mod gate;
 mod outcome;
@@ -21,6 +22,8 @@ mod subject;
 pub use capacity::{Capacity, CapacityLimit, CapacitySearch, Probe, ProbeKind};
 pub use delivery::{Delivery, DeliveryVerdict, Promise};
 pub use environment::{ContainerEngine, Environment};
+#[doc(hidden)]
+pub use facts::{Cost, Setup};
 pub use failover::Failover;
 pub use gate::{AgainstBaseline, GateResult};
 pub use outcome::{Doubt, Outcome, Witness};
@@ -89,6 +92,30 @@ impl Run {
     /// The profile's name, for headings.
     pub fn profile_name(&self) -> &str {
         self.profile.get("name").and_then(serde_json::Value::as_str).unwrap_or("unnamed")
+    }
+
+    /// A phase's definition in the profile.
+    pub(crate) fn planned(&self, phase: &str) -> Option<&serde_json::Value> {
+        self.profile["phase"].as_array()?.iter().find(|planned| planned["name"] == phase)
+    }
+
+    /// Whether the profile lets consumers run in a phase.
+    pub(crate) fn consumes_in(&self, phase: &str) -> bool {
+        self.planned(phase)
+            .and_then(|planned| planned["consumers"].as_str())
+            .is_none_or(|state| state == "running")
+    }
+
+    /// The number of consumer groups, each of which receives every message.
+    pub(crate) fn consumer_groups(&self) -> u64 {
+        self.profile["workload"]["groups"].as_u64().unwrap_or(1)
+    }
+
+    /// Whether several consumers of a group share its messages.
+    pub(crate) fn consumers_compete(&self) -> bool {
+        [&self.profile["workload"]["consumers"], &self.profile["shards"]]
+            .iter()
+            .any(|count| count.as_u64() > Some(1))
     }
 
     /// The subject of that name.

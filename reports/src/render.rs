@@ -24,6 +24,7 @@ mod dots;
 mod page;
 mod parts;
 mod runs;
+mod scatter;
 mod sections;
 mod sheet;
 mod stored;
@@ -114,7 +115,7 @@ pub fn html_history(rows: &[Row]) -> Result<String, RenderError> {
 /// As [`html`].
 pub fn charts(run: &Run, histograms: &Histograms) -> Result<Vec<(String, String)>, RenderError> {
     let page = page::Page::of(run, histograms)?;
-    let charts = page.sections.iter().flat_map(|section| &section.charts);
+    let charts = page.overview.iter().chain(page.sections.iter().flat_map(|section| &section.charts));
     Ok(charts
         .flat_map(|chart| &chart.variants)
         .map(|variant| {

@@ -27,6 +27,7 @@ impl Scale {
             Unit::PerSecond => pick(1.0, "/s"),
             Unit::Messages => pick(1.0, ""),
             Unit::Share => pick(0.01, "%"),
+            Unit::Bytes if high < 10.0 * 1024.0 => pick(1.0, "B"),
             Unit::Bytes if high < 1024.0 * 1024.0 => pick(1024.0, "KiB"),
             Unit::Bytes if low >= 10.0 * 1024.0 * 1024.0 * 1024.0 => pick(1024.0 * 1024.0 * 1024.0, "GiB"),
             Unit::Bytes => pick(1024.0 * 1024.0, "MiB"),
@@ -87,7 +88,7 @@ fn decimals_for(value: f64, half_width: f64) -> i32 {
 /// The unit of a metric in every table, so that a figure is rounded the same everywhere. p95 and p99 share one unit,
 /// because readers compare them.
 pub(crate) fn column_scale(run: &Run, phase: &str, metric: Metric) -> Scale {
-    let tail = [Metric::ResponseP95, Metric::ResponseP99];
+    let tail = [Metric::ResponseP95, Metric::ResponseP99, Metric::EndToEndP95, Metric::EndToEndP99];
     let metrics = if tail.contains(&metric) { &tail[..] } else { &[metric] };
     let figures = run
         .subjects

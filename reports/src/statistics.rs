@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use crate::record::{Interval, LoadVerdict, Phase, PhaseSummary, Run, Subject, Trial};
 use crate::words::distinct;
 
+mod backlog;
 mod changes;
 mod comparison;
 mod difference;
@@ -19,6 +20,9 @@ mod recovery;
 mod run_comparison;
 mod warning;
 
+#[doc(hidden)]
+pub use backlog::backlog_growth;
+pub(crate) use backlog::consumers_fell_behind;
 pub(crate) use changes::changes;
 pub(crate) use failover::{FailoverFigure, failover_median, failovers};
 pub(crate) use fault_set::{FaultSet, fault_set};
@@ -49,8 +53,10 @@ pub fn summarize(run: &mut Run) {
         subject.summary = summary;
     }
     run.comparisons = comparison::compare_all(run);
-    run.warnings
-        .retain(|known| known.code.parse::<WarningCode>().is_err() && known.code != warning::NOT_VERIFIED);
+    run.warnings.retain(|known| {
+        known.code.parse::<WarningCode>().is_err()
+            && ![warning::NOT_VERIFIED, warning::CONSUMERS_FELL_BEHIND].contains(&known.code.as_str())
+    });
     run.warnings.splice(0..0, not_verified(run));
     let found = warning::find(run);
     run.warnings.splice(0..0, found);
@@ -76,7 +82,7 @@ fn measured_phases_of<'a>(trials: impl Iterator<Item = &'a Trial>) -> Vec<String
 
 fn summarize_phase(seed: u64, subject: &Subject, phase: &str) -> PhaseSummary {
     let mut summary = PhaseSummary::new();
-    for metric in Metric::ALL {
+    for metric in Metric::all() {
         let values: Vec<f64> = by_round(subject, phase, metric).into_values().collect();
         if let Some(interval) =
             interval(&values, bootstrap::seed_of(seed, &[&subject.name, phase, metric.key()]))

@@ -1,13 +1,15 @@
 //! The table of the answer in plain cells, for Markdown and terminals.
 
 use crate::{
-    columns::summary_columns,
+    columns::{is_leading, summary_columns},
     figures::with_unit,
+    groups::groups,
     load::load_of,
+    promise::AckPromise,
     record::{Run, Subject},
     scale::column_scale,
     statistics::Metric,
-    words::{Counted, describe_permitted_loss, durability, provisioner},
+    words::{Counted, describe_permitted_loss, provisioner},
 };
 
 /// The table of the answer.
@@ -15,25 +17,39 @@ use crate::{
 pub(crate) struct SummaryTable {
     pub(crate) head: Vec<String>,
     pub(crate) right_aligned: Vec<bool>,
+    /// The indices of the columns that stand beside the leading figures.
+    pub(crate) secondary: Vec<usize>,
     /// A cell's text, and the smaller one below it.
     pub(crate) rows: Vec<Vec<(String, String)>>,
 }
 
 impl SummaryTable {
     pub(crate) fn of(run: &Run) -> Self {
+        Self::with(run, |_| true)
+    }
+
+    /// The table with only some of its metrics.
+    pub(crate) fn with(run: &Run, is_shown: fn(Metric) -> bool) -> Self {
         let counted = Counted::of(run);
-        let columns = summary_columns(run);
+        let mut columns = summary_columns(run);
+        columns.retain(|(metric, _)| is_shown(*metric));
         let mut head = vec!["subject".to_owned()];
         let mut right_aligned = vec![false];
         if run.capacity.is_some() {
             head.push("highest messages/s".to_owned());
             right_aligned.push(true);
         }
+        let mut secondary = Vec::new();
         for (metric, phase) in &columns {
+            secondary.extend(
+                (!is_leading(run, phase, *metric)
+                    && !matches!(metric, Metric::Recovery | Metric::DrainTime | Metric::RssPeak))
+                .then_some(head.len()),
+            );
             let heading = counted.short_heading(*metric, column_scale(run, phase, *metric).word);
             head.push(match metric {
                 Metric::CpuPerMessage | Metric::RssPeak => heading,
-                _ => format!("{heading} {}", load_of(run, phase)),
+                _ => format!("{heading} {}", load_of(run, phase).replace(" messages/s", "/s")),
             });
             right_aligned.push(true);
         }
@@ -42,8 +58,12 @@ impl SummaryTable {
             head.push(title.to_owned());
             right_aligned.push(false);
         }
-        let rows = run.subjects.iter().map(|subject| row(run, subject, &columns)).collect();
-        Self { head, right_aligned, rows }
+        let rows = groups(run)
+            .iter()
+            .flat_map(|group| &group.subjects)
+            .map(|(_, subject)| row(run, subject, &columns))
+            .collect();
+        Self { head, right_aligned, secondary, rows }
     }
 }
 
@@ -68,11 +88,15 @@ fn row(run: &Run, subject: &Subject, columns: &[(Metric, String)]) -> Vec<(Strin
             || ("–".to_owned(), String::new()),
             |interval| {
                 let figure = column_scale(run, phase, *metric).figure(&interval);
-                (figure.value, figure.interval.unwrap_or_default())
+                let is_heap = *metric == Metric::RssPeak && subject.setup().fixed_heap_bytes.is_some();
+                (
+                    figure.value,
+                    if is_heap { "fixed heap".to_owned() } else { figure.interval.unwrap_or_default() },
+                )
             },
         ));
     }
-    cells.push((durability(subject.durability).to_owned(), String::new()));
+    cells.push((AckPromise::of(subject).brief(), String::new()));
     cells.push((delivery(run, subject), String::new()));
     cells
 }

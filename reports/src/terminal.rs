@@ -2,8 +2,18 @@
 
 use std::{fmt::Write as _, path::Path};
 
-use crate::{answer::answer, record::Run, statistics::WarningCode, summary_table::SummaryTable};
+use crate::{
+    answer::{Sentences, sentences},
+    record::{Run, Warning},
+    statistics::{Metric, WarningCode},
+    summary_table::SummaryTable,
+    words::distinct,
+};
 
+/// The lines of one screen. Only a table with very many subjects, or a very narrow one, makes the summary longer.
+const LINES: usize = 30;
+/// A table is shortened if it leaves fewer lines than this for the notes.
+const NOTE_LINES: usize = 9;
 /// Width at which sentences are wrapped, unless a terminal is narrower.
 const WIDTH: usize = 100;
 
@@ -14,33 +24,80 @@ pub fn summary(run: &Run, report: Option<&Path>) -> String {
 
 /// The summary for a terminal of `width` columns.
 pub fn summary_within(run: &Run, report: Option<&Path>, width: usize) -> String {
-    let answer = answer(run);
+    let sentences = sentences(run);
     let mut out = String::new();
-    push_wrapped(&mut out, width, "", &answer.headline);
-    for detail in &answer.details {
-        push_wrapped(&mut out, width, "  ", detail);
-    }
+    push_wrapped(&mut out, width, "", &sentences.headline.join(" "));
     out.push('\n');
-    push_table(&mut out, &SummaryTable::of(run), width);
+    let path = report.map(|report| format!("report: {}\n", report.display())).unwrap_or_default();
+    let left = |out: &str| LINES.saturating_sub(out.lines().count() + path.lines().count());
+    out += &table(run, width, left(&out).saturating_sub(NOTE_LINES));
     for skipped in &run.skipped {
         let text = format!("– {} was skipped: {}", skipped.subject, skipped.reason);
         push_wrapped(&mut out, width, "  ", &text);
     }
+    out.push('\n');
     if run.partial {
-        out.push_str("\n△ incomplete: what was measured is kept\n");
+        out.push_str("△ incomplete: what was measured is kept\n");
     }
-    if !run.warnings.is_empty() {
-        out.push('\n');
+    out += &notes(run, &sentences, width, left(&out));
+    out + &path
+}
+
+/// As many findings, warnings and settings as fit `lines`, the most important first. A last line names the others.
+fn notes(run: &Run, sentences: &Sentences, width: usize, lines: usize) -> String {
+    let importance = |warning: &Warning| match warning.code.parse::<WarningCode>() {
+        Ok(WarningCode::DeliveryViolated) => 0,
+        Err(()) if ["not-warm", "budget-spent"].contains(&warning.code.as_str()) => 4,
+        Err(()) => 2,
+        Ok(code) if code.limits_comparison() => 4,
+        Ok(_) => 5,
+    };
+    let mut notes: Vec<(u8, String, String)> = Vec::new();
+    notes.extend(sentences.findings.iter().map(|text| (1, "findings".to_owned(), text.clone())));
+    notes.extend(sentences.settings.iter().map(|text| (3, "settings".to_owned(), text.clone())));
+    notes.extend(run.warnings.iter().map(|warning| {
+        let sign = if importance(warning) < 5 { "△" } else { "·" };
+        (importance(warning), warning.code.clone(), format!("{sign} {}: {}", warning.code, warning.text))
+    }));
+    notes.sort_by_key(|(importance, ..)| *importance);
+    let with_first = |count: usize| {
+        let mut out = String::new();
+        notes[..count].iter().for_each(|(.., text)| push_wrapped(&mut out, width, "  ", text));
+        let others = distinct(notes[count..].iter().map(|(_, name, _)| name));
+        if !others.is_empty() {
+            push_wrapped(&mut out, width, "  ", &format!("More in the report: {}", others.join(", ")));
+        }
+        out
+    };
+    let mut choices = (1..=notes.len().min(lines)).rev().map(with_first);
+    choices.find(|text| text.lines().count() <= lines).unwrap_or_else(|| with_first(0))
+}
+
+/// The fullest table that fits `lines`, or else the shortest. Memory goes first, then CPU, then the intervals.
+fn table(run: &Run, width: usize, lines: usize) -> String {
+    let columns: [fn(Metric) -> bool; 3] = [
+        |metric| metric != Metric::EndToEndP99,
+        |metric| !matches!(metric, Metric::EndToEndP99 | Metric::RssPeak),
+        |metric| metric != Metric::EndToEndP99 && !metric.is_cost(),
+    ];
+    let mut choices = Vec::new();
+    for has_intervals in [true, false] {
+        for is_shown in columns {
+            let mut table = SummaryTable::with(run, is_shown);
+            for row in &mut table.rows {
+                // The version takes much width. The capacity keeps its second line, which may say "at least".
+                row[0].1.clear();
+                table.secondary.iter().for_each(|at| row[*at].1.clear());
+                let figures = row.iter_mut().skip(1 + usize::from(run.capacity.is_some()));
+                figures.filter(|_| !has_intervals).for_each(|(_, below)| below.clear());
+            }
+            let mut text = String::new();
+            push_table(&mut text, &table, width);
+            let wraps = widths(&table, width) != widths(&table, usize::MAX);
+            choices.push(((text.lines().count().max(lines), !has_intervals, wraps), text));
+        }
     }
-    for warning in &run.warnings {
-        let is_serious = warning.code.parse::<WarningCode>().ok().is_none_or(WarningCode::limits_comparison);
-        let sign = if is_serious { "△" } else { "·" };
-        push_wrapped(&mut out, width, "  ", &format!("{sign} {}: {}", warning.code, warning.text));
-    }
-    if let Some(report) = report {
-        let _ = writeln!(out, "\nreport: {}", report.display());
-    }
-    out
+    choices.into_iter().min_by_key(|(drawbacks, _)| *drawbacks).map(|(_, text)| text).unwrap_or_default()
 }
 
 fn push_table(out: &mut String, table: &SummaryTable, width: usize) {

@@ -30,15 +30,34 @@ LOW_CONTRAST = """() => {
     return Math.max(ratio, 1 / ratio) < (parseFloat(style.fontSize) >= 24 ? 3 : 4.5);
   }).map(node => node.outerHTML.slice(0, 120)).slice(0, 3);
 }"""
+# Names in the first chart that cover each other.
+COLLISIONS = """() => {
+  const texts = [...document.querySelectorAll(".overview text")].filter(node => node.checkVisibility());
+  const meet = (a, b) => a.left < b.right && b.left < a.right && Math.abs(a.top - b.top) < 0.7 * a.height;
+  return texts.filter((a, at) => texts.slice(0, at).some(b => meet(a.getBoundingClientRect(), b.getBoundingClientRect())))
+    .map(node => node.textContent);
+}"""
+SCREEN_HEIGHT = 900
 OVERFLOWS = "node => node.scrollWidth > node.clientWidth"
 FOCUSED = "[...document.querySelectorAll('*')].indexOf(document.activeElement)"
 
 
+def first_screen(page, width):
+    yield from (f"{name} covers another text" for name in page.evaluate(COLLISIONS))
+    if any(line.bounding_box()["height"] > 40 for line in page.locator(".limits").all()):
+        yield "the caveats take more than one line"
+    table = page.locator("table.answer")
+    is_small = table.locator("th[scope=row]").count() <= 5 and not page.locator(".faults").count() and table.locator(".flag").count() <= 2
+    if width >= 1280 and is_small and table.evaluate("node => node.getBoundingClientRect().bottom") > SCREEN_HEIGHT:
+        yield "the table ends below the first screen"
+
+
 def looks(page, width):
+    page.evaluate("document.querySelectorAll('.fold, .limits').forEach(node => node.open = true)")
     if page.locator("html").evaluate(OVERFLOWS):
         yield "the page is wider than the window"
-    if width >= 1280 and any(table.evaluate(OVERFLOWS) for table in page.locator("main > .scroll").all()):
-        yield "a table at the top does not fit"
+    if width >= 1280 and any(table.evaluate(OVERFLOWS) for table in page.locator(":is(main, section, .fold) > .scroll").all()):
+        yield "a table does not fit"
     yield from (f"low contrast: {text}" for text in page.evaluate(LOW_CONTRAST))
 
 
@@ -68,14 +87,14 @@ def works(page):
 def check(browser, report, shots):
     url = report.resolve().as_uri()
     for scheme, width in itertools.product(("light", "dark"), (1280, 360)):
-        page, found = browser.new_page(color_scheme=scheme, viewport={"width": width, "height": 1400}), []
+        page, found = browser.new_page(color_scheme=scheme, viewport={"width": width, "height": SCREEN_HEIGHT}), []
         page.on("console", lambda message: message.type == "error" and found.append(message.text))
         page.on("pageerror", lambda error: found.append(str(error)))
         page.on("request", lambda request: request.url.startswith((url, "data:")) or found.append(f"asks for {request.url}"))
         page.goto(url)
         if shots:
             page.screenshot(path=shots / f"{scheme}-{width}.png")
-        found += [*looks(page, width), *works(page)]
+        found += [*first_screen(page, width), *looks(page, width), *works(page)]
         yield from (f"{report}, {scheme}, {width} px: {problem}" for problem in found)
         page.close()
     page = browser.new_page(java_script_enabled=False)

@@ -1,8 +1,9 @@
 //! The answer of a capacity search.
 
-use super::{Answer, broken_promises, skipped};
+use super::Sentences;
 use crate::{
     figures::rate,
+    groups::{Group, groups},
     record::{Capacity, CapacityLimit, CapacitySearch, Run},
     sort::sort_by,
     words::{and, highest_held, is_unfinished},
@@ -12,21 +13,20 @@ use crate::{
 const MOVED_RATIO: f64 = 1.5;
 
 /// States the highest rate at which each subject meets the objective.
-pub(super) fn answer(run: &Run, search: &CapacitySearch) -> Answer {
+pub(super) fn answer(run: &Run, search: &CapacitySearch) -> Sentences {
     let slo = slo_words(search);
     let mut found: Vec<(&Capacity, f64)> =
         search.subjects.iter().filter_map(|c| Some((c, c.highest_per_s?))).collect();
     sort_by(&mut found, |a, b| b.1.total_cmp(&a.1));
-    let clauses: Vec<String> =
-        found.iter().map(|(capacity, highest)| rate_clause(capacity, *highest)).collect();
+    let clauses = by_promise(run, &found);
     let (unfinished, none): (Vec<&Capacity>, Vec<&Capacity>) =
         search.subjects.iter().filter(|c| c.highest_per_s.is_none()).partition(|c| is_unfinished(c));
     let (unsteady, none): (Vec<&Capacity>, Vec<&Capacity>) =
         none.into_iter().partition(|c| highest_held(c).is_some());
     let (unfinished, none) = (names(&unfinished), names(&none));
-    let mut sentences = vec![broken_promises(run)];
+    let mut sentences = Vec::new();
     if !clauses.is_empty() {
-        sentences.push(format!("With {slo}, {}.", and(&clauses)));
+        sentences.push(format!("With {slo}, {}.", clauses.join("; ")));
     }
     let it = if clauses.is_empty() { slo.as_str() } else { "it" };
     if !none.is_empty() {
@@ -43,9 +43,9 @@ pub(super) fn answer(run: &Run, search: &CapacitySearch) -> Answer {
     if !unfinished.is_empty() {
         sentences.push(format!("The search ended before a rate was found for {}.", and(&unfinished)));
     }
-    sentences.retain(|sentence| !sentence.is_empty());
-    let headline =
-        if search.subjects.is_empty() { "Nothing was measured.".to_owned() } else { sentences.join(" ") };
+    if search.subjects.is_empty() {
+        sentences.push("Nothing was measured.".to_owned());
+    }
     let mut details: Vec<String> = Vec::new();
     if search.subjects.iter().any(|c| c.highest_per_s.is_some() && c.limited_by != CapacityLimit::Slo) {
         details.push(
@@ -62,8 +62,21 @@ pub(super) fn answer(run: &Run, search: &CapacitySearch) -> Answer {
             ));
         }
     }
-    details.extend(skipped(run));
-    Answer { headline, details }
+    Sentences { headline: sentences, findings: details, ..Sentences::default() }
+}
+
+/// One clause for each group of equal promises.
+fn by_promise(run: &Run, found: &[(&Capacity, f64)]) -> Vec<String> {
+    let groups = groups(run);
+    let clause = |group: &Group<'_>| {
+        let members = found.iter().filter(|(capacity, _)| {
+            group.subjects.iter().any(|(_, subject)| subject.name == capacity.subject)
+        });
+        let rates: Vec<String> = members.map(|(capacity, highest)| rate_clause(capacity, *highest)).collect();
+        let label = if groups.len() > 1 { format!(", {}", group.label) } else { String::new() };
+        (!rates.is_empty()).then(|| and(&rates) + &label)
+    };
+    groups.iter().filter_map(clause).collect()
 }
 
 /// Formats the objective's conditions as a phrase.

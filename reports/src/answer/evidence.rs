@@ -3,22 +3,25 @@
 use crate::{
     figures::count,
     record::{Run, Subject, Trial},
-    statistics::not_verified,
 };
 
 /// Fewer errors than this in every trial are not worth a sentence.
 const REPEATED: u64 = 3;
 
-/// Names the subjects that are not verified in the headline, and repeated client errors in the details.
-pub(super) fn add(run: &Run, answer: &mut super::Answer) {
-    let mut sentences: Vec<String> = not_verified(run).into_iter().map(|warning| warning.text).collect();
-    let place = if run.subjects.iter().any(Subject::broke_promise) { 0 } else { sentences.len() };
-    sentences.insert(place, std::mem::take(&mut answer.headline));
-    answer.headline = sentences.join(" ").trim().to_owned();
-    answer.details.extend(run.subjects.iter().filter_map(client_errors));
+/// Names the subjects that are not verified. With several, their warnings give the causes.
+pub(super) fn not_verified(run: &Run) -> Option<String> {
+    match &crate::statistics::not_verified(run)[..] {
+        [] => None,
+        [one] => Some(one.text.clone()),
+        several => {
+            let names: Vec<&str> = several.iter().filter_map(|warning| warning.subject.as_deref()).collect();
+            Some(format!("{} are not verified.", crate::words::and(&names)))
+        }
+    }
 }
 
-fn client_errors(subject: &Subject) -> Option<String> {
+/// Quotes a client's most frequent error, if errors repeated.
+pub(super) fn client_errors(subject: &Subject) -> Option<String> {
     let errors = || subject.trials.iter().filter_map(Trial::client_errors);
     let (_, error) = errors().max().filter(|(most, _)| *most >= REPEATED)?;
     let total = count(errors().map(|(count, _)| count).sum());

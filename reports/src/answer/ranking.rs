@@ -1,29 +1,28 @@
 //! Ranks the subjects by one metric and describes the result and its certainty.
 //!
-//! Subjects are ranked together only under the same conditions: the same durability, all servers or all embedded, and
-//! the same faults. If the harness limited a subject, the subject is at least as good as its figure, so it can win but
-//! cannot be beaten.
+//! Subjects are ranked together only under equal [`Conditions`]. One that promises more and is faster wins outright.
+//! If the harness limited a subject, the subject is at least as good as its figure, so it can win but cannot be beaten.
 
 use std::cmp::Reverse;
 
-use super::has_high_error_share;
+use super::{
+    has_high_error_share,
+    headline::{Clause, Kind, Ranking, few},
+    phrases,
+};
 use crate::{
+    groups::Conditions,
     load::load_of,
-    ratio::{Amount, Ratio, Share},
-    record::{Comparison, ComparisonVerdict, Durability, Interval, Provisioner, Run, Subject},
+    ratio::Ratio,
+    record::{Comparison, ComparisonVerdict, Interval, Run, Subject},
     scale::column_scale,
     sort::sort_by,
-    statistics::{Direction, FaultSet, Metric, fault_set, is_decided, is_limited},
-    words::{Counted, and, capitalized, survives},
+    statistics::{Direction, Metric, fault_set, is_decided, is_limited},
+    words::{Counted, capitalized},
 };
 
-/// The ranking of all subjects by one metric, in sentences.
-pub(super) struct Ranking {
-    /// Compares the best subject with the runner-up.
-    pub(super) headline: String,
-    /// The other subjects that the best one beats, and each subject's figure or the reason why it has none.
-    pub(super) more: Vec<String>,
-}
+/// A smaller lead is stated without its size.
+const LEAD_MIN: f64 = 1.05;
 
 /// A subject with its figure.
 #[derive(Clone, Copy)]
@@ -41,14 +40,6 @@ impl<'r> Entry<'r> {
     }
 }
 
-/// What subjects must have in common to be ranked.
-#[derive(Clone, Debug, PartialEq)]
-struct Conditions {
-    is_embedded: bool,
-    durability: Durability,
-    faults: FaultSet,
-}
-
 /// Ranks a run's subjects by one metric in one phase.
 struct Ranker<'r> {
     run: &'r Run,
@@ -61,34 +52,22 @@ type Group<'r> = (Conditions, Vec<Entry<'r>>);
 
 pub(super) fn by_metric(run: &Run, phase: &str, metric: Metric) -> Ranking {
     let ranker = Ranker { run, phase, metric };
-    let (groups, mut unranked) = ranker.groups();
-    let Some(((conditions, main), others)) = groups.split_first() else {
-        let headline = if run.subjects.iter().any(|subject| subject.figure(phase, metric).is_some()) {
-            format!(
-                "{} no subject accepted all requests, so none is ranked by {}.",
-                ranker.load(),
-                noun(metric)
-            )
-        } else {
-            format!("{} no subject has a {}.", ranker.load(), metric.title())
-        };
-        return Ranking { headline, more: vec![ranker.line(&[], &unranked)] };
-    };
-    for (other_conditions, group) in others {
-        let why = other_conditions.why_not_comparable(conditions);
-        let apart = group.iter().map(|entry| format!("{} {} ({why})", entry.name(), ranker.figure(entry)));
-        unranked.extend(apart);
+    let (groups, unranked) = ranker.groups();
+    let mut clauses: Vec<Clause> = groups.iter().flat_map(|group| ranker.across(group, &groups)).collect();
+    let outright: Vec<usize> = clauses
+        .iter()
+        .filter(|clause| clause.kind == Kind::Shown)
+        .flat_map(|clause| clause.subjects.clone())
+        .collect();
+    for mut clause in groups.iter().flat_map(|group| ranker.within(group)) {
+        if clause.kind == Kind::Shown && clause.subjects.iter().all(|subject| outright.contains(subject)) {
+            clause.kind = Kind::Aside;
+        }
+        clauses.push(clause);
     }
-    let (headline, more) = if main.len() == 1 && !others.is_empty() {
-        ranker.describe_separately(&groups)
-    } else {
-        ranker.rank(main)
-    };
-    let mut more: Vec<String> = more.into_iter().collect();
-    if run.subjects.len() > 1 {
-        more.push(ranker.line(main, &unranked));
-    }
-    Ranking { headline, more }
+    clauses.extend(ranker.refusals());
+    sort_by(&mut clauses, |a, b| a.kind.cmp(&b.kind));
+    Ranking { load: load_of(run, phase), clauses, figures: ranker.line(&groups, &unranked) }
 }
 
 /// Lists the undecided pairs of a group's best subject and another member, as indices into the run's subjects.
@@ -114,17 +93,13 @@ pub(super) fn imprecise(run: &Run, phase: &str, metric: Metric) -> Option<[usize
     (high >= 2.0 * low && !best.is_limited && !next.is_limited).then_some([best.index, next.index])
 }
 
-impl Conditions {
-    /// Explains why a subject under these conditions is not ranked with those under `others`.
-    fn why_not_comparable(&self, others: &Self) -> String {
-        if self.is_embedded != others.is_embedded {
-            return if self.is_embedded { "runs in this process" } else { "is a server" }.to_owned();
-        }
-        if self.faults != others.faults {
-            return if self.faults.is_empty() { "no fault hit it" } else { "hit by a fault" }.to_owned();
-        }
-        format!("its acknowledgements survive {}", survives(self.durability))
-    }
+fn names(entries: &[&Entry<'_>]) -> String {
+    few(&entries.iter().map(|entry| entry.name()).collect::<Vec<_>>())
+}
+
+fn clause(kind: Kind, conditions: &Conditions, about: &[&[&Entry<'_>]], text: String) -> Clause {
+    let subjects = about.concat().iter().map(|entry| entry.index).collect();
+    Clause { kind, conditions: conditions.clone(), subjects, brief: text.clone(), text, tied: None }
 }
 
 impl<'r> Ranker<'r> {
@@ -139,10 +114,7 @@ impl<'r> Ranker<'r> {
                 continue;
             };
             let entry = Entry { index, subject, interval, is_limited: is_limited(subject, phase) };
-            // Throughput and recovery count only acknowledgements, so rejections cannot improve them.
-            if !matches!(metric, Metric::Throughput | Metric::Recovery)
-                && has_high_error_share(subject, phase)
-            {
+            if self.refuses(subject) {
                 unranked.push(format!(
                     "{} {} (did not accept all requests)",
                     subject.name,
@@ -150,13 +122,8 @@ impl<'r> Ranker<'r> {
                 ));
                 continue;
             }
-            let conditions = Conditions {
-                // An embedded queue uses no network, so it is never comparable with a server.
-                is_embedded: subject.provisioner == Provisioner::Embedded,
-                durability: subject.durability,
-                faults: fault_set(subject, phase),
-            };
-            match groups.iter_mut().find(|(known, _)| *known == conditions) {
+            let conditions = Conditions::of(run, subject, phase);
+            match groups.iter_mut().find(|(known, _)| known.ranks_with(&conditions)) {
                 Some((_, group)) => group.push(entry),
                 None => groups.push((conditions, vec![entry])),
             }
@@ -168,7 +135,7 @@ impl<'r> Ranker<'r> {
             });
         }
         let priority = |(conditions, group): &Group<'_>| {
-            (Reverse(group.len()), conditions.is_embedded, Reverse(conditions.durability))
+            (Reverse(group.len()), conditions.is_embedded, Reverse(conditions.promise))
         };
         sort_by(&mut groups, |a, b| priority(a).cmp(&priority(b)));
         (groups, unranked)
@@ -184,8 +151,27 @@ impl<'r> Ranker<'r> {
         is_decided(comparison.ci95, comparison.verdict)
     }
 
-    fn load(&self) -> String {
-        capitalized(&load_of(self.run, self.phase))
+    /// Whether rejections may have improved the figure. They cannot improve a rate or a recovery.
+    fn refuses(&self, subject: &Subject) -> bool {
+        self.metric.better() == Direction::Lower
+            && self.metric != Metric::Recovery
+            && has_high_error_share(subject, self.phase)
+    }
+
+    /// Names the subjects that are not ranked because of their rejections.
+    fn refusals(&self) -> Option<Clause> {
+        let all = &self.run.subjects;
+        let subjects: Vec<usize> = (0..all.len()).filter(|at| self.refuses(&all[*at])).collect();
+        let conditions = Conditions::of(self.run, &all[*subjects.first()?], self.phase);
+        let text = if subjects.len() == all.len() {
+            format!("no subject accepted all requests, so none is ranked by {}", phrases::noun(self.metric))
+        } else {
+            format!(
+                "{} did not accept all requests",
+                few(&subjects.iter().map(|at| &*all[*at].name).collect::<Vec<_>>())
+            )
+        };
+        Some(Clause { kind: Kind::Open, conditions, subjects, brief: text.clone(), text, tied: None })
     }
 
     fn figure(&self, entry: &Entry<'_>) -> String {
@@ -203,128 +189,133 @@ impl<'r> Ranker<'r> {
             Metric::Recovery if fault_set(subject, self.phase).is_empty() => "no fault hit it",
             Metric::Recovery => "had not recovered when the phase ended",
             Metric::DrainTime => "did not catch up",
+            Metric::EndToEndP95 => "no deliveries",
             _ => "no responses",
         }
     }
 
-    /// Lists every subject's figure.
-    fn line(&self, ranked: &[Entry<'_>], unranked: &[String]) -> String {
-        let title = match self.metric {
-            Metric::ResponseP95 => "p95".to_owned(),
-            metric => capitalized(metric.title()),
-        };
-        let ranked: Vec<String> =
-            ranked.iter().map(|entry| format!("{} {}", entry.name(), self.figure(entry))).collect();
+    /// Lists every subject's figure, group by group.
+    fn line(&self, groups: &[Group<'_>], unranked: &[String]) -> String {
         let mut parts = Vec::new();
-        if !ranked.is_empty() {
-            parts.push(ranked.join(", "));
+        for (index, (conditions, group)) in groups.iter().enumerate() {
+            let figures: Vec<String> =
+                group.iter().map(|entry| format!("{} {}", entry.name(), self.figure(entry))).collect();
+            let apart = if index == 0 {
+                String::new()
+            } else {
+                format!("ranked apart, {}: ", conditions.qualifier(&groups[0].0))
+            };
+            parts.push(apart + &figures.join(", "));
         }
         if !unranked.is_empty() {
             parts.push(format!("not ranked: {}", unranked.join(", ")));
         }
-        format!("{title} {}: {}.", load_of(self.run, self.phase), parts.join("; "))
+        format!(
+            "{} {}: {}.",
+            capitalized(phrases::noun(self.metric)),
+            load_of(self.run, self.phase),
+            parts.join("; ")
+        )
     }
 
-    /// Describes each subject separately, because no two are comparable.
-    fn describe_separately(&self, groups: &[Group<'_>]) -> (String, Option<String>) {
-        let facts: Vec<String> =
-            groups.iter().flat_map(|(_, group)| group).map(|entry| self.fact(entry)).collect();
-        let (first, second) = (&groups[0].0, &groups[1].0);
-        let names = |is: fn(&Conditions) -> bool| -> Vec<&str> {
-            let those = groups.iter().filter(|(conditions, _)| is(conditions));
-            those.flat_map(|(_, group)| group.iter().map(Entry::name)).collect()
-        };
-        let why = if first.is_embedded != second.is_embedded {
-            let embedded = names(|conditions| conditions.is_embedded);
-            format!("{} {} in this process", and(&embedded), if embedded.len() == 1 { "runs" } else { "run" })
-        } else if first.faults != second.faults {
-            match &names(|conditions| !conditions.faults.is_empty())[..] {
-                hit if hit.len() == facts.len() => "different faults hit them".to_owned(),
-                hit => format!("a fault hit only {}", and(hit)),
-            }
-        } else {
-            "their acknowledgements survive different things".to_owned()
-        };
-        (format!("{} {}. They are not ranked, as {why}.", self.load(), and(&facts)), None)
+    /// Says who leads a group, and who could not be told from its best subject.
+    fn within(&self, (conditions, group): &Group<'_>) -> Vec<Clause> {
+        let all: Vec<&Entry<'_>> = group.iter().collect();
+        let best = all[0];
+        if all.len() == 1 {
+            let fact = phrases::fact(self.metric, &self.figure(best), Counted::of(self.run));
+            return vec![clause(Kind::Figure, conditions, &[&all], format!("{} {fact}", best.name()))];
+        }
+        if all.iter().all(|entry| entry.is_limited) {
+            let text = format!("the harness itself was the limit for {}", names(&all));
+            return vec![clause(Kind::Open, conditions, &[&all], text)];
+        }
+        let mut clauses = Vec::new();
+        let (beaten, tied): (Vec<&Entry<'_>>, Vec<_>) = all.iter().partition(|other| self.beats(best, other));
+        if !beaten.is_empty() {
+            let leaders: Vec<_> =
+                all.iter().copied().filter(|one| beaten.iter().all(|other| self.beats(one, other))).collect();
+            let text = |ratio| {
+                format!(
+                    "{} {}",
+                    names(&leaders),
+                    phrases::lead(self.metric, leaders.len(), ratio, &names(&beaten))
+                )
+            };
+            let brief = clause(Kind::Shown, conditions, &[&leaders, &beaten], text(None));
+            clauses.push(Clause { text: text(self.least_lead(&leaders, &beaten)), ..brief });
+        }
+        if tied.len() > 1 {
+            clauses.push(self.tie(conditions, &tied));
+        }
+        clauses
     }
 
-    /// Names the best subject, the certainty of its lead, and the other subjects that it beats.
-    fn rank(&self, ordered: &[Entry<'_>]) -> (String, Option<String>) {
-        let load = self.load();
-        let (best, rest) = ordered.split_first().expect("a group has a subject");
-        // A subject that the harness limited may be better than its figure, so it cannot be beaten.
-        let rest: Vec<&Entry<'_>> = rest.iter().filter(|other| !other.is_limited).collect();
-        if rest.is_empty() {
-            if best.is_limited && ordered.len() > 1 {
-                let text = format!(
-                    "{load} the harness itself was the limit: the figures do not measure the subjects."
-                );
-                return (text, None);
-            }
-            return (format!("{load} {}.", self.fact(best)), None);
+    /// Describes the best subject and those that it does not beat. These may differ from one another.
+    fn tie(&self, conditions: &Conditions, tied: &[&Entry<'_>]) -> Clause {
+        let open = |text| clause(Kind::Open, conditions, &[tied], text);
+        let (best, others, noun) = (tied[0].name(), &tied[1..], phrases::noun(self.metric));
+        if others
+            .iter()
+            .any(|other| self.comparison(best, other.name()).is_none_or(|found| found.ci95.is_none()))
+        {
+            return open(format!(
+                "{best} is ahead of {} in {noun}, but there are too few trials to tell",
+                names(others)
+            ));
         }
-        let mut equal = Vec::new();
-        let mut beaten = Vec::new();
-        let mut unknown = false;
-        for other in &rest {
-            match self.compare_with_best(best, other) {
-                Some((ratio, ComparisonVerdict::Better)) => beaten.push((other.name(), ratio)),
-                Some((_, ComparisonVerdict::NotEnoughData)) | None => unknown = true,
-                Some(_) => equal.push(other.name()),
-            }
-        }
-        let noun = noun(self.metric);
-        if unknown {
-            // A subject outside this group may have a better figure, so name the subjects that the best one leads.
-            let text = format!(
-                "{load} {} is ahead of {} in {noun}, but there are too few trials to tell.",
-                best.name(),
-                and(&rest.iter().map(|other| other.name()).collect::<Vec<_>>())
-            );
-            return (text, None);
-        }
-        let leads = |(name, ratio): &(&str, Ratio)| self.lead(*ratio, name);
-        if equal.is_empty() {
-            let (next, others) =
-                beaten.split_first().expect("the rest is not empty and nothing in it is equal");
-            let text = format!("{load} {} {}.", best.name(), leads(next));
-            let others: Vec<String> = others.iter().map(leads).collect();
-            let more = (!others.is_empty()).then(|| format!("{} {}.", best.name(), and(&others)));
-            return (text, more);
-        }
-        let tie =
-            format!("{load} no difference in {noun} could be shown between {}", self.peers(best, &equal));
+        let differ = others.iter().any(|a| others.iter().any(|b| self.beats(a, b)));
+        let peers = if differ { format!("{best} and any of {}", names(others)) } else { names(tied) };
+        let text = format!("no difference in {noun} could be shown between {peers}");
+        Clause { tied: Some(peers), ..open(text) }
+    }
+
+    /// Says whom a group's best subject beats although it promises more. If that is every rival, it wins outright.
+    fn across(&self, (conditions, group): &Group<'_>, groups: &[Group<'_>]) -> Option<Clause> {
+        let (best, equals) = group.split_first()?;
+        let weaker = groups.iter().filter(|(other, _)| other != conditions && conditions.may_beat(other));
+        let (beaten, others): (Vec<_>, Vec<_>) =
+            weaker.flat_map(|(_, group)| group).partition(|other| self.beats(best, other));
         if beaten.is_empty() {
-            return (format!("{tie}."), None);
+            return None;
         }
-        let behind: Vec<&str> = beaten.iter().map(|(name, _)| *name).collect();
-        // Only the best is known to beat the rest; its peers are not judged here.
-        (format!("{tie}; {} {} {}.", best.name(), comparative(self.metric), and(&behind)), None)
+        let lead = |beaten: &[&Entry<'_>]| {
+            phrases::lead(self.metric, 1, self.least_lead(&[best], beaten), &names(beaten))
+        };
+        let is_strongest = groups
+            .iter()
+            .all(|(other, _)| other.is_embedded != conditions.is_embedded || conditions.may_beat(other));
+        Some(if is_strongest && others.is_empty() && equals.iter().all(|other| self.beats(best, other)) {
+            let all: Vec<_> = equals.iter().chain(beaten).collect();
+            let more = if equals.is_empty() { "more" } else { "no less" };
+            let text = format!("{} wins outright: it promises {more} and {}", best.name(), lead(&all));
+            clause(Kind::Shown, conditions, &[&[best], &all], text)
+        } else {
+            let kind = if equals.is_empty() { Kind::Shown } else { Kind::Aside };
+            clause(
+                kind,
+                conditions,
+                &[&[best], &beaten],
+                format!("{} promises more and {}", best.name(), lead(&beaten)),
+            )
+        })
     }
 
-    /// Names the best subject and those tied with it. The tied subjects may differ from one another.
-    fn peers(&self, best: &Entry<'_>, equal: &[&str]) -> String {
-        let differ = equal.iter().enumerate().any(|(at, a)| {
-            equal[at + 1..].iter().any(|b| {
-                let verdict = self.find(a, b).map(|(_, verdict)| verdict);
-                matches!(verdict, Some(ComparisonVerdict::Better | ComparisonVerdict::Worse))
-            })
-        });
-        if differ {
-            return format!("{} and any of {}", best.name(), and(equal));
-        }
-        let mut peers = vec![best.name()];
-        peers.extend(equal);
-        and(&peers)
+    fn beats(&self, a: &Entry<'_>, b: &Entry<'_>) -> bool {
+        !b.is_limited && matches!(self.find(a.name(), b.name()), Some((_, ComparisonVerdict::Better)))
     }
 
-    fn compare_with_best(&self, best: &Entry<'_>, other: &Entry<'_>) -> Option<(Ratio, ComparisonVerdict)> {
-        let (mut ratio, verdict) = self.find(best.name(), other.name())?;
-        if best.is_limited {
-            // The harness limited the best subject, so its lead has no upper bound.
-            ratio.ci95[1] = f64::INFINITY;
+    /// The lead that holds for every pair of a leader and a beaten subject.
+    fn least_lead(&self, leaders: &[&Entry<'_>], beaten: &[&Entry<'_>]) -> Option<Ratio> {
+        let ratios =
+            leaders.iter().flat_map(|a| beaten.iter().filter_map(|b| Some(self.find(a.name(), b.name())?.0)));
+        let mut least = ratios.min_by(|a, b| a.ci95[0].total_cmp(&b.ci95[0]))?;
+        // Only the lower bound holds for several pairs, and for a leader that the harness limited.
+        if leaders.len() * beaten.len() > 1 || leaders[0].is_limited {
+            least.ci95[1] = f64::INFINITY;
         }
-        Some((ratio, verdict))
+        // "At least 0 % more" says nothing.
+        (least.ci95[0] >= LEAD_MIN).then_some(least)
     }
 
     fn comparison(&self, a: &str, b: &str) -> Option<&'r Comparison> {
@@ -352,55 +343,5 @@ impl<'r> Ranker<'r> {
             Ratio { median: comparison.ratio, ci95: [low, high] }
         };
         Some((ratio, verdict))
-    }
-
-    /// Describes a lead, like `answers 7 times faster than kafka at p95`.
-    fn lead(&self, ratio: Ratio, other: &str) -> String {
-        let share = if self.metric == Metric::Throughput { Share::More } else { Share::Less };
-        let (verb, suffix) = match self.metric {
-            Metric::Throughput => ("carries", ""),
-            Metric::DrainTime => ("drains the backlog", ""),
-            Metric::Recovery => ("recovers from the fault", ""),
-            _ => ("answers", " at p95"),
-        };
-        let amount = match (share, ratio.amount(share)) {
-            (Share::More, Amount::Times(times)) => format!("{times} as much as"),
-            (Share::More, Amount::Percent(percent)) => format!("{percent} more than"),
-            (Share::Less, Amount::Times(times)) => format!("{times} faster than"),
-            (Share::Less, Amount::Percent(percent)) => format!("in {percent} less time than"),
-        };
-        format!("{verb} {amount} {other}{suffix}")
-    }
-
-    /// Describes one subject's figure, like `nats answers within 0.735 ms at p95`.
-    fn fact(&self, entry: &Entry<'_>) -> String {
-        let (name, figure) = (entry.name(), self.figure(entry));
-        match self.metric {
-            Metric::Throughput => {
-                let figure = figure.replacen("/s", &format!(" {}/s", Counted::of(self.run).many()), 1);
-                format!("{name} carries {figure}")
-            }
-            Metric::DrainTime => format!("{name} drains the backlog in {figure}"),
-            Metric::Recovery => format!("{name} recovers from the fault in {figure}"),
-            _ => format!("{name} answers within {figure} at p95"),
-        }
-    }
-}
-
-fn noun(metric: Metric) -> &'static str {
-    match metric {
-        Metric::Throughput => "throughput",
-        Metric::DrainTime => "time to drain the backlog",
-        Metric::Recovery => "time to recover",
-        _ => "p95 response time",
-    }
-}
-
-fn comparative(metric: Metric) -> &'static str {
-    match metric {
-        Metric::Throughput => "carries more than",
-        Metric::DrainTime => "drains the backlog faster than",
-        Metric::Recovery => "recovers faster than",
-        _ => "answers faster than",
     }
 }

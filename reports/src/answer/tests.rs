@@ -15,7 +15,7 @@ fn with_p95(figures: &[(usize, [f64; 3])]) -> Run {
     let (mut run, _) = sample::raw(3);
     for (subject, values) in figures {
         for (trial, value) in run.subjects[*subject].trials.iter_mut().zip(values) {
-            trial.phases[2].response_us.p95 = *value;
+            trial.phases[2].end_to_end_us.p95 = *value;
         }
     }
     summarize(&mut run);
@@ -58,7 +58,7 @@ fn kill(subject: &mut Subject) {
                 window.response_p95_us = Some(late_us);
             }
         }
-        trial.phases[2].response_us.p95 = late_us;
+        trial.phases[2].end_to_end_us.p95 = late_us;
         trial.delivery.duplicated = 4;
     }
 }
@@ -139,7 +139,7 @@ fn subjects_with_the_same_fault_are_ranked_by_recovery() {
 #[test]
 fn an_uncertain_lead_names_the_other_subject() {
     let headline = headline_of(pair(1));
-    assert!(headline.contains("nats is ahead of kafka in p95"), "{headline}");
+    assert!(headline.contains("nats is ahead of kafka in end-to-end p95"), "{headline}");
 }
 
 #[test]
@@ -147,10 +147,10 @@ fn a_disturbed_trial_is_excluded_but_its_subject_is_ranked() {
     let mut run = pair(4);
     for phase in &mut run.subjects[0].trials[1].phases {
         phase.load_verdict = LoadVerdict::GeneratorLimited;
-        phase.response_us.p95 = 1e6;
+        phase.end_to_end_us.p95 = 1e6;
     }
     summarize(&mut run);
-    assert_eq!(run.subjects[0].summary["steady-10k"]["response_p95_us"].trials, 3);
+    assert_eq!(run.subjects[0].summary["steady-10k"]["end_to_end_p95_us"].trials, 3);
     insta::assert_snapshot!(answer_text(&run));
 }
 
@@ -158,7 +158,7 @@ fn a_disturbed_trial_is_excluded_but_its_subject_is_ranked() {
 fn a_lead_over_a_warming_subject_is_stated_as_a_lower_bound() {
     let mut run = pair(3);
     for (trial, p95) in run.subjects[1].trials.iter_mut().zip([56_000.0, 40_000.0, 22_000.0]) {
-        trial.phases[2].response_us.p95 = p95;
+        trial.phases[2].end_to_end_us.p95 = p95;
     }
     summarize(&mut run);
     insta::assert_snapshot!(answer_text(&run));
@@ -184,20 +184,17 @@ fn after_a_backlog_the_answer_is_about_the_drain() {
 }
 
 #[test]
-fn the_headline_compares_the_best_with_the_runner_up() {
+fn the_headline_names_every_subject() {
     let run = with_p95(&[(1, [1_000.0; 3]), (2, [4_500.0, 4_400.0, 4_600.0]), (3, [9_000.0; 3])]);
     let result = answer(&run);
     assert_eq!(
         result.headline,
-        "At 10,000 messages/s nats answers 4.5 times faster than kafka at p95. With 256 in flight kafka carries 1.9 \
-         times as much as nats."
+        "At 10,000 messages/s nats delivers at least 4.2 times sooner than kafka and composite at p95. With 256 in \
+         flight kafka delivers at least 1.8 times as much as nats and composite; in process, memory delivers \
+         1,450,000 messages/s."
     );
-    assert_eq!(result.details[0], "nats answers 9 times faster than composite at p95.");
-    assert_eq!(
-        result.details[1],
-        "p95 at 10,000 messages/s: nats 1.00 ms, kafka 4.50 ms, composite 9.00 ms; not ranked: memory 0.0439 ms (runs \
-         in this process)."
-    );
+    let figures = "nats 1.00 ms, kafka 4.50 ms, composite 9.00 ms; ranked apart, in process: memory";
+    assert!(result.details[0].contains(figures), "{result:?}");
     assert_eq!(result.details.last().unwrap(), "redpanda could not be started and is missing here.");
 }
 
@@ -206,28 +203,33 @@ fn a_wide_interval_is_stated_as_its_lower_bound() {
     let run = with_p95(&[(1, [1_000.0; 3]), (2, [4_000.0, 5_000.0, 6_000.0]), (3, [9_000.0; 3])]);
     let headline = answer(&run).headline;
     assert!(
-        headline.starts_with("At 10,000 messages/s nats answers at least 2.9 times faster than kafka"),
+        headline.starts_with("At 10,000 messages/s nats delivers at least 2.9 times sooner than kafka"),
         "{headline}"
     );
 }
 
 #[test]
-fn no_difference_is_an_answer() {
-    let run = with_p95(&[(1, [900.0, 1_000.0, 1_100.0]), (2, [1_000.0; 3]), (3, [9_000.0; 3])]);
-    let headline = answer(&run).headline;
+fn tied_subjects_lead_together() {
+    let text =
+        answer_text(&with_p95(&[(1, [900.0, 1_000.0, 1_100.0]), (2, [1_000.0; 3]), (3, [9_000.0; 3])]));
+    assert!(text.contains("nats and kafka deliver at least 7 times sooner than composite"), "{text}");
     assert!(
-        headline.starts_with(
-            "At 10,000 messages/s no difference in p95 response time could be shown between nats and kafka; nats \
-             answers faster than composite."
-        ),
-        "{headline}"
+        text.contains("no difference in end-to-end p95 could be shown between nats and kafka."),
+        "{text}"
     );
+}
+
+#[test]
+fn what_was_shown_comes_before_what_was_not() {
+    let headline = headline_of(with_p95(&[1, 2, 3].map(|subject| (subject, [1_000.0; 3]))));
+    assert!(headline.starts_with("With 256 in flight kafka delivers"), "{headline}");
+    assert!(headline.ends_with("could be shown between nats, kafka and composite."), "{headline}");
 }
 
 #[test]
 fn two_that_differ_are_not_said_to_be_equal() {
     let run = with_p95(&[(1, [1_000.0, 1_000.0, 3_000.0]), (2, [1_500.0; 3]), (3, [2_000.0; 3])]);
-    let headline = answer(&run).headline;
+    let headline = answer_text(&run);
     assert!(headline.contains("could be shown between nats and any of kafka and composite"), "{headline}");
 }
 
@@ -238,14 +240,14 @@ fn where_all_subjects_refuse_the_headline_says_so() {
         trial.phases[2].errors = trial.phases[2].response_us.count;
     }
     let headline = headline_of(run);
-    assert!(headline.starts_with("At 10,000 messages/s no subject accepted all requests"), "{headline}");
+    assert!(headline.contains("At 10,000 messages/s no subject accepted all requests"), "{headline}");
 }
 
 #[test]
 fn quick_refusals_do_not_win() {
     let (mut run, _) = sample::raw(3);
     for trial in &mut run.subjects[1].trials {
-        trial.phases[2].response_us.p95 = 1.0;
+        trial.phases[2].end_to_end_us.p95 = 1.0;
         trial.phases[2].errors = trial.phases[2].response_us.count;
     }
     summarize(&mut run);
@@ -287,18 +289,6 @@ fn a_broken_promise_comes_before_any_figure() {
 }
 
 #[test]
-fn subjects_of_unequal_durability_are_not_ranked() {
-    let mut run = pair(3);
-    run.subjects[1].durability = Durability::PowerLoss;
-    let headline = headline_of(run);
-    assert!(
-        headline.contains("They are not ranked, as their acknowledgements survive different"),
-        "{headline}"
-    );
-    assert!(!headline.contains("faster") && headline.contains("kafka answers within"), "{headline}");
-}
-
-#[test]
 fn harness_limited_subjects_are_not_beaten_and_lagging_ones_are_named() {
     let (mut run, _) = sample::raw(3);
     for trial in &mut run.subjects[1].trials {
@@ -308,7 +298,11 @@ fn harness_limited_subjects_are_not_beaten_and_lagging_ones_are_named() {
     run.subjects[3].trials[0].phases[2].load_verdict = LoadVerdict::OfferedRateNotReached;
     summarize(&mut run);
     let result = answer(&run);
-    assert!(result.headline.contains("With 256 in flight kafka carries 3."), "{}", result.headline);
+    assert!(
+        result.headline.contains("kafka and nats deliver at least 1.5 times as much as composite"),
+        "{}",
+        result.headline
+    );
     assert!(
         result.details.contains(&"composite did not keep up at 10,000 messages/s.".to_owned()),
         "{result:?}"
@@ -320,7 +314,7 @@ fn runs_with_one_or_no_subject_have_a_headline() {
     let mut run = pair(3);
     run.subjects.truncate(1);
     let headline = headline_of(run.clone());
-    assert!(headline.starts_with("At 10,000 messages/s nats answers within "), "{headline}");
+    assert!(headline.starts_with("At 10,000 messages/s nats delivers within "), "{headline}");
     run.subjects.clear();
     assert_eq!(answer(&run).headline, "Nothing was measured.");
 }
@@ -369,8 +363,8 @@ fn run_of(subjects: &[GeneratedSubject]) -> Run {
         subject.trials.truncate(generated.trials);
         for (at, trial) in subject.trials.iter_mut().enumerate() {
             trial.phases.drain(..2);
-            trial.phases[0].response_us.p95 = generated.p95_us[at];
-            trial.phases[1].achieved_per_s = generated.per_s * (1.0 + 0.01 * f64::from(trial.index));
+            trial.phases[0].end_to_end_us.p95 = generated.p95_us[at];
+            trial.phases[1].received_per_s = generated.per_s * (1.0 + 0.01 * f64::from(trial.index));
             for phase in &mut trial.phases {
                 if generated.limited[at] {
                     phase.load_verdict = LoadVerdict::GeneratorLimited;
@@ -401,26 +395,28 @@ proptest! {
         // By the last phase all have recovered.
         let terms = |at: usize, metric: Metric| {
             let GeneratedSubject { is_embedded, durability, is_hit, .. } = subjects[at];
-            (is_embedded, durability, is_hit && metric != Metric::Throughput)
+            (is_embedded, durability, is_hit && metric != Metric::Received)
         };
-        let sentences = answer.headline.split_inclusive(". ").chain(answer.details.iter().map(String::as_str));
-        let claims = [(" faster than ", Metric::ResponseP95, "steady-10k"), (" as much as ", Metric::Throughput, "saturation")];
-        for sentence in sentences.filter(|sentence| !sentence.contains("recovers")) {
-            let named: Vec<usize> = sentence.split([' ', ',', '.', ':']).filter_map(known).collect();
-            for (claim, metric, phase) in claims {
-                if !sentence.contains(claim) {
-                    continue;
-                }
-                let figure = |at: usize| Some(run.subjects[at].summary.get(phase)?.get(metric.key())?.median);
-                let is_ranked = |at: &usize| {
-                    terms(*at, metric) == terms(named[0], metric)
-                        && !(metric != Metric::Throughput && subjects[*at].refuses)
-                };
-                prop_assert!(named.iter().all(is_ranked), "only equals are ranked: {sentence}");
-                let best = figure(named[0]).expect("the winner has a figure");
-                for other in (0..subjects.len()).filter(is_ranked).filter_map(figure) {
-                    let wins = if metric == Metric::Throughput { best >= other } else { best <= other };
-                    prop_assert!(wins, "the winner of the table wins: {text}");
+        prop_assert!(answer.headline.split(". ").count() <= 2, "{text}");
+        let claims = [
+            (" sooner than ", Metric::EndToEndP95),
+            (" as much as ", Metric::Received),
+            (" more than ", Metric::Received),
+        ];
+        for clause in text.split([';', '\n']).flat_map(|line| line.split(". ")) {
+            for (claim, metric) in claims {
+                let Some(sides) = clause.split_once(claim) else { continue };
+                let [winners, losers]: [Vec<usize>; 2] =
+                    [sides.0, sides.1].map(|side| side.split([' ', ',', '.']).filter_map(known).collect());
+                for (a, b) in winners.iter().flat_map(|a| losers.iter().map(move |b| (*a, *b))) {
+                    let (won, lost) = (terms(a, metric), terms(b, metric));
+                    prop_assert!((won.0, won.2) == (lost.0, lost.2) && won.1 >= lost.1, "unfair: {clause}");
+                    let (a, b) = (&subjects[a], &subjects[b]);
+                    let is_better = match metric {
+                        Metric::Received => a.per_s > b.per_s,
+                        _ => !a.refuses && (0..4).filter(|at| a.p95_us[*at] < b.p95_us[*at]).count() >= 3,
+                    };
+                    prop_assert!(is_better, "the winner has the better figures: {clause}");
                 }
             }
         }
@@ -441,3 +437,5 @@ fn a_certain_winner_needs_more_trials_while_its_ratio_is_imprecise() {
     assert_eq!(open_in_p95([300.0, 400.0, 500.0]), [false, true]);
     assert_eq!(open_in_p95([390.0, 400.0, 410.0]), [false, false]);
 }
+
+mod fairness;

@@ -108,7 +108,7 @@ fn target(path: &str) -> Result<(Target, Unit), SyntaxError> {
 
 fn metric(key: &str) -> Result<Metric, String> {
     key.parse().map_err(|()| {
-        let known = Metric::ALL.map(Metric::key).join(", ");
+        let known = Metric::all().map(Metric::key).collect::<Vec<_>>().join(", ");
         format!("there is no metric \"{key}\"; there are {known}")
     })
 }

@@ -154,11 +154,6 @@ pub(super) fn count_tick(count: f64) -> String {
     }
 }
 
-/// Memory on an axis in MiB.
-pub(super) fn mebibyte_tick(mib: f64) -> String {
-    format!("{} MiB", trimmed(mib))
-}
-
 /// A quantile on an axis.
 pub(super) fn percent_tick(quantile: f64) -> String {
     format!("{} %", trimmed(quantile * 100.0))

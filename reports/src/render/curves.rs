@@ -6,7 +6,7 @@ use super::{
     axis::{Axis, latency_tick, percent_tick, rate_tick},
     canvas::Ink,
     dots::shortened,
-    sheet::{Caption, Margin, Sheet, Size, chart, spread_labels, text_width},
+    sheet::{Caption, Margin, Sheet, Size, bold_width, chart, spread_labels},
 };
 use crate::sort::sort_by;
 
@@ -116,7 +116,7 @@ pub(super) fn rates(caption: &Caption<'_>, curves: &[Curve], limit_us: Option<f6
 }
 
 fn margin(curves: &[Curve], width: Width) -> Margin {
-    let widest = curves.iter().map(|curve| text_width(&curve.name)).fold(0.0, f64::max);
+    let widest = curves.iter().map(|curve| bold_width(&curve.name)).fold(0.0, f64::max);
     Margin { left: 58.0, right: widest.min(width.label_max()) + 16.0, top: 10.0, bottom: 24.0 }
 }
 
@@ -142,7 +142,7 @@ fn labels_at_points(sheet: &Sheet<'_>, curves: &[Curve], width: Width) {
     let mut taken: Vec<(f64, f64, f64)> = Vec::new();
     for (curve, x, y) in ends {
         let name = shortened(&curve.name, width.label_max());
-        let (from, to) = (x + 9.0, x + 9.0 + text_width(&name));
+        let (from, to) = (x + 9.0, x + 9.0 + bold_width(&name));
         let mut label = y;
         for (other_from, other_to, other) in &taken {
             if from < *other_to && *other_from < to {

@@ -12,7 +12,9 @@ use crate::record::Interval;
 
 /// At this width, 12 px text renders at 12 px or slightly more, both on a third of a wide page and on a phone.
 pub(super) const WIDTH: u32 = 344;
-const ROW: f64 = 27.0;
+/// The same for a quarter of a wide page.
+pub(super) const SMALL_WIDTH: u32 = 280;
+const ROW: f64 = 23.0;
 
 /// One row.
 pub(super) struct Row {
@@ -31,20 +33,37 @@ pub(super) fn extent(rows: &[Row]) -> impl Iterator<Item = f64> {
 
 /// Draws the rows.
 pub(super) fn draw(caption: &Caption<'_>, rows: &[Row], axis: Axis, tick: fn(f64) -> String) -> String {
-    let label = rows.iter().map(|row| bold_width(&row.name)).fold(0.0, f64::max).clamp(40.0, 140.0);
-    let rows_high = rows.len() as f64 * ROW;
+    draw_groups(caption, rows, &[], WIDTH, axis, tick)
+}
+
+/// Draws the rows with `headings`, each above the row of its index.
+pub(super) fn draw_groups(
+    caption: &Caption<'_>,
+    rows: &[Row],
+    headings: &[(usize, &str)],
+    width: u32,
+    axis: Axis,
+    tick: fn(f64) -> String,
+) -> String {
+    let label = rows.iter().map(|row| bold_width(&row.name)).fold(0.0, f64::max).clamp(40.0, 160.0);
+    let rows_high = (rows.len() + headings.len()) as f64 * ROW;
     let mut margin = Margin { left: label + 12.0, right: 14.0, top: 4.0, bottom: 24.0 };
     let marks = rows.iter().filter_map(|row| {
         let (low, high) = reach(row.interval.as_ref()?);
         Some((low, high, row.text.as_str()))
     });
-    let figures = ValueLabels::place(&axis, WIDTH, &mut margin, marks);
+    let figures = ValueLabels::place(&axis, width, &mut margin, marks);
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a few hundred pixels")]
-    let size = Size { width: WIDTH, height: (rows_high + margin.top + margin.bottom) as u32 };
+    let size = Size { width, height: (rows_high + margin.top + margin.bottom) as u32 };
     chart(caption, size, margin, (axis, Axis::linear(0.0, 1.0)), |sheet| {
         sheet.x_axis(&sheet.x.ticks(4), tick);
         let mut y = margin.top + ROW / 2.0;
-        for row in rows {
+        for (index, row) in rows.iter().enumerate() {
+            if let Some((_, heading)) = headings.iter().find(|(at, _)| *at == index) {
+                sheet.segment((text_width(heading) + 4.0, y + 1.0), (sheet.right, y + 1.0), Ink::Grid, 1.0);
+                sheet.text((0.0, y + 5.0), HPos::Left, Ink::Dim, false, heading);
+                y += ROW;
+            }
             draw_row(sheet, row, figures, y);
             y += ROW;
         }
@@ -59,7 +78,7 @@ fn reach(interval: &Interval) -> (f64, f64) {
 
 fn draw_row(sheet: &Sheet<'_>, row: &Row, figures: ValueLabels, y: f64) {
     let fits = sheet.left - 10.0;
-    sheet.text((fits, y + 4.0), HPos::Right, Ink::Text, true, &shortened(&row.name, fits));
+    sheet.text((fits, y + 4.0), HPos::Right, Ink::Text, true, &shortened(&row.name, fits / 1.15));
     let Some(interval) = row.interval else {
         sheet.text((sheet.left + 6.0, y + 4.0), HPos::Left, Ink::Dim, false, &row.text);
         return;

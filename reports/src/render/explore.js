@@ -141,6 +141,7 @@
   };
   box.hidden = false;
   show(false);
-  if (location.hash.indexOf("#explore") === 0) box.scrollIntoView();
+  if (location.hash.indexOf("#explore") === 0) { box.open = true; box.scrollIntoView(); }
+  box.ontoggle = function () { show(false); };
   var again; addEventListener("resize", function () { cancelAnimationFrame(again); again = requestAnimationFrame(function () { show(false); }); });
 })();

@@ -24,7 +24,9 @@ pub(super) struct Page {
     details: Vec<String>,
     meta: Vec<String>,
     partial: bool,
+    pub(super) overview: Option<Chart>,
     answer_table: tables::AnswerTable,
+    consumers_compete: bool,
     interval_note: String,
     limits: Vec<Note>,
     notes: Vec<Note>,
@@ -138,6 +140,8 @@ impl Page {
             meta: meta(run),
             partial: run.partial,
             answer_table: tables::answer(run, &palette),
+            overview: sections::overview(run, &palette),
+            consumers_compete: run.consumers_compete(),
             interval_note: interval_note(run),
             limits,
             notes,
@@ -308,13 +312,12 @@ fn interval_note(run: &Run) -> String {
         ),
         (.., trials) => format!("Medians over {trials} trials; below each is its 95 % bootstrap interval."),
     };
-    if let Some(phase) = crate::load::headline_phase(run) {
-        note.push_str(&format!(
-            " Response time runs from the moment {} was due to its {}, {}.",
-            Counted::of(run).a(),
-            Counted::of(run).answer(),
-            crate::load::load_of(run, &phase)
-        ));
+    let counted = Counted::of(run);
+    note +=
+        &format!(" Response time runs from the moment {} was due to its {}", counted.a(), counted.answer());
+    note += if counted == Counted::Messages { ", and end to end until a consumer has it." } else { "." };
+    if run.consumer_groups() > 1 {
+        note += &format!(" Delivered is the sum over {} consumer groups.", run.consumer_groups());
     }
     if run.subjects.iter().any(|subject| subject.provisioner == Provisioner::Embedded) {
         note.push_str(" CPU and memory of an embedded subject include the harness.");

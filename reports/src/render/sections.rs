@@ -1,38 +1,44 @@
 //! The chart sections of the page, in reading order.
 
 use super::{
-    axis::{Axis, latency_tick, mebibyte_tick, rate_tick},
+    axis::{Axis, count_tick, latency_tick, rate_tick},
     canvas::Ink,
     dots,
     page::{Chart, Section, Table, Variant},
     sheet::Caption,
 };
 use crate::{
+    columns::{cost_columns, latency_metric},
+    figures::count,
+    groups::{Group, groups},
     histograms::Histograms,
     load::{load_of, phases_of},
     palette::Palette,
     record::{Interval, Model, Run, Subject},
     scale::{Scale, column_scale},
-    statistics::{Metric, Unit, measured_phases},
-    words::{Counted, or_dash, plural},
+    statistics::{Metric, Unit, consumers_fell_behind, measured_phases},
+    words::{Counted, and, capitalized, or_dash, plural},
 };
 
 mod capacity;
 mod failover;
 mod latency;
 mod over_time;
+mod overview;
 mod rate;
 mod scaling;
 
 pub(super) use latency::{percentile_points, rarest};
+pub(super) use overview::overview;
 
 /// Formats a tick label.
 type Tick = fn(f64) -> String;
 
 pub(super) fn all(run: &Run, histograms: &Histograms, palette: &Palette) -> Vec<Section> {
-    let sections = Sections { run, counted: Counted::of(run), histograms, palette };
+    let sections = Sections { run, counted: Counted::of(run), histograms, palette, groups: groups(run) };
     let mut drawn: Vec<Section> = Vec::new();
     drawn.extend(sections.capacity());
+    drawn.extend(sections.end_to_end());
     drawn.extend(sections.response());
     drawn.extend(sections.throughput());
     drawn.extend(sections.failovers());
@@ -47,6 +53,11 @@ pub(super) fn all(run: &Run, histograms: &Histograms, palette: &Palette) -> Vec<
     drawn.extend(sections.cores());
     drawn.extend(sections.backlog());
     drawn.extend(sections.storage());
+    for section in
+        drawn.iter_mut().filter(|section| ["capacity", "percentiles", "rate"].contains(&section.id))
+    {
+        section.text += &sections.promise_note();
+    }
     drawn
 }
 
@@ -55,11 +66,29 @@ struct Sections<'a> {
     counted: Counted,
     histograms: &'a Histograms,
     palette: &'a Palette,
+    groups: Vec<Group<'a>>,
 }
 
 impl Sections<'_> {
     fn ink(&self, subject: &Subject) -> Ink {
         Ink::Subject(self.palette.place(&subject.name))
+    }
+
+    /// Says who compares with whom, for a chart whose curves cannot be grouped.
+    fn promise_note(&self) -> String {
+        let members = |group: &Group<'_>| {
+            let names: Vec<&str> = group.subjects.iter().map(|(_, subject)| subject.name.as_str()).collect();
+            format!("{} ({})", and(&names), group.label)
+        };
+        match &self.groups.iter().map(members).collect::<Vec<_>>()[..] {
+            [] | [_] => String::new(),
+            groups => format!(" Compare within one promise: {}.", groups.join("; ")),
+        }
+    }
+
+    /// Whether the names leave room for four charts in a row.
+    fn has_short_names(&self) -> bool {
+        self.run.subjects.iter().all(|subject| subject.name.len() <= 12)
     }
 
     /// One chart with a dot per subject; `None` when no subject has the figure.
@@ -73,9 +102,12 @@ impl Sections<'_> {
         tick: Tick,
     ) -> Option<Chart> {
         let scale = column_scale(self.run, phase, metric);
-        let rows: Vec<dots::Row> = self
-            .run
-            .subjects
+        let (mut subjects, mut headings) = (Vec::new(), Vec::new());
+        for group in &self.groups {
+            headings.extend((self.groups.len() > 1).then_some((subjects.len(), group.label.as_str())));
+            subjects.extend(group.subjects.iter().map(|(_, subject)| *subject));
+        }
+        let rows: Vec<dots::Row> = subjects
             .iter()
             .map(|subject| {
                 let interval = subject.figure(phase, metric);
@@ -92,13 +124,15 @@ impl Sections<'_> {
         }
         let axis = axis.unwrap_or_else(|| Axis::of(dots::extent(&rows)));
         let title = format!("{}, {caption}", self.counted.metric(metric));
-        let svg = dots::draw(
+        let svg = dots::draw_groups(
             &Caption { id, title: &title, description: "One dot per subject with its interval." },
             &rows,
+            &headings,
+            if metric.is_cost() && self.has_short_names() { dots::SMALL_WIDTH } else { dots::WIDTH },
             axis,
             tick,
         );
-        let cells = rows.iter().zip(&self.run.subjects).map(|(row, subject)| {
+        let cells = rows.iter().zip(subjects).map(|(row, subject)| {
             let interval = subject.figure(phase, metric);
             let bounds = interval.and_then(|interval| scale.figure(&interval).interval);
             vec![
@@ -121,16 +155,36 @@ impl Sections<'_> {
         Axis::of(intervals.flat_map(|interval| interval.values()))
     }
 
+    /// One chart for each phase, all on one axis.
+    fn by_phase(&self, id: &str, phases: &[String], metric: Metric) -> Vec<Chart> {
+        let axis = self.shared_axis(phases, &[metric]);
+        let chart = |(index, phase): (usize, &String)| {
+            self.dots(
+                &format!("chart-{id}-{index}"),
+                self.phase_caption(phase),
+                phase,
+                metric,
+                Some(axis.clone()),
+                latency_tick,
+            )
+        };
+        phases.iter().enumerate().filter_map(chart).collect()
+    }
+
+    fn end_to_end(&self) -> Option<Section> {
+        let mut phases = measured_phases(self.run);
+        phases.retain(|phase| latency_metric(self.run, phase) == Metric::EndToEndP95);
+        section(
+            "end-to-end",
+            "End to end, p95",
+            "From the moment a message was due until a consumer had it. Lower is better. All charts share one scale.",
+            "three",
+            self.by_phase("end-to-end", &phases, Metric::EndToEndP95),
+        )
+    }
+
     fn response(&self) -> Option<Section> {
-        let phases = measured_phases(self.run);
-        let axis = self.shared_axis(&phases, &[Metric::ResponseP95]);
-        let mut charts = Vec::new();
-        for (index, phase) in phases.iter().enumerate() {
-            let id = format!("chart-response-{index}");
-            let caption = self.phase_caption(phase);
-            let axis = Some(axis.clone());
-            charts.extend(self.dots(&id, caption, phase, Metric::ResponseP95, axis, latency_tick));
-        }
+        let charts = self.by_phase("response", &measured_phases(self.run), Metric::ResponseP95);
         section(
             "response",
             "Response time, p95",
@@ -151,12 +205,13 @@ impl Sections<'_> {
             .iter()
             .filter(|name| {
                 phases_of(self.run, name).any(|phase| phase.model == Model::Closed || phase.fell_short())
+                    || self.run.subjects.iter().any(|subject| consumers_fell_behind(self.run, subject, name))
             })
             .cloned()
             .collect();
         let mut text = match self.counted {
             Counted::Messages => {
-                "Messages per second, acknowledged to the producers and received by the consumers. Higher is better."
+                "Messages per second, delivered to the consumers and acknowledged to the producers. Higher is better."
             }
             Counted::Operations => "Completed operations per second. Higher is better.",
         }
@@ -173,10 +228,13 @@ impl Sections<'_> {
                 charts.extend(self.dots(&id, caption, phase, Metric::Throughput, None, rate_tick));
                 continue;
             }
-            let metrics = [(Metric::Throughput, "acknowledged"), (Metric::Received, "received")];
+            let metrics = [(Metric::Received, "delivered"), (Metric::Throughput, "acknowledged")];
             let axis = self.shared_axis(std::slice::from_ref(phase), &metrics.map(|(metric, _)| metric));
             for (metric, word) in metrics {
-                let id = format!("chart-throughput-{index}-{word}");
+                let id = format!(
+                    "chart-throughput-{index}-{}",
+                    if metric == Metric::Received { metric.title() } else { word }
+                );
                 let caption = format!("{caption}, {word}");
                 charts.extend(self.dots(&id, caption, phase, metric, Some(axis.clone()), rate_tick));
             }
@@ -203,24 +261,44 @@ impl Sections<'_> {
     }
 
     fn cost(&self) -> Option<Section> {
-        let phase = measured_phases(self.run).into_iter().next()?;
+        let columns = cost_columns(self.run);
+        let (cpu, phase) = columns.first()?;
         let mut charts = Vec::new();
-        let cpu = format!("CPU per acknowledged {}", self.counted.one());
-        let wanted: [(&str, String, Metric, Tick); 2] = [
-            ("chart-cpu", cpu, Metric::CpuPerMessage, latency_tick),
-            ("chart-memory", "Highest resident memory".to_owned(), Metric::RssPeak, mebibyte_tick),
-        ];
-        for (id, caption, metric, tick) in wanted {
-            charts.extend(self.dots(id, caption, &phase, metric, None, tick));
+        for ((metric, _), id) in
+            columns.iter().zip(["chart-cpu", "chart-disk", "chart-network", "chart-memory"])
+        {
+            let tick: Tick = if metric.unit() == Unit::Bytes { count_tick } else { latency_tick };
+            charts.extend(self.dots(
+                id,
+                capitalized(&self.counted.metric(*metric)),
+                phase,
+                *metric,
+                None,
+                tick,
+            ));
         }
-        section(
-            "cost",
-            "What it costs",
-            "CPU and memory of the subject's processes over a whole trial. Lower is better. An embedded subject's \
-             figures include the harness.",
-            "three",
-            charts,
-        )
+        let load = if *cpu == Metric::CpuPerMessage {
+            "over a whole trial".to_owned()
+        } else {
+            load_of(self.run, phase)
+        };
+        let mut text =
+            format!("What each subject's processes used {load}. Memory is the peak of a whole trial.");
+        if self.run.capacity.is_some()
+            || phases_of(self.run, phase).any(|phase| phase.model == Model::Closed || phase.fell_short())
+        {
+            text.push_str(
+                " The subjects carried different rates here, and a higher rate usually costs less for each.",
+            );
+        }
+        let heap = |subject: &Subject| {
+            Some(format!("{} ({} MiB)", subject.name, count(subject.setup().fixed_heap_bytes? >> 20)))
+        };
+        let heaps: Vec<String> = self.run.subjects.iter().filter_map(heap).collect();
+        if !heaps.is_empty() {
+            text += &format!(" It reflects a fixed heap, not a need, for {}.", and(&heaps));
+        }
+        section("cost", "What it costs", &text, if self.has_short_names() { "four" } else { "three" }, charts)
     }
 }
 

@@ -3,7 +3,7 @@
 use plotters::{
     coord::{Shift, cartesian::Cartesian2d},
     drawing::{DrawingArea, IntoDrawingArea as _},
-    element::{Circle, PathElement, Rectangle},
+    element::{Circle, PathElement, Polygon, Rectangle},
     style::{
         FontStyle, IntoTextStyle as _, ShapeStyle, TextStyle,
         text_anchor::{HPos, Pos, VPos},
@@ -138,6 +138,12 @@ impl Sheet<'_> {
     pub(super) fn pixel_dot(&self, (x, y): (f64, f64), radius: f64, ink: Ink) {
         let style = ShapeStyle::from(&ink.color()).filled();
         self.root.draw(&Circle::new((fine(x), fine(y)), fine(radius), style)).expect(INFALLIBLE);
+    }
+
+    /// A filled polygon through pixels.
+    pub(super) fn polygon(&self, corners: impl Iterator<Item = (f64, f64)>, ink: Ink) {
+        let corners: Vec<_> = corners.map(|(x, y)| (fine(x), fine(y))).collect();
+        self.root.draw(&Polygon::new(corners, ShapeStyle::from(&ink.color()).filled())).expect(INFALLIBLE);
     }
 
     /// A hollow point in the units of the axes.

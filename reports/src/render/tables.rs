@@ -3,14 +3,16 @@
 use serde::Serialize;
 
 use crate::{
-    columns::summary_columns,
+    columns::{is_leading, ranking_metrics, summary_columns},
     figures::count,
+    groups::groups,
+    key_settings::key_settings,
     load::{load_of, phases_of, rate_varies},
     palette::Palette,
     record::{Provisioner, Run, Subject},
     scale::{Figure, column_scale},
-    statistics::{Metric, is_limited, measured_phases},
-    words::{Counted, capitalized, describe_permitted_loss, durability, provisioner},
+    statistics::{Metric, consumers_fell_behind, is_limited, measured_phases},
+    words::{Counted, capitalized, describe_permitted_loss, provisioner, survives},
 };
 
 mod faults;
@@ -32,6 +34,14 @@ pub(super) use trials::{Trials, trials};
 pub(super) struct AnswerTable {
     /// Heading, unit and load of each column of figures.
     columns: Vec<Column>,
+    groups: Vec<AnswerGroup>,
+}
+
+/// The subjects of one promise.
+#[derive(Debug, Serialize)]
+struct AnswerGroup {
+    label: String,
+    survives: &'static str,
     rows: Vec<AnswerRow>,
 }
 
@@ -41,13 +51,16 @@ struct Column {
     unit: String,
     /// Title and unit in short form, for phones.
     brief: String,
+    /// Whether the answer ranks by it.
+    leads: bool,
 }
 
 #[derive(Debug, Serialize)]
 struct AnswerRow {
     subject: Name,
     cells: Vec<Cell>,
-    durability: &'static str,
+    settings: String,
+    changed_defaults: Vec<String>,
     verdict: State,
     promise: String,
 }
@@ -105,72 +118,71 @@ fn how(subject: &Subject) -> String {
 }
 
 pub(super) fn answer(run: &Run, palette: &Palette) -> AnswerTable {
-    let mut answer = measured(run, palette);
-    if let Some(search) = &run.capacity {
-        let unit = format!("messages/s with {}", crate::answer::slo_words(search));
-        let brief = "highest messages/s".to_owned();
-        answer.columns.insert(0, Column { title: "Highest rate".to_owned(), unit, brief });
-        for (index, (row, subject)) in answer.rows.iter_mut().zip(&run.subjects).enumerate() {
-            let found = search.subjects.iter().find(|capacity| capacity.subject == subject.name);
-            let highest = found.and_then(|found| found.highest_per_s);
-            let value = highest.map_or_else(|| "none".to_owned(), crate::figures::rate);
-            let phase = measured_phases(run).into_iter().next().unwrap_or_default();
-            row.cells.insert(
-                0,
-                Cell {
-                    figure: Some(Figure { value, interval: found.and_then(crate::words::capacity_interval) }),
-                    href: row_id(run, index, &phase),
-                    flag: found.and_then(crate::words::capacity_flag),
-                },
-            );
+    let columns = summary_columns(run);
+    let row = |&(index, subject): &(usize, &Subject)| {
+        let cells = columns.iter().map(|(metric, phase)| Cell {
+            figure: subject
+                .figure(phase, *metric)
+                .map(|interval| column_scale(run, phase, *metric).figure(&interval)),
+            href: row_id(run, index, phase),
+            flag: flag(run, subject, phase, *metric),
+        });
+        AnswerRow {
+            subject: name(subject, palette),
+            cells: capacity_cell(run, index).into_iter().chain(cells).collect(),
+            settings: key_settings(run, subject),
+            changed_defaults: subject.setup().changed_defaults,
+            verdict: verdict(run, subject),
+            promise: promise(run, subject),
         }
+    };
+    let capacity = run.capacity.iter().map(|search| Column {
+        title: "Highest rate".to_owned(),
+        unit: format!("messages/s with {}", crate::answer::slo_words(search)),
+        brief: "highest messages/s".to_owned(),
+        leads: true,
+    });
+    let groups = groups(run).into_iter().map(|group| AnswerGroup {
+        label: capitalized(&group.label),
+        survives: survives(group.subjects[0].1.durability),
+        rows: group.subjects.iter().map(row).collect(),
+    });
+    AnswerTable {
+        columns: capacity.chain(columns.iter().map(|(metric, phase)| column(run, *metric, phase))).collect(),
+        groups: groups.collect(),
     }
-    answer
 }
 
-fn measured(run: &Run, palette: &Palette) -> AnswerTable {
-    let counted = Counted::of(run);
-    let columns = summary_columns(run);
-    let heads = columns
-        .iter()
-        .map(|(metric, phase)| {
-            let word = column_scale(run, phase, *metric).word;
-            let (title, unit) = match metric {
-                Metric::Throughput => {
-                    ("Throughput".to_owned(), format!("{}/s {}", counted.many(), load_of(run, phase)))
-                }
-                Metric::CpuPerMessage => ("CPU".to_owned(), format!("{word}/{}, whole trial", counted.one())),
-                Metric::RssPeak => ("Memory".to_owned(), format!("{word} at peak")),
-                metric => (capitalized(metric.title()), format!("{word} {}", short_load(run, phase))),
-            };
-            Column { title, unit, brief: counted.short_heading(*metric, word) }
-        })
-        .collect();
-    let rows = run
-        .subjects
-        .iter()
-        .enumerate()
-        .map(|(index, subject)| AnswerRow {
-            subject: name(subject, palette),
-            cells: columns
-                .iter()
-                .map(|(metric, phase)| Cell {
-                    figure: subject
-                        .figure(phase, *metric)
-                        .map(|interval| column_scale(run, phase, *metric).figure(&interval)),
-                    href: row_id(run, index, phase),
-                    flag: match metric {
-                        Metric::CpuPerMessage | Metric::RssPeak => None,
-                        _ => load_flag(subject, phase),
-                    },
-                })
-                .collect(),
-            durability: durability(subject.durability),
-            verdict: verdict(run, subject),
-            promise: promise(subject),
-        })
-        .collect();
-    AnswerTable { columns: heads, rows }
+fn capacity_cell(run: &Run, index: usize) -> Option<Cell> {
+    let found =
+        run.capacity.as_ref()?.subjects.iter().find(|capacity| capacity.subject == run.subjects[index].name);
+    let value =
+        found.and_then(|found| found.highest_per_s).map_or_else(|| "none".to_owned(), crate::figures::rate);
+    Some(Cell {
+        figure: Some(Figure { value, interval: found.and_then(crate::words::capacity_interval) }),
+        href: row_id(run, index, &measured_phases(run).into_iter().next().unwrap_or_default()),
+        flag: found.and_then(crate::words::capacity_flag),
+    })
+}
+
+fn column(run: &Run, metric: Metric, phase: &str) -> Column {
+    let (counted, word, load) =
+        (Counted::of(run), column_scale(run, phase, metric).word, short_load(run, phase));
+    let unit = match metric {
+        Metric::Throughput | Metric::Received => format!("per s, {}", load.trim_start_matches("with ")),
+        Metric::CpuPerMessage => format!("{word}/{}, whole trial", counted.one()),
+        Metric::PhaseCpuPerMessage => format!("{word}/{} {load}", counted.one()),
+        Metric::RssPeak => format!("{word} at peak"),
+        _ => format!("{word} {load}"),
+    };
+    let (events, usual) = ranking_metrics(run);
+    let leads = run.capacity.is_none() && events.iter().chain(&usual).any(|(ranked, _)| *ranked == metric);
+    Column {
+        title: capitalized(counted.heading(metric)),
+        unit,
+        brief: counted.short_heading(metric, word),
+        leads,
+    }
 }
 
 fn short_load(run: &Run, phase: &str) -> String {
@@ -184,9 +196,15 @@ fn short_load(run: &Run, phase: &str) -> String {
     }
 }
 
-/// A warning label for the figures of a phase, if they need one.
-fn load_flag(subject: &Subject, phase: &str) -> Option<&'static str> {
-    if is_limited(subject, phase) {
+/// A warning label for a figure. Of the figures of one phase, only the leading ones carry it.
+fn flag(run: &Run, subject: &Subject, phase: &str, metric: Metric) -> Option<&'static str> {
+    if metric == Metric::RssPeak {
+        subject.setup().fixed_heap_bytes.map(|_| "fixed heap")
+    } else if !is_leading(run, phase, metric) {
+        None
+    } else if consumers_fell_behind(run, subject, phase) {
+        Some("△ backlog grew")
+    } else if is_limited(subject, phase) {
         Some("△ harness was the limit")
     } else if subject.fell_behind(phase) {
         Some("△ fell behind the plan")
@@ -224,10 +242,12 @@ fn verdict(run: &Run, subject: &Subject) -> State {
     }
 }
 
-fn promise(subject: &Subject) -> String {
+fn promise(run: &Run, subject: &Subject) -> String {
     subject.trials.first().map_or_else(String::new, |trial| {
         let promise = &trial.delivery.promise;
-        if promise.ordered_per_key {
+        if promise.ordered_per_key && run.consumers_compete() {
+            format!("{}, in order for each consumer", promise.delivery)
+        } else if promise.ordered_per_key {
             format!("{}, in order", promise.delivery)
         } else {
             promise.delivery.clone()

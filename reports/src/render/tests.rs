@@ -88,16 +88,19 @@ fn a_report_is_one_sound_page() {
     let order = [
         "<h1",
         "class=\"limits\"",
+        "class=\"overview\"",
+        "class=\"answer ",
+        "id=\"end-to-end\"",
+        "id=\"cost\"",
+        "id=\"delivery\"",
+        "id=\"again\"",
         "id=\"response\"",
         "id=\"throughput\"",
         "id=\"time\"",
         "id=\"percentiles\"",
         "id=\"parts\"",
         "id=\"rate\"",
-        "id=\"cost\"",
-        "id=\"delivery\"",
         "id=\"settings\"",
-        "id=\"again\"",
         "id=\"record\"",
     ];
     let places: Vec<usize> =
@@ -113,7 +116,7 @@ fn every_chart_has_its_data_beside_it() {
         let figure = figure.split("</figure>").next().unwrap();
         assert!(figure.contains("<svg ") && figure.contains("<details>") && figure.contains("<tbody>"));
     }
-    assert_eq!(html.matches("<figure>").count(), 23);
+    assert_eq!(html.matches("<figure>").count(), 26);
 }
 
 #[test]
@@ -345,8 +348,8 @@ fn a_search_for_the_highest_rate_is_answered_drawn_and_tabled() {
     let said = crate::answer::answer(&run);
     assert_eq!(
         said.headline,
-        "With response p99 < 5ms, memory carries at least 1,000,000 messages/s and nats carries 42,100 messages/s \
-         (limit between 41,680 and 42,940). \
+        "With response p99 < 5ms, nats carries 42,100 messages/s (limit between 41,680 and 42,940), not flushed; \
+         memory carries at least 1,000,000 messages/s, in process. \
          kafka holds it at no rate that was tried."
     );
     let html = html(&run, &histograms).unwrap();

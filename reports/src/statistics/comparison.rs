@@ -55,9 +55,13 @@ pub(super) fn compare_all(run: &Run) -> Vec<Comparison> {
     let mut comparisons = Vec::new();
     let rule = Rule::of(run);
     // After a capacity search each subject was measured at its own rate, so only throughput is comparable.
-    let metrics = if run.capacity.is_some() { &[Metric::Throughput][..] } else { &KEY_METRICS };
+    let metrics = if run.capacity.is_some() {
+        vec![Metric::Throughput]
+    } else {
+        [&KEY_METRICS[..], &[Metric::Received, Metric::PhaseCpuPerMessage]].concat()
+    };
     for phase in measured_phases(run) {
-        for &metric in metrics {
+        for &metric in &metrics {
             for (index, a) in run.subjects.iter().enumerate() {
                 for b in &run.subjects[index + 1..] {
                     comparisons.extend(compare(rule, a, b, &phase, metric));
@@ -72,7 +76,7 @@ pub(super) fn compare_all(run: &Run) -> Vec<Comparison> {
 fn compare(rule: Rule, a: &Subject, b: &Subject, phase: &str, metric: Metric) -> Option<Comparison> {
     // An embedded subject's CPU and memory contain the harness's, those of a server do not.
     let embedded = |subject: &Subject| subject.provisioner == Provisioner::Embedded;
-    if matches!(metric, Metric::CpuPerMessage | Metric::RssPeak) && embedded(a) != embedded(b) {
+    if metric.is_cost() && embedded(a) != embedded(b) {
         return None;
     }
     let log_ratios = log_ratios(a, b, phase, metric);
@@ -102,8 +106,8 @@ fn log_ratios(a: &Subject, b: &Subject, phase: &str, metric: Metric) -> Vec<f64>
         .filter_map(|(round, a)| Some((a, *of_b.get(&round)?)))
         .filter_map(|(a, b)| match (a > 0.0, b > 0.0) {
             (true, true) => Some((a / b).ln()),
-            (true, false) if metric == Metric::Throughput => Some(RATIO_TO_ZERO.ln()),
-            (false, true) if metric == Metric::Throughput => Some(-RATIO_TO_ZERO.ln()),
+            (true, false) if metric.better() == Direction::Higher => Some(RATIO_TO_ZERO.ln()),
+            (false, true) if metric.better() == Direction::Higher => Some(-RATIO_TO_ZERO.ln()),
             _ => None,
         })
         .collect()

@@ -46,6 +46,12 @@ pub enum Metric {
     /// Time from a fault until rate and p95 response time recovered; the longest if a phase has several faults. If only
     /// clients were killed, the longest end-to-end latency.
     Recovery,
+    /// CPU of the subject per acknowledged message, within the phase.
+    PhaseCpuPerMessage,
+    /// Bytes that the subject wrote to disk per acknowledged message, within the phase.
+    DiskPerMessage,
+    /// Bytes that the subject sent and received per acknowledged message, within the phase.
+    NetworkPerMessage,
 }
 
 /// Which way a metric is better.
@@ -73,7 +79,7 @@ pub enum Unit {
 }
 
 impl Metric {
-    /// In the order of summaries.
+    /// The first 18 metrics. [`all`](Self::all) lists every one.
     pub const ALL: [Self; 18] = [
         Self::Throughput,
         Self::Received,
@@ -94,6 +100,16 @@ impl Metric {
         Self::Unavailable,
         Self::Recovery,
     ];
+
+    /// Every metric, in the order of summaries.
+    pub fn all() -> impl Iterator<Item = Self> {
+        Self::ALL.into_iter().chain([Self::PhaseCpuPerMessage, Self::DiskPerMessage, Self::NetworkPerMessage])
+    }
+
+    /// Whether it is a resource that the subject uses.
+    pub(crate) fn is_cost(self) -> bool {
+        matches!(self, Self::CpuPerMessage | Self::PhaseCpuPerMessage) || self.unit() == Unit::Bytes
+    }
 
     /// The key in the record's summaries and comparisons.
     pub fn key(self) -> &'static str {
@@ -116,6 +132,9 @@ impl Metric {
             Self::DrainTime => "drain_us",
             Self::Unavailable => "unavailable_us",
             Self::Recovery => "recovery_us",
+            Self::PhaseCpuPerMessage => "phase_cpu_us_per_message",
+            Self::DiskPerMessage => "disk_bytes_per_message",
+            Self::NetworkPerMessage => "network_bytes_per_message",
         }
     }
 
@@ -135,7 +154,9 @@ impl Metric {
             Self::EndToEndP99 => "end to end p99",
             Self::Errors => "errors",
             Self::ErrorShare => "share of errors",
-            Self::CpuPerMessage => "CPU per message",
+            Self::CpuPerMessage | Self::PhaseCpuPerMessage => "CPU per message",
+            Self::DiskPerMessage => "disk writes per message",
+            Self::NetworkPerMessage => "network traffic per message",
             Self::RssPeak => "peak memory",
             Self::DrainTime => "time to drain",
             Self::Unavailable => "time without answers",
@@ -149,7 +170,7 @@ impl Metric {
             Self::Throughput | Self::Received => Unit::PerSecond,
             Self::Errors => Unit::Messages,
             Self::ErrorShare => Unit::Share,
-            Self::RssPeak => Unit::Bytes,
+            Self::RssPeak | Self::DiskPerMessage | Self::NetworkPerMessage => Unit::Bytes,
             _ => Unit::Microseconds,
         }
     }
@@ -188,6 +209,11 @@ impl Metric {
             }
             Self::CpuPerMessage => usage(provisioner, trial).map(|usage| usage.cpu_us_per_message),
             Self::RssPeak => usage(provisioner, trial).map(|usage| usage.rss_peak_bytes as f64),
+            Self::PhaseCpuPerMessage => {
+                phase.cost().cpu_us.or_else(|| cpu_of_windows(provisioner, trial, phase))
+            }
+            Self::DiskPerMessage => phase.cost().disk_bytes,
+            Self::NetworkPerMessage => phase.cost().network_bytes,
             Self::DrainTime => {
                 let backlog = trial.backlog.filter(|backlog| backlog.time_to_parity_s > 0.0)?;
                 std::ptr::eq(drained_in(trial)?, phase).then_some(backlog.time_to_parity_s * 1e6)
@@ -224,6 +250,29 @@ fn after_faults(trial: &Trial, phase: &Phase) -> Option<Vec<FaultRecovery>> {
     (!found.is_empty()).then_some(found)
 }
 
+/// CPU per message where the phase has no figure of its own: for an embedded subject, and in earlier records.
+fn cpu_of_windows(provisioner: Provisioner, trial: &Trial, phase: &Phase) -> Option<f64> {
+    let windows: Vec<_> = trial.windows_within(phase).collect();
+    // The outer windows are interpolated from samples that may belong to another phase.
+    let inner = if let [_, inner @ .., _] = &windows[..]
+        && !inner.is_empty()
+    {
+        inner
+    } else {
+        &windows
+    };
+    let (mut cores, mut messages) = (0.0, 0);
+    for window in inner {
+        cores += if provisioner == Provisioner::Embedded {
+            window.harness_cpu_cores?
+        } else {
+            window.subject_cpu_cores?
+        };
+        messages += window.acknowledged;
+    }
+    (messages > 0).then(|| cores * trial.series.window_s * 1e6 / messages as f64)
+}
+
 /// The resource usage that is attributed to the subject.
 fn usage(provisioner: Provisioner, trial: &Trial) -> Option<Usage> {
     let resources = &trial.resources;
@@ -240,6 +289,6 @@ impl FromStr for Metric {
     type Err = ();
 
     fn from_str(key: &str) -> Result<Self, ()> {
-        Self::ALL.into_iter().find(|metric| metric.key() == key).ok_or(())
+        Self::all().find(|metric| metric.key() == key).ok_or(())
     }
 }

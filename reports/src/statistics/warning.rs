@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::{Metric, TRIALS_MIN, by_round, measured_phases};
-use crate::record::{
-    DeliveryVerdict, Durability, LoadVerdict, Model, Phase, Provisioner, Run, Subject, Warning,
-};
+use super::{Metric, TRIALS_MIN, by_round, consumers_fell_behind, measured_phases};
+use crate::figures::rate;
+use crate::promise::AckPromise;
+use crate::record::{DeliveryVerdict, LoadVerdict, Model, Phase, Provisioner, Run, Subject, Warning};
 use crate::sort::sort_by;
-use crate::words::{Counted, and, capitalized, distinct, plural, survives};
+use crate::words::{Counted, and, capitalized, distinct, plural};
 
 mod code;
 
@@ -24,6 +24,9 @@ const CORES_TO_SHARE: u32 = 4;
 
 /// The code of the warning about a subject that is not verified.
 pub(super) const NOT_VERIFIED: &str = "not-verified";
+
+/// The code of the warning about a growing backlog.
+pub(super) const CONSUMERS_FELL_BEHIND: &str = "consumers-fell-behind";
 
 /// A warning for each subject that is not verified.
 pub(crate) fn not_verified(run: &Run) -> Vec<Warning> {
@@ -45,6 +48,7 @@ pub(super) fn find(run: &Run) -> Vec<Warning> {
     for subject in &run.subjects {
         found.about_promises(subject, Counted::of(run));
         found.about_load(subject);
+        found.about_consumers(run, subject);
         found.about_cost(subject);
     }
     found.about_spread(run);
@@ -133,10 +137,10 @@ impl Warnings {
     }
 
     fn about_differences(&mut self, run: &Run) {
-        let mut by_durability: BTreeMap<Durability, Vec<&str>> = BTreeMap::new();
+        let mut by_durability: BTreeMap<AckPromise, Vec<&str>> = BTreeMap::new();
         let mut by_provisioner: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for subject in &run.subjects {
-            by_durability.entry(subject.durability).or_default().push(&subject.name);
+            by_durability.entry(AckPromise::of(subject)).or_default().push(&subject.name);
             // An embedded queue is a different system, not another way to start the same one.
             if subject.provisioner != Provisioner::Embedded {
                 by_provisioner.entry(provisioner_word(subject.provisioner)).or_default().push(&subject.name);
@@ -145,8 +149,8 @@ impl Warnings {
         if by_durability.len() > 1 {
             let parts: Vec<String> = by_durability
                 .iter()
-                .map(|(class, names)| {
-                    format!("acknowledgements of {} survive {}", and(names), survives(*class))
+                .map(|(promise, names)| {
+                    format!("acknowledgements of {} survive {}", and(names), promise.survives())
                 })
                 .collect();
             self.push(WarningCode::DurabilityDiffers, None, format!("{}.", capitalized(&parts.join("; "))));
@@ -231,6 +235,22 @@ impl Warnings {
                 subject.name
             );
             self.push(WarningCode::OfferedRateNotReached, Some(subject), text);
+        }
+    }
+
+    fn about_consumers(&mut self, run: &Run, subject: &Subject) {
+        for phase in subject.summary.keys().filter(|phase| consumers_fell_behind(run, subject, phase)) {
+            let median = |metric| subject.figure(phase, metric).map_or(0.0, |figure| figure.median);
+            let text = format!(
+                "The consumers of {} fell behind in {phase}: they got {} of the {} messages/s that it acknowledged.",
+                subject.name,
+                rate(median(Metric::Received) / run.consumer_groups() as f64),
+                rate(median(Metric::Throughput))
+            );
+            let warning =
+                Warning { code: CONSUMERS_FELL_BEHIND.to_owned(), subject: Some(subject.name.clone()), text };
+            // It is as serious as producers that fall behind.
+            self.warnings.push((WarningCode::OfferedRateNotReached, warning));
         }
     }
 

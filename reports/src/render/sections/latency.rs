@@ -51,7 +51,7 @@ impl Sections<'_> {
             "one",
             large,
         );
-        let small = section("percentiles-others", "", "", "three", small);
+        let small = section("percentiles-others", "By percentile, other phases", "", "three", small);
         large.into_iter().chain(small).collect()
     }
 

@@ -126,7 +126,7 @@ impl Sections<'_> {
             "cores",
             "Cores in use",
             &format!(
-                "Of {}. Coloured: the subject; grey and dashed: the harness (with the subject, where that is \
+                "Of {}. Solid: the subject; grey and dashed: the harness (with the subject, where that is \
                  embedded). When both together reach the machine's cores, they slow each other down.",
                 plural(self.run.environment.cores as usize, "core")
             ),

@@ -3,7 +3,7 @@
 use super::{Sections, section};
 use crate::{
     figures::millis,
-    load::{phases_of, planned, rate_varies},
+    load::{phases_of, rate_varies},
     record::Model,
     render::{
         curves::{self, Curve, Width},
@@ -53,7 +53,7 @@ impl Sections<'_> {
     fn kinds<'p>(&self, phases: &[&'p String]) -> Vec<(String, Vec<&'p String>)> {
         let mut kinds: Vec<([Option<&serde_json::Value>; 3], Vec<&'p String>)> = Vec::new();
         for phase in phases {
-            let planned = planned(self.run, phase);
+            let planned = self.run.planned(phase);
             let kind = ["operation", "payload", "keys"].map(|key| planned.and_then(|p| p.get(key)));
             match kinds.iter_mut().find(|(known, _)| *known == kind) {
                 Some((_, phases)) => phases.push(*phase),

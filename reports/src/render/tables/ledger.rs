@@ -5,6 +5,7 @@ use serde::Serialize;
 use super::{Name, State, name, promise};
 use crate::{
     figures::{count, significant},
+    groups::groups,
     palette::Palette,
     record::{Count, Outcome, Run},
     render::page::Table,
@@ -70,16 +71,17 @@ pub(in crate::render) fn ledger(run: &Run, palette: &Palette) -> Ledger {
 }
 
 fn ledger_of(run: &Run, palette: &Palette, fields: &[Field]) -> Ledger {
-    let rows = run
-        .subjects
-        .iter()
+    let rows = groups(run)
+        .into_iter()
+        .flat_map(|group| group.subjects)
+        .map(|(_, subject)| subject)
         .filter(|subject| !subject.trials.is_empty())
         .map(|subject| {
             let violations = distinct(subject.trials.iter().flat_map(|trial| &trial.delivery.violations));
             LedgerRow {
                 subject: name(subject, palette),
                 counts: fields.iter().map(|(_, field)| count(subject.total(*field))).collect(),
-                promise: promise(subject),
+                promise: promise(run, subject),
                 verdict: match run.outcome_of(subject) {
                     Some(Outcome::Kept) => State::good("kept"),
                     Some(Outcome::Broken) => State::bad("broken"),

@@ -5,6 +5,7 @@ use serde::Serialize;
 use super::{Column, Name, State, name, short_load};
 use crate::{
     columns::answer_columns,
+    groups::Conditions,
     palette::Palette,
     ratio,
     record::{ComparisonVerdict, Run, Subject},
@@ -36,8 +37,10 @@ struct PairCell {
 }
 
 pub(in crate::render) fn pairs(run: &Run, palette: &Palette) -> Pairs {
-    let columns: Vec<(Metric, String)> =
-        answer_columns(run).into_iter().filter(|(metric, _)| *metric != Metric::ResponseP99).collect();
+    let columns: Vec<(Metric, String)> = answer_columns(run)
+        .into_iter()
+        .filter(|(metric, _)| !matches!(metric, Metric::ResponseP99 | Metric::EndToEndP99 | Metric::RssPeak))
+        .collect();
     let mut rows = Vec::new();
     for (index, a) in run.subjects.iter().enumerate() {
         for b in &run.subjects[index + 1..] {
@@ -51,12 +54,13 @@ pub(in crate::render) fn pairs(run: &Run, palette: &Palette) -> Pairs {
     let heads = columns
         .iter()
         .map(|(metric, phase)| Column {
-            title: capitalized(Counted::of(run).metric(*metric)),
+            title: capitalized(Counted::of(run).heading(*metric)),
             unit: match metric {
-                Metric::CpuPerMessage | Metric::RssPeak => "whole trial".to_owned(),
+                Metric::CpuPerMessage => "whole trial".to_owned(),
                 _ => short_load(run, phase),
             },
             brief: String::new(),
+            leads: false,
         })
         .collect();
     Pairs { has_threshold: Rule::of(run) == Rule::Fixed, columns: heads, rows }
@@ -67,7 +71,13 @@ fn pair_cell(run: &Run, a: &Subject, b: &Subject, metric: Metric, phase: &str) -
         .comparisons
         .iter()
         .find(|c| c.a == a.name && c.b == b.name && c.metric == metric.key() && c.phase == phase)?;
-    Some(PairCell {
+    let [first, second] = [a, b].map(|subject| Conditions::of(run, subject, phase));
+    let is_ranked = match found.verdict {
+        ComparisonVerdict::Better => first.may_beat(&second),
+        ComparisonVerdict::Worse => second.may_beat(&first),
+        _ => first.ranks_with(&second),
+    };
+    is_ranked.then(|| PairCell {
         ratio: ratio::against(found.ratio),
         interval: found.ci95.map(ratio::between),
         state: comparison_state(found.verdict),

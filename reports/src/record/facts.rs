@@ -1,0 +1,81 @@
+//! Typed access to the keys of `Subject::settings` and `Phase::extra` that describe a subject and its cost.
+
+use serde_json::Value;
+
+use super::{Phase, Subject};
+
+const FLUSHING: &str = "durability.flushing";
+const REPLICATION: &str = "durability.replication";
+const STATED: &str = "durability.stated";
+const MESSAGE_IDS: &str = "message_ids";
+const CHANGED_DEFAULTS: &str = "harness.changed_defaults";
+const FIXED_HEAP: &str = "harness.fixed_heap_bytes";
+const COST: [&str; 3] = ["phase_cpu_us_per_message", "disk_bytes_per_message", "network_bytes_per_message"];
+
+/// What the harness knows about how it has set a subject up.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Setup {
+    /// Whether messages carry ids; `None` if the backend has no use for them.
+    pub has_ids: Option<bool>,
+    /// Each setting that differs from its maker's default, with its value.
+    pub changed_defaults: Vec<String>,
+    /// The memory that the servers reserve whatever the load.
+    pub fixed_heap_bytes: Option<u64>,
+}
+
+/// What a subject used per acknowledged message during one phase.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Cost {
+    pub cpu_us: Option<f64>,
+    pub disk_bytes: Option<f64>,
+    pub network_bytes: Option<f64>,
+}
+
+impl Subject {
+    #[doc(hidden)]
+    pub fn set_setup(&mut self, setup: Setup) {
+        let facts = [
+            (MESSAGE_IDS, setup.has_ids.map(|has_ids| if has_ids { "unique" } else { "none" }.into())),
+            (CHANGED_DEFAULTS, (!setup.changed_defaults.is_empty()).then(|| setup.changed_defaults.into())),
+            (FIXED_HEAP, setup.fixed_heap_bytes.map(Value::from)),
+        ];
+        self.settings.extend(facts.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))));
+    }
+
+    pub(crate) fn setup(&self) -> Setup {
+        let changed = self.settings.get(CHANGED_DEFAULTS).and_then(Value::as_array).into_iter().flatten();
+        Setup {
+            has_ids: self.settings.get(MESSAGE_IDS).map(|ids| ids != "none"),
+            changed_defaults: changed.filter_map(Value::as_str).map(str::to_owned).collect(),
+            fixed_heap_bytes: self.settings.get(FIXED_HEAP).and_then(Value::as_u64),
+        }
+    }
+
+    /// Whether an acknowledgement waits for a flush, and whether it waits for a replica; `None` if not recorded.
+    pub(crate) fn waits_for(&self) -> [Option<bool>; 2] {
+        [FLUSHING, REPLICATION].map(|key| {
+            self.settings.get(key).filter(|when| *when != "unknown").map(|when| when == "before-ack")
+        })
+    }
+
+    /// Whether the durability class is the user's word, because the server does not tell it.
+    pub(crate) fn is_durability_stated(&self) -> bool {
+        self.settings.get(STATED).is_some_and(|stated| *stated == true)
+    }
+}
+
+impl Phase {
+    #[doc(hidden)]
+    pub fn set_cost(&mut self, cost: Cost) {
+        let figures = COST.into_iter().zip([cost.cpu_us, cost.disk_bytes, cost.network_bytes]);
+        self.extra.extend(figures.filter_map(|(key, value)| Some((key.to_owned(), value?.into()))));
+    }
+
+    #[doc(hidden)]
+    pub fn cost(&self) -> Cost {
+        let [cpu_us, disk_bytes, network_bytes] = COST.map(|key| self.extra.get(key)?.as_f64());
+        Cost { cpu_us, disk_bytes, network_bytes }
+    }
+}

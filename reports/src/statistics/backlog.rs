@@ -1,0 +1,67 @@
+//! Tells consumers that fall behind from consumers that get their messages after a constant delay.
+
+use super::NOISE_THRESHOLD;
+use crate::{
+    record::{Phase, Run, Subject, Trial},
+    words::Counted,
+};
+
+/// A backlog grows if it gains more than this share of the acknowledged messages.
+const GROWING_SHARE: f64 = 0.01;
+/// So many messages may be on their way at any moment, however low the rate.
+const IN_TRANSIT: f64 = 10.0;
+
+/// The messages per second by which the backlog of each of `groups` consumer groups grew in a phase; `None` if it did
+/// not grow.
+#[doc(hidden)]
+pub fn backlog_growth(trial: &Trial, phase: &Phase, groups: u64) -> Option<f64> {
+    let groups = groups.max(1) as f64;
+    let shortfall = phase.achieved_per_s - phase.received_per_s / groups;
+    let least = (GROWING_SHARE * phase.achieved_per_s).max(IN_TRANSIT / (phase.end_s - phase.start_s));
+    // A constant delay leaves a shortfall too, but its backlog is level.
+    let mut backlogs =
+        trial.windows_within(phase).filter_map(|window| Some((window.start_s, window.backlog? as f64)));
+    let rises = match (backlogs.next(), backlogs.last()) {
+        (Some((from_s, first)), Some((to_s, last))) => (last - first) / groups / (to_s - from_s) > least,
+        _ => shortfall > NOISE_THRESHOLD * phase.achieved_per_s,
+    };
+    (rises && shortfall > least).then_some(shortfall)
+}
+
+/// Whether running consumers got clearly less than was acknowledged, in most trials.
+pub(crate) fn consumers_fell_behind(run: &Run, subject: &Subject, phase: &str) -> bool {
+    let is_behind = |trial: &&Trial| {
+        trial.phase(phase).is_some_and(|phase| {
+            backlog_growth(trial, phase, run.consumer_groups()) > Some(NOISE_THRESHOLD * phase.achieved_per_s)
+        })
+    };
+    Counted::of(run) == Counted::Messages
+        && run.consumes_in(phase)
+        && subject.trials.iter().filter(is_behind).count() * 2 > subject.trials.len()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The growth at 2,000 acknowledged messages/s, if the backlog gains `step` in each window.
+    fn growth(received_per_s: f64, step: u64, groups: u64) -> Option<f64> {
+        let mut trial = crate::sample::raw(1).0.subjects.remove(1).trials.remove(0);
+        trial.phases[1].received_per_s = received_per_s;
+        trial
+            .series
+            .windows
+            .iter_mut()
+            .zip(0..)
+            .for_each(|(window, at)| window.backlog = Some(400 + at * step));
+        backlog_growth(&trial, &trial.phases[1], groups)
+    }
+
+    #[test]
+    fn a_backlog_grows_only_if_consumers_are_slower_and_not_merely_later() {
+        assert_eq!(growth(1_950.0, 25, 1), Some(50.0));
+        assert_eq!(growth(1_950.0, 0, 1), None);
+        assert_eq!(growth(3_000.0, 500, 2), Some(500.0));
+        assert_eq!(growth(4_000.0, 0, 2), None);
+    }
+}
