@@ -11,6 +11,7 @@ mod evidence;
 mod failover;
 mod faults;
 mod headline;
+mod machine;
 mod phrases;
 mod ranking;
 
@@ -23,7 +24,7 @@ use crate::{
     key_settings::key_settings,
     load::{headline_phase, load_of},
     record::{DeliveryVerdict, Run, Subject},
-    statistics::{Metric, measured_phases},
+    statistics::{Metric, is_decided, measured_phases},
     words::{Counted, and},
 };
 
@@ -87,7 +88,8 @@ fn of_trials(run: &Run) -> Sentences {
     for metrics in [events, usual] {
         let rankings: Vec<_> =
             metrics.iter().map(|(metric, phase)| ranking::by_metric(run, phase, *metric)).collect();
-        let (leading, rest) = headline::sentences(&rankings);
+        let (mut leading, rest) = headline::sentences(&rankings);
+        machine::qualify(run, &mut leading);
         let place = if all.headline.is_empty() && !is_broken { &mut all.headline } else { &mut all.figures };
         place.extend(leading);
         all.figures.extend(rest);
@@ -127,6 +129,21 @@ pub fn undecided(run: &Run) -> Vec<Undecided> {
 /// Lists the headline's ratios that are not yet known within a factor of 2.
 pub fn imprecise(run: &Run) -> Vec<Undecided> {
     pairs(run, |run, phase, metric| ranking::imprecise(run, phase, metric).into_iter().collect())
+}
+
+/// Lists the undecided pairs of any two subjects whose medians are far apart. More trials will soon decide them.
+#[doc(hidden)]
+pub fn far_apart(run: &Run) -> Vec<Undecided> {
+    const FAR: f64 = 1.5;
+    pairs(run, |run, phase, metric| {
+        let at = |name: &str| run.subjects.iter().position(|subject| subject.name == name);
+        run.comparisons
+            .iter()
+            .filter(|it| it.phase == phase && it.metric == metric.key())
+            .filter(|it| it.ratio.max(1.0 / it.ratio) >= FAR && !is_decided(it.ci95, it.verdict))
+            .filter_map(|it| Some([at(&it.a)?, at(&it.b)?]))
+            .collect()
+    })
 }
 
 fn pairs(run: &Run, find: fn(&Run, &str, Metric) -> Vec<[usize; 2]>) -> Vec<Undecided> {

@@ -230,6 +230,15 @@ impl Gate {
         matches!(self.limit, Limit::Baseline(_))
     }
 
+    /// Whether it limits a percentile that rare stalls of the subject decide.
+    #[doc(hidden)]
+    pub fn is_about_tail(&self) -> bool {
+        matches!(
+            self.target,
+            Target::Phase(_, Metric::ResponseP99 | Metric::ResponseP999 | Metric::EndToEndP99)
+        )
+    }
+
     /// Sets whether the gate accepts a baseline with another load, machine or promise.
     #[must_use]
     pub fn with_any_baseline(self, any_baseline: bool) -> Self {

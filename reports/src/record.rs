@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 mod capacity;
 mod delivery;
+mod disturbance;
 mod environment;
 mod facts;
 mod failover;
@@ -21,6 +22,8 @@ mod subject;
 
 pub use capacity::{Capacity, CapacityLimit, CapacitySearch, Probe, ProbeKind};
 pub use delivery::{Delivery, DeliveryVerdict, Promise};
+#[doc(hidden)]
+pub use disturbance::Disturbance;
 pub use environment::{ContainerEngine, Environment};
 #[doc(hidden)]
 pub use facts::{Cost, Setup};

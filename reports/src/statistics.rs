@@ -10,6 +10,7 @@ use crate::record::{Interval, LoadVerdict, Phase, PhaseSummary, Run, Subject, Tr
 use crate::words::distinct;
 
 mod backlog;
+mod calm;
 mod changes;
 mod comparison;
 mod difference;
@@ -18,16 +19,23 @@ mod fault_set;
 mod metric;
 mod recovery;
 mod run_comparison;
+mod stalls;
 mod warning;
 
 #[doc(hidden)]
 pub use backlog::backlog_growth;
 pub(crate) use backlog::consumers_fell_behind;
+pub(crate) use calm::is_busy;
+#[doc(hidden)]
+pub use calm::short_of_calm_trials;
 pub(crate) use changes::changes;
 pub(crate) use failover::{FailoverFigure, failover_median, failovers};
 pub(crate) use fault_set::{FaultSet, fault_set};
 pub(crate) use queuebench_numerics::bootstrap::{self, median};
 pub(crate) use recovery::{FaultRecovery, phase_of, recovery_after};
+#[doc(hidden)]
+pub use stalls::stall_warnings;
+pub(crate) use stalls::{STALLS, pooled};
 pub(crate) use warning::not_verified;
 
 pub use comparison::{AUTO, KEY_METRICS, NOISE_THRESHOLD};
@@ -44,6 +52,7 @@ pub const TRIALS_MIN: usize = 3;
 ///
 /// Recomputes the warnings that have a [`WarningCode`] and keeps others, which the runner may have added.
 pub fn summarize(run: &mut Run) {
+    calm::leave_out_disturbed(run);
     let seed = run.seed;
     for subject in &mut run.subjects {
         let mut summary = indexmap::IndexMap::new();
@@ -55,7 +64,8 @@ pub fn summarize(run: &mut Run) {
     run.comparisons = comparison::compare_all(run);
     run.warnings.retain(|known| {
         known.code.parse::<WarningCode>().is_err()
-            && ![warning::NOT_VERIFIED, warning::CONSUMERS_FELL_BEHIND].contains(&known.code.as_str())
+            && ![calm::DISTURBED_TRIALS, warning::NOT_VERIFIED, warning::CONSUMERS_FELL_BEHIND]
+                .contains(&known.code.as_str())
     });
     run.warnings.splice(0..0, not_verified(run));
     let found = warning::find(run);
@@ -95,13 +105,15 @@ fn summarize_phase(seed: u64, subject: &Subject, phase: &str) -> PhaseSummary {
 
 /// A metric's value in each round in which it was measured.
 ///
-/// Skips rounds in which the harness was the bottleneck, as long as enough others remain for an interval: one disturbed
-/// trial is no reason to doubt a subject. Error metrics always include every round.
+/// Skips the rounds that are left out as disturbed. Error metrics always include every round.
 pub(crate) fn by_round(subject: &Subject, phase: &str, metric: Metric) -> BTreeMap<u32, f64> {
-    let all =
-        matches!(metric, Metric::Errors | Metric::ErrorShare) || !has_enough_unlimited_trials(subject, phase);
+    let all = matches!(metric, Metric::Errors | Metric::ErrorShare);
+    let skips_limited = skips_limited_trials(subject, phase);
+    let is_skipped = |phase: &Phase| {
+        phase.is_left_out() || skips_limited && phase.load_verdict == LoadVerdict::GeneratorLimited
+    };
     let values: BTreeMap<u32, f64> = measured_as(subject, phase)
-        .filter(|(_, phase)| all || phase.load_verdict != LoadVerdict::GeneratorLimited)
+        .filter(|(_, phase)| all || !is_skipped(phase))
         .filter_map(|(trial, phase)| Some((trial.index, metric.of(subject.provisioner, trial, phase)?)))
         .filter(|(_, value)| value.is_finite())
         .collect();
@@ -112,19 +124,20 @@ pub(crate) fn by_round(subject: &Subject, phase: &str, metric: Metric) -> BTreeM
     values
 }
 
-/// Whether enough trials remain without those in which the harness was the limit.
-pub(crate) fn has_enough_unlimited_trials(subject: &Subject, phase: &str) -> bool {
+/// Whether the trials in which the harness was the limit are taken as disturbed. A subject can cause that by filling the
+/// cores, so it is done only where the disturbance was not measured, and enough trials remain.
+pub(crate) fn skips_limited_trials(subject: &Subject, phase: &str) -> bool {
     let undisturbed =
         measured_as(subject, phase).filter(|(_, phase)| phase.load_verdict != LoadVerdict::GeneratorLimited);
-    undisturbed.count() >= TRIALS_MIN
+    !subject.is_metered() && undisturbed.count() >= TRIALS_MIN
 }
 
 /// Whether the harness was the bottleneck in most of the trials that count, so the figures may understate the subject.
 pub(crate) fn is_limited(subject: &Subject, phase: &str) -> bool {
     let is_of_harness = |phase: &Phase| phase.load_verdict == LoadVerdict::GeneratorLimited;
     let (limited, others): (Vec<_>, Vec<_>) =
-        measured_as(subject, phase).partition(|(_, phase)| is_of_harness(phase));
-    others.len() < TRIALS_MIN && limited.len() > others.len()
+        subject.counted(phase).partition(|(_, phase)| is_of_harness(phase));
+    !skips_limited_trials(subject, phase) && limited.len() > others.len()
 }
 
 /// The measured phases of that name, with their trials.

@@ -26,6 +26,36 @@ const NON_LOAD_KEYS: [&str; 9] = [
     "judge_growth",
 ];
 
+/// The phases of the default load, with their durations in the profiles `standard` and `long`. Up to 0.1.1, `standard`
+/// had the long ones.
+const DEFAULT_PHASES: [(&str, &str, &str); 4] = [
+    ("warmup", "300ms", "2s"),
+    ("steady-2k", "1s", "7s"),
+    ("steady-10k", "1s", "7s"),
+    ("saturation", "1s", "4s"),
+];
+
+impl Run {
+    /// Whether it ran the default load in long trials.
+    #[doc(hidden)]
+    pub fn has_long_default_trials(&self) -> bool {
+        shortened(&self.profile).is_some()
+    }
+}
+
+/// The default load in short trials, if `profile` is that load in long ones.
+fn shortened(profile: &Value) -> Option<Value> {
+    let mut profile = profile.clone();
+    for (at, (name, short, long)) in DEFAULT_PHASES.into_iter().enumerate() {
+        let phase = profile
+            .get_mut("phase")?
+            .get_mut(at)
+            .filter(|it| it["name"] == name && it["duration"] == long)?;
+        phase["duration"] = short.into();
+    }
+    Some(profile)
+}
+
 impl AgainstBaseline {
     /// Returns whether `ratio OP times` may hold, and the evidence.
     pub(super) fn judge(operator: Operator, times: f64, ratio: f64, ci95: Option<[f64; 2]>) -> (bool, Self) {
@@ -74,7 +104,9 @@ pub fn differences(run: &Run, baseline: &Run) -> Vec<String> {
 
 /// Whether two profiles describe the same load.
 fn is_same_load(a: &Value, b: &Value) -> bool {
-    a.is_null() || b.is_null() || agree(a, b, "")
+    a.is_null()
+        || b.is_null()
+        || agree(shortened(a).as_ref().unwrap_or(a), shortened(b).as_ref().unwrap_or(b), "")
 }
 
 /// Whether two values of the key `table` agree.

@@ -38,10 +38,12 @@ impl Subject {
         self.trials.iter().any(|trial| trial.delivery.verdict == DeliveryVerdict::Violated)
     }
 
-    /// Whether the subject did not keep up with a phase's offered rate in some trial.
+    /// Whether the subject did not keep up with a phase's offered rate in at least one of five trials that count. Among
+    /// many short trials, some end during a pause of the server.
     pub(crate) fn fell_behind(&self, phase: &str) -> bool {
-        let mut phases = self.trials.iter().flat_map(|trial| &trial.phases);
-        phases.any(|other| other.name == phase && other.load_verdict == LoadVerdict::OfferedRateNotReached)
+        let behind =
+            self.counted(phase).filter(|(_, it)| it.load_verdict == LoadVerdict::OfferedRateNotReached);
+        behind.count() * 5 >= self.counted(phase).count().max(1)
     }
 }
 

@@ -30,14 +30,12 @@ pub fn backlog_growth(trial: &Trial, phase: &Phase, groups: u64) -> Option<f64> 
 
 /// Whether running consumers got clearly less than was acknowledged, in most trials.
 pub(crate) fn consumers_fell_behind(run: &Run, subject: &Subject, phase: &str) -> bool {
-    let is_behind = |trial: &&Trial| {
-        trial.phase(phase).is_some_and(|phase| {
-            backlog_growth(trial, phase, run.consumer_groups()) > Some(NOISE_THRESHOLD * phase.achieved_per_s)
-        })
+    let is_behind = |(trial, phase): &(&Trial, &Phase)| {
+        backlog_growth(trial, phase, run.consumer_groups()) > Some(NOISE_THRESHOLD * phase.achieved_per_s)
     };
     Counted::of(run) == Counted::Messages
         && run.consumes_in(phase)
-        && subject.trials.iter().filter(is_behind).count() * 2 > subject.trials.len()
+        && subject.counted(phase).filter(is_behind).count() * 2 > subject.counted(phase).count()
 }
 
 #[cfg(test)]

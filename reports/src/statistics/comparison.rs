@@ -5,7 +5,7 @@
 //! a fixed number of trials, a verdict needs the whole interval to be more than [`NOISE_THRESHOLD`] away from 1. With
 //! sequential trials the interval accounts for the stopping rule, and excluding 1 is enough.
 
-use super::{Direction, Metric, TRIALS_MIN, bootstrap, by_round, difference, measured_phases};
+use super::{Direction, Metric, TRIALS_MIN, bootstrap, by_round, calm, difference, measured_phases};
 use crate::record::{Comparison, ComparisonVerdict, Provisioner, Run, Subject};
 
 /// Differences up to this share count as noise: reruns of one subject on a quiet machine differ by that much.
@@ -73,7 +73,13 @@ pub(super) fn compare_all(run: &Run) -> Vec<Comparison> {
 }
 
 /// Compares one pair; `None` if no round has both, or if their figures are not comparable.
-fn compare(rule: Rule, a: &Subject, b: &Subject, phase: &str, metric: Metric) -> Option<Comparison> {
+pub(super) fn compare(
+    rule: Rule,
+    a: &Subject,
+    b: &Subject,
+    phase: &str,
+    metric: Metric,
+) -> Option<Comparison> {
     // An embedded subject's CPU and memory contain the harness's, those of a server do not.
     let embedded = |subject: &Subject| subject.provisioner == Provisioner::Embedded;
     if metric.is_cost() && embedded(a) != embedded(b) {
@@ -100,10 +106,9 @@ const RATIO_TO_ZERO: f64 = 1_000.0;
 /// Skips rounds in which either value is missing or zero. The exception is zero throughput against non-zero throughput:
 /// skipping that round would favour the subject that failed.
 fn log_ratios(a: &Subject, b: &Subject, phase: &str, metric: Metric) -> Vec<f64> {
-    let of_b = by_round(b, phase, metric);
-    by_round(a, phase, metric)
+    let repeats = [a, b].iter().any(|it| super::measured_as(it, phase).any(|(_, phase)| phase.is_left_out()));
+    calm::paired(&by_round(a, phase, metric), &by_round(b, phase, metric), repeats)
         .into_iter()
-        .filter_map(|(round, a)| Some((a, *of_b.get(&round)?)))
         .filter_map(|(a, b)| match (a > 0.0, b > 0.0) {
             (true, true) => Some((a / b).ln()),
             (true, false) if metric.better() == Direction::Higher => Some(RATIO_TO_ZERO.ln()),

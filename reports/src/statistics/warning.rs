@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Metric, TRIALS_MIN, by_round, consumers_fell_behind, measured_phases};
+use super::{Metric, TRIALS_MIN, by_round, calm, consumers_fell_behind, measured_phases};
 use crate::figures::rate;
 use crate::promise::AckPromise;
 use crate::record::{DeliveryVerdict, LoadVerdict, Model, Phase, Provisioner, Run, Subject, Warning};
@@ -85,6 +85,7 @@ impl Warnings {
             self.push(WarningCode::Partial, None, text.to_owned());
         }
         self.about_differences(run);
+        self.about_disturbance(run);
         self.about_cpu_steal(run);
         let trials = run.subjects.iter().map(|subject| subject.trials.len()).min().unwrap_or(0);
         if trials < TRIALS_MIN && !run.subjects.is_empty() {
@@ -111,7 +112,9 @@ impl Warnings {
             );
             self.push(WarningCode::CoresShared, None, text);
         }
+        // The load average remembers the build and the previous run. It stands in where nothing better was measured.
         if let Some(load) = environment.load_average_1m
+            && !run.subjects.iter().any(Subject::is_metered)
             && load > BUSY_SHARE * f64::from(environment.cores.max(1))
         {
             let text = format!(
@@ -121,6 +124,14 @@ impl Warnings {
             );
             self.push(WarningCode::MachineBusy, None, text);
         }
+    }
+
+    fn about_disturbance(&mut self, run: &Run) {
+        let Some(text) = calm::describe(run) else { return };
+        let is_busy = measured_phases(run).iter().any(|phase| calm::is_busy(run, phase));
+        let code = if is_busy { WarningCode::MachineBusy.as_str() } else { calm::DISTURBED_TRIALS };
+        // It is as serious as stolen CPU time.
+        self.warnings.push((WarningCode::CpuStolen, Warning { code: code.to_owned(), subject: None, text }));
     }
 
     fn about_cpu_steal(&mut self, run: &Run) {
@@ -206,7 +217,7 @@ impl Warnings {
             let trials: Vec<&Phase> = measured_of(subject).filter(|other| other.name == phase).collect();
             let limited =
                 trials.iter().filter(|phase| phase.load_verdict == LoadVerdict::GeneratorLimited).count();
-            let effect = if super::has_enough_unlimited_trials(subject, phase) {
+            let effect = if super::skips_limited_trials(subject, phase) {
                 "which the figures leave out"
             } else {
                 "where the subject may be better than its figures"
@@ -218,7 +229,8 @@ impl Warnings {
             );
             self.push(WarningCode::GeneratorLimited, Some(subject), text);
         }
-        let behind = phases_of(subject, LoadVerdict::OfferedRateNotReached);
+        let mut behind = phases_of(subject, LoadVerdict::OfferedRateNotReached);
+        behind.retain(|phase| subject.fell_behind(phase));
         if !behind.is_empty() {
             let text = format!(
                 "{} fell behind the offered rate in {}, so its response times grow with the length of the phase.",
@@ -296,7 +308,11 @@ fn phases_of(subject: &Subject, verdict: LoadVerdict) -> Vec<&str> {
 }
 
 fn measured_of(subject: &Subject) -> impl Iterator<Item = &Phase> {
-    subject.trials.iter().flat_map(|trial| &trial.phases).filter(|phase| phase.measured)
+    subject
+        .trials
+        .iter()
+        .flat_map(|trial| &trial.phases)
+        .filter(|phase| phase.measured && !phase.is_left_out())
 }
 
 fn provisioner_word(provisioner: Provisioner) -> &'static str {

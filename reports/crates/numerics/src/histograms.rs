@@ -236,7 +236,19 @@ impl Histograms {
 
     /// All trials of a subject and phase in one histogram; `None` when nothing was recorded.
     pub fn merged(&self, subject: &str, phase: &str, kind: Kind) -> Option<Histogram<u64>> {
-        let is_wanted = |key: &Key| key.subject == subject && key.phase == phase && key.kind == kind;
+        self.merged_where(subject, phase, kind, &|_| true)
+    }
+
+    /// The same of the rounds for which `counts` is true.
+    pub fn merged_where(
+        &self,
+        subject: &str,
+        phase: &str,
+        kind: Kind,
+        counts: &dyn Fn(u32) -> bool,
+    ) -> Option<Histogram<u64>> {
+        let is_wanted =
+            |key: &Key| key.subject == subject && key.phase == phase && key.kind == kind && counts(key.trial);
         let trials = self.entries.iter().filter(|(key, _)| is_wanted(key)).map(|(_, entry)| entry.unpack());
         let merged = trials.reduce(|mut sum, next| {
             sum.add(next).expect("all entries have the same range");

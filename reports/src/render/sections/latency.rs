@@ -17,6 +17,7 @@ use crate::{
         sheet::Caption,
     },
     statistics::measured_phases,
+    statistics::pooled,
     words::{Counted, and, or_dash},
 };
 
@@ -44,7 +45,7 @@ impl Sections<'_> {
             "percentiles",
             "By percentile",
             &format!(
-                "Response time of all trials together: the share of {} on the horizontal axis was answered within the \
+                "Response time of all counted trials together: the share of {} on the horizontal axis was answered within the \
                  time on the vertical axis. Each step to the right is ten times rarer. Lower is better.",
                 self.counted.many()
             ),
@@ -60,9 +61,7 @@ impl Sections<'_> {
             .run
             .subjects
             .iter()
-            .filter_map(|subject| {
-                Some((subject, self.histograms.merged(&subject.name, phase, Kind::Response)?))
-            })
+            .filter_map(|subject| Some((subject, pooled(self.histograms, subject, phase, Kind::Response)?)))
             .collect();
         let highest = rarest(merged.iter().map(|(_, histogram)| histogram.len()).max()?);
         let curves: Vec<Curve> = merged
@@ -117,7 +116,7 @@ impl Sections<'_> {
             .iter()
             .map(|subject| {
                 let part = |(name, kind)| {
-                    let merged = self.histograms.merged(&subject.name, &phase, kind);
+                    let merged = pooled(self.histograms, subject, &phase, kind);
                     Part { name, us: merged.map(|h| [0.5, 0.95, 0.99].map(|level| us_at(&h, level))) }
                 };
                 (subject, kinds.iter().copied().map(part).collect::<Vec<_>>())

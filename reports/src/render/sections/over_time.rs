@@ -175,6 +175,10 @@ impl Sections<'_> {
             .filter_map(|subject| {
                 let mut trials: Vec<&Trial> =
                     subject.trials.iter().filter(|trial| !trial.series.windows.is_empty()).collect();
+                let is_calm = |trial: &&Trial| !trial.phases.iter().any(|phase| phase.is_left_out());
+                if trials.iter().any(is_calm) {
+                    trials.retain(is_calm);
+                }
                 sort_by(&mut trials, |a, b| p95(a).total_cmp(&p95(b)));
                 let last = trials.len().checked_sub(1)?;
                 Some((subject, trials[last / 2]))

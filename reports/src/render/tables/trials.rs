@@ -44,6 +44,11 @@ pub(in crate::render) fn trials(run: &Run, palette: &Palette) -> Trials {
                     (Model::Closed, _) => "closed",
                     (Model::Open, _) => "as planned",
                 };
+                let machine = match (phase.is_left_out(), phase.is_disturbed()) {
+                    (true, _) => ", disturbed, left out",
+                    (false, true) => ", disturbed",
+                    (false, false) => "",
+                };
                 by_phase.entry(&phase.name).or_default().push(vec![
                     (trial.index + 1).to_string(),
                     or_dash(phase.offered_per_s.map(crate::figures::rate)),
@@ -57,7 +62,7 @@ pub(in crate::render) fn trials(run: &Run, palette: &Palette) -> Trials {
                     ms(phase.end_to_end_us.p95, phase.end_to_end_us.count),
                     ms(phase.schedule_lag_us.p99, phase.schedule_lag_us.count),
                     count(phase.errors + phase.unknown),
-                    load.to_owned(),
+                    format!("{load}{machine}"),
                 ]);
             }
         }

@@ -36,7 +36,7 @@ pub enum WarningCode {
     SubjectUnobserved,
     /// CPU and memory contain the harness's.
     EmbeddedResources,
-    /// Something else kept the machine busy at the start.
+    /// Something else kept the machine busy.
     MachineBusy,
 }
 

@@ -1,0 +1,120 @@
+//! Decides which trials count on a disturbed machine. No decision here looks at a trial's result.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use super::{TRIALS_MIN, measured_as, measured_phases};
+use crate::record::{Disturbance, Phase, Run, Subject};
+use crate::words::{and, plural};
+
+/// The code of the warning that counts the disturbed trials.
+pub(super) const DISTURBED_TRIALS: &str = "disturbed-trials";
+
+/// So many calm trials suffice, however many others were disturbed. Fewer give too wide an interval to replace a
+/// majority.
+const CALM_ENOUGH: usize = 5;
+/// A subject gets at most this many trials for each calm one that is wanted.
+const ATTEMPTS: usize = 3;
+
+/// A subject's trials of one phase.
+#[derive(Clone, Copy)]
+struct Tally {
+    calm: usize,
+    disturbed: usize,
+}
+
+impl Tally {
+    fn of(subject: &Subject, phase: &str) -> Self {
+        let disturbed = measured_as(subject, phase).filter(|(_, phase)| phase.is_disturbed()).count();
+        Self { calm: measured_as(subject, phase).count() - disturbed, disturbed }
+    }
+
+    fn calm_suffice(self) -> bool {
+        self.disturbed == 0 || self.calm >= self.disturbed.clamp(TRIALS_MIN, CALM_ENOUGH)
+    }
+}
+
+/// Whether the figures of a phase are those of calm trials. That holds for all subjects or for none: one subject's calm
+/// trials must not be ranked against another's disturbed ones.
+pub(super) fn is_calm(run: &Run, phase: &str) -> bool {
+    run.subjects.iter().all(|subject| Tally::of(subject, phase).calm_suffice())
+}
+
+/// Whether disturbed trials decide a subject's median in this phase.
+pub(crate) fn is_busy(run: &Run, phase: &str) -> bool {
+    let mut tallies = run.subjects.iter().map(|subject| Tally::of(subject, phase));
+    !is_calm(run, phase) && tallies.any(|tally| tally.disturbed >= tally.calm.max(1))
+}
+
+/// Marks the phases that the figures leave out.
+pub(super) fn leave_out_disturbed(run: &mut Run) {
+    let calm: Vec<String> = measured_phases(run).into_iter().filter(|phase| is_calm(run, phase)).collect();
+    let trials = run.subjects.iter_mut().flat_map(|subject| &mut subject.trials);
+    for phase in trials.flat_map(|trial| &mut trial.phases) {
+        phase.set_left_out(phase.is_disturbed() && calm.contains(&phase.name));
+    }
+}
+
+/// The indices of the subjects that need another trial to have `wanted` calm ones in every phase.
+pub fn short_of_calm_trials(run: &Run, wanted: usize) -> Vec<usize> {
+    let phases = measured_phases(run);
+    let is_short = |subject: &Subject| {
+        let mut tallies = phases.iter().map(|phase| Tally::of(subject, phase));
+        (1..wanted * ATTEMPTS).contains(&subject.trials.len())
+            && tallies.any(|tally| tally.calm < wanted || !tally.calm_suffice())
+    };
+    (0..run.subjects.len()).filter(|at| is_short(&run.subjects[*at])).collect()
+}
+
+/// Pairs two subjects' values by round. With `repeats`, a value that has no partner in its round takes the other
+/// subject's next such value. A later round never changes an earlier pair, which the sequential interval relies on.
+pub(super) fn paired(a: &BTreeMap<u32, f64>, b: &BTreeMap<u32, f64>, repeats: bool) -> Vec<(f64, f64)> {
+    let (mut pairs, mut single_a, mut single_b) = (Vec::new(), VecDeque::new(), VecDeque::new());
+    for round in a.keys().chain(b.keys()).collect::<BTreeSet<_>>() {
+        match (a.get(round).copied(), b.get(round).copied()) {
+            (Some(a), Some(b)) => pairs.push((a, b)),
+            (a, b) => {
+                single_a.extend(a);
+                single_b.extend(b);
+            }
+        }
+        if repeats && !single_a.is_empty() && !single_b.is_empty() {
+            pairs.extend(single_a.pop_front().zip(single_b.pop_front()));
+        }
+    }
+    pairs
+}
+
+/// Says how many trials were disturbed, by what, and what follows for the figures; `None` if all were calm.
+pub(super) fn describe(run: &Run) -> Option<String> {
+    let is_hit = |phase: &Phase| phase.measured && phase.is_disturbed();
+    let hit = || run.trials().flat_map(|trial| &trial.phases).filter(|phase| is_hit(phase));
+    hit().next()?;
+    let highest = |name: &str, of: fn(Disturbance) -> Option<f64>| {
+        let share = hit().filter_map(|phase| of(phase.disturbance()?)).reduce(f64::max)?;
+        (share >= 0.01).then(|| format!("{name} up to {:.0} %", share * 100.0))
+    };
+    let causes = [
+        highest("foreign CPU", |it| it.foreign_share),
+        highest("stolen CPU", |it| it.stolen_share),
+        highest("hiccups", |it| it.hiccup_share),
+    ];
+    let mixed: Vec<String> = measured_phases(run).into_iter().filter(|phase| !is_calm(run, phase)).collect();
+    let effect = if mixed.is_empty() {
+        "The figures leave the disturbed phases out; the record keeps them.".to_owned()
+    } else {
+        format!(
+            "Too few were calm in {}, so all count there. Delivery verdicts hold, and comparisons hold for a machine \
+             this busy.",
+            and(&mixed)
+        )
+    };
+    Some(format!(
+        "The machine disturbed {} of {} ({}). {effect}",
+        run.trials().filter(|trial| trial.phases.iter().any(is_hit)).count(),
+        plural(run.trials().count(), "trial"),
+        causes.into_iter().flatten().collect::<Vec<_>>().join(", ")
+    ))
+}
+
+#[cfg(test)]
+mod tests;

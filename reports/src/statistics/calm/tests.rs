@@ -1,0 +1,178 @@
+use rand::{RngExt as _, SeedableRng as _};
+use rand_pcg::Pcg64;
+
+use super::*;
+use crate::answer::answer;
+use crate::histograms::{Histograms, Key, Kind, Span, new_histogram};
+use crate::record::{ComparisonVerdict, DeliveryVerdict, LoadVerdict, Trial};
+use crate::sample::{self, normal};
+use crate::statistics::{Metric, Rule, comparison, is_decided, stall_warnings, summarize};
+
+const PHASE: &str = "steady-2k";
+
+/// A run of nats and kafka without trials, and a trial of one phase.
+fn blank() -> (Run, Trial) {
+    let (mut run, _) = sample::raw(1);
+    run.subjects = run.subjects[1..3].to_vec();
+    let mut trial = run.subjects[0].trials[0].clone();
+    trial.phases.retain(|phase| phase.name == PHASE);
+    trial.series.windows.clear();
+    run.subjects.iter_mut().for_each(|subject| subject.trials.clear());
+    (run, trial)
+}
+
+fn add(subject: &mut Subject, mut trial: Trial, p95_us: f64, is_disturbed: bool) {
+    trial.index = subject.trials.len() as u32;
+    let foreign_share = Some(if is_disturbed { 0.6 } else { 0.0 });
+    trial.phases[0].set_disturbance(
+        Disturbance { foreign_share, ..Disturbance::default() },
+        is_disturbed,
+        &[],
+    );
+    trial.phases[0].end_to_end_us.p95 = p95_us;
+    subject.trials.push(trial);
+}
+
+/// A character for each trial: `.` is calm, `D` disturbed and slow, `d` disturbed and fast, `S` calm and slow.
+fn run_of(trials: [&str; 2]) -> Run {
+    let (mut run, trial) = blank();
+    for (subject, kinds) in run.subjects.iter_mut().zip(trials) {
+        for kind in kinds.chars() {
+            add(
+                subject,
+                trial.clone(),
+                if kind.is_uppercase() { 50_000.0 } else { 500.0 },
+                "dD".contains(kind),
+            );
+        }
+    }
+    summarize(&mut run);
+    run
+}
+
+/// Each subject's median, and the number of trials behind it.
+fn figures(run: &Run) -> [(f64, u32); 2] {
+    [0, 1].map(|at| {
+        run.subjects[at].figure(PHASE, Metric::EndToEndP95).map(|it| (it.median, it.trials)).unwrap()
+    })
+}
+
+fn warnings<'r>(run: &'r Run, code: &str) -> Vec<&'r str> {
+    run.warnings.iter().filter(|warning| warning.code == code).map(|warning| &*warning.text).collect()
+}
+
+#[test]
+fn trials_are_left_out_for_the_machine_and_never_for_their_result() {
+    let mut run = run_of(["DDD...", "SSSddd"]);
+    summarize(&mut run);
+    assert_eq!(figures(&run), [(500.0, 3), (50_000.0, 3)]);
+    let [text] = warnings(&run, DISTURBED_TRIALS)[..] else { panic!("{:?}", run.warnings) };
+    assert!(text.starts_with("The machine disturbed 6 of 12 trials (foreign CPU up to 60 %)."), "{text}");
+    let pair = run.comparisons.iter().find(|it| it.metric == Metric::EndToEndP95.key()).unwrap();
+    assert_eq!(pair.verdict, ComparisonVerdict::Better, "although no round was calm for both");
+    assert!(!answer(&run).headline.contains("calm"));
+}
+
+#[test]
+fn a_server_that_starves_the_load_generator_stays_charged() {
+    let mut run = run_of(["SS...", "....."]);
+    run.subjects[0].trials[0].phases[0].load_verdict = LoadVerdict::GeneratorLimited;
+    summarize(&mut run);
+    assert_eq!(figures(&run)[0].1, 5);
+}
+
+#[test]
+fn loss_and_errors_count_in_a_disturbed_trial_but_falling_behind_does_not() {
+    let mut run = run_of(["D...", "...."]);
+    let trial = &mut run.subjects[0].trials[0];
+    trial.delivery.verdict = DeliveryVerdict::Violated;
+    (trial.phases[0].errors, trial.phases[0].load_verdict) = (7, LoadVerdict::OfferedRateNotReached);
+    summarize(&mut run);
+    assert_eq!(run.verdicts.delivery, Some(DeliveryVerdict::Violated));
+    let gate: crate::gate::Gate = "nats.steady-2k.errors == 0".parse().unwrap();
+    assert!(!gate.evaluate(&run, None).unwrap()[0].holds);
+    assert!(!run.subjects[0].fell_behind(PHASE) && warnings(&run, "offered-rate-not-reached").is_empty());
+}
+
+#[test]
+fn if_one_subject_lacks_calm_trials_all_count_and_the_headline_says_so() {
+    let run = run_of(["DD...", "DDDD."]);
+    assert_eq!(figures(&run), [(500.0, 5), (50_000.0, 5)]);
+    assert!(answer(&run).headline.contains("too few calm rounds"));
+    assert_eq!(warnings(&run, "machine-busy").len(), 1);
+}
+
+#[test]
+fn load_before_calm_trials_is_no_busy_machine() {
+    let mut run = run_of(["...", "..."]);
+    run.environment.load_average_1m = Some(64.0);
+    summarize(&mut run);
+    assert!(warnings(&run, "machine-busy").is_empty());
+}
+
+#[test]
+fn disturbed_trials_are_repeated_a_bounded_number_of_times() {
+    assert_eq!(short_of_calm_trials(&run_of(["S..", ".d."]), 3), [1]);
+    assert_eq!(short_of_calm_trials(&run_of(["DDDDDDDD", "DDDDDDDDD"]), 3), [0]);
+}
+
+#[test]
+fn a_stall_in_one_calm_trial_of_six_reaches_the_headline() {
+    let mut run = run_of(["S.....", "D....."]);
+    let mut histograms = Histograms::default();
+    for subject in &run.subjects {
+        for trial in &subject.trials {
+            let mut histogram = new_histogram();
+            histogram.record_n(trial.phases[0].end_to_end_us.p95 as u64 * 1_000, 100).unwrap();
+            let key = Key::new(&subject.name, trial.index, PHASE, Kind::EndToEnd);
+            histograms.add(key, Span::default(), &histogram).unwrap();
+        }
+    }
+    run.warnings = stall_warnings(&run, &histograms);
+    let headline = answer(&run).headline;
+    assert!(headline.ends_with("(in some calm rounds the p95 of nats was far higher)."), "{headline}");
+}
+
+const RUNS: u64 = 1_000;
+
+/// How many runs of at most 16 rounds end with a difference. Calm trials vary by 20 %. A neighbour is there for a share
+/// `busy` of the trials, in bursts, and makes them about ten times slower. The meter sees a share `seen` of those.
+fn differences(ratio: f64, busy: f64, seen: f64) -> u64 {
+    let (empty, trial) = blank();
+    let differs = |seed: &u64| {
+        let (mut rng, mut run) = (Pcg64::seed_from_u64(*seed), empty.clone());
+        let (mut is_hit, mut verdict) = (rng.random_bool(busy), None);
+        for round in 0..16 {
+            for at in [round % 2, (round + 1) % 2] {
+                if rng.random_bool(0.7) {
+                    is_hit = rng.random_bool(busy);
+                }
+                let noise = 0.2 * normal(&mut rng) + if is_hit { 2.3 + 0.7 * normal(&mut rng) } else { 0.0 };
+                let p95_us = [500.0, 500.0 * ratio][at] * noise.exp();
+                add(&mut run.subjects[at], trial.clone(), p95_us, is_hit && rng.random_bool(seen));
+            }
+            leave_out_disturbed(&mut run);
+            let (a, b) = (&run.subjects[0], &run.subjects[1]);
+            let pair = comparison::compare(Rule::Sequential, a, b, PHASE, Metric::EndToEndP95).unwrap();
+            verdict = Some(pair.verdict);
+            if is_decided(pair.ci95, pair.verdict) && short_of_calm_trials(&run, 6).is_empty() {
+                break;
+            }
+        }
+        matches!(verdict, Some(ComparisonVerdict::Better | ComparisonVerdict::Worse))
+    };
+    let found = (0..RUNS).filter(differs).count() as u64;
+    println!("ratio {ratio}, busy {busy:.2}, seen {seen}: {found} of {RUNS} differ");
+    found
+}
+
+/// The figures of `docs/statistics.md`.
+#[test]
+fn beside_a_neighbour_equals_rarely_differ_and_a_factor_of_two_is_found() {
+    let third = 1.0 / 3.0;
+    for (busy, seen) in [(0.0, 1.0), (third, 1.0), (third, 0.0), (2.0 * third, 1.0), (1.0, 1.0)] {
+        assert!(differences(1.0, busy, seen) * 20 < RUNS);
+        let found = differences(2.0, busy, seen);
+        assert_eq!(found * 5 >= RUNS * 4, busy < 0.5 && seen > 0.5, "{found}");
+    }
+}
