@@ -1,0 +1,98 @@
+//! Time and memory of merging generated shard results: `cargo bench --bench merge`.
+//!
+//! Each message goes to a random consumer of any shard, which is the worst case for the ledger. Each merge runs in a
+//! process of its own, so that the peak memory is the merge's alone.
+#![expect(clippy::print_stdout, reason = "a program for a terminal")]
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Instant;
+
+use queuebench::ledger::{ConsumerLedger, Ledger, ProducerLedger};
+use queuebench::plan::{Shard, mix};
+use queuebench::profile::Profile;
+use queuebench::shard::{self, ShardSpec};
+use queuebench::subject::SubjectRequest;
+
+type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
+
+/// Producers of a shard, and its consumers.
+const CLIENTS: u16 = 2;
+/// 64 shards send 60 million messages.
+const MESSAGES_PER_PRODUCER: u64 = 468_750;
+/// A trial of this gives every shard its histograms and windows.
+const PROFILE: &str = "name = 'merge'\nwindow = '100ms'\nworkload.payload = '128B'\n\
+    phase = [{ name = 'steady', model = 'open', rate = '10k/s', duration = '3s' }]";
+
+fn main() -> Result {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    match &arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        ["--sample", folder] => sample(folder.as_ref()),
+        ["--merge", folders @ ..] => measure(&folders.iter().map(PathBuf::from).collect::<Vec<_>>()),
+        // `cargo bench` passes its filter to every bench.
+        words if words.iter().any(|word| !word.starts_with('-') && *word != "merge") => Ok(()),
+        _ => table(),
+    }
+}
+
+fn table() -> Result {
+    let (folder, program) = (Path::new(env!("CARGO_TARGET_TMPDIR")).join("merge"), std::env::current_exe()?);
+    assert!(Command::new(&program).arg("--sample").arg(&folder).stdout(Stdio::null()).status()?.success());
+    println!("shards  messages  files, MB  seconds  ms a shard  peak memory, MB");
+    for of in [8, 16, 32, 64] {
+        let folders =
+            (0..of).map(|index| generate(&folder, Shard { index, of })).collect::<Result<Vec<_>>>()?;
+        assert!(Command::new(&program).arg("--merge").args(folders).status()?.success());
+    }
+    Ok(std::fs::remove_dir_all(folder)?)
+}
+
+fn sample(folder: &Path) -> Result {
+    let profile = Profile::parse(PROFILE, "merge")?;
+    let spec = ShardSpec::new(&SubjectRequest::new("null", &profile, None)?, "null".into(), profile, 1, 1);
+    Ok(shard::run(spec, Shard::WHOLE, folder, None, &Default::default())?)
+}
+
+/// Writes a copy of the result in `sample` with the ledger of `shard`, and returns its folder.
+fn generate(sample: &Path, shard: Shard) -> Result<PathBuf> {
+    let (all, mut ledger) = (shard.of * CLIENTS, Ledger::default());
+    for client in shard.index * CLIENTS..(shard.index + 1) * CLIENTS {
+        let mut producer = ProducerLedger::default();
+        producer.set_attempted(MESSAGES_PER_PRODUCER);
+        (0..MESSAGES_PER_PRODUCER).for_each(|sequence| producer.acknowledge(sequence));
+        ledger.producers.insert(client, producer);
+
+        // Each round of `all` messages is dealt to the consumers, beginning at a random one.
+        let (mut consumer, round) = (ConsumerLedger::new(0, all, 1), u64::from(all));
+        for sender in 0..all {
+            for first in (0..MESSAGES_PER_PRODUCER).step_by(all.into()) {
+                let sequence = first + (mix(sender.into(), first) % round + u64::from(client)) % round;
+                if sequence < MESSAGES_PER_PRODUCER {
+                    consumer.receive(sender, 0, sequence, || false);
+                }
+            }
+        }
+        ledger.consumers.push(consumer);
+    }
+    let (mut result, histograms) = shard::read(sample)?;
+    (result.shard, result.record.ledger) = (shard, ledger);
+    let folder = sample.join(shard.index.to_string());
+    shard::write(&folder, &result, &histograms)?;
+    Ok(folder)
+}
+
+fn measure(folders: &[PathBuf]) -> Result {
+    let begun = Instant::now();
+    let delivery = queuebench::merge::merge(folders)?.0.record.trial.delivery;
+    let (seconds, shards) = (begun.elapsed().as_secs_f64(), folders.len() as u64);
+    let messages = shards * u64::from(CLIENTS) * MESSAGES_PER_PRODUCER;
+    assert_eq!((delivery.received, delivery.lost, delivery.duplicated), (messages, 0, 0));
+
+    let size = |folder: &PathBuf| Ok(folder.join(shard::RECORD_FILE).metadata()?.len());
+    let files_mb = folders.iter().map(size).sum::<Result<u64>>()? / 1_000_000;
+    let status = std::fs::read_to_string("/proc/self/status")?;
+    let peak_kib = status.split_whitespace().skip_while(|word| *word != "VmHWM:").nth(1).ok_or("no VmHWM")?;
+    let (each_ms, peak_mb) = (seconds * 1e3 / shards as f64, peak_kib.parse::<u64>()? * 1024 / 1_000_000);
+    println!("{shards:6}  {messages:8}  {files_mb:9}  {seconds:7.2}  {each_ms:10.0}  {peak_mb:15}");
+    Ok(())
+}
