@@ -117,7 +117,7 @@ pub(super) struct History {
 
 fn metric(key: &str) -> Result<Metric, String> {
     key.parse().map_err(|()| {
-        let known = Metric::ALL.map(Metric::key).join(", ");
+        let known = Metric::all().map(Metric::key).collect::<Vec<_>>().join(", ");
         format!("there is no metric `{key}`; there are {known}")
     })
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use procfs::CurrentSI as _;
 use procfs::process::{Process, Stat};
 use queuebench_harness::traffic::Traffic;
-use queuebench_reports::record::{Trial, Usage};
+use queuebench_reports::record::{Cost, Phase, Trial, Usage};
 
 use crate::clock::{self, Nanos};
 
@@ -164,6 +164,9 @@ impl TrialUsage {
     pub(super) fn fill(&self, trial: &mut Trial, started: Nanos) {
         if self.subject_observed {
             self.fill_subject(trial);
+            for phase in &mut trial.phases {
+                phase.set_cost(self.cost(phase, started).unwrap_or_default());
+            }
         }
         #[expect(
             clippy::cast_possible_truncation,
@@ -206,6 +209,27 @@ impl TrialUsage {
                 .zip(first.network_bytes)
                 .map(|(now, then)| now.saturating_sub(then)),
         };
+    }
+
+    /// The subject's usage per message in a phase. Only samples within the phase count: interpolating to its ends would
+    /// charge it for a neighbour with many times its rate.
+    #[expect(clippy::cast_precision_loss, reason = "counts of bytes below 2^53")]
+    fn cost(&self, phase: &Phase, started: Nanos) -> Option<Cost> {
+        let is_within = |sample: &&Sample| {
+            sample
+                .at
+                .checked_sub(started)
+                .is_some_and(|at| (phase.start_s..=phase.end_s).contains(&clock::seconds(at)))
+        };
+        let mut within = self.samples.iter().filter(is_within);
+        let (first, last) = (within.next()?, within.next_back()?);
+        let messages = phase.achieved_per_s * clock::seconds(last.at - first.at);
+        let bytes = |(now, then): (u64, u64)| now.saturating_sub(then) as f64 / messages;
+        (messages >= 1.0).then(|| Cost {
+            cpu_us: Some((last.cpu_s - first.cpu_s).max(0.0) * 1e6 / messages),
+            disk_bytes: Some(bytes((last.disk_written_bytes, first.disk_written_bytes))),
+            network_bytes: last.network_bytes.zip(first.network_bytes).map(bytes),
+        })
     }
 
     /// The value of a cumulative figure at time `at`, interpolated between the samples around it.
@@ -271,6 +295,29 @@ pub(super) mod tests {
             TrialUsage { samples, subject_observed }.share_of_others()
         };
         assert_eq!([share(4, true), share(4, false), share(0, true)], [Some(0.25), None, None]);
+    }
+
+    #[test]
+    fn a_phase_is_not_charged_for_the_saturation_after_it() {
+        let sample = |(at_s, used): (u64, u32)| Sample {
+            at: at_s * 1_000_000_000,
+            cpu_s: f64::from(used),
+            disk_written_bytes: u64::from(used) * 300_000,
+            network_bytes: Some(u64::from(used) * 600_000),
+            ..Sample::default()
+        };
+        let none = queuebench_reports::record::Latency::default();
+        let phase = serde_json::json!({
+            "name": "steady", "model": "open", "measured": true, "start_s": 0.5, "end_s": 3.5, "errors": 0,
+            "achieved_per_s": 1_000, "received_per_s": 1_000, "load_verdict": "ok",
+            "response_us": none, "service_us": none, "schedule_lag_us": none, "end_to_end_us": none,
+        });
+        let mut trial = trial(0);
+        trial.phases.push(serde_json::from_value(phase).unwrap());
+        let samples = [(0, 0), (1, 5), (2, 6), (3, 7), (4, 90)].map(sample).into();
+        TrialUsage { samples, subject_observed: true }.fill(&mut trial, 0);
+        let wanted = Cost { cpu_us: Some(1_000.0), disk_bytes: Some(300.0), network_bytes: Some(600.0) };
+        assert_eq!(trial.phases[0].cost(), wanted);
     }
 
     #[test]
