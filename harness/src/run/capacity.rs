@@ -7,14 +7,14 @@ use queuebench_reports::gate::Slo;
 use queuebench_reports::record::{
     Capacity, CapacitySearch, DeliveryVerdict, LoadVerdict, Probe, ProbeKind, Provisioner, Trial,
 };
-use queuebench_reports::statistics::Metric;
+use queuebench_reports::statistics::{Metric, backlog_growth};
 
 use super::ActiveRun;
 use super::shards::Finished;
 use super::trial_process::TrialParams;
 use crate::capacity::{Bounds, Search, Verdict};
 use crate::profile::{Consumers, Model, Phase, Profile, RateShape};
-use crate::subject::SubjectRequest;
+use crate::subject::{Backend, SubjectRequest};
 use crate::units::{Rate, Span};
 
 /// What a search looks for, and how.
@@ -105,7 +105,10 @@ impl ActiveRun {
                     Ok(finished) => {
                         self.shares_of_others.extend(finished.usage.share_of_others());
                         let provisioner = self.record.subjects[at].provisioner;
-                        let (probe, verdict) = judge(task, provisioner, rate, kind, &finished);
+                        let has_consumers =
+                            !request.backend.is_store() && request.backend != Backend::Cluster;
+                        let groups = has_consumers.then_some(profile.workload.groups);
+                        let (probe, verdict) = judge(task, provisioner, groups, rate, kind, &finished);
                         bar.end(&outcome_line(&probe, &task.slo));
                         searches[at].take(probe, verdict, finished);
                     }
@@ -193,10 +196,12 @@ fn probe_profile(base: &Profile, rate: f64, step: Duration) -> Profile {
     profile
 }
 
-/// Checks a trial against the objective: every condition, the delivery of every message, and the achieved rate.
+/// Checks a trial against the objective: every condition, the delivery of every message, the achieved rate, and
+/// the backlog of its consumer `groups`, if it has any.
 fn judge(
     task: &CapacityTask,
     provisioner: Provisioner,
+    groups: Option<u16>,
     rate: f64,
     kind: ProbeKind,
     finished: &Finished,
@@ -216,6 +221,9 @@ fn judge(
             reasons.extend(broken);
             if phase.achieved_per_s < ACHIEVED_SHARE_MIN * rate {
                 reasons.push(format!("only {:.0}/s were carried", phase.achieved_per_s));
+            }
+            if let Some(per_s) = groups.and_then(|groups| backlog_growth(&trial, phase, groups.into())) {
+                reasons.push(format!("the backlog grew by {per_s:.0}/s"));
             }
             // Every response time includes the harness's own lag, so a trial that holds despite it counts.
             if phase.load_verdict == LoadVerdict::GeneratorLimited && !reasons.is_empty() {
