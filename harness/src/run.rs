@@ -43,6 +43,7 @@ mod sampler;
 pub(crate) mod secrets;
 mod servers;
 mod services;
+mod setup;
 mod shard_coordinator;
 mod shard_handle;
 mod shards;
@@ -340,6 +341,7 @@ impl ActiveRun {
                 probed.describe(&mut subject);
             }
             self.record.subjects.push(subject);
+            self.record_setup(&request, &config);
             self.warn_of_conditions(&request);
             ready.push(request);
         }

@@ -24,7 +24,7 @@ use crate::event::{Event, Order};
 use crate::ledger::Ledger;
 use crate::plan::{Plan, Shard};
 use crate::profile::{MessageIds, Profile};
-use crate::subject::{QueueTrial, SubjectConfig, SubjectRequest, custom};
+use crate::subject::{QueueTrial, SubjectRequest, custom};
 use crate::trial::{ShardClocks, TrialSpec};
 
 #[cfg(feature = "servers")]
@@ -42,7 +42,7 @@ pub use queuebench_harness::shard_result::ShardResult;
 pub struct ShardSpec {
     /// The subject's name.
     pub subject: String,
-    /// Its queue's settings, as [`SubjectConfig`] reads them.
+    /// Its queue's settings, as [`SubjectConfig`](crate::subject::SubjectConfig) reads them.
     pub config: serde_json::Value,
     /// The load.
     pub profile: Profile,
@@ -71,14 +71,7 @@ impl ShardSpec {
     ) -> Self {
         // This subject's settings are in `config`, and a shard must not see those of other subjects.
         profile.subjects.clear();
-        let message_ids = profile.workload.message_ids.unwrap_or_else(|| {
-            // The pipeline assigns its own message ids.
-            let of_custom = custom::of_config(&config).is_some_and(|custom| custom.knows_ids);
-            match of_custom || SubjectConfig::deserialize(&config).is_ok_and(|config| config.knows_ids()) {
-                true => MessageIds::Unique,
-                false => MessageIds::None,
-            }
-        });
+        let message_ids = request.message_ids(&profile, &config).unwrap_or(MessageIds::None);
         Self {
             subject: request.name.clone(),
             config,

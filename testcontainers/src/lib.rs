@@ -50,6 +50,7 @@ mod server;
 mod service;
 mod start;
 mod survey;
+mod tuning;
 mod workspace;
 
 pub use cluster::{Cluster, start_cluster};

@@ -1,5 +1,7 @@
 //! Gates on a new run, baselines, and the search for the highest rate.
 
+mod fairness;
+
 use std::path::Path;
 use std::process::Output;
 

@@ -116,12 +116,20 @@ impl Recipe for Kafka {
         Some(variables)
     }
 
+    fn fixed_heap_bytes(&self) -> Option<u64> {
+        jvm::heap_bytes()
+    }
+
     fn shrunk(&self) -> Option<String> {
         jvm::note()
     }
 
     fn replicas(&self) -> Option<&dyn Replicas> {
         Some(self)
+    }
+
+    fn defaults(&self) -> &'static [(&'static str, &'static str)] {
+        &[("min.insync.replicas", "1"), ("log.flush.interval.messages", "9223372036854775807")]
     }
 
     fn configuration(&self, layout: &Layout) -> Vec<(&'static str, String)> {

@@ -124,6 +124,10 @@ impl Recipe for Nats {
         Some(self)
     }
 
+    fn defaults(&self) -> &'static [(&'static str, &'static str)] {
+        &[("sync_interval", "2m")]
+    }
+
     fn configuration(&self, layout: &Layout) -> Vec<(&'static str, String)> {
         vec![(CONFIG_FILE, config(layout))]
     }

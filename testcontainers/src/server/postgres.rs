@@ -76,6 +76,15 @@ impl Recipe for Postgres {
         Durability::PowerLoss
     }
 
+    fn defaults(&self) -> &'static [(&'static str, &'static str)] {
+        &[
+            ("fsync", "on"),
+            ("shared_buffers", "128MB"),
+            ("max_wal_size", "1GB"),
+            ("synchronous_standby_names", "''"),
+        ]
+    }
+
     fn configuration(&self, layout: &Layout) -> Vec<(&'static str, String)> {
         vec![(CONFIG_FILE, config(layout))]
     }

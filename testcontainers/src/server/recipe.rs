@@ -52,6 +52,16 @@ pub(crate) trait Recipe: Sync {
         Durability::ProcessCrash
     }
 
+    /// The maker's default of each setting in our configuration that can change a figure.
+    fn defaults(&self) -> &'static [(&'static str, &'static str)] {
+        &[]
+    }
+
+    /// The memory that the server reserves whatever the load.
+    fn fixed_heap_bytes(&self) -> Option<u64> {
+        None
+    }
+
     /// See [`Server::shrunk`](super::Server::shrunk).
     fn shrunk(&self) -> Option<String> {
         None

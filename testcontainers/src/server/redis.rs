@@ -43,6 +43,10 @@ impl Recipe for Redis {
         External { address: with_default_port(&url.place, PORT), credentials }
     }
 
+    fn defaults(&self) -> &'static [(&'static str, &'static str)] {
+        &[("appendonly", "no"), ("appendfsync", "everysec"), ("save", "3600 1 300 100 60 10000")]
+    }
+
     fn configuration(&self, layout: &Layout) -> Vec<(&'static str, String)> {
         vec![(CONFIG_FILE, config(layout))]
     }

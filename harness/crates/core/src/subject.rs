@@ -14,6 +14,7 @@ mod config;
 #[doc(hidden)]
 pub mod custom;
 mod deployment;
+mod ids;
 mod limits;
 pub mod null;
 mod open;

@@ -42,6 +42,11 @@ pub trait Client: Queue + Sized {
         None
     }
 
+    /// The settings that can change a figure and are not the client library's defaults, each as `key=value`.
+    fn changed_defaults(_config: &Self::Config) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Adds the credentials to `settings`. It works on JSON because typed settings do not serialise their secrets.
     fn admit(_settings: &mut Value, _credentials: &Credentials) {}
 

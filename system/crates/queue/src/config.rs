@@ -115,6 +115,16 @@ impl Visit for KnowsIds {
     }
 }
 
+struct ChangedDefaults;
+
+impl Visit for ChangedDefaults {
+    type Output = Vec<String>;
+
+    fn visit<C: Client>(self, config: &C::Config) -> Vec<String> {
+        C::changed_defaults(config)
+    }
+}
+
 struct LongestPayload;
 
 impl Visit for LongestPayload {
@@ -134,6 +144,15 @@ impl QueueConfig {
     /// Whether the backend deduplicates messages by id. A composite drops its children's duplicates itself.
     pub fn knows_ids(&self) -> bool {
         self.visit(KnowsIds).unwrap_or(true)
+    }
+
+    /// See [`Client::changed_defaults`].
+    #[doc(hidden)]
+    pub fn changed_defaults(&self) -> Vec<String> {
+        match self {
+            Self::Composite(config) => config.children.iter().flat_map(Self::changed_defaults).collect(),
+            single => single.visit(ChangedDefaults).unwrap_or_default(),
+        }
     }
 
     /// The longest payload that the settings allow, where that is known without a server.

@@ -20,6 +20,11 @@ pub(super) fn heap() -> String {
     format!("-Xms{0}m -Xmx{0}m", heap_mib(memory_mib()))
 }
 
+/// The size of the heap, unless a user's options set another.
+pub(super) fn heap_bytes() -> Option<u64> {
+    more().is_none_or(|more| !more.contains("-Xm")).then(|| heap_mib(memory_mib()) << 20)
+}
+
 /// All other options. A user's come last, and so win.
 pub(super) fn performance() -> String {
     more().map_or_else(|| COLLECTOR.to_owned(), |more| format!("{COLLECTOR} {more}"))

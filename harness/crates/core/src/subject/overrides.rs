@@ -6,6 +6,7 @@ use serde::Deserialize as _;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use super::ids::MESSAGE_IDS;
 use super::{Backend, Deployment, SettingsError, SubjectConfig, SubjectRequest};
 use crate::profile::{Profile, with_suggestion};
 
@@ -97,9 +98,12 @@ impl Source<'_> {
         queue.map_or(Ok(()), |queue| queue.validate()).map_err(|error| self.refuse_setting(error))
     }
 
-    /// The profile's client settings, without the deployment keys.
+    /// The profile's client settings, without the keys that the harness reads itself.
     fn settings(&self) -> impl Iterator<Item = (&String, &toml::Value)> {
-        self.request.overrides.iter().filter(|(key, _)| !Deployment::KEYS.contains(&key.as_str()))
+        self.request
+            .overrides
+            .iter()
+            .filter(|(key, _)| *key != MESSAGE_IDS && !Deployment::KEYS.contains(&key.as_str()))
     }
 
     /// Attributes a rejected setting to the profile if the profile sets it. Otherwise it came from a flag or an

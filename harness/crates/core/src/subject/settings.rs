@@ -80,6 +80,7 @@ pub fn configure_at(
 ) -> Result<Value, SettingsError> {
     let source = Source { request, profile };
     let deployment = Deployment::check(source)?;
+    super::ids::check(source)?;
     if request.backend.is_store() {
         return configure_store(source, &endpoints.running, name);
     }

@@ -7,6 +7,10 @@ use crate::client::{Client, ClientKind, Credentials, QueueSpec, Visit};
 use crate::driver::Driven;
 use crate::{Durability, QueueError};
 
+/// librdkafka's defaults of the producer's properties that decide a figure.
+const LIBRARY_DEFAULTS: [(&str, &str); 3] =
+    [("linger.ms", "5"), ("batch.num.messages", "10000"), ("enable.idempotence", "false")];
+
 impl Client for Kafka {
     const NAME: &'static str = BACKEND;
     type Config = KafkaConfig;
@@ -31,6 +35,17 @@ impl Client for Kafka {
             max_in_flight: spec.in_flight.max(1),
             ..default
         }
+    }
+
+    fn changed_defaults(config: &KafkaConfig) -> Vec<String> {
+        if config.client == ClientKind::Stock {
+            return Vec::new();
+        }
+        let ours = config.producer(0);
+        let changed = |(key, default)| {
+            ours.get(key).filter(|value| *value != default).map(|value| format!("{key}={value}"))
+        };
+        LIBRARY_DEFAULTS.into_iter().filter_map(changed).collect()
     }
 
     fn among(config: &mut KafkaConfig, number: u16) {

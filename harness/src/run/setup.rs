@@ -1,0 +1,33 @@
+//! Records how the harness has set a subject up: ids, changed defaults, and a fixed heap.
+
+use queuebench_reports::record::Setup;
+use serde::Deserialize as _;
+
+use super::ActiveRun;
+use crate::profile::MessageIds;
+use crate::subject::{Backend, SubjectConfig, SubjectRequest};
+
+impl ActiveRun {
+    /// Describes the subject that was added to the record last.
+    pub(super) fn record_setup(&mut self, request: &SubjectRequest, config: &serde_json::Value) {
+        let servers = self.servers.endpoints(request).running;
+        let queue = SubjectConfig::deserialize(config).ok().and_then(|config| config.queue());
+        let of_servers = servers.iter().flat_map(|server| server.changed_defaults());
+        let changed: indexmap::IndexSet<_> =
+            of_servers.chain(queue.iter().flat_map(|queue| queue.changed_defaults())).collect();
+        // A pipeline and a composite assign their own ids.
+        let ids =
+            request.message_ids(&self.spec.profile, config).filter(|_| !request.backend.has_own_processes());
+        let setup = Setup {
+            has_ids: ids.map(|ids| ids == MessageIds::Unique || request.backend == Backend::Composite),
+            changed_defaults: changed.into_iter().collect(),
+            fixed_heap_bytes: servers
+                .iter()
+                .filter_map(|server| server.fixed_heap_bytes())
+                .reduce(|a, b| a + b),
+        };
+        if let Some(subject) = self.record.subjects.last_mut() {
+            subject.set_setup(setup);
+        }
+    }
+}

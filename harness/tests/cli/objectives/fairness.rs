@@ -1,0 +1,47 @@
+//! What a real run records about each subject's settings and cost, and a search whose consumers are too slow.
+
+use crate::servers::nats_is_available;
+use crate::{assert_exit, assert_fails, page, queuebench, record, with_profile, words};
+
+fn profile(subjects: &str) -> tempfile::TempDir {
+    with_profile(&format!(
+        "name = 'fair'\ntrials = 1\nwarm_up = '0s'\ndrain_deadline = '2m'\nworkload.payload = '64B'\n\
+         phase = [{{ name = 'steady', model = 'open', rate = '100/s', duration = '2s' }}]\n[subjects]\n{subjects}"
+    ))
+}
+
+#[test]
+fn each_subject_has_its_own_ids_changed_defaults_and_cost() {
+    let run = words("run quick.toml --via native --require all");
+    assert_fails(&queuebench(profile("nats.message_ids = 'some'").path(), &run), 2, "\"unique\" or \"none\"");
+    if !nats_is_available() {
+        return;
+    }
+    let dir =
+        profile("nats = {}\nplain = { backend = 'nats', message_ids = 'none', durability = 'power-loss' }");
+    assert_exit(&queuebench(dir.path(), &run), 0);
+    let (page, record) = (page(dir.path()), record(dir.path()));
+    for wanted in [
+        "nats: not flushed, with ids, tuned client.",
+        "plain: flushed, no ids, tuned client; not default: sync_interval=always.",
+        "Network traffic per message",
+    ] {
+        assert!(page.contains(wanted), "{wanted}");
+    }
+    let bytes = |at: usize| record["subjects"][at]["trials"][0]["resources"]["network_bytes"].as_u64();
+    assert!(bytes(0) > bytes(1).map(|plain| plain + 200 * 36), "ids are sent: {:?}", [0, 1].map(bytes));
+}
+
+#[test]
+fn a_rate_at_which_the_backlog_grows_does_not_hold() {
+    if !nats_is_available() {
+        return;
+    }
+    // The consumer needs a round trip for each message, and the producer does not.
+    let dir = profile("nats.max_ack_pending = 1");
+    let search = "capacity --backends nats --via native --profile quick.toml --slo response_p50_us<60s \
+                  --from 20k/s --to 20k/s --step 200ms --limit 1s";
+    queuebench(dir.path(), &words(search));
+    let probe = &record(dir.path())["capacity"]["subjects"][0]["probes"][0];
+    assert!(probe["reason"].as_str().is_some_and(|reason| reason.contains("the backlog grew")), "{probe}");
+}

@@ -1,0 +1,29 @@
+//! Tells how a server that this crate started differs from one as its maker ships it.
+
+use crate::running::Running;
+
+impl Running {
+    /// The settings that can change a figure and are not the maker's defaults, each as `key=value`.
+    #[doc(hidden)]
+    pub fn changed_defaults(&self) -> Vec<String> {
+        let defaults = self.backend().recipe().defaults();
+        let lines = self.facts().configuration.iter().flat_map(|(_, text)| text.lines());
+        lines.filter_map(|line| changed(line, defaults)).collect()
+    }
+
+    /// The memory that the server reserves whatever the load, if that is known.
+    #[doc(hidden)]
+    pub fn fixed_heap_bytes(&self) -> Option<u64> {
+        self.backend().recipe().fixed_heap_bytes().filter(|_| self.external_access().is_none())
+    }
+}
+
+fn changed(line: &str, defaults: &[(&str, &str)]) -> Option<String> {
+    const SEPARATORS: [char; 3] = [' ', '=', ':'];
+    let (key, value) = line.trim().split_once(SEPARATORS)?;
+    let value = value.trim_start_matches(SEPARATORS);
+    defaults
+        .iter()
+        .any(|(known, default)| *known == key && *default != value)
+        .then(|| format!("{key}={value}"))
+}
