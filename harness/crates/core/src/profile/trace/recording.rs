@@ -1,4 +1,4 @@
-//! A trace in memory, at 24 bytes per record plus its content.
+//! A trace in memory, at 20 bytes per record plus its content.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -42,12 +42,14 @@ pub(crate) struct Recording {
     span: Option<(i64, i64)>,
 }
 
+/// Packed, since padding would add a fifth.
 #[derive(Clone, Copy, Debug)]
+#[repr(Rust, packed(4))]
 struct Record {
     /// Time since the first record. While the trace is being read, time since 1970.
     at_ns: i64,
     /// Where its body starts, and how long it is.
-    start: u64,
+    start: u32,
     length: u32,
     key: u32,
 }
@@ -71,7 +73,11 @@ impl Recording {
         }
         let mut read = |order| {
             let mut builder = RecordingBuilder {
-                recording: Self::default(),
+                // Pages that stay unused cost nothing, while each growth leaves its old block with the allocator.
+                recording: Self {
+                    content: Vec::with_capacity(usize::try_from(size).unwrap_or(0)),
+                    ..Self::default()
+                },
                 index: KeyIndex::default(),
                 times: Times::new(&source.time_format, order),
                 unclear: None,
@@ -111,9 +117,9 @@ impl Recording {
             file.write_all(&length.to_le_bytes())?;
             file.write_all(key)?;
         }
-        for Record { at_ns, start, length, key } in &self.records {
+        for &Record { at_ns, start, length, key } in &self.records {
             file.write_all(&at_ns.to_le_bytes())?;
-            file.write_all(&start.to_le_bytes())?;
+            file.write_all(&u64::from(start).to_le_bytes())?;
             file.write_all(&length.to_le_bytes())?;
             file.write_all(&key.to_le_bytes())?;
         }
@@ -147,7 +153,7 @@ impl Recording {
         for _ in 0..of_records {
             recording.records.push(Record {
                 at_ns: i64::from_le_bytes(read_array(&mut file)?),
-                start: u64::from_le_bytes(read_array(&mut file)?),
+                start: u64::from_le_bytes(read_array(&mut file)?).try_into().map_err(io::Error::other)?,
                 length: u32::from_le_bytes(read_array(&mut file)?),
                 key: u32::from_le_bytes(read_array(&mut file)?),
             });
@@ -271,7 +277,7 @@ impl From<&Trace> for Recording {
 
 impl Recording {
     fn push(&mut self, at_ns: i64, key: u32, body: &[u8]) {
-        let start = self.content.len() as u64;
+        let start = u32::try_from(self.content.len()).expect("the bodies of a trace are below 4 GiB");
         let length = u32::try_from(body.len()).expect("a file is far below 4 GiB");
         self.content.extend_from_slice(body);
         self.records.push(Record { at_ns, start, length, key });
@@ -349,6 +355,11 @@ impl RecordingBuilder<'_> {
                 }
             },
         };
+        // A whole row as JSON repeats the names of its columns, so the bodies can outgrow the file.
+        if u32::try_from(self.recording.content.len()).is_err() {
+            return Err("its messages take more than 4 GiB; `payload` in [workload.trace] chooses one field"
+                .to_owned());
+        }
         let key = self.index.number_of(row.key.as_bytes());
         self.recording.push(at_ns, key, row.body.as_bytes());
         let count = self.recording.len();
