@@ -81,6 +81,11 @@ impl KafkaConfig {
             .set("reconnect.backoff.ms", "50")
             .set("reconnect.backoff.max.ms", "1000")
             .set("message.max.bytes", self.max_record_bytes().to_string());
+        if self.replication > 1 {
+            // A frozen broker accepts connections, and the client waits for its handshake before it asks another one.
+            let share_ms = (self.connect_timeout_ms / 4).max(1_000);
+            config.set("socket.connection.setup.timeout.ms", share_ms.to_string());
+        }
         let protocol = match (&self.tls, &self.sasl) {
             (None, None) => "plaintext",
             (Some(_), None) => "ssl",
