@@ -169,3 +169,21 @@ fn short_name(request: &SubjectRequest) -> String {
     }
     format!("{}-{:06x}", &name[..LONGEST - 7], xxhash_rust::xxh3::xxh3_64(name.as_bytes()) >> 40)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_subject_names_give_distinct_tables_that_postgres_takes() {
+        let profile = Profile::load("smoke", |_| ()).unwrap();
+        let [a, b] = ["a", "b"].map(|end| {
+            let mut request = SubjectRequest::new("postgres", &profile, None).unwrap();
+            request.name = "postgres-".repeat(6) + end;
+            let name = format!("qb-123456-{}-warm-100", short_name(&request));
+            let endpoints = Endpoints { running: Vec::new(), external: Vec::new() };
+            configure_at(&request, &profile, &endpoints, &name).unwrap()
+        });
+        assert_ne!(a, b);
+    }
+}
