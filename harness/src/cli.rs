@@ -35,6 +35,7 @@ mod scenario;
 mod servers;
 mod shard;
 mod signals;
+mod standard;
 mod up;
 #[cfg(feature = "servers")]
 mod verify;
@@ -168,7 +169,7 @@ struct RunOptions {
     /// Trials per subject, overriding the profile; `auto` continues until the main comparisons are decided
     #[arg(long, value_name = "N|auto", value_parser = trials)]
     trials: Option<u32>,
-    /// Time limit of a run with `auto` trials [default: the profile's, 10m]
+    /// Time limit of a run with `auto` trials, once its servers are built [default: the profile's]
     #[arg(long, value_name = "SPAN")]
     budget: Option<Span>,
     /// Processes that load a subject at once, overriding the profile

@@ -14,6 +14,7 @@ use queuebench_queue::with_causes;
 use queuebench_reports::folder::RunFolder;
 use queuebench_reports::histograms::Histograms;
 use queuebench_reports::record::{self, Run, Skipped, Subject, Warning};
+use queuebench_reports::statistics::{stall_warnings, summarize};
 use queuebench_testcontainers::{External, Via};
 use tokio_util::sync::CancellationToken;
 
@@ -32,6 +33,7 @@ pub mod environment;
 mod failover;
 mod gates;
 mod growth;
+mod meter;
 mod nemesis;
 mod nodes;
 mod preparation;
@@ -227,7 +229,7 @@ struct ActiveRun {
     started_at: jiff::Timestamp,
     /// The start of the run on the trials' monotonic clock.
     started_ns: Nanos,
-    /// The start of the run, to measure the elapsed time.
+    /// When the budget began: after the servers were built.
     begun: Instant,
     folder: RunFolder,
 }
@@ -251,6 +253,7 @@ impl ActiveRun {
         if self.machines.is_none() {
             self.prepare(if is_one_at_a_time { &[] } else { &wanted }).await;
         }
+        self.begun = Instant::now();
         let mut ticks = CpuTicks::now();
         if is_one_at_a_time {
             self.one_at_a_time(&wanted).await?;
@@ -278,7 +281,6 @@ impl ActiveRun {
             }
         }
         self.record.environment.cpu_stolen_share = ticks.and_then(CpuTicks::stolen_since);
-        self.record.warnings.extend(conditions::other_processes(&self.shares_of_others));
         Ok(())
     }
 
@@ -418,7 +420,9 @@ impl ActiveRun {
             self.warn("trial-failed", None, failure);
         }
         self.record.warnings.extend(self.record.subjects.iter().flat_map(remote::clock_warnings));
-        queuebench_reports::statistics::summarize(&mut self.record);
+        summarize(&mut self.record);
+        self.warn_of_other_processes();
+        self.record.warnings.extend(stall_warnings(&self.record, &self.histograms));
         // If a required subject is missing, no load ran and there is nothing to judge.
         if self.missing.is_empty() {
             if let Err(error) = self.spec.gates.judge(&mut self.record) {

@@ -10,7 +10,7 @@ use queuebench_testcontainers::{External, Server, Via};
 use super::checks::{check_gates, check_pipelines, check_settings, subjects_of};
 use super::{
     RunOptions, Usage, ViaArg, faults, load_profile, placement, print, quoted, remote_servers, runtime, say,
-    stop_on_signal,
+    standard, stop_on_signal,
 };
 use crate::exit::Exit;
 use crate::profile::Profile;
@@ -109,6 +109,13 @@ pub(super) fn run_task(
     task: Task,
 ) -> anyhow::Result<Exit> {
     options.place.apply(&mut subjects)?;
+    let brokers = subjects.iter().filter(|subject| !subject.backend.is_embedded()).count();
+    let reason = standard::reason_for_long_trials(&gates, options.faults.is_some());
+    // A capacity search has phases of its own.
+    let reason = reason.filter(|_| matches!(task, Task::Rounds));
+    if let Some(remark) = standard::fit(&mut profile, brokers, options.budget, reason)? {
+        say(&remark);
+    }
     if let Some(scenario) = options.faults {
         if !matches!(task, Task::Rounds) {
             return Err(Usage(

@@ -10,6 +10,7 @@ use queuebench_reports::record::{
 use queuebench_reports::statistics::{Metric, backlog_growth};
 
 use super::ActiveRun;
+use super::conditions::share_of_others;
 use super::shards::Finished;
 use super::trial_process::TrialParams;
 use crate::capacity::{Bounds, Search, Verdict};
@@ -103,7 +104,7 @@ impl ActiveRun {
                 let bar = self.ui.work(title, profile.planned_duration());
                 match self.pass_on_sound_servers(request, &pass, &bar).await {
                     Ok(finished) => {
-                        self.shares_of_others.extend(finished.usage.share_of_others());
+                        self.shares_of_others.extend(share_of_others(&finished.result.record.trial));
                         let provisioner = self.record.subjects[at].provisioner;
                         let has_consumers =
                             !request.backend.is_store() && request.backend != Backend::Cluster;

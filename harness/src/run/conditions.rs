@@ -1,8 +1,8 @@
 //! Warnings for a subject that runs under other conditions than the reader would assume.
 
-use queuebench_reports::record::Warning;
+use queuebench_reports::record::{Phase, Trial, Warning};
 
-use super::ActiveRun;
+use super::{ActiveRun, Task};
 use crate::profile::Fault;
 use crate::subject::{Backend, SubjectRequest};
 use crate::victim::Victim;
@@ -10,9 +10,15 @@ use crate::victim::Victim;
 /// A trial was disturbed if other processes used more than this share of all cores.
 const OTHERS_SHARE_MAX: f64 = 0.2;
 
+/// The share of the cores that other processes used in a trial: the highest of its measured phases.
+pub(super) fn share_of_others(trial: &Trial) -> Option<f64> {
+    let measured = trial.phases.iter().filter(|phase| phase.measured);
+    measured.filter_map(|phase| phase.disturbance()?.foreign_share).reduce(f64::max)
+}
+
 /// The warning about other processes, given their share of the cores in each trial. One disturbed trial in five is
-/// tolerated: the medians absorb it, and the previous subject's servers may still be cleaning up.
-pub(super) fn other_processes(shares: &[f64]) -> Option<Warning> {
+/// tolerated: the medians absorb it.
+fn other_processes(shares: &[f64]) -> Option<Warning> {
     let disturbed: Vec<f64> = shares.iter().copied().filter(|share| *share > OTHERS_SHARE_MAX).collect();
     let most = disturbed.iter().copied().reduce(f64::max).filter(|_| disturbed.len() * 5 > shares.len())?;
     Some(Warning {
@@ -29,6 +35,15 @@ pub(super) fn other_processes(shares: &[f64]) -> Option<Warning> {
 }
 
 impl ActiveRun {
+    /// Disturbed trials that are left out lower no figure. A capacity search follows all of its trials.
+    pub(super) fn warn_of_other_processes(&mut self) {
+        let mut trials = self.record.subjects.iter().flat_map(|subject| &subject.trials);
+        let leaves_out = trials.any(|trial| trial.phases.iter().any(Phase::is_left_out));
+        if !leaves_out || matches!(self.spec.task, Task::Capacity(_)) {
+            self.record.warnings.extend(other_processes(&self.shares_of_others));
+        }
+    }
+
     pub(super) fn warn_of_conditions(&mut self, request: &SubjectRequest) {
         self.warn_of_faults_left_out(request);
         self.warn_of_one_shard(request);

@@ -1,19 +1,27 @@
 //! Runs the trials of a comparison in rounds and rotates the order of the subjects. It runs the requested number of
-//! rounds or, with `auto`, continues until the main comparisons are decided.
+//! rounds or, with `auto`, continues until the main comparisons are decided and disturbed trials are made up for.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use queuebench_queue::with_causes;
-use queuebench_reports::answer::{Undecided, imprecise, undecided};
-use queuebench_reports::statistics::{TRIALS_MIN, summarize};
+use queuebench_reports::answer::{Undecided, far_apart, imprecise, undecided};
+use queuebench_reports::folder::REPORT_FILE;
+use queuebench_reports::record::Run;
+use queuebench_reports::render;
+use queuebench_reports::statistics::{TRIALS_MIN, WarningCode, short_of_calm_trials, summarize};
 
 use super::ActiveRun;
+use super::conditions::share_of_others;
 use super::trial_process::TrialParams;
 use crate::profile::Profile;
 use crate::subject::SubjectRequest;
 
 /// Upper bound on the rounds of `auto`, whatever the time budget.
 const ROUNDS_MAX: u32 = 100;
+/// Three trials below this length are too little time to meet a server's periodic work.
+const SHORT_TRIAL: Duration = Duration::from_secs(5);
+/// The calm trials that each subject gets if they are short.
+const SHORT_TRIALS_MIN: usize = 6;
 
 /// A trial's position in the run.
 struct TrialSlot {
@@ -30,36 +38,75 @@ impl ActiveRun {
         let mut subjects: Vec<usize> = (0..requests.len()).collect();
         if self.spec.profile.trials != Profile::AUTO_TRIALS {
             for round in 0..self.spec.profile.trials {
+                self.report_provisionally(round)?;
                 self.round(round, &subjects, requests).await?;
             }
             return Ok(());
         }
         for round in 0..ROUNDS_MAX {
+            self.report_provisionally(round)?;
             let begun = Instant::now();
             self.round(round, &subjects, requests).await?;
             if self.stop.is_cancelled() || (round as usize) + 1 < TRIALS_MIN {
                 continue;
             }
-            let mut so_far = self.record.clone();
-            summarize(&mut so_far);
-            let (open, too_wide) = (undecided(&so_far), imprecise(&so_far));
-            let (state, pending) = if open.is_empty() {
-                ("not yet within a factor of 2", &too_wide)
-            } else {
-                ("not decided yet", &open)
-            };
+            let each = begun.elapsed() / u32::try_from(subjects.len().max(1))?;
+            let so_far = self.so_far();
+            let Some((next, why)) = self.next_round(&so_far) else { break };
             let left = self.spec.profile.budget.0.saturating_sub(self.begun.elapsed());
-            if pending.is_empty() || left < begun.elapsed() {
-                if !open.is_empty() {
-                    self.warn_budget_spent(&open);
-                }
+            // The time of one more trial is kept for stopping the servers and drawing the report.
+            if left < each * u32::try_from(next.len() + 1)? {
+                self.warn_budget_spent(&undecided(&so_far));
                 break;
             }
-            let names: Vec<&str> = pending.iter().map(|one| one.what.as_str()).collect();
-            self.ui.say(&format!("{state}: {}; {} s left", names.join("; "), left.as_secs()));
-            // A subject needs no more trials once all its comparisons are decided and precise enough.
-            subjects.retain(|subject| open.iter().chain(&too_wide).any(|one| one.subjects.contains(subject)));
+            self.ui.say(&format!("{why}; {} s left", left.as_secs()));
+            subjects = next;
         }
+        Ok(())
+    }
+
+    /// The subjects that need another trial, and the main reason; `None` if none does.
+    fn next_round(&self, so_far: &Run) -> Option<(Vec<usize>, String)> {
+        let is_short = self.spec.profile.planned_duration() < SHORT_TRIAL;
+        let wanted = if is_short { SHORT_TRIALS_MIN } else { TRIALS_MIN };
+        let mut next = short_of_calm_trials(so_far, wanted);
+        let names: Vec<&str> = next.iter().map(|at| so_far.subjects[*at].name.as_str()).collect();
+        let mut why = None;
+        for (state, pairs) in [
+            ("not decided yet", undecided(so_far)),
+            ("not decided yet", far_apart(so_far)),
+            ("not yet within a factor of 2", imprecise(so_far)),
+        ] {
+            next.extend(pairs.iter().flat_map(|pair| pair.subjects));
+            why = why.or_else(|| Some(format!("{state}: {}", listed(&pairs)?)));
+        }
+        next.sort_unstable();
+        next.dedup();
+        let why = why.unwrap_or_else(|| format!("too few calm trials yet: {}", names.join(", ")));
+        (!next.is_empty()).then_some((next, why))
+    }
+
+    fn so_far(&self) -> Run {
+        let mut run = self.record.clone();
+        summarize(&mut run);
+        run
+    }
+
+    /// Draws the page after 3, 6, 12, … rounds. It does so between trials, where it disturbs none.
+    fn report_provisionally(&self, rounds_done: u32) -> anyhow::Result<()> {
+        let done = rounds_done as usize;
+        if self.stop.is_cancelled()
+            || !done.is_multiple_of(TRIALS_MIN)
+            || !(done / TRIALS_MIN).is_power_of_two()
+        {
+            return Ok(());
+        }
+        let mut run = self.so_far();
+        for warning in run.warnings.iter_mut().filter(|it| it.code == WarningCode::Partial.as_str()) {
+            warning.text = format!("This report is provisional: it has the first {done} rounds.");
+        }
+        let path = self.folder.write(REPORT_FILE, render::html(&run, &self.histograms)?.as_bytes())?;
+        self.ui.say(&format!("provisional report: {}", path.display()));
         Ok(())
     }
 
@@ -117,8 +164,13 @@ impl ActiveRun {
         let pass = TrialParams { label: round.to_string(), index: round, position, profile: &profile };
         match self.pass_on_sound_servers(request, &pass, &bar).await {
             Ok(finished) => {
-                self.shares_of_others.extend(finished.usage.share_of_others());
                 let trial = &finished.result.record.trial;
+                self.shares_of_others.extend(share_of_others(trial));
+                let disturbed = trial.phases.iter().filter(|phase| phase.measured && phase.is_disturbed());
+                let disturbed: Vec<&str> = disturbed.map(|phase| phase.name.as_str()).collect();
+                if !disturbed.is_empty() {
+                    bar.remark(&format!("the machine disturbed {}", disturbed.join(", ")));
+                }
                 bar.finish(trial);
                 // A trial that was interrupted during its warm-up has no measurements.
                 if trial.phases.iter().any(|phase| phase.measured) {
@@ -135,13 +187,17 @@ impl ActiveRun {
     }
 
     fn warn_budget_spent(&mut self, open: &[Undecided]) {
-        let names: Vec<&str> = open.iter().map(|one| one.what.as_str()).collect();
+        let Some(names) = listed(open) else { return };
         let text = format!(
-            "The budget of {} ran out before these comparisons were decided: {}. A longer --budget may \
+            "The budget of {} ran out before these comparisons were decided: {names}. A longer --budget may \
              decide them.",
-            self.spec.profile.budget,
-            names.join("; ")
+            self.spec.profile.budget
         );
         self.warn("budget-spent", None, text);
     }
+}
+
+fn listed(pairs: &[Undecided]) -> Option<String> {
+    let names: Vec<&str> = pairs.iter().map(|pair| pair.what.as_str()).collect();
+    (!names.is_empty()).then(|| names.join("; "))
 }

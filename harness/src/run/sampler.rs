@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use procfs::CurrentSI as _;
 use procfs::process::{Process, Stat};
 use queuebench_harness::traffic::Traffic;
 use queuebench_reports::record::{Cost, Phase, Trial, Usage};
@@ -21,8 +20,6 @@ pub(super) struct Sampler {
     last: HashMap<i32, (f64, u64)>,
     /// CPU of each of the harness's processes when it was last seen.
     harness: HashMap<i32, f64>,
-    /// User time, in ticks, of each watched process and of this one when it was last seen.
-    user_ticks: HashMap<i32, u64>,
     /// Whether one of the subject's processes was seen to be the child of another.
     has_forks: bool,
     traffic: Traffic,
@@ -41,9 +38,6 @@ struct Sample {
     network_bytes: Option<u64>,
     open_files: u64,
     tasks: u64,
-    /// User time of all processes that are not watched, divided by the number of cores. The kernel's own time is left
-    /// out, because the load causes most of it.
-    others_s: Option<f64>,
 }
 
 /// The samples of one trial.
@@ -87,7 +81,6 @@ impl Sampler {
         for (pid, last) in &mut self.harness {
             if let Some(stat) = Process::new(*pid).ok().and_then(|process| process.stat().ok()) {
                 *last = cpu_s(&stat);
-                self.user_ticks.insert(*pid, stat.utime);
             }
         }
         let mut sample = Sample { at: clock::now(), ..Sample::default() };
@@ -97,7 +90,6 @@ impl Sampler {
             let Ok(process) = Process::new(pid) else { continue };
             if let Ok(stat) = process.stat() {
                 self.last.entry(pid).or_default().0 = cpu_s(&stat);
-                self.user_ticks.insert(pid, stat.utime);
                 let mut pages = stat.rss;
                 if self.pids.contains(&stat.ppid)
                     && let Ok(memory) = process.statm()
@@ -119,18 +111,7 @@ impl Sampler {
         sample.harness_cpu_s = self.harness.values().sum();
         sample.disk_written_bytes = self.last.values().map(|(_, written)| written).sum();
         sample.network_bytes = self.traffic.sample(&self.pids);
-        sample.others_s = self.others_s();
         self.samples.push(sample);
-    }
-
-    #[expect(clippy::cast_precision_loss, reason = "CPU ticks stay far below 2^53")]
-    fn others_s(&mut self) -> Option<f64> {
-        let own = Process::myself().ok()?.stat().ok()?;
-        self.user_ticks.insert(own.pid, own.utime);
-        let machine = procfs::KernelStats::current().ok()?;
-        let ticks =
-            (machine.total.user + machine.total.nice) as f64 - self.user_ticks.values().sum::<u64>() as f64;
-        Some(ticks / procfs::ticks_per_second() as f64 / machine.cpu_time.len().max(1) as f64)
     }
 
     pub(super) fn finish(self) -> TrialUsage {
@@ -144,14 +125,6 @@ fn cpu_s(stat: &Stat) -> f64 {
 }
 
 impl TrialUsage {
-    /// The share of all cores that other processes used. `None` if the subject's own processes are unknown, or the
-    /// trial was too short to tell.
-    pub(super) fn share_of_others(&self) -> Option<f64> {
-        let (first, last) = (self.samples.first()?, self.samples.last()?);
-        let (used_s, elapsed_s) = (last.others_s? - first.others_s?, clock::seconds(last.at - first.at));
-        (self.subject_observed && elapsed_s >= 1.0).then(|| used_s / elapsed_s)
-    }
-
     /// The cores that the harness used in each whole window from `started` on.
     pub(super) fn harness_cores(&self, started: Nanos, window_ns: Nanos) -> Vec<f64> {
         let used_by = |window: u64| self.at(started + window * window_ns, |sample| sample.harness_cpu_s);
@@ -285,16 +258,6 @@ pub(super) mod tests {
         assert!(own.subject_observed && own.subject.rss_peak_bytes > 0, "{own:?}");
         assert!(!resources(&[]).subject_observed);
         assert!(!resources(&[i32::MAX]).subject_observed, "there is no such process");
-    }
-
-    #[test]
-    fn the_share_of_other_processes_needs_a_watched_subject_and_a_second() {
-        let share = |seconds: u64, subject_observed| {
-            let sample = |at, others_s| Sample { at, others_s: Some(others_s), ..Sample::default() };
-            let samples = vec![sample(0, 70.0), sample(seconds * 1_000_000_000, 71.0)];
-            TrialUsage { samples, subject_observed }.share_of_others()
-        };
-        assert_eq!([share(4, true), share(4, false), share(0, true)], [Some(0.25), None, None]);
     }
 
     #[test]

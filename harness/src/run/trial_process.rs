@@ -5,6 +5,7 @@ use queuebench_queue::Durability;
 use queuebench_reports::record;
 
 use super::ActiveRun;
+use super::meter::Meter;
 use super::nodes::Nodes;
 use super::services::{Services, TaskWatch};
 use super::shards::{Finished, TrialContext, run_shards};
@@ -81,10 +82,17 @@ impl ActiveRun {
         };
         let trial_context =
             TrialContext { bar, pids: &pids, tasks, timeline: &timeline, stop, remote: remote.as_ref() };
+        // This machine's disturbance says nothing about shards on others.
+        let start_meter =
+            || Meter::start(self.own_servers(request, pass.profile, pids()), pass.profile.window_ns());
+        let meter = self.machines.is_none().then(start_meter).transpose().context("starting the meter")?;
         let mut finished = run_shards(&spec, shards, &scratch, &trial_context).await;
         if let Ok(Finished { result, faults, .. }) = &mut finished {
             // The outcome depends on them.
             result.record.trial.faults.clone_from(faults);
+            if let Some(meter) = meter {
+                meter.finish(&mut result.record.trial, result.record.started_ns);
+            }
             // A pipeline's client cannot see the queue behind the gateway.
             if services.is_some() && Deployment::of(request).usual_durability() == Durability::NodeLoss {
                 result.durability = record::Durability::NodeLoss;
@@ -111,6 +119,23 @@ impl ActiveRun {
         // The shards' results are now in the record and the merged histograms.
         let _ = std::fs::remove_dir_all(&scratch);
         Ok(finished)
+    }
+
+    /// The subject's processes and those of the run's other servers; `None` if the subject may have more than `known`.
+    fn own_servers(
+        &self,
+        request: &SubjectRequest,
+        profile: &Profile,
+        mut known: Vec<i32>,
+    ) -> Option<Vec<i32>> {
+        let running = self.servers.endpoints(request).running;
+        let is_unseen = request.backend.is_custom() || running.iter().any(|server| server.pids().is_empty());
+        // A container that a fault restarts has new processes, which do not descend from this one.
+        if is_unseen || !profile.faults.is_empty() {
+            return None;
+        }
+        known.extend(self.spec.subjects.iter().flat_map(|other| self.servers.pids(other)));
+        Some(known)
     }
 
     /// Starts the services of a pipeline subject and fills in their addresses; `None` for other subjects.

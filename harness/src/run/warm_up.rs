@@ -10,8 +10,8 @@ use queuebench_queue::with_causes;
 use queuebench_reports::record::Trial;
 use tokio_util::sync::CancellationToken;
 
-use super::ActiveRun;
 use super::trial_process::TrialParams;
+use super::{ActiveRun, Task};
 use crate::profile::{Consumers, Model, Phase, Profile, RateShape};
 use crate::subject::SubjectRequest;
 use crate::units::Span;
@@ -31,6 +31,7 @@ struct SteadyStateDetector {
     /// Response time and CPU per message at their last improvement, so that small gains accumulate.
     levels: Option<[f64; 2]>,
     stable_passes: u32,
+    excused_passes: u32,
 }
 
 impl SteadyStateDetector {
@@ -42,6 +43,13 @@ impl SteadyStateDetector {
                 (*level, self.stable_passes) = (now, 0);
             }
         }
+    }
+
+    /// Whether a disturbed pass may be ignored. It hides an improvement, but on a machine that is never calm the warm-up
+    /// must end too.
+    fn excuse(&mut self) -> bool {
+        self.excused_passes += 1;
+        self.excused_passes <= STABLE_PASSES
     }
 
     fn is_settled(&self) -> bool {
@@ -79,6 +87,16 @@ impl ActiveRun {
         }
     }
 
+    /// A warm-up that the profile does not set leaves most of a budget to the rounds.
+    fn warm_up_limit(&self) -> Duration {
+        let profile = &self.spec.profile;
+        let has_budget = matches!(self.spec.task, Task::Rounds) && profile.trials == Profile::AUTO_TRIALS;
+        match profile.warm_up {
+            None if has_budget => profile.warm_up_limit().min(profile.budget.0 / 10),
+            _ => profile.warm_up_limit(),
+        }
+    }
+
     /// Runs passes until the subject has settled, the limit is reached or `enough` is cancelled. `None` if the subject
     /// needs no warm-up, or a pass failed.
     pub(super) async fn warm_up_passes(
@@ -87,7 +105,7 @@ impl ActiveRun {
         label: &str,
         enough: &CancellationToken,
     ) -> Option<WarmUp> {
-        let limit = self.spec.profile.warm_up_limit();
+        let limit = self.warm_up_limit();
         if limit.is_zero() || request.backend.servers().is_empty() || self.stop.is_cancelled() {
             return None;
         }
@@ -102,7 +120,10 @@ impl ActiveRun {
                 Ok(finished) => {
                     let mut trial = finished.result.record.trial;
                     finished.usage.fill(&mut trial, finished.result.record.started_ns);
-                    settling.record(figures(&trial));
+                    let is_disturbed = trial.phases.iter().any(|phase| phase.is_disturbed());
+                    if !(is_disturbed && settling.excuse()) {
+                        settling.record(figures(&trial));
+                    }
                 }
                 Err(failure) => {
                     // The trials will hit the same failure and report it.

@@ -9,6 +9,7 @@ mod nats;
 mod objectives;
 mod pipelines;
 mod process;
+mod rounds;
 mod servers;
 mod shards;
 mod ssh;

@@ -58,7 +58,7 @@ pub struct Profile {
     /// continues until the main comparisons are decided.
     #[serde(default = "default_trials", with = "trials")]
     pub trials: u32,
-    /// The time limit of a run with `"auto"` trials, counted from its start.
+    /// The time limit of a run with `"auto"` trials, counted from when its servers are built.
     #[serde(default = "default_budget")]
     pub budget: Span,
     /// The longest warm-up of a subject before it is measured. Warm-up ends earlier when it stops getting faster.

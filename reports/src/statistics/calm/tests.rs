@@ -22,7 +22,7 @@ fn blank() -> (Run, Trial) {
 }
 
 fn add(subject: &mut Subject, mut trial: Trial, p95_us: f64, is_disturbed: bool) {
-    trial.index = subject.trials.len() as u32;
+    trial.index = subject.trials.len().try_into().unwrap();
     let foreign_share = Some(if is_disturbed { 0.6 } else { 0.0 });
     trial.phases[0].set_disturbance(
         Disturbance { foreign_share, ..Disturbance::default() },
@@ -123,7 +123,7 @@ fn a_stall_in_one_calm_trial_of_six_reaches_the_headline() {
     for subject in &run.subjects {
         for trial in &subject.trials {
             let mut histogram = new_histogram();
-            histogram.record_n(trial.phases[0].end_to_end_us.p95 as u64 * 1_000, 100).unwrap();
+            histogram.record_n(if trial.index == 0 { 50_000_000 } else { 500_000 }, 100).unwrap();
             let key = Key::new(&subject.name, trial.index, PHASE, Kind::EndToEnd);
             histograms.add(key, Span::default(), &histogram).unwrap();
         }

@@ -194,7 +194,7 @@ impl Merged {
             unknown: self.unknown,
             load_verdict: match self.load_verdict(
                 offered_per_s,
-                achieved_per_s,
+                acknowledged as f64 / without_last_response(length_s, self.response.value_at_quantile(0.5)),
                 mark.own_cpu_s / sending_s,
                 spec,
             ) {
@@ -236,6 +236,13 @@ impl Merged {
             LoadVerdict::Ok
         }
     }
+}
+
+/// The length by which a phase's rate is judged. Even a subject that keeps up ends a phase one response time late, which
+/// would be a shortfall in a short phase. At most a tenth is taken off, so that a growing queue stays one.
+fn without_last_response(length_s: f64, median_ns: Nanos) -> f64 {
+    const SHORT_S: f64 = 2.0;
+    if length_s < SHORT_S { length_s - seconds(median_ns).min(length_s / 10.0) } else { length_s }
 }
 
 fn merge<'a>(parts: impl Iterator<Item = &'a Histogram<u64>>) -> Histogram<u64> {
@@ -281,4 +288,16 @@ fn series(
     let mut series = Series { window_s, windows };
     series.count_backlog(groups);
     series
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_constant_delay_is_no_shortfall_in_a_short_phase_but_a_growing_one_is() {
+        let falls_short =
+            |median_ns| Phase::falls_short(Some(1e3), 1e3 / without_last_response(1.06, median_ns));
+        assert!(!falls_short(60_000_000) && falls_short(30_000_000));
+    }
 }

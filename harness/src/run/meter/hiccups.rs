@@ -1,0 +1,65 @@
+//! A hiccup meter: a thread sleeps briefly and notes by how much it oversleeps.
+//!
+//! A subject that fills the cores would delay the thread too. So the time that it waited for a core is subtracted, and
+//! what remains is time in which the machine itself stood still.
+
+use std::fs::File;
+use std::os::unix::fs::FileExt as _;
+use std::time::Duration;
+
+use crate::clock::{self, Nanos};
+
+const SLEEP_NS: Nanos = 2_000_000;
+/// Waking an idle core may take this long.
+const WAKE_UP_NS: Nanos = 500_000;
+
+pub(super) struct Hiccups {
+    schedstat: Option<File>,
+    /// `None` once the kernel has not told the time spent waiting for a core.
+    total_ns: Option<Nanos>,
+}
+
+impl Hiccups {
+    pub(super) fn of_this_thread() -> Self {
+        Self { schedstat: File::open("/proc/thread-self/schedstat").ok(), total_ns: Some(0) }
+    }
+
+    pub(super) fn total_s(&self) -> Option<f64> {
+        self.total_ns.map(clock::seconds)
+    }
+
+    pub(super) fn sleep(&mut self) {
+        // In this order, every wait between the two readings of the clock is subtracted.
+        let (before, from) = (self.waited_ns(), clock::now());
+        std::thread::sleep(Duration::from_nanos(SLEEP_NS));
+        let (to, after) = (clock::now(), self.waited_ns());
+        self.total_ns =
+            self.total_ns.and_then(|total| Some(total + hiccup(to - from, after?.checked_sub(before?)?)));
+    }
+
+    /// How long this thread has waited for a core so far.
+    fn waited_ns(&self) -> Option<Nanos> {
+        let mut line = [0; 64];
+        let length = self.schedstat.as_ref()?.read_at(&mut line, 0).ok()?;
+        let mut fields = str::from_utf8(&line[..length]).ok()?.split_whitespace();
+        let (waited, time_slices) = (fields.nth(1)?, fields.next()?);
+        // A kernel that does not count writes zeros.
+        waited.parse().ok().filter(|_| time_slices != "0")
+    }
+}
+
+fn hiccup(slept_ns: Nanos, waited_ns: Nanos) -> Nanos {
+    let late_ns = slept_ns.saturating_sub(SLEEP_NS + waited_ns);
+    if late_ns > WAKE_UP_NS { late_ns } else { 0 }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn waiting_for_a_core_is_no_hiccup() {
+        assert_eq!(hiccup(SLEEP_NS + 9_000_000, 8_900_000), 0);
+        assert_eq!(hiccup(SLEEP_NS + 9_000_000, 1_000_000), 8_000_000);
+    }
+}
