@@ -17,12 +17,15 @@ mod ranking;
 
 pub(crate) use capacity::slo_words;
 pub(crate) use faults::describe_fault;
+pub(crate) use phrases::noun;
+pub(crate) use ranking::leaders::{Lead, leads};
 
 use crate::{
     columns::ranking_metrics,
     figures::count,
     key_settings::key_settings,
     load::{headline_phase, load_of},
+    objective::Objective,
     record::{DeliveryVerdict, Run, Subject},
     statistics::{Metric, is_decided, measured_phases},
     words::{Counted, and},
@@ -64,6 +67,9 @@ pub fn answer(run: &Run) -> Answer {
 pub(crate) fn sentences(run: &Run) -> Sentences {
     let mut all =
         run.capacity.as_ref().map_or_else(|| of_trials(run), |search| capacity::answer(run, search));
+    if let Some(objective) = Objective::of(run) {
+        objective.lead(run, &mut all);
+    }
     all.headline.splice(0..0, broken_promises(run).into_iter().chain(evidence::not_verified(run)));
     let overflow = all.headline.split_off(HEADLINE_SENTENCES.min(all.headline.len()));
     all.findings.splice(0..0, overflow);

@@ -12,10 +12,10 @@ use crate::{
 };
 
 mod bencher;
-mod csv;
+pub(crate) mod csv;
 mod dashboard;
 mod hgrm;
-mod json;
+pub(crate) mod json;
 pub(crate) mod markdown;
 mod omb;
 mod openmetrics;

@@ -29,6 +29,8 @@ pub mod history;
 mod key_settings;
 mod load;
 pub mod merge;
+#[doc(hidden)]
+pub mod objective;
 mod palette;
 mod promise;
 mod ratio;
@@ -39,6 +41,8 @@ mod scaling;
 pub mod statistics;
 pub mod stored;
 mod summary_table;
+#[doc(hidden)]
+pub mod sweep;
 pub mod terminal;
 mod words;
 

@@ -15,6 +15,7 @@ use crate::{
     history::Row,
     record::Run,
     stored::StoredRun,
+    sweep::Sweep,
 };
 
 mod axis;
@@ -28,6 +29,7 @@ mod scatter;
 mod sections;
 mod sheet;
 mod stored;
+mod sweep;
 mod tables;
 mod time;
 mod value_labels;
@@ -35,7 +37,8 @@ mod value_labels;
 pub use runs::RUNS_MAX;
 pub(crate) use stored::state;
 
-const TEMPLATES: [(&str, &str); 6] = [
+const TEMPLATES: [(&str, &str); 7] = [
+    ("sweep.html", include_str!("render/sweep.html")),
     ("page.html", include_str!("render/page.html")),
     ("runs.html", include_str!("render/runs.html")),
     ("index.html", include_str!("render/index.html")),
@@ -116,14 +119,31 @@ pub fn html_history(rows: &[Row]) -> Result<String, RenderError> {
 pub fn charts(run: &Run, histograms: &Histograms) -> Result<Vec<(String, String)>, RenderError> {
     let page = page::Page::of(run, histograms)?;
     let charts = page.overview.iter().chain(page.sections.iter().flat_map(|section| &section.charts));
-    Ok(charts
+    Ok(standalone(charts))
+}
+
+fn standalone<'c>(charts: impl Iterator<Item = &'c page::Chart>) -> Vec<(String, String)> {
+    charts
         .flat_map(|chart| &chart.variants)
         .map(|variant| {
             // A standalone file cannot use the page's style sheet.
             let style = format!("<style>{CHART_STYLE}</style></svg>");
             (format!("{}.svg", variant.id), variant.svg.replacen("</svg>", &style, 1))
         })
-        .collect())
+        .collect()
+}
+
+pub(crate) fn html_sweep(sweep: &Sweep) -> Result<String, RenderError> {
+    Ok(templates()?.get_template("sweep.html")?.render(sweep::context(sweep))?)
+}
+
+fn write_sweep(folder: &RunFolder, sweep: &Sweep) -> Result<PathBuf, RenderError> {
+    for (name, svg) in standalone(sweep::charts(sweep, &sweep.leading(), "sweep").iter()) {
+        folder.write(&format!("charts/{name}"), svg.as_bytes())?;
+    }
+    folder.write("summary.md", sweep.markdown().as_bytes())?;
+    folder.write("summary.csv", sweep.csv()?.as_bytes())?;
+    Ok(folder.write(REPORT_FILE, html_sweep(sweep)?.as_bytes())?)
 }
 
 /// Reads a folder's record and histograms and writes report, summaries and charts beside them.
@@ -133,6 +153,9 @@ pub fn charts(run: &Run, histograms: &Histograms) -> Result<Vec<(String, String)
 /// # Errors
 /// When the record cannot be read or a file cannot be written.
 pub fn write_all(folder: &RunFolder) -> Result<PathBuf, RenderError> {
+    if let Some(sweep) = Sweep::open(folder)? {
+        return write_sweep(folder, &sweep);
+    }
     let mut run = folder.record()?;
     let histograms = folder.histograms()?;
     // The record of a killed run has no statistics yet.

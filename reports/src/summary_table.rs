@@ -5,6 +5,7 @@ use crate::{
     figures::with_unit,
     groups::groups,
     load::load_of,
+    objective::Objective,
     promise::AckPromise,
     record::{Run, Subject},
     scale::column_scale,
@@ -13,7 +14,7 @@ use crate::{
 };
 
 /// The table of the answer.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, serde::Serialize)]
 pub(crate) struct SummaryTable {
     pub(crate) head: Vec<String>,
     pub(crate) right_aligned: Vec<bool>,
@@ -28,8 +29,11 @@ impl SummaryTable {
         Self::with(run, |_| true)
     }
 
-    /// The table with only some of its metrics.
+    /// The table with only some of its metrics. A run with an objective has a table of its own.
     pub(crate) fn with(run: &Run, is_shown: fn(Metric) -> bool) -> Self {
+        if let Some(objective) = Objective::of(run) {
+            return objective.table(run);
+        }
         let counted = Counted::of(run);
         let mut columns = summary_columns(run);
         columns.retain(|(metric, _)| is_shown(*metric));

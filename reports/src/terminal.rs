@@ -100,7 +100,7 @@ fn table(run: &Run, width: usize, lines: usize) -> String {
     choices.into_iter().min_by_key(|(drawbacks, _)| *drawbacks).map(|(_, text)| text).unwrap_or_default()
 }
 
-fn push_table(out: &mut String, table: &SummaryTable, width: usize) {
+pub(crate) fn push_table(out: &mut String, table: &SummaryTable, width: usize) {
     if table.rows.is_empty() {
         return;
     }
@@ -202,7 +202,7 @@ fn push_lines(out: &mut String, cells: &[Vec<String>], widths: &[usize], right_a
     }
 }
 
-fn push_wrapped(out: &mut String, width: usize, indent: &str, text: &str) {
+pub(crate) fn push_wrapped(out: &mut String, width: usize, indent: &str, text: &str) {
     // Control characters from a record must not reach the terminal.
     let clean: String = text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
     // Indent continuation lines by two more columns.

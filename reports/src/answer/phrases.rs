@@ -50,7 +50,7 @@ pub(super) fn fact(metric: Metric, figure: &str, counted: Counted) -> String {
     }
 }
 
-pub(super) fn noun(metric: Metric) -> &'static str {
+pub(crate) fn noun(metric: Metric) -> &'static str {
     match metric {
         Metric::Received => "delivered throughput",
         Metric::EndToEndP95 => "end-to-end p95",

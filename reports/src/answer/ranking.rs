@@ -21,6 +21,8 @@ use crate::{
     words::{Counted, capitalized},
 };
 
+pub(super) mod leaders;
+
 /// A smaller lead is stated without its size.
 const LEAD_MIN: f64 = 1.05;
 

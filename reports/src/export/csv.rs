@@ -7,8 +7,16 @@ use crate::{
 };
 
 pub(super) fn summary(run: &Run) -> Result<String, ExportError> {
+    table(&[], [(run, &[][..])].into_iter())
+}
+
+/// The rows of several runs. Each has its own values in the last columns, which `keys` names.
+pub(crate) fn table<'r>(
+    keys: &[&str],
+    runs: impl Iterator<Item = (&'r Run, &'r [String])>,
+) -> Result<String, ExportError> {
     let mut writer = ::csv::Writer::from_writer(Vec::new());
-    writer.write_record([
+    let head = [
         "run",
         "subject",
         "version",
@@ -20,22 +28,28 @@ pub(super) fn summary(run: &Run) -> Result<String, ExportError> {
         "ci95_low",
         "ci95_high",
         "trials",
-    ])?;
-    for (subject, phase, metric, interval) in figures(run) {
-        let bound = |index: usize| interval.ci95.map_or_else(String::new, |ci95| ci95[index].to_string());
-        writer.write_record([
-            &*cell(&run.id),
-            &cell(&subject.name),
-            &cell(&subject.version),
-            provisioner(subject.provisioner),
-            durability(subject.durability),
-            &cell(phase),
-            metric.key(),
-            &interval.median.to_string(),
-            &bound(0),
-            &bound(1),
-            &interval.trials.to_string(),
-        ])?;
+    ];
+    let column = |key: &&str| if head.contains(key) { format!("sweep.{key}") } else { cell(key) };
+    writer.write_record(head.map(str::to_owned).into_iter().chain(keys.iter().map(column)))?;
+    for (run, values) in runs {
+        let values: Vec<String> = values.iter().map(|value| cell(value)).collect();
+        for (subject, phase, metric, interval) in figures(run) {
+            let bound = |index: usize| interval.ci95.map_or_else(String::new, |ci95| ci95[index].to_string());
+            let cells = [
+                &*cell(&run.id),
+                &cell(&subject.name),
+                &cell(&subject.version),
+                provisioner(subject.provisioner),
+                durability(subject.durability),
+                &cell(phase),
+                metric.key(),
+                &interval.median.to_string(),
+                &bound(0),
+                &bound(1),
+                &interval.trials.to_string(),
+            ];
+            writer.write_record(cells.into_iter().chain(values.iter().map(String::as_str)))?;
+        }
     }
     let bytes = writer.into_inner().map_err(|error| ::csv::Error::from(error.into_error()))?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())

@@ -5,10 +5,11 @@ use serde_json::{Map, Value, json};
 use super::ExportError;
 use crate::{
     answer::answer,
+    objective::Objective,
     record::{Outcome, Run, Trial},
 };
 
-pub(super) fn summary(run: &Run) -> Result<String, ExportError> {
+pub(crate) fn summary(run: &Run) -> Result<String, ExportError> {
     // Parsed from the record's own encoding, so that keys and spellings cannot drift from it. `to_value` would compile
     // every record type for one more serializer.
     let mut summary: Map<String, Value> = serde_json::from_str(&serde_json::to_string(run)?)?;
@@ -38,6 +39,7 @@ pub(super) fn summary(run: &Run) -> Result<String, ExportError> {
             fields.insert("delivery".to_owned(), delivery);
         }
     }
+    summary.extend(Objective::of(run).map(|objective| ("objective".to_owned(), objective.json(run))));
     summary.insert("answer".to_owned(), json!({ "headline": answer.headline, "details": answer.details }));
     Ok(serde_json::to_string_pretty(&summary)? + "\n")
 }

@@ -22,22 +22,7 @@ pub(super) fn summary(run: &Run) -> String {
         escape(&run.started_at),
         if run.partial { " · **incomplete**" } else { "" }
     );
-    let table = SummaryTable::of(run);
-    let head: Vec<String> = table.head.iter().map(|cell| escape(cell)).collect();
-    let _ = writeln!(out, "| {} |", head.join(" | "));
-    let rule: Vec<&str> =
-        table.right_aligned.iter().map(|right| if *right { "--:" } else { ":--" }).collect();
-    let _ = writeln!(out, "| {} |", rule.join(" | "));
-    for row in &table.rows {
-        let cells: Vec<String> = row
-            .iter()
-            .map(|(text, below)| match below.as_str() {
-                "" => escape(text),
-                below => format!("{}<br><sub>{}</sub>", escape(text), escape(below)),
-            })
-            .collect();
-        let _ = writeln!(out, "| {} |", cells.join(" | "));
-    }
+    push_table(&mut out, &SummaryTable::of(run));
     if !run.gates.is_empty() {
         out.push_str("\n## Gates\n\n");
         for result in &run.gates {
@@ -56,15 +41,37 @@ pub(super) fn summary(run: &Run) -> String {
             let _ = writeln!(out, "- {}: {}", escape(&skipped.subject), escape(&skipped.reason));
         }
     }
+    push_command(&mut out, run);
+    out
+}
+
+pub(crate) fn push_table(out: &mut String, table: &SummaryTable) {
+    let head: Vec<String> = table.head.iter().map(|cell| escape(cell)).collect();
+    let _ = writeln!(out, "| {} |", head.join(" | "));
+    let rule: Vec<&str> =
+        table.right_aligned.iter().map(|right| if *right { "--:" } else { ":--" }).collect();
+    let _ = writeln!(out, "| {} |", rule.join(" | "));
+    for row in &table.rows {
+        let cells: Vec<String> = row
+            .iter()
+            .map(|(text, below)| match below.as_str() {
+                "" => escape(text),
+                below => format!("{}<br><sub>{}</sub>", escape(text), escape(below)),
+            })
+            .collect();
+        let _ = writeln!(out, "| {} |", cells.join(" | "));
+    }
+}
+
+pub(crate) fn push_command(out: &mut String, run: &Run) {
     // The fence is longer than any run of backticks in the command, so the command cannot close it.
     let longest = run.command.split(|c| c != '`').map(str::len).max().unwrap_or(0);
     let fence = "`".repeat(longest.max(2) + 1);
     let _ = writeln!(out, "\n## Run it again\n\n{fence}\n{}\n{fence}", run.command);
-    out
 }
 
 /// Names from a record must neither break the table nor become markup.
-fn escape(text: &str) -> String {
+pub(crate) fn escape(text: &str) -> String {
     text.chars().fold(String::with_capacity(text.len()), |mut out, c| {
         match c {
             '|' | '\\' | '`' | '*' | '_' | '[' | ']' | '#' => {

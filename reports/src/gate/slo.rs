@@ -1,4 +1,4 @@
-//! A service level objective (SLO): a condition on one metric, used by the capacity search.
+//! A service level objective (SLO): a condition on one metric.
 
 use std::{fmt, str::FromStr};
 
@@ -50,12 +50,16 @@ impl Slo {
     /// Why it does not hold, with the figure.
     pub fn judge(&self, provisioner: Provisioner, trial: &Trial, phase: &Phase) -> Result<(), String> {
         match self.metric.of(provisioner, trial, phase) {
-            Some(value) if self.operator.holds(value, self.limit) => Ok(()),
+            Some(value) if self.holds(value) => Ok(()),
             Some(value) => {
                 Err(format!("{} is {}", self.metric.title(), Scale::alone(self.metric.unit(), value)))
             }
             None => Err(format!("{} was not measured", self.metric.title())),
         }
+    }
+
+    pub(crate) fn holds(&self, value: f64) -> bool {
+        self.operator.holds(value, self.limit)
     }
 
     /// In words: `response p99 < 5ms`.

@@ -115,14 +115,14 @@ pub(super) fn rates(caption: &Caption<'_>, curves: &[Curve], limit_us: Option<f6
     })
 }
 
-fn margin(curves: &[Curve], width: Width) -> Margin {
+pub(super) fn margin(curves: &[Curve], width: Width) -> Margin {
     let widest = curves.iter().map(|curve| bold_width(&curve.name)).fold(0.0, f64::max);
     Margin { left: 58.0, right: widest.min(width.label_max()) + 16.0, top: 10.0, bottom: 24.0 }
 }
 
 /// Draws the names at the right edge, level with each curve's end and without overlap. A thin line connects a displaced
 /// name to its curve.
-fn labels(sheet: &Sheet<'_>, curves: &[Curve], width: Width) {
+pub(super) fn labels(sheet: &Sheet<'_>, curves: &[Curve], width: Width) {
     let ends = ends(sheet, curves);
     let preferred: Vec<f64> = ends.iter().map(|(_, _, y)| *y).collect();
     let placed = spread_labels(&preferred, LABEL_GAP, sheet.top + 4.0, sheet.bottom);

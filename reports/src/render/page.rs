@@ -7,6 +7,7 @@ use super::{EXPLORE, RenderError, curves::Width, sections, sheet::Caption, table
 use crate::{
     answer::answer,
     histograms::Histograms,
+    objective::{HEADROOM_FOLDER, Objective},
     palette::Palette,
     record::{DeliveryVerdict, Provisioner, Run},
     statistics::WarningCode,
@@ -25,6 +26,7 @@ pub(super) struct Page {
     meta: Vec<String>,
     partial: bool,
     pub(super) overview: Option<Chart>,
+    objective: Option<minijinja::Value>,
     answer_table: tables::AnswerTable,
     consumers_compete: bool,
     interval_note: String,
@@ -139,6 +141,13 @@ impl Page {
             details: answer.details,
             meta: meta(run),
             partial: run.partial,
+            objective: Objective::of(run).map(|objective| {
+                minijinja::context! {
+                    table => objective.table(run),
+                    explanations => objective.explanations(run),
+                    search => Objective::was_searched(run).then_some(HEADROOM_FOLDER),
+                }
+            }),
             answer_table: tables::answer(run, &palette),
             overview: sections::overview(run, &palette),
             consumers_compete: run.consumers_compete(),
@@ -200,7 +209,7 @@ fn notes(run: &Run) -> (Vec<Note>, Vec<Note>) {
 }
 
 /// Describes payload, keys, consumers and rates from the profile; empty for a record without a profile.
-fn load(run: &Run) -> String {
+pub(super) fn load(run: &Run) -> String {
     let workload = &run.profile["workload"];
     // Show scalars as they are, and tables by their size, count and kind.
     let word = |value: &Value| match value {

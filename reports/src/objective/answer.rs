@@ -1,0 +1,182 @@
+//! Who meets the objective, with how much headroom and at what cost: as sentences, a table and JSON.
+
+use serde_json::{Value, json};
+
+use super::{Judgement, Objective, Verdict, headroom};
+use crate::{
+    answer::Sentences,
+    figures::{rate, significant},
+    promise::AckPromise,
+    record::{CapacityLimit, Run, Subject},
+    scale::{Scale, column_scale},
+    statistics::{Metric, Unit},
+    summary_table::SummaryTable,
+    words::{Counted, and, or_dash},
+};
+
+/// What a subject used at the objective's rate.
+struct Usage {
+    cpu_cores: Option<f64>,
+    rss_peak_bytes: Option<f64>,
+    disk_bytes_per_s: Option<f64>,
+}
+
+impl Judgement<'_> {
+    /// `in 4 of 5 trials`, if the trials disagree.
+    fn split(&self) -> Option<String> {
+        let [held, all] = self.trials;
+        let agreeing = if self.verdict == Verdict::Met { held } else { all - held };
+        (self.verdict != Verdict::NotJudged && (1..all).contains(&held))
+            .then(|| format!("in {agreeing} of {all} trials"))
+    }
+
+    fn name(&self) -> String {
+        let name = &self.subject.name;
+        self.split().map_or_else(|| name.clone(), |split| format!("{name} ({split})"))
+    }
+}
+
+impl Objective {
+    /// Puts the verdicts in front of a run's answer. The ranking becomes a detail.
+    pub(crate) fn lead(&self, run: &Run, sentences: &mut Sentences) {
+        let all = self.judge(run);
+        let ranking = std::mem::replace(&mut sentences.headline, vec![self.headline(run, &all)]);
+        sentences.figures.splice(0..0, ranking);
+        sentences.findings.splice(0..0, self.explanations(run));
+    }
+
+    fn headline(&self, run: &Run, all: &[Judgement<'_>]) -> String {
+        let mut clauses = Vec::new();
+        for (verdict, one, many) in [
+            (Verdict::Met, "meets", "meet"),
+            (Verdict::Missed, "misses", "miss"),
+            (Verdict::NotJudged, "could not be judged by", "could not be judged by"),
+        ] {
+            let names: Vec<_> = all.iter().filter(|it| it.verdict == verdict).map(Judgement::name).collect();
+            if !names.is_empty() {
+                let objective = if clauses.is_empty() { self.words() } else { "it".to_owned() };
+                clauses.push(format!(
+                    "{} {} {objective}",
+                    and(&names),
+                    if names.len() == 1 { one } else { many }
+                ));
+            }
+        }
+        format!("At {} {}/s, {}.", rate(self.rate_per_s), Counted::of(run).many(), clauses.join("; "))
+    }
+
+    /// Why each of the others does not meet it, and what bounds the headroom of all.
+    pub(crate) fn explanations(&self, run: &Run) -> Vec<String> {
+        let why = |it: &Judgement<'_>| {
+            let verb =
+                if it.verdict == Verdict::Missed { "misses the objective" } else { "could not be judged" };
+            (it.verdict != Verdict::Met)
+                .then(|| format!("{} {verb}: {}.", it.subject.name, it.reasons.join("; ")))
+        };
+        let workers = self.worker_limit_per_s.map(|limit| {
+            format!(
+                "The workers finish at most {}/s with any queue, which is {} this load.",
+                rate(limit),
+                self.multiple(limit)
+            )
+        });
+        self.judge(run).iter().filter_map(why).chain(workers).collect()
+    }
+
+    fn multiple(&self, per_s: f64) -> String {
+        format!("{}×", significant(per_s / self.rate_per_s, 2))
+    }
+
+    fn usage(&self, subject: &Subject) -> Usage {
+        let per_s = |metric| Some(self.median(subject, metric)? * self.median(subject, Metric::Throughput)?);
+        Usage {
+            cpu_cores: per_s(Metric::PhaseCpuPerMessage)
+                .or_else(|| per_s(Metric::CpuPerMessage))
+                .map(|us| us / 1e6),
+            rss_peak_bytes: self.median(subject, Metric::RssPeak),
+            disk_bytes_per_s: per_s(Metric::DiskPerMessage),
+        }
+    }
+
+    pub(crate) fn was_searched(run: &Run) -> bool {
+        run.subjects.iter().any(|subject| headroom(subject).is_some())
+    }
+
+    fn headroom_cell(&self, judgement: &Judgement<'_>) -> (String, String) {
+        let word = match headroom(judgement.subject) {
+            Some((Some(highest), limit)) if highest > self.rate_per_s => {
+                let at_least = if limit == CapacityLimit::Slo { "" } else { "≥ " };
+                return (format!("{at_least}{}", self.multiple(highest)), format!("{}/s", rate(highest)));
+            }
+            Some(_) => "none found",
+            None if judgement.verdict == Verdict::Met => "not searched",
+            None => "–",
+        };
+        (word.to_owned(), String::new())
+    }
+
+    pub(crate) fn table(&self, run: &Run) -> SummaryTable {
+        let mut head = vec!["subject", "objective"];
+        head.extend(self.conditions.iter().map(|condition| condition.metric().title()));
+        head.extend(["headroom", "CPU cores", "memory", "disk writes", "ack survives"]);
+        SummaryTable {
+            right_aligned: (0..head.len()).map(|at| (2..head.len() - 1).contains(&at)).collect(),
+            head: head.into_iter().map(str::to_owned).collect(),
+            secondary: Vec::new(),
+            rows: self.judge(run).iter().map(|judgement| self.row(run, judgement)).collect(),
+        }
+    }
+
+    fn row(&self, run: &Run, judgement: &Judgement<'_>) -> Vec<(String, String)> {
+        let (subject, plain) = (judgement.subject, |text: String| (text, String::new()));
+        let verdict = match judgement.verdict {
+            Verdict::Met => "✓ met",
+            Verdict::Missed => "✗ missed",
+            Verdict::NotJudged => "? not judged",
+        };
+        let mut row = vec![plain(subject.name.clone()), plain(verdict.to_owned())];
+        for metric in self.conditions.iter().map(crate::gate::Slo::metric) {
+            let (scale, figure) =
+                (column_scale(run, &self.phase, metric), subject.figure(&self.phase, metric));
+            let interval = figure.and_then(|figure| scale.figure(&figure).interval);
+            row.push((or_dash(figure.map(|figure| scale.labelled(&figure))), interval.unwrap_or_default()));
+        }
+        let (usage, bytes) = (self.usage(subject), |bytes| Scale::alone(Unit::Bytes, bytes));
+        let heap = subject.setup().fixed_heap_bytes.map_or("", |_| "fixed heap");
+        row.extend([
+            self.headroom_cell(judgement),
+            plain(or_dash(usage.cpu_cores.map(|cores| significant(cores, 2)))),
+            (or_dash(usage.rss_peak_bytes.map(bytes)), heap.to_owned()),
+            plain(or_dash(usage.disk_bytes_per_s.map(|per_s| bytes(per_s) + "/s"))),
+            plain(AckPromise::of(subject).brief()),
+        ]);
+        row
+    }
+
+    pub(crate) fn json(&self, run: &Run) -> Value {
+        let subject = |it: &Judgement<'_>| {
+            let (usage, found) = (self.usage(it.subject), headroom(it.subject));
+            let highest = found.and_then(|(highest, _)| highest);
+            json!({
+                "subject": it.subject.name,
+                "verdict": it.verdict,
+                "reasons": it.reasons,
+                "trials_held": it.trials[0],
+                "trials": it.trials[1],
+                "highest_per_s": highest,
+                "headroom": highest.map(|highest| highest / self.rate_per_s),
+                "limited_by": found.map(|(_, limit)| limit),
+                "cpu_cores": usage.cpu_cores,
+                "rss_peak_bytes": usage.rss_peak_bytes,
+                "disk_bytes_per_s": usage.disk_bytes_per_s,
+            })
+        };
+        json!({
+            "slo": self.conditions.iter().map(ToString::to_string).collect::<Value>(),
+            "phase": self.phase,
+            "rate_per_s": self.rate_per_s,
+            "worker_limit_per_s": self.worker_limit_per_s,
+            "subjects": self.judge(run).iter().map(subject).collect::<Value>(),
+        })
+    }
+}

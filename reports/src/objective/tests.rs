@@ -1,0 +1,91 @@
+use super::*;
+use crate::{
+    record::{DeliveryVerdict, LoadVerdict, Trial},
+    statistics::summarize,
+};
+
+/// nats with a p99 of 10 ms, and kafka with the same until `change`. Phase 1 is judged.
+fn run(change: impl Fn(&mut Trial)) -> Run {
+    let conditions = vec!["end_to_end_p99_us < 100ms".parse().unwrap()];
+    let objective = Objective {
+        conditions,
+        phase: "steady-2k".to_owned(),
+        rate_per_s: 2_000.0,
+        worker_limit_per_s: None,
+    };
+    let (mut run, _) = crate::sample::raw(3);
+    run.subjects.retain(|subject| ["nats", "kafka"].contains(&subject.name.as_str()));
+    for subject in &mut run.subjects {
+        objective.describe(subject);
+        subject.trials.iter_mut().for_each(|trial| trial.phases[1].end_to_end_us.p99 = 1e4);
+    }
+    run.subjects[1].trials.iter_mut().for_each(change);
+    summarize(&mut run);
+    run
+}
+
+#[track_caller]
+fn assert_kafka(verdict: Verdict, reason: &str, change: impl Fn(&mut Trial)) {
+    let run = run(change);
+    let kafka = Objective::of(&run).unwrap().judge(&run).remove(1);
+    assert!(
+        kafka.verdict == verdict && kafka.reasons.concat().contains(reason),
+        "{:?}: {:?}",
+        kafka.verdict,
+        kafka.reasons
+    );
+}
+
+#[test]
+fn the_answer_names_who_meets_it_and_why_another_does_not() {
+    let answer = crate::answer::answer(&run(|trial| {
+        trial.phases[1].end_to_end_us.p99 = 1e4 + 2e5 * f64::from(trial.index)
+    }));
+    assert_eq!(
+        answer.headline,
+        "At 2,000 messages/s, nats meets end to end p99 < 100ms; kafka (in 2 of 3 trials) misses it."
+    );
+    let why = "kafka misses the objective: end to end p99 is 210 ms; most of the time passes after the acknowledgement";
+    assert!(answer.details[0].starts_with(why), "{answer:?}");
+}
+
+#[test]
+fn a_low_latency_is_not_enough() {
+    assert_kafka(Verdict::Met, "", |_| ());
+    assert_kafka(Verdict::Missed, "broke", |trial| trial.delivery.verdict = DeliveryVerdict::Violated);
+    assert_kafka(Verdict::Missed, "did not accept", |trial| trial.phases[1].errors = 50);
+    assert_kafka(Verdict::Missed, "acknowledged only 900/s", |trial| {
+        (trial.phases[1].achieved_per_s, trial.phases[1].load_verdict) =
+            (900.0, LoadVerdict::OfferedRateNotReached);
+    });
+    assert_kafka(Verdict::Missed, "got only 800/s", |trial| {
+        trial.phases[1].received_per_s = 800.0;
+        trial.series.windows.clear();
+    });
+    assert_kafka(Verdict::NotJudged, "not verified", |trial| trial.set_not_verified("unreadable"));
+}
+
+#[test]
+fn a_subject_is_not_blamed_for_the_harness() {
+    assert_kafka(Verdict::NotJudged, "the harness was the limit", |trial| {
+        (trial.phases[1].end_to_end_us.p99, trial.phases[1].load_verdict) =
+            (2e5, LoadVerdict::GeneratorLimited);
+    });
+}
+
+#[test]
+fn headroom_is_a_lower_bound_unless_the_objective_ended_the_search() {
+    let mut run = run(|_| ());
+    for (subject, limited_by) in run.subjects.iter_mut().zip([CapacityLimit::Slo, CapacityLimit::Time]) {
+        let found = Capacity {
+            subject: String::new(),
+            highest_per_s: Some(3_000.0),
+            limit_ci95: None,
+            limited_by,
+            probes: Vec::new(),
+        };
+        set_headroom(subject, &found);
+    }
+    let rows = Objective::of(&run).unwrap().table(&run).rows;
+    assert_eq!([&rows[0][3].0, &rows[1][3].0], ["1.5×", "≥ 1.5×"]);
+}

@@ -1,0 +1,118 @@
+//! A sweep as CSV, JSON, Markdown and terminal text.
+
+use std::{fmt::Write as _, path::Path};
+
+use serde_json::{Map, Value, json};
+
+use super::{Measure, Point, Sweep, caveats};
+use crate::{
+    export::{self, ExportError, Format, markdown},
+    scale::Scale,
+    summary_table::SummaryTable,
+    terminal::{push_table, push_wrapped},
+    words::{capitalized, or_dash},
+};
+
+/// The terminal leaves further sentences to the page.
+const DETAILS_MAX: usize = 6;
+
+impl Sweep {
+    /// Exports all points; `None` if the format can hold only one.
+    ///
+    /// # Errors
+    /// When encoding fails, which does not happen for a sweep that was read successfully.
+    pub fn export(&self, format: Format) -> Result<Option<String>, ExportError> {
+        Ok(Some(match format {
+            Format::Html => {
+                crate::render::html_sweep(self).map_err(|error| ExportError::Render(error.to_string()))?
+            }
+            Format::Markdown => self.markdown(),
+            Format::Csv => self.csv()?,
+            Format::Json => self.json()?,
+            _ => return Ok(None),
+        }))
+    }
+
+    pub(crate) fn csv(&self) -> Result<String, ExportError> {
+        let keys: Vec<&str> = self.axes.iter().map(|axis| axis.key.as_str()).collect();
+        export::csv::table(&keys, self.points.iter().map(|point| (&point.run, &point.values[..])))
+    }
+
+    /// The summary of the sweep's own record, with that of each point under `sweep`.
+    ///
+    /// # Errors
+    /// As [`export`](Self::export).
+    pub fn json(&self) -> Result<String, ExportError> {
+        let mut points = Vec::new();
+        for Point { values, folder, run } in &self.points {
+            let values: Map<_, _> =
+                self.axes.iter().zip(values).map(|(axis, it)| (axis.key.clone(), json!(it))).collect();
+            let run: Value = serde_json::from_str(&export::json::summary(run)?)?;
+            points.push(json!({ "values": values, "folder": folder, "run": run }));
+        }
+        let (mut summary, answer): (Value, _) =
+            (serde_json::from_str(&export::json::summary(&self.whole)?)?, self.answer());
+        summary["answer"] = json!({ "headline": answer.headline, "details": answer.details });
+        summary["sweep"] = json!({ "axes": self.axes, "points": points });
+        Ok(format!("{summary:#}\n"))
+    }
+
+    pub(crate) fn markdown(&self) -> String {
+        let answer = self.answer();
+        let mut out = format!("# {}\n\n", markdown::escape(&answer.headline));
+        let caveats =
+            caveats(self).into_iter().map(|it| format!("△ {} {}: {}", it.title, it.places, it.text));
+        for text in answer.details.into_iter().chain(caveats) {
+            let _ = writeln!(out, "- {}", markdown::escape(&text));
+        }
+        for measure in self.leading() {
+            let _ = writeln!(out, "\n## {}\n", markdown::escape(&capitalized(&self.title(&measure))));
+            markdown::push_table(&mut out, &self.table(&measure, &self.points));
+        }
+        markdown::push_command(&mut out, &self.whole);
+        out
+    }
+
+    /// The summary for a terminal of `width` columns.
+    pub fn terminal(&self, report: &Path, width: usize) -> String {
+        let (mut out, answer) = (String::new(), self.answer());
+        push_wrapped(&mut out, width, "", &answer.headline);
+        for measure in self.leading() {
+            out.push('\n');
+            push_wrapped(&mut out, width, "  ", &capitalized(&self.title(&measure)));
+            let mut table = self.table(&measure, &self.points);
+            table.rows.iter_mut().flatten().for_each(|(_, interval)| interval.clear());
+            push_table(&mut out, &table, width);
+        }
+        out.push('\n');
+        if self.whole.partial {
+            out.push_str("△ incomplete: what was measured is kept\n");
+        }
+        let (grave, others): (Vec<_>, Vec<_>) = caveats(self).into_iter().partition(|caveat| caveat.is_grave);
+        let grave = grave.into_iter().map(|it| format!("△ {} {}: {}", it.title, it.places, it.text));
+        let more: Vec<&str> =
+            ["intervals"].into_iter().chain(others.iter().map(|it| it.title.as_str())).collect();
+        let more = format!("More in the report: {}", more.join(", "));
+        for text in answer.details.into_iter().take(DETAILS_MAX).chain(grave).chain([more]) {
+            push_wrapped(&mut out, width, "  ", &text);
+        }
+        out + &format!("report: {}\n", report.display())
+    }
+
+    /// A row for each of `points`, and a column for each subject.
+    pub(crate) fn table(&self, measure: &Measure, points: &[Point]) -> SummaryTable {
+        let scale = Scale::of(measure.metric.unit(), self.figures(measure).map(|figure| figure.median));
+        let subjects = self.subjects();
+        let row = |point: &Point| {
+            let figures = subjects.iter().map(|name| point.figure(name, measure)).map(|figure| {
+                let interval = figure.and_then(|figure| scale.figure(&figure).interval);
+                (or_dash(figure.map(|figure| scale.labelled(&figure))), interval.unwrap_or_default())
+            });
+            point.values.iter().map(|value| (value.clone(), String::new())).chain(figures).collect()
+        };
+        let keys = self.axes.iter().map(|axis| (axis.key.clone(), false));
+        let (head, right_aligned) =
+            keys.chain(subjects.iter().map(|name| ((*name).to_owned(), true))).unzip();
+        SummaryTable { head, right_aligned, secondary: Vec::new(), rows: points.iter().map(row).collect() }
+    }
+}
