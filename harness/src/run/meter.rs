@@ -23,7 +23,7 @@ const INTERVAL_MIN_NS: Nanos = 250_000_000;
 const PAUSE_PER_COST: u32 = 100;
 
 /// The limits of a calm open phase. A disturbance reaches the p95 when it delays one message in twenty.
-const STOLEN_MAX: f64 = 0.03;
+const STOLEN_MAX: f64 = 0.05;
 const HICCUP_MAX: f64 = 0.02;
 const FOREIGN_MAX: f64 = 0.05;
 /// The limit of each signal in a closed phase, whose rate falls only in proportion.

@@ -14,6 +14,8 @@ pub(super) const DISTURBED_TRIALS: &str = "disturbed-trials";
 const CALM_ENOUGH: usize = 5;
 /// A subject gets at most this many trials for each calm one that is wanted.
 const ATTEMPTS: usize = 3;
+/// A phase is heavily disturbed if a signal exceeds this share.
+const HEAVY_SHARE: f64 = 0.15;
 
 /// A subject's trials of one phase.
 #[derive(Clone, Copy)]
@@ -24,7 +26,11 @@ struct Tally {
 
 impl Tally {
     fn of(subject: &Subject, phase: &str) -> Self {
-        let disturbed = measured_as(subject, phase).filter(|(_, phase)| phase.is_disturbed()).count();
+        Self::by(Phase::is_disturbed, subject, phase)
+    }
+
+    fn by(is_disturbed: fn(&Phase) -> bool, subject: &Subject, phase: &str) -> Self {
+        let disturbed = measured_as(subject, phase).filter(|(_, phase)| is_disturbed(phase)).count();
         Self { calm: measured_as(subject, phase).count() - disturbed, disturbed }
     }
 
@@ -45,12 +51,21 @@ pub(crate) fn is_busy(run: &Run, phase: &str) -> bool {
     !is_calm(run, phase) && tallies.any(|tally| tally.disturbed >= tally.calm.max(1))
 }
 
-/// Marks the phases that the figures leave out.
+fn is_heavily_disturbed(phase: &Phase) -> bool {
+    let shares = |it: Disturbance| [it.stolen_share, it.foreign_share, it.hiccup_share];
+    phase.is_disturbed() && phase.disturbance().into_iter().flat_map(shares).any(|it| it > Some(HEAVY_SHARE))
+}
+
+/// Marks the phases that the figures leave out. On a machine that is never quite calm, those are the heavily disturbed.
 pub(super) fn leave_out_disturbed(run: &mut Run) {
-    let calm: Vec<String> = measured_phases(run).into_iter().filter(|phase| is_calm(run, phase)).collect();
-    let trials = run.subjects.iter_mut().flat_map(|subject| &mut subject.trials);
-    for phase in trials.flat_map(|trial| &mut trial.phases) {
-        phase.set_left_out(phase.is_disturbed() && calm.contains(&phase.name));
+    for name in measured_phases(run) {
+        let rule = [Phase::is_disturbed, is_heavily_disturbed]
+            .into_iter()
+            .find(|rule| run.subjects.iter().all(|subject| Tally::by(*rule, subject, &name).calm_suffice()));
+        let trials = run.subjects.iter_mut().flat_map(|subject| &mut subject.trials);
+        for phase in trials.flat_map(|trial| &mut trial.phases).filter(|phase| phase.name == name) {
+            phase.set_left_out(rule.is_some_and(|applies| applies(phase)));
+        }
     }
 }
 
@@ -103,8 +118,8 @@ pub(super) fn describe(run: &Run) -> Option<String> {
         "The figures leave the disturbed phases out; the record keeps them.".to_owned()
     } else {
         format!(
-            "Too few were calm in {}, so all count there. Delivery verdicts hold, and comparisons hold for a machine \
-             this busy.",
+            "Too few were calm in {}, so disturbed ones count there. Delivery verdicts hold, and comparisons hold \
+             for a machine this busy.",
             and(&mixed)
         )
     };

@@ -103,6 +103,18 @@ fn if_one_subject_lacks_calm_trials_all_count_and_the_headline_says_so() {
 }
 
 #[test]
+fn bursts_are_left_out_on_a_machine_that_is_never_quite_calm() {
+    let mut run = run_of(["...DDD", "...DDD"]);
+    let slight = Disturbance { stolen_share: Some(0.08), ..Disturbance::default() };
+    for trial in run.subjects.iter_mut().flat_map(|subject| &mut subject.trials[..3]) {
+        trial.phases[0].set_disturbance(slight, true, &[]);
+    }
+    summarize(&mut run);
+    assert_eq!(figures(&run), [(500.0, 3); 2]);
+    assert!(answer(&run).headline.contains("too few calm rounds"));
+}
+
+#[test]
 fn load_before_calm_trials_is_no_busy_machine() {
     let mut run = run_of(["...", "..."]);
     run.environment.load_average_1m = Some(64.0);
