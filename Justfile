@@ -26,6 +26,11 @@ fault-costs ROUNDS="3":
     cargo build --release
     benches/fault_costs.sh {{ROUNDS}}
 
+# Short rounds on real servers: `calm`, beside a bursty `neighbour`, with cores kept `awake`, or both `lengths`.
+rounds CASE *ARGS:
+    cargo build --release
+    benches/rounds.py {{CASE}} {{ARGS}}
+
 # 50 fail-overs of the key-value store and 20 leadership transfers, checked against the targets; needs an idle machine.
 test-failover *ARGS:
     QUEUEBENCH_KV_FAILOVERS=50 cargo test --release -p queuebench-system --test kv_cluster failover {{ARGS}} -- --nocapture
