@@ -8,7 +8,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 pub use queuebench_queue::Credentials;
-use queuebench_queue::address::{Url, without_login};
+use queuebench_queue::address::{Address, without_login};
 
 use crate::server::Server;
 
@@ -48,6 +48,14 @@ impl External {
         })
     }
 
+    /// Checks the address without connecting.
+    ///
+    /// # Errors
+    /// What is wrong with it as the address of `server`. The text holds no secret.
+    pub fn check(&self, server: Server) -> Result<(), String> {
+        server.recipe().check_address(&self.address)
+    }
+
     /// The address without a password that a URL may carry: for messages and records.
     pub fn shown(&self) -> String {
         without_login(&self.address)
@@ -60,21 +68,14 @@ impl External {
     }
 }
 
-/// Adds the default port to `host` or `host/path`, unless it has a port.
-pub(crate) fn with_default_port(place: &str, port: u16) -> String {
-    let (host, path) = place.split_once('/').unwrap_or((place, ""));
-    let host = if host.contains(':') { host.to_owned() } else { format!("{host}:{port}") };
-    if path.is_empty() { host } else { format!("{host}/{path}") }
-}
-
-/// The credentials in a URL, completed from the named environment variables.
-pub(crate) fn url_credentials(
-    url: &Url,
+/// The server at `url`, whose credentials are completed from the named environment variables.
+pub(crate) fn of_url(
+    url: &Address,
     is_encrypted: bool,
     [user, password, ca, certificate, key]: [&str; 5],
     lookup: &dyn Fn(&str) -> Option<String>,
-) -> Credentials {
-    Credentials {
+) -> External {
+    let credentials = Credentials {
         user: url.user.clone().or_else(|| lookup(user)),
         password: url.password.as_ref().map(|it| it.reveal().to_owned()).or_else(|| lookup(password)),
         security_protocol: is_encrypted.then(|| "TLS".to_owned()),
@@ -82,7 +83,8 @@ pub(crate) fn url_credentials(
         tls_certificate: lookup(certificate).map(PathBuf::from),
         tls_key: lookup(key).map(PathBuf::from),
         ..Credentials::default()
-    }
+    };
+    External { address: url.to_string(), credentials }
 }
 
 fn from_environment(name: &str) -> Option<String> {
@@ -104,6 +106,52 @@ mod tests {
     use queuebench_queue::nats::{NatsAuth, Secret};
 
     use super::*;
+
+    fn read(server: &str, address: &str) -> (External, Result<(), String>) {
+        let server: Server = server.parse().unwrap();
+        let external = server.recipe().external(address.to_owned(), &|_| None);
+        let checked = external.check(server);
+        (external, checked)
+    }
+
+    #[test]
+    fn every_part_of_an_address_is_kept_and_its_password_is_taken_out() {
+        for (server, given, address) in [
+            ("redis", "redis://h/3?password=s@+t", "h:6379/3"),
+            ("redis", "redis://s%40+t@[::1]?db=2&timeout=5", "[::1]:6379/2?timeout=5"),
+            ("redis", "unix:///run/r.sock?db=1&password=s@+t", "%2Frun%2Fr.sock/1"),
+            ("postgres", "postgres://me:s@+t@a,b:1/d%20b?sslmode=allow", "a:5432,b:1/d%20b?sslmode=allow"),
+            ("postgres", "postgresql:///d?host=/run/pg&port=1&password=s@+t", "%2Frun%2Fpg:1/d"),
+            ("postgres", "host=a,b port=1 dbname='d b' password = s\\@+t", "a:1,b:1/d%20b"),
+            ("rabbitmq", "amqp://me:s@+t@a/v,amqp://me:s@+t@b/v?heartbeat=5", "a:5672,b:5672/v?heartbeat=5"),
+        ] {
+            let (external, checked) = read(server, given);
+            assert_eq!((external.address.as_str(), checked), (address, Ok(())));
+            assert_eq!(external.credentials.password.as_deref(), Some("s@+t"), "{given}");
+            assert_eq!(read(server, address).0.address, address, "the command in a report reads back");
+            assert!(!External::at(given).shown().contains("+t"), "{given}");
+        }
+    }
+
+    #[test]
+    fn an_address_that_cannot_be_honoured_is_refused() {
+        for (server, given, wanted) in [
+            ("redis", "redis://:hush@h/three", "must be a number"),
+            ("redis", "redis://h/1?db=2&password=hush", "different databases"),
+            ("redis", "redis-sentinel://h", "the scheme must be"),
+            ("postgres", "postgres://me:hush@h?sslmode=requir", "`sslmode` must be one of"),
+            ("postgres", "postgres://h?sslpassword=hush", "`sslpassword` is not supported"),
+            ("postgres", "host=h password='hush", "closing quote"),
+            ("postgres", "h:99999", "host:port"),
+            ("rabbitmq", "amqp://h?heartbeat=soon", "`heartbeat` must be"),
+            ("rabbitmq", "amqp://a/one,amqp://b/two", "the same scheme, log-in and path"),
+            ("kafka", "me:hush@h:9092", "KAFKA_SASL_USERNAME"),
+        ] {
+            let (external, checked) = read(server, given);
+            let said = format!("{}: {}", external.shown(), checked.unwrap_err());
+            assert!(said.contains(wanted) && !said.contains("hush"), "{said}");
+        }
+    }
 
     #[test]
     fn the_environment_names_the_server_and_its_credentials() {

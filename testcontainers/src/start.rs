@@ -101,6 +101,11 @@ pub(crate) async fn connect(
     external: External,
     limit: Duration,
 ) -> Result<Running, StartError> {
+    external.check(backend).map_err(|reason| StartError::Unsuitable {
+        backend,
+        address: external.shown(),
+        reason,
+    })?;
     let target = Target { address: &external.address, identity: None, credentials: &external.credentials };
     let ready = backend.recipe().until_ready(&target, limit).await.map_err(|not_ready| {
         let address = external.shown();

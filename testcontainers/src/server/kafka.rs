@@ -100,6 +100,11 @@ impl Recipe for Kafka {
         External { address, credentials }
     }
 
+    fn check_address(&self, address: &str) -> Result<(), String> {
+        let wanted = "want host:port, separated by commas; a log-in goes into KAFKA_SASL_USERNAME and KAFKA_SASL_PASSWORD";
+        if address.contains(['@', '?']) { Err(wanted.to_owned()) } else { Ok(()) }
+    }
+
     fn processor_environment(&self, queue: &ProcessorQueue<'_>) -> Option<Vec<(&'static str, String)>> {
         // A processor without a partition would have no work.
         let partitions = PROCESSOR_PARTITIONS_MIN.max(queue.processors.into());

@@ -106,7 +106,7 @@ impl Recipe for Nats {
                 ..tls
             },
         };
-        External { address: servers.join(","), credentials }
+        External { address: queuebench_queue::address::without_login(&servers.join(",")), credentials }
     }
 
     fn processor_environment(&self, queue: &ProcessorQueue<'_>) -> Option<Vec<(&'static str, String)>> {

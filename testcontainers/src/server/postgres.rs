@@ -5,14 +5,13 @@ use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 use queuebench_queue::Durability;
-use queuebench_queue::address::Url;
 use queuebench_queue::client::{Client as _, QueueSpec};
-use queuebench_queue::postgres::{Postgres as Queue, PostgresConfig, inspect};
+use queuebench_queue::postgres::{Postgres as Queue, PostgresConfig, inspect, read_address};
 use rustix::process::Signal;
 
 use super::{ContainerSpec, Layout, Lookup, Readiness, Recipe, Replicas};
 use crate::docker::{CONFIG_DIR, DATA_DIR};
-use crate::external::{External, url_credentials, with_default_port};
+use crate::external::{External, of_url};
 use crate::native::build::{CondaPackage, Installer};
 use crate::native::{Invocation, Program};
 use crate::options::StartOptions;
@@ -27,8 +26,6 @@ const PROGRAM: &str = "postgres";
 /// The official image.
 const IMAGE: &str = "postgres:18";
 const CONFIG_FILE: &str = "postgresql.conf";
-/// The default port.
-const PORT: u16 = 5432;
 
 /// The server.
 #[derive(Debug)]
@@ -58,13 +55,15 @@ impl Recipe for Postgres {
     }
 
     fn external(&self, address: String, lookup: &dyn Fn(&str) -> Option<String>) -> External {
-        let url = Url::read(&address);
-        let (place, options) = url.place.split_once('?').unwrap_or((&url.place, ""));
-        let is_encrypted = ["sslmode=require", "sslmode=verify"].iter().any(|mode| options.contains(mode));
+        let Ok(url) = read_address(&address) else { return External::at(address) };
+        let is_encrypted = matches!(url.get("sslmode"), Some("require" | "verify-ca" | "verify-full"));
         let variables =
             ["POSTGRES_USER", "POSTGRES_PASSWORD", "POSTGRES_CA", "POSTGRES_CERT", "POSTGRES_KEY"];
-        let credentials = url_credentials(&url, is_encrypted, variables, lookup);
-        External { address: with_default_port(place, PORT), credentials }
+        of_url(&url, is_encrypted, variables, lookup)
+    }
+
+    fn check_address(&self, address: &str) -> Result<(), String> {
+        read_address(address).map(drop)
     }
 
     fn replicas(&self) -> Option<&dyn Replicas> {
@@ -231,7 +230,7 @@ mod tests {
     fn a_url_names_the_server_and_its_credentials() {
         let url = "postgres://me:s%40cret@host/jobs?sslmode=require".to_owned();
         let external = Postgres.external(url, &|_| None);
-        assert_eq!(external.address, "host:5432/jobs");
+        assert_eq!(external.address, "host:5432/jobs?sslmode=require");
         assert_eq!(external.credentials.password.as_deref(), Some("s@cret"));
         assert!(external.credentials.security_protocol.is_some());
     }

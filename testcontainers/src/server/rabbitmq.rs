@@ -9,15 +9,14 @@ use std::time::Duration;
 use std::{env, fs, thread};
 
 use futures_util::future::LocalBoxFuture;
-use queuebench_queue::address::Url;
 use queuebench_queue::client::{Client as _, QueueSpec};
 use queuebench_queue::message::Message;
-use queuebench_queue::rabbitmq::{Rabbitmq as Queue, RabbitmqConfig, inspect};
+use queuebench_queue::rabbitmq::{Rabbitmq as Queue, RabbitmqConfig, inspect, read_address};
 use queuebench_queue::{Outcome, Producer, Queue as _};
 
 use super::{ContainerSpec, Layout, Lookup, Peer, Readiness, Recipe, Replicas};
 use crate::error::StartError;
-use crate::external::{External, url_credentials, with_default_port};
+use crate::external::{External, of_url};
 use crate::native::build::{CondaPackage, Installer};
 use crate::native::{Invocation, Program, is_executable, on_path};
 use crate::options::StartOptions;
@@ -45,13 +44,13 @@ impl Recipe for Rabbitmq {
     }
 
     fn external(&self, address: String, lookup: &dyn Fn(&str) -> Option<String>) -> External {
-        let url = Url::read(&address);
-        let is_encrypted = url.scheme == "amqps";
-        let place = url.place.split('?').next().unwrap_or_default();
-        let port = if is_encrypted { 5671 } else { 5672 };
+        let Ok(url) = read_address(&address) else { return External::at(address) };
         let variables = ["AMQP_USER", "AMQP_PASSWORD", "AMQP_CA", "AMQP_CERT", "AMQP_KEY"];
-        let credentials = url_credentials(&url, is_encrypted, variables, lookup);
-        External { address: with_default_port(place, port), credentials }
+        of_url(&url, url.scheme == "amqps", variables, lookup)
+    }
+
+    fn check_address(&self, address: &str) -> Result<(), String> {
+        read_address(address).map(drop)
     }
 
     fn replicas(&self) -> Option<&dyn Replicas> {
@@ -268,7 +267,7 @@ mod tests {
     fn a_url_names_the_server_and_its_credentials() {
         let external = Rabbitmq.external("amqps://me:s%40cret@host/%2f?heartbeat=5".to_owned(), &|_| None);
         let config = Queue::fresh(&QueueSpec::new("q", &external.address));
-        assert_eq!((config.address.as_str(), config.vhost.as_str()), ("host:5671", "/"));
+        assert_eq!((config.address.as_str(), config.vhost.as_str()), ("host:5671?heartbeat=5", "/"));
         assert_eq!(external.credentials.password.as_deref(), Some("s@cret"));
     }
 }

@@ -32,6 +32,11 @@ pub(crate) trait Recipe: Sync {
         External::at(address)
     }
 
+    /// See [`External::check`].
+    fn check_address(&self, _address: &str) -> Result<(), String> {
+        Ok(())
+    }
+
     /// See [`Server::processor_environment`](super::Server::processor_environment).
     fn processor_environment(&self, _queue: &ProcessorQueue<'_>) -> Option<Vec<(&'static str, String)>> {
         None

@@ -4,12 +4,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use queuebench_queue::Durability;
-use queuebench_queue::address::Url;
-use queuebench_queue::redis::{Redis as Queue, RedisConfig, inspect};
+use queuebench_queue::redis::{Redis as Queue, RedisConfig, inspect, read_address};
 
 use super::{ContainerSpec, Layout, Lookup, Readiness, Recipe};
 use crate::docker::CONFIG_DIR;
-use crate::external::{External, url_credentials, with_default_port};
+use crate::external::{External, of_url};
 use crate::native::build::{CondaPackage, Installer};
 use crate::native::{Invocation, Program};
 use crate::options::StartOptions;
@@ -24,8 +23,6 @@ const PROGRAM: &str = "redis-server";
 /// The official image.
 const IMAGE: &str = "redis:8.8";
 const CONFIG_FILE: &str = "redis.conf";
-/// The default port.
-const PORT: u16 = 6379;
 
 /// The server.
 #[derive(Debug)]
@@ -37,10 +34,19 @@ impl Recipe for Redis {
     }
 
     fn external(&self, address: String, lookup: &dyn Fn(&str) -> Option<String>) -> External {
-        let url = Url::read(&address);
+        let Ok(url) = read_address(&address) else { return External::at(address) };
         let variables = ["REDIS_USERNAME", "REDIS_PASSWORD", "REDIS_CA", "REDIS_CERT", "REDIS_KEY"];
-        let credentials = url_credentials(&url, url.scheme == "rediss", variables, lookup);
-        External { address: with_default_port(&url.place, PORT), credentials }
+        let mut external = of_url(&url, url.scheme == "rediss", variables, lookup);
+        // To `redis-cli`, a single word before the `@` is the password.
+        if external.credentials.password.is_none() && url.user.is_some() {
+            external.credentials.password =
+                std::mem::replace(&mut external.credentials.user, lookup(variables[0]));
+        }
+        external
+    }
+
+    fn check_address(&self, address: &str) -> Result<(), String> {
+        read_address(address).map(drop)
     }
 
     fn defaults(&self) -> &'static [(&'static str, &'static str)] {

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 mod common;
+mod managed_postgres;
 mod postgres;
 mod rabbitmq;
 mod redis;

@@ -132,7 +132,7 @@ async fn a_refused_statement_and_a_closed_connection_cost_no_later_message() {
 }
 
 /// A client that is not ours.
-async fn administrator(server: &Running) -> tokio_postgres::Client {
+pub(crate) async fn administrator(server: &Running) -> tokio_postgres::Client {
     let url = format!("postgres://postgres@{}/postgres", server.address());
     let (client, connection) = tokio_postgres::connect(&url, tokio_postgres::NoTls).await.unwrap();
     tokio::spawn(connection);

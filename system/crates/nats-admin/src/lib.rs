@@ -6,6 +6,8 @@
 //!
 //! Errors are text for the user.
 
+#[doc(hidden)]
+pub mod account;
 pub mod consumer;
 pub mod monitor;
 mod request;

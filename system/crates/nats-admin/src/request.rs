@@ -1,7 +1,6 @@
 //! Requests to the JetStream API in plain JSON, because the client's types omit the fields of newer servers.
 
 use async_nats::jetstream::Context;
-use bytes::Bytes;
 use serde_json::Value;
 
 use crate::with_causes;
@@ -9,10 +8,7 @@ use crate::with_causes;
 /// The `config` of a stream or consumer. The request has no body: the JetStream client always sends JSON, which the
 /// server refuses in a consumer info request.
 pub(crate) async fn config(js: &Context, subject: String) -> Result<Value, String> {
-    let answer = js.client().request(format!("$JS.API.{subject}"), Bytes::new()).await;
-    let answer = answer.map_err(|error| with_causes(&error))?;
-    let info =
-        serde_json::from_slice(&answer.payload).map_err(|error| format!("no valid answer: {error}"))?;
+    let info = crate::account::ask(js, subject).await?;
     Ok(unless_refused(info)?.get("config").cloned().unwrap_or_default())
 }
 

@@ -6,6 +6,11 @@ use percent_encoding::percent_decode_str;
 
 use crate::secret::Secret;
 
+mod parts;
+
+#[doc(hidden)]
+pub use parts::Address;
+
 /// Splits a comma-separated list of addresses.
 ///
 /// A password may contain a comma too. A comma before the `@` of a login belongs to that login, unless a scheme follows
@@ -74,9 +79,9 @@ impl Url {
 
 /// The first remote host in a list of addresses. Local sockets and loopback addresses count as this machine.
 pub fn elsewhere(addresses: &str) -> Option<&str> {
-    split(addresses).into_iter().find_map(|address| {
+    split(parts::split_query(addresses).0).into_iter().find_map(|address| {
         let (scheme, rest) = split_scheme(address);
-        if matches!(scheme, "unix://" | "npipe://" | "fd://") || rest.starts_with('/') {
+        if matches!(scheme, "unix://" | "npipe://" | "fd://") || rest.starts_with(['/', '%']) {
             return None;
         }
         let (_, place) = rest.rsplit_once('@').unwrap_or(("", rest));
@@ -94,11 +99,16 @@ pub fn elsewhere(addresses: &str) -> Option<&str> {
 
 /// The addresses with their credentials masked, for messages and records.
 pub fn without_login(addresses: &str) -> String {
+    if let Some(shown) = parts::shown_pairs(addresses) {
+        return shown;
+    }
+    let (addresses, query) = parts::split_query(addresses);
     let hide = |address: &str| {
         let (scheme, rest) = split_scheme(address);
         rest.rsplit_once('@').map_or_else(|| address.to_owned(), |(_, host)| format!("{scheme}…@{host}"))
     };
-    split(addresses).into_iter().map(hide).collect::<Vec<_>>().join(",")
+    let shown = split(addresses).into_iter().map(hide).collect::<Vec<_>>().join(",");
+    if query.is_empty() { shown } else { format!("{shown}?{}", parts::shown_query(query)) }
 }
 
 #[cfg(test)]
@@ -142,6 +152,9 @@ mod tests {
             ("nats://a:1, nats://me:x@b:1/", "nats://a:1,nats://…@b:1/"),
             ("nats://me:x@a:1,me:y@b:1", "nats://…@a:1,…@b:1"),
             ("me:x@a,me:x@b", "…@a,…@b"),
+            ("redis://h/3?password=a,b@c&db=1", "redis://h/3?password=***&db=1"),
+            ("redis://me:a?b=c@h?pass%77ord=x", "redis://…@h?pass%77ord=***"),
+            ("host=h password='a b'", "?host=h&password=***"),
             ("a:9092,b:9092", "a:9092,b:9092"),
         ] {
             assert_eq!(without_login(addresses), shown, "{addresses}");

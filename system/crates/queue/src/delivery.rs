@@ -90,6 +90,13 @@ impl<I: Name> DeliveryContext<I> {
         (Arc::new(context), receiver)
     }
 
+    /// Counts an error of a subscriber's task, unless the subscriber is gone.
+    pub(crate) fn note_error(this: &std::sync::Weak<Self>, doing: &str, error: &dyn std::fmt::Display) {
+        if let Some(this) = this.upgrade() {
+            this.counters.errors.note(doing, error);
+        }
+    }
+
     /// Tracks received messages until they are acknowledged or released.
     pub(crate) fn arrived<'a>(&self, entries: impl IntoIterator<Item = &'a mut Entry<I>>) {
         if self.needs_acks {

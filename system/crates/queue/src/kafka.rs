@@ -97,7 +97,7 @@ impl Kafka {
             let admin = blocking::run("open", move || Admin::open(settings, status)).await??;
             tracing::info!(topic = config.topic, created = admin.created(), "topic open");
             Ok(Self(Arc::new(Inner {
-                config,
+                config: KafkaConfig { partitions: config.partitions, ..admin.config().clone() },
                 admin,
                 counters,
                 publishers: Arc::default(),
@@ -109,7 +109,7 @@ impl Kafka {
         })
     }
 
-    /// The settings it was opened with.
+    /// The settings it was opened with, but with the size limit and the durability class that the topic has.
     pub fn config(&self) -> &KafkaConfig {
         &self.0.config
     }
@@ -203,6 +203,10 @@ impl Queue for Kafka {
         blocking::run("depth", move || inner.depth()).await?
     }
 
+    fn client_errors(&self) -> crate::ClientErrors {
+        self.0.counters.errors.read()
+    }
+
     fn statistics(&self) -> Statistics {
         self.0.counters.snapshot()
     }
@@ -219,11 +223,9 @@ impl Queue for Kafka {
     }
 
     async fn remove(&self) -> Result<(), QueueError> {
-        if !self.0.admin.created() {
-            return Ok(());
-        }
+        let groups: Vec<String> = self.0.groups.lock().iter().cloned().collect();
         let inner = Arc::clone(&self.0);
-        blocking::run("remove", move || inner.admin.remove()).await?
+        blocking::run("remove", move || inner.admin.remove(&groups)).await?
     }
 }
 

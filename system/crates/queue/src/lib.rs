@@ -76,6 +76,14 @@ mod counters;
 mod delivery;
 pub mod driver;
 mod error;
+#[doc(hidden)]
+#[allow(
+    dead_code,
+    unused_variables,
+    unused_mut,
+    reason = "each backend uses its part, and a build may have none"
+)]
+pub mod guest;
 #[cfg(feature = "kafka")]
 pub mod kafka;
 pub mod memory;

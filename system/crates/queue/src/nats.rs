@@ -34,6 +34,7 @@ mod client;
 mod config;
 mod connect;
 mod delivery;
+mod examine;
 mod headers;
 mod inbox;
 mod login;
@@ -118,7 +119,7 @@ impl Nats {
             config.client.expect_tuned(BACKEND)?;
             let client =
                 connect::connect(&config, "queuebench-control", 64, Arc::new(|_: &Event| ())).await?;
-            settings::check_durability(&config).await?;
+            config.durability = settings::durability(&config, &mut crate::guest::Findings::default()).await?;
             let js = jetstream::new(client);
             let stream_created = stream::ensure_stream(&js, &mut config).await?;
             Ok(Self {

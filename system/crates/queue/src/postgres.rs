@@ -26,26 +26,32 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+mod address;
 mod client;
 mod config;
 mod connection;
 mod consumer;
 mod control;
+mod examine;
 mod low_water;
 mod protocol;
 mod publisher;
+mod session;
 mod sql;
 
 pub use super::secret::Secret;
 pub use super::wire::Tls;
+#[doc(hidden)]
+pub use address::read_address;
 pub use config::{PostgresAck, PostgresConfig};
 
 use crate::connections::Connections;
 use crate::delivery::{DeliveryContext, PrefetchSubscriber, TrackedDelivery};
+use crate::guest::Findings;
 use crate::outbox::OutboxPublisher;
 use crate::{
-    Acknowledge, Completions, DeliveryPromise, Depth, Durability, Promise, Queue, QueueError, Statistics,
-    Storage, SubscribeOptions, compiled_here,
+    Acknowledge, Completions, DeliveryPromise, Depth, Promise, Queue, QueueError, Statistics, Storage,
+    SubscribeOptions, compiled_here,
 };
 use consumer::Consumer;
 use control::Control;
@@ -53,13 +59,13 @@ use publisher::Sender;
 
 const BACKEND: &str = "postgres";
 const DUPLICATE_TABLE: &str = "42P07";
+const NO_PRIVILEGE: &str = "42501";
 const UNIQUE_VIOLATION: &str = "23505";
 
 /// Server settings that determine durability and vacuuming.
-const EVIDENCE: [&str; 8] = [
+const EVIDENCE: [&str; 7] = [
     "server_version",
     "fsync",
-    "synchronous_commit",
     "synchronous_standby_names",
     "full_page_writes",
     "wal_level",
@@ -104,30 +110,17 @@ impl Postgres {
     pub async fn open(mut config: PostgresConfig) -> Result<Self, QueueError> {
         config.validate()?;
         let control = Box::<Control>::default();
-        if config.durability == Durability::ProcessCrash
-            && control.query(&config, "SHOW fsync").await? == ["on"]
-        {
-            config.durability = Durability::PowerLoss;
-        }
-        if config.durability == Durability::PowerLoss {
-            let fsync = control.query(&config, "SHOW fsync").await?.concat();
-            if fsync != "on" {
-                let reason = format!("power-loss needs `fsync = on`; the server has `fsync = {fsync}`");
-                return Err(config::setting("durability", &reason));
-            }
-        }
-        if config.durability == Durability::NodeLoss
-            && control.query(&config, "SHOW synchronous_standby_names").await?.concat().is_empty()
-        {
-            return Err(config::setting(
-                "durability",
-                "node-loss needs `synchronous_standby_names` on the server",
-            ));
-        }
+        config.durability = examine::durability(&control, &config, &mut Findings::default()).await?;
+        let exists = format!("SELECT {} IS NOT NULL", sql::find(&config.table));
         let created = match control.try_query(&config, &sql::create(&config)).await? {
             Ok(_) => true,
             // Two clients that create the table concurrently can conflict in the catalogue.
             Err(error) if error.has_code(&[DUPLICATE_TABLE, UNIQUE_VIOLATION]) => false,
+            Err(error)
+                if error.has_code(&[NO_PRIVILEGE]) && control.query(&config, &exists).await? == ["t"] =>
+            {
+                false
+            }
             Err(error) => return Err(failed(&error.to_string())),
         };
         Ok(Self {
@@ -221,12 +214,22 @@ impl Queue for Postgres {
         Ok(Depth { ready: all.checked_sub(taken), unacknowledged: Some(taken) })
     }
 
+    fn client_errors(&self) -> crate::ClientErrors {
+        self.connections.counters.errors.read()
+    }
+
     fn statistics(&self) -> Statistics {
         self.connections.counters.read(None)
     }
 
     async fn effective_settings(&self) -> Result<BTreeMap<String, String>, QueueError> {
-        self.control.settings(&self.config, &EVIDENCE).await
+        let mut settings = self.control.settings(&self.config, &EVIDENCE).await?;
+        let (is_pooled, is_encrypted) = self.control.is_pooled_and_encrypted().await;
+        // Behind a pooler the session's value is not that of our transactions.
+        settings.insert("synchronous_commit".to_owned(), self.config.synchronous_commit().to_owned());
+        settings.insert("pooler".to_owned(), is_pooled.to_string());
+        settings.insert("tls".to_owned(), is_encrypted.to_string());
+        Ok(settings)
     }
 
     async fn storage(&self) -> Result<Option<Storage>, QueueError> {
@@ -242,8 +245,7 @@ impl Queue for Postgres {
         if !self.created {
             return Ok(());
         }
-        let query = format!("DROP TABLE IF EXISTS {}", sql::name(&self.config.table));
-        self.control.query(&self.config, &query).await.map(drop)
+        self.control.query(&self.config, &sql::remove(&self.config.table)).await.map(drop)
     }
 }
 

@@ -22,15 +22,20 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
+mod address;
 mod config;
 mod connection;
 mod consumer;
 mod content;
+mod examine;
 mod frame;
+mod management;
 mod publisher;
 
 pub use super::secret::Secret;
 pub use super::wire::Tls;
+#[doc(hidden)]
+pub use address::read_address;
 pub use config::{RabbitmqConfig, RabbitmqKind};
 
 use crate::connections::Connections;
@@ -104,8 +109,12 @@ impl Rabbitmq {
             unacknowledged: Arc::default(),
             connections: Connections::new(BACKEND),
         };
-        if this.config.kind == RabbitmqKind::Stream {
-            this.declare_group("").await?;
+        if this.config.kind == RabbitmqKind::Stream
+            && let Err(refusal) = this.declare_group("").await
+        {
+            // The refusal says more than a failure to clean up.
+            drop(this.remove().await);
+            return Err(refusal);
         }
         Ok(this)
     }
@@ -158,7 +167,7 @@ impl Queue for Rabbitmq {
             delivery: DeliveryPromise::AtLeastOnce,
             ordered_per_key: true,
             ordered_among_consumers: true,
-            durability: self.config.promised_durability(),
+            durability: self.config.proof(None).class().unwrap_or(self.config.durability),
         }
     }
 
@@ -230,6 +239,10 @@ impl Queue for Rabbitmq {
         Ok(Depth { ready: Some(ready.into()), unacknowledged: Some(self.unacknowledged.load(Relaxed)) })
     }
 
+    fn client_errors(&self) -> crate::ClientErrors {
+        self.connections.counters.errors.read()
+    }
+
     fn statistics(&self) -> Statistics {
         self.connections.counters.read(None)
     }
@@ -240,7 +253,12 @@ impl Queue for Rabbitmq {
         let mut settings = connection.properties.clone();
         let queue = self.queues.lock().used.first().cloned();
         if let Some(queue) = queue {
-            connection.declare_queue(&queue, &self.config).await?;
+            match connection.declare_queue(&queue, &self.config).await {
+                // A queue that was there before may overflow in another way.
+                Err(ConnectionError::Closed(connection::PRECONDITION_FAILED, reason))
+                    if reason.contains("x-overflow") => {}
+                declared => declared?,
+            }
             settings.insert("x-queue-type".to_owned(), self.config.kind.name().to_owned());
         }
         connection.close().await;

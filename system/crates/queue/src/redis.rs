@@ -20,7 +20,7 @@
 //! Bounds: `max_in_flight` for each publisher, `prefetch` for each subscriber, a timeout for every reply. Only the
 //! server's `maxmemory` bounds the stream; at that limit messages are rejected as full.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -30,24 +30,29 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 mod acknowledger;
+mod address;
 mod backlog;
 mod client;
 mod config;
 mod connection;
 mod control;
 mod entry;
+mod examine;
 mod publisher;
 mod resp;
 mod subscriber;
 
 pub use super::secret::Secret;
 pub use super::wire::Tls;
+#[doc(hidden)]
+pub use address::read_address;
 pub use config::RedisConfig;
 pub use control::inspect;
 pub use subscriber::RedisSubscriber;
 
 use crate::connections::{Connections, every};
 use crate::delivery::{DeliveryContext, TrackedDelivery};
+use crate::guest::Findings;
 use crate::outbox::OutboxPublisher;
 use crate::{
     Acknowledge, Completions, DeliveryPromise, Depth, Promise, Queue, QueueError, Statistics,
@@ -79,7 +84,8 @@ pub struct Redis {
     control: Arc<Control>,
     /// Whether this queue created the stream.
     created: bool,
-    groups: Mutex<BTreeSet<String>>,
+    /// The groups that were subscribed to, and whether this queue created each.
+    groups: Mutex<BTreeMap<String, bool>>,
     subscribers: AtomicUsize,
     connections: Connections,
 }
@@ -92,9 +98,9 @@ impl Redis {
     /// [`QueueError::Unreachable`] when it does not answer in time, else [`QueueError::Failed`].
     pub async fn open(config: RedisConfig) -> Result<Self, QueueError> {
         config.validate()?;
-        let config = Arc::new(config);
-        let control = Arc::new(Control::open(Arc::clone(&config)).await?);
-        control.check_durability().await?;
+        let control = Arc::new(Control::open(Arc::new(config.clone())).await?);
+        let durability = examine::durability(&control, &config, &mut Findings::default()).await?;
+        let config = Arc::new(RedisConfig { durability, ..config });
         let created = control.ensure_stream().await?;
         let this = Self {
             config,
@@ -167,8 +173,8 @@ impl Queue for Redis {
             if prefetch == 0 {
                 return Err(config::setting("prefetch", "must be at least 1"));
             }
-            self.control.ensure_group(&group).await?;
-            self.groups.lock().insert(group.clone());
+            let created = self.control.ensure_group(&group).await?;
+            *self.groups.lock().entry(group.clone()).or_default() |= created;
             let number = self.subscribers.fetch_add(1, Ordering::Relaxed);
             let consumer = format!("queuebench-{}-{number}", uuid::Uuid::new_v4().simple());
             let (connection, ack_connection) =
@@ -203,8 +209,12 @@ impl Queue for Redis {
     }
 
     async fn depth(&self) -> Result<Depth, QueueError> {
-        let groups = self.groups.lock().clone();
+        let groups = self.groups.lock().keys().cloned().collect();
         self.control.depth(&groups).await
+    }
+
+    fn client_errors(&self) -> crate::ClientErrors {
+        self.connections.counters.errors.read()
     }
 
     fn statistics(&self) -> Statistics {
@@ -220,7 +230,16 @@ impl Queue for Redis {
     }
 
     async fn remove(&self) -> Result<(), QueueError> {
-        if self.created { self.control.remove().await } else { Ok(()) }
+        if self.created {
+            return self.control.remove().await;
+        }
+        let groups = self.groups.lock().clone();
+        for (group, created) in groups {
+            if created {
+                self.control.remove_group(&group).await?;
+            }
+        }
+        Ok(())
     }
 }
 

@@ -8,10 +8,17 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+
+use crate::address::Address;
+
+pub(crate) mod trust;
+
+use trust::{Verifier, Verify};
 
 /// TLS settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,7 +44,30 @@ pub(crate) async fn connect(address: &str) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
+/// Connects to a Unix socket.
+pub(crate) async fn connect_local(path: &str) -> io::Result<Box<dyn Stream>> {
+    #[cfg(unix)]
+    return Ok(Box::new(tokio::net::UnixStream::connect(path).await?));
+    #[cfg(not(unix))]
+    Err(invalid(format!("{path}: this system has no Unix sockets")))
+}
+
+/// An error that no further attempt can mend.
+pub(crate) fn invalid(reason: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidInput, reason.into())
+}
+
 impl Tls {
+    /// These settings with the files that the address names in these parameters.
+    pub(crate) fn with_files(self, address: &Address, [ca, certificate, key]: [&str; 3]) -> Self {
+        let file = |name| address.get(name).map(PathBuf::from);
+        Self {
+            ca: file(ca).or(self.ca),
+            certificate: file(certificate).or(self.certificate),
+            key: file(key).or(self.key),
+        }
+    }
+
     /// Sets `tls` in a backend's settings where the credentials ask for encryption.
     pub(crate) fn admit(settings: &mut serde_json::Value, credentials: &crate::Credentials) {
         let crate::Credentials { security_protocol, tls_ca, tls_certificate, tls_key, .. } = credentials;
@@ -47,12 +77,17 @@ impl Tls {
         }
     }
 
-    /// Encrypts a connection to `host:port`, which must have a certificate for that host.
-    pub(crate) async fn secure(&self, stream: TcpStream, address: &str) -> io::Result<Box<dyn Stream>> {
+    /// Encrypts a connection to `host:port`.
+    pub(crate) async fn secure(
+        &self,
+        stream: TcpStream,
+        address: &str,
+        verify: Verify,
+    ) -> io::Result<Box<TlsStream<TcpStream>>> {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
         let name = ServerName::try_from(host).map_err(io::Error::other)?;
-        let connector = TlsConnector::from(Arc::new(self.client()?));
+        let connector = TlsConnector::from(Arc::new(self.client(verify)?));
         // Report a rejected certificate as invalid input: that is the only error that callers do not retry.
         let secured = connector.connect(name, stream).await.map_err(|error| match error.kind() {
             io::ErrorKind::InvalidData => io::Error::new(io::ErrorKind::InvalidInput, error),
@@ -61,22 +96,26 @@ impl Tls {
         Ok(Box::new(secured?))
     }
 
-    fn client(&self) -> io::Result<ClientConfig> {
-        let mut roots = RootCertStore::empty();
+    fn client(&self, verify: Verify) -> io::Result<ClientConfig> {
+        let (mut roots, mut named) = (RootCertStore::empty(), Vec::new());
         match &self.ca {
+            _ if verify < Verify::Authority => {}
             Some(path) => {
-                for certificate in certificates(path)? {
-                    roots.add(certificate).map_err(|error| unreadable(path, &error))?;
+                named = certificates(path)?;
+                for certificate in &named {
+                    roots.add(certificate.clone()).map_err(|error| unreadable(path, &error))?;
                 }
             }
             None => {
                 roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
             }
         }
-        let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let provider = Arc::new(ring::default_provider());
+        let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .map_err(io::Error::other)?
-            .with_root_certificates(roots);
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(Verifier { verify, roots, named, provider }));
         match (&self.certificate, &self.key) {
             (Some(certificate), Some(key)) => {
                 let secret = PrivateKeyDer::from_pem_file(key).map_err(|error| unreadable(key, &error))?;
@@ -96,5 +135,5 @@ fn certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
 }
 
 fn unreadable(path: &Path, error: &dyn std::fmt::Display) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidInput, format!("{}: {error}", path.display()))
+    invalid(format!("{}: {error}", path.display()))
 }

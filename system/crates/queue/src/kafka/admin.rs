@@ -20,6 +20,9 @@ use super::config::builtin_features;
 use super::stats::{ClientStatus, NoStatistics};
 use super::{BACKEND, KafkaConfig};
 use crate::QueueError;
+use crate::guest::RUN_PREFIX;
+
+mod examine;
 
 /// The polling interval while waiting for the cluster.
 const STEP: Duration = Duration::from_millis(20);
@@ -95,18 +98,28 @@ impl Admin {
     /// Connects, and creates the topic or checks it.
     pub(super) fn open(config: KafkaConfig, status: Arc<ClientStatus>) -> Result<Self, QueueError> {
         let until = Instant::now() + config.connect_timeout();
+        let mut admin = Self::connect(config, status)?;
+        if admin.find_topic(until)?.is_none() {
+            admin.created = admin.create_topic(until, false)?;
+        }
+        // The refusal says more than a failure to clean up.
+        admin.check_topic(until).inspect_err(|_| drop(admin.remove(&[])))?;
+        Ok(admin)
+    }
+
+    fn connect(config: KafkaConfig, status: Arc<ClientStatus>) -> Result<Self, QueueError> {
         let probe: BaseConsumer<Probe> = config
             .admin()
             // Otherwise a log seems to end at its first open transaction, and a queue with a backlog seems empty.
             .set("isolation.level", "read_uncommitted")
             .create_with_context(Probe(Arc::clone(&status)))
             .map_err(|error| failed("client", &error))?;
-        let mut admin = Self { config, probe, status, created: false, readers: Mutex::default() };
-        if admin.find_topic(until)?.is_none() {
-            admin.created = admin.create_topic(until)?;
-        }
-        admin.check_topic(until)?;
-        Ok(admin)
+        Ok(Self { config, probe, status, created: false, readers: Mutex::default() })
+    }
+
+    /// The settings, with the size limit and the durability class that the topic has.
+    pub(super) fn config(&self) -> &KafkaConfig {
+        &self.config
     }
 
     /// Whether `open` created the topic.
@@ -167,7 +180,7 @@ impl Admin {
     fn request<T>(
         &self,
         until: Instant,
-        send: impl AsyncFnOnce(&AdminClient<NoStatistics>, &AdminOptions) -> KafkaResult<T>,
+        send: impl AsyncFnOnce(&AdminClient<NoStatistics>, AdminOptions) -> KafkaResult<T>,
     ) -> KafkaResult<T> {
         let mut config: ClientConfig = self.config.admin();
         // Nothing reads this client's log queue.
@@ -178,11 +191,11 @@ impl Admin {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .build()
             .map_err(|error| KafkaError::AdminOpCreation(error.to_string()))?;
-        runtime.block_on(send(&client, &options))
+        runtime.block_on(send(&client, options))
     }
 
-    /// Creates the topic. Returns `false` if another client created it first.
-    fn create_topic(&self, until: Instant) -> Result<bool, QueueError> {
+    /// Creates the topic, or only asks whether it could. Returns `false` if another client created it first.
+    fn create_topic(&self, until: Instant, only_asks: bool) -> Result<bool, QueueError> {
         let config = &self.config;
         let record_bytes = config.max_record_bytes().to_string();
         let wanted = config.wanted_topic_settings();
@@ -195,8 +208,16 @@ impl Admin {
             topic = topic.set(name, value);
         }
         let results = self
-            .request(until, async |client, options| client.create_topics([&topic], options).await)
-            .map_err(|error| failed("creating the topic", &error))?;
+            .request(until, async |client, options| {
+                client.create_topics([&topic], &options.validate_only(only_asks)).await
+            })
+            .map_err(|error| match error {
+                KafkaError::AdminOp(RDKafkaErrorCode::UnsupportedFeature) => failed(
+                    "the brokers are too old",
+                    &"want Kafka 0.11 or later, and 2.4 for `replication = 0`",
+                ),
+                error => failed("creating the topic", &error),
+            })?;
         match results.into_iter().next() {
             Some(Err((_, RDKafkaErrorCode::TopicAlreadyExists))) => Ok(false),
             Some(Err((name, error))) => {
@@ -230,8 +251,8 @@ impl Admin {
         if self.config.any_partitions {
             self.config.partitions = u32::try_from(partitions).unwrap_or(u32::MAX);
         }
-        let config = &self.config;
         let there = self.describe_topic(until)?;
+        let config = &mut self.config;
         let mut differences = Vec::new();
         if partitions != config.partitions as usize {
             differences.push(format!("partitions: {partitions} there, {} wanted", config.partitions));
@@ -245,12 +266,13 @@ impl Admin {
             && !config.topic_settings.contains_key("max.message.bytes")
         {
             let limit = limit.unwrap_or_default();
-            differences.push(format!("max.message.bytes: {limit} there, {record_bytes} or more wanted"));
+            if config.max_payload_bytes > KafkaConfig::default().max_payload_bytes {
+                differences.push(format!("max.message.bytes: {limit} there, {record_bytes} or more wanted"));
+            }
+            // Batches then stay below the limit.
+            config.topic_settings.insert("max.message.bytes".to_owned(), limit.to_string());
         }
-        let mut wanted = config.wanted_topic_settings();
-        // A compacted topic drops messages that have a successor of the same key.
-        wanted.entry("cleanup.policy".to_owned()).or_insert_with(|| "delete".to_owned());
-        for (name, wanted) in wanted {
+        for (name, wanted) in config.wanted_topic_settings() {
             match there.get(&name) {
                 Some(there) if *there == wanted => {}
                 Some(there) => differences.push(format!("{name}: {there} there, {wanted} wanted")),
@@ -258,6 +280,7 @@ impl Admin {
             }
         }
         if differences.is_empty() {
+            config.durability = examine::proof(config, &there, replicas).class().unwrap_or(config.durability);
             return Ok(());
         }
         Err(QueueError::Clash {
@@ -273,7 +296,7 @@ impl Admin {
         what: ResourceSpecifier<'_>,
     ) -> Result<BTreeMap<String, String>, QueueError> {
         let resources = self
-            .request(until, async |client, options| client.describe_configs([&what], options).await)
+            .request(until, async |client, options| client.describe_configs([&what], &options).await)
             .map_err(|error| failed("asking for settings", &error))?;
         let resource: ConfigResource = match resources.into_iter().next() {
             Some(Ok(resource)) => resource,
@@ -371,13 +394,28 @@ impl Admin {
         Ok(reader)
     }
 
-    /// Deletes the topic; the broker then deletes every group's offsets for it. The groups stay, because they may hold
-    /// offsets of other topics.
-    pub(super) fn remove(&self) -> Result<(), QueueError> {
+    /// Deletes the topic if `open` created it, and those of `groups` that belong to a run. Other groups stay, because
+    /// they may hold offsets of other topics.
+    pub(super) fn remove(&self, groups: &[String]) -> Result<(), QueueError> {
+        let groups: Vec<_> =
+            groups.iter().map(String::as_str).filter(|group| group.starts_with(RUN_PREFIX)).collect();
+        if self.created {
+            self.remove_topic()?;
+        }
+        if !groups.is_empty() {
+            // A group stays while another shard is a member. The broker expires those that nobody deletes.
+            drop(self.request(Instant::now(), async |client, options| {
+                client.delete_groups(&groups, &options).await
+            }));
+        }
+        Ok(())
+    }
+
+    fn remove_topic(&self) -> Result<(), QueueError> {
         let until = Instant::now() + self.config.connect_timeout();
         let topic = self.config.topic.as_str();
         let results = self
-            .request(until, async |client, options| client.delete_topics(&[topic], options).await)
+            .request(until, async |client, options| client.delete_topics(&[topic], &options).await)
             .map_err(|error| failed("deleting the topic", &error))?;
         match results.into_iter().next() {
             Some(Err((_, RDKafkaErrorCode::UnknownTopicOrPartition))) | Some(Ok(_)) | None => {}

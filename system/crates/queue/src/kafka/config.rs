@@ -10,6 +10,7 @@ use crate::Durability;
 use crate::secret::Secret;
 
 mod native;
+mod tuning;
 mod validate;
 
 pub(super) use native::{Assignors, builtin_features};
@@ -291,6 +292,8 @@ impl KafkaConfig {
     /// The settings the topic must have.
     pub(super) fn wanted_topic_settings(&self) -> BTreeMap<String, String> {
         let mut wanted = self.topic_settings.clone();
+        // A compacted topic drops messages that have a successor of the same key.
+        wanted.entry("cleanup.policy".to_owned()).or_insert_with(|| "delete".to_owned());
         if self.durability == Durability::PowerLoss {
             wanted.insert("flush.messages".to_owned(), "1".to_owned());
         }

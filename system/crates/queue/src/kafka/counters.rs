@@ -15,6 +15,7 @@ pub(super) struct Counters {
     submit: CachePadded<SubmitCounters>,
     outcomes: CachePadded<OutcomeCounters>,
     receive: CachePadded<ReceiveCounters>,
+    pub(super) errors: crate::client_errors::ErrorLog,
 }
 
 #[derive(Debug, Default)]

@@ -66,6 +66,12 @@ pub(super) fn start(
     blocking::spawn("poll", Box::new(poll)).map(drop).map_err(failed)
 }
 
+/// Whether librdkafka skips a batch after this error. Its messages would then look lost.
+pub(super) fn is_unreadable(error: RDKafkaErrorCode) -> bool {
+    use RDKafkaErrorCode::{BadCompression, NotImplemented, UnsupportedCompressionType};
+    matches!(error, BadCompression | NotImplemented | UnsupportedCompressionType)
+}
+
 /// Creates a consumer for the group, without joining it.
 fn member(
     config: &KafkaConfig,
@@ -164,8 +170,11 @@ impl Poller {
                     has_no_common_assignor = true;
                     break;
                 }
+                Err(KafkaError::MessageConsumption(error)) if is_unreadable(error) => {
+                    self.fail_to_read(error)
+                }
                 // librdkafka recovers by itself.
-                Err(error) => tracing::debug!(%error, "consumer event"),
+                Err(error) => self.shared.counters.errors.note("receiving", &error),
             }
         }
         if has_no_common_assignor && let Err(reason) = self.offer_other_assignors() {
@@ -222,6 +231,7 @@ impl Poller {
         }
         let mut tracker = self.shared.tracker.lock();
         let mut records = Vec::with_capacity(self.fetched.len());
+        let mut unreadable = None;
         for fetched in self.fetched.drain(..) {
             match (fetched.record, u32::try_from(fetched.partition)) {
                 (Ok(message), Ok(partition)) => {
@@ -230,7 +240,8 @@ impl Poller {
                         records.push(Record { message, handle, position, attempts: 0 });
                     }
                 }
-                (Err(error), _) => tracing::debug!(%error, partition = fetched.partition, "fetch"),
+                (Err(error), _) if is_unreadable(error) => unreadable = Some(error),
+                (Err(error), _) => self.shared.counters.errors.note("receiving", &error),
                 (Ok(_), Err(_)) => {}
             }
         }
@@ -238,6 +249,15 @@ impl Poller {
         if !records.is_empty() {
             self.shared.hand_over(records);
         }
+        if let Some(error) = unreadable {
+            self.fail_to_read(error);
+        }
+    }
+
+    fn fail_to_read(&self, error: RDKafkaErrorCode) {
+        let reason = format!("this client cannot decode a batch, or lacks its compression codec: {error}");
+        self.shared.end(SubscribeError::Client { backend: BACKEND, reason });
+        self.shared.advance(Phase::Stopping);
     }
 
     /// For at-most-once delivery, commits the offsets after the fetched messages before they are delivered. Returns
@@ -250,7 +270,7 @@ impl Poller {
             }
             match self.consumer.commit(&positions, CommitMode::Sync) {
                 Ok(()) => return true,
-                Err(error) => tracing::debug!(%error, "commit before delivery"),
+                Err(error) => self.shared.counters.errors.note("acknowledging", &error),
             }
             self.serve_rebalance();
         }

@@ -1,6 +1,6 @@
 //! `client = "stock"`: rdkafka's `FutureProducer` and `StreamConsumer` with librdkafka's defaults.
 //!
-//! Only the address, the log-in, the size limit, the reconnect delays and the profile's `properties` are set.
+//! Only the address, the log-in, the size limit, the reconnect delays and what the profile names differ from them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ impl Driver for StockKafka {
     type Receipt = (Self::Consumer, i32, i64);
 
     fn fresh(spec: &QueueSpec<'_>) -> KafkaConfig {
-        KafkaConfig { client: ClientKind::Stock, ..Kafka::fresh(spec) }
+        Kafka::fresh(spec).with_stock_defaults()
     }
 
     fn among(config: &mut KafkaConfig, number: u16) {
@@ -59,7 +59,10 @@ impl Driver for StockKafka {
 
     fn producer(&self) -> impl Future<Output = DriverResult<Self::Producer>> + Send {
         crate::compiled_here(async move {
-            Ok((self.0.config().admin().create_with_context(NoStatistics)?, self.0.config().topic.clone()))
+            Ok((
+                self.0.config().stock_producer().create_with_context(NoStatistics)?,
+                self.0.config().topic.clone(),
+            ))
         })
     }
 
@@ -101,7 +104,7 @@ impl Driver for StockKafka {
         crate::compiled_here(async move {
             let config = self.0.config();
             let consumer: StreamConsumer<_> = config
-                .admin()
+                .stock_consumer()
                 .set("group.id", &group)
                 .set("auto.offset.reset", "earliest")
                 .set("enable.auto.offset.store", "false")
@@ -116,7 +119,9 @@ impl Driver for StockKafka {
         let record = loop {
             match consumer.0.recv().await {
                 // The library reconnects by itself.
-                Err(KafkaError::MessageConsumption(code)) => tracing::debug!(%code, "no message"),
+                Err(KafkaError::MessageConsumption(code)) if !super::poller::is_unreadable(code) => {
+                    tracing::debug!(%code, "no message")
+                }
                 record => break record?,
             }
         };

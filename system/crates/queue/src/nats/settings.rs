@@ -10,29 +10,47 @@ use async_nats::jetstream::Context;
 use queuebench_nats_admin as admin;
 use serde_json::Value;
 
-use super::NatsConfig;
 use super::config::setting;
 use super::connect::failed;
+use super::{BACKEND, NatsConfig, NatsStorage};
+use crate::guest::{Findings, Flushing, Proof, Replication};
 use crate::{Durability, QueueError};
 
-/// Fails if the server does not provide the configured durability.
-pub(super) async fn check_durability(config: &NatsConfig) -> Result<(), QueueError> {
-    if config.durability != Durability::PowerLoss {
-        return Ok(());
-    }
-    let Some(url) = &config.monitor_url else { return Ok(()) };
-    let page = jetstream_page(url, config.request_timeout()).await?;
-    if page["config"]["sync_always"] == Value::Bool(true) {
-        return Ok(());
-    }
-    let interval = page["config"]["sync_interval"].as_u64().map(Duration::from_nanos);
-    Err(setting(
-        "durability",
-        &format!(
-            "power-loss needs `sync_interval: always` in the server's jetstream block; the server at {url} \
-             acknowledges first and syncs every {interval:?}"
-        ),
-    ))
+/// The proven class. Fails if the server refutes the one that the settings ask for. The server creates a stream with
+/// all its replicas or not at all.
+pub(super) async fn durability(
+    config: &NatsConfig,
+    findings: &mut Findings,
+) -> Result<Durability, QueueError> {
+    let page = match &config.monitor_url {
+        Some(url) if config.durability == Durability::PowerLoss => {
+            Some(jetstream_page(url, config.request_timeout()).await?)
+        }
+        Some(url) => jetstream_page(url, config.request_timeout()).await.ok(),
+        None => None,
+    };
+    let (flushing, how) = match page.as_ref().map(|page| &page["config"]) {
+        _ if config.storage == NatsStorage::Memory => {
+            (Flushing::InMemory, "keeps the stream in memory".to_owned())
+        }
+        None => (Flushing::AtLeastWritten, "cannot be read without `monitor_url`".to_owned()),
+        Some(server) if server["sync_always"] == true => {
+            (Flushing::Flushed, "sync_interval: always".to_owned())
+        }
+        Some(server) => {
+            let interval = Duration::from_nanos(server["sync_interval"].as_u64().unwrap_or(0));
+            (Flushing::Written, format!("acknowledges first and syncs every {interval:?}"))
+        }
+    };
+    let lacks =
+        format!("power-loss needs `sync_interval: always` in the server's jetstream block; the server {how}");
+    findings.fact("flushing", how);
+    findings.proof = Proof {
+        flushing,
+        replication: Replication::by_majority(config.replicas),
+        asked: Some(config.durability),
+    };
+    findings.proof.require(BACKEND, lacks)
 }
 
 pub(super) async fn effective(

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::config::LONGEST_PAYLOAD;
 use super::{BACKEND, Postgres, PostgresConfig, Tls};
 use crate::QueueError;
+use crate::address::Address;
 use crate::client::{Client, Credentials, QueueSpec};
 
 impl Client for Postgres {
@@ -22,12 +23,10 @@ impl Client for Postgres {
     fn fresh(spec: &QueueSpec<'_>) -> PostgresConfig {
         let default = PostgresConfig::default();
         // As in a URL, a path names the database.
-        let address = spec.address.unwrap_or(&default.address);
-        let (address, database) = address.split_once('/').unwrap_or((address, &default.database));
+        let (address, database) = Address::without_path(spec.address.unwrap_or(&default.address));
         PostgresConfig {
-            // Of several servers the first is the primary, and PostgreSQL does not fail over by itself.
-            address: address.split(',').next().unwrap_or(address).to_owned(),
-            database: database.to_owned(),
+            address,
+            database: database.unwrap_or(default.database),
             table: spec.name.to_owned(),
             durability: spec.durability,
             max_in_flight: spec.in_flight.max(1),

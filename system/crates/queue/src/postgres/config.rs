@@ -16,7 +16,8 @@ pub(super) const LONGEST_PAYLOAD: usize = 256 * 1024 * 1024;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct PostgresConfig {
-    /// `host:port`.
+    /// `host:port`, or several with commas between them; the first that takes writes is used. A host may be the
+    /// directory of a Unix socket. libpq's parameters may follow, as in `db:5432?sslmode=require`.
     pub address: String,
     /// The database name.
     pub database: String,
@@ -24,7 +25,7 @@ pub struct PostgresConfig {
     pub user: String,
     /// The password.
     pub password: Option<Secret>,
-    /// Encrypt the connection.
+    /// Encrypt the connection and verify the server, unless the address has an `sslmode`.
     pub tls: Option<Tls>,
     /// The table; created when it is not there.
     pub table: String,
@@ -84,12 +85,7 @@ impl PostgresConfig {
     /// # Errors
     /// [`QueueError::Setting`] for the first invalid setting.
     pub fn validate(&self) -> Result<(), QueueError> {
-        if self.address.contains('@') {
-            return Err(setting("address", "must not hold a password, which would be shown: set `password`"));
-        }
-        if self.address.rsplit_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_err()) {
-            return Err(setting("address", "must be host:port"));
-        }
+        super::address::Route::of(self).map_err(|reason| setting("address", &reason))?;
         // PostgreSQL truncates long names, so two of them could collide.
         if self.table.is_empty() || self.table.len() > 50 || self.table.contains(['"', '\'', '\0']) {
             return Err(setting("table", "must be a name of at most 50 bytes without quotes"));
@@ -107,6 +103,11 @@ impl PostgresConfig {
             }
         }
         Ok(())
+    }
+
+    /// The `synchronous_commit` of our transactions.
+    pub(super) fn synchronous_commit(&self) -> &'static str {
+        if self.durability == Durability::Volatile { "off" } else { "on" }
     }
 
     pub(super) fn answer_timeout(&self) -> Duration {

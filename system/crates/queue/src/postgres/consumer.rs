@@ -16,6 +16,8 @@ use crate::message::{Message, MessageId};
 
 /// The longest interval between two polls for expired leases, which cause no notification.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often an idle consumer looks for messages behind a pooler, where `LISTEN` would stay in a shared session.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// After this many full batches in a row, the consumer drains a backlog and expects the next batch to be full too.
 const BACKLOG_BATCHES: u8 = 3;
 
@@ -43,14 +45,17 @@ impl Consumer {
             if let Some(connection) = next.take() {
                 match self.serve(connection, &mut unsent).await {
                     Ok(()) => return,
-                    Err(error) => tracing::debug!(%error, "receiving connection broke"),
+                    Err(error) => DeliveryContext::note_error(&self.context, "receiving", &error),
                 }
             }
             if self.stop.is_cancelled() || self.context.strong_count() == 0 {
                 return;
             }
             sleep(MAX_CHECK_INTERVAL / 10).await;
-            next = within(self.config.answer_timeout(), connection::connect(&self.config)).await.ok();
+            next = within(self.config.answer_timeout(), connection::connect(&self.config))
+                .await
+                .inspect_err(|error| DeliveryContext::note_error(&self.context, "receiving", error))
+                .ok();
         }
     }
 
@@ -67,6 +72,7 @@ impl Consumer {
         let (mut may_be_more, mut is_over, mut is_ending) = (true, false, false);
         let most = self.config.batch_messages;
         let mut full_batches = 0;
+        let (mut poll, is_pooled) = (every(POLL_INTERVAL), connection.is_pooled());
         while !is_over {
             if connection.take_response()?.is_some() {
                 return Err(malformed().into());
@@ -79,6 +85,7 @@ impl Consumer {
                 tokio::select! {
                     count = self.dispositions.recv_many(unsent, most) => is_over = count == 0,
                     exchanged = connection.exchange() => exchanged?,
+                    _ = poll.tick(), if is_pooled => may_be_more = true,
                     _ = check.tick() => {
                         may_be_more = true;
                         self.renew_leases(&mut connection).await?;
@@ -116,7 +123,10 @@ impl Consumer {
 
     async fn prepare(&self, connection: &mut Connection) -> Result<(), ConnectionError> {
         let table = &self.config.table;
-        connection.query(&format!("{}; {}", sql::INDEX_SCANS_ONLY, sql::listen(table))).await?;
+        connection.set(&sql::INDEX_SCANS_ONLY).await?;
+        if !connection.is_pooled() {
+            connection.query(&sql::listen(table)).await?;
+        }
         let take =
             if self.acks_on_receipt { sql::take_and_acknowledge(&self.config) } else { sql::take(table) };
         for (name, sql) in

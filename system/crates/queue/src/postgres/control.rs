@@ -42,6 +42,23 @@ impl Control {
         self.try_query(config, sql).await?.map_err(|error| failed(&error.to_string()))
     }
 
+    /// Runs a query whose first row has `N` fields.
+    pub(super) async fn row<const N: usize>(
+        &self,
+        config: &PostgresConfig,
+        sql: &str,
+    ) -> Result<[String; N], QueueError> {
+        self.query(config, sql)
+            .await?
+            .try_into()
+            .map_err(|fields| failed(&format!("want {N} fields, got {fields:?}")))
+    }
+
+    /// Whether the last query went through a pooler, and whether it was encrypted.
+    pub(super) async fn is_pooled_and_encrypted(&self) -> (bool, bool) {
+        self.0.lock().await.as_ref().map_or((false, false), |it| (it.is_pooled(), it.is_encrypted))
+    }
+
     /// The server's values of these settings.
     pub(super) async fn settings(
         &self,

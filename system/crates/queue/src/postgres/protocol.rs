@@ -15,6 +15,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWrite as _};
 use tokio::time::timeout;
 
 use super::low_water::LowWaterMark;
+use super::session::SharedSession;
 use crate::wire::Stream;
 
 /// The type ids of array elements.
@@ -92,6 +93,9 @@ pub(super) struct Connection {
     last_response: usize,
     /// Whether a `NOTIFY` has arrived since this was last reset.
     pub(super) is_notified: bool,
+    pub(super) is_encrypted: bool,
+    /// Set behind a pooler.
+    pub(super) shared: Option<Box<SharedSession>>,
 }
 
 impl std::fmt::Debug for Connection {
@@ -112,6 +116,8 @@ impl Connection {
             error: None,
             last_response: 0,
             is_notified: false,
+            is_encrypted: false,
+            shared: None,
         }
     }
 
@@ -229,33 +235,27 @@ impl Connection {
         let text = |field| String::from_utf8_lossy(field).into_owned();
         Ok(std::iter::from_fn(|| row.field().ok()).map(text).collect())
     }
+}
 
-    pub(super) async fn prepare(&mut self, name: &str, sql: &str) -> Result<(), ConnectionError> {
-        frontend::parse(name, sql, [], &mut self.output)?;
-        self.commit();
-        self.response().await.map(drop)
-    }
-
-    /// Queues a prepared statement. `bind` writes its `count` parameters. Parameters and results are binary.
-    pub(super) fn execute(&mut self, name: &str, count: u16, bind: impl FnOnce(&mut Parameters<'_>)) {
-        const ALL_BINARY: [u8; 4] = [0, 1, 0, 1];
-        /// `Execute` of the unnamed portal, without a limit on rows.
-        const EXECUTE: &[u8] = b"E\0\0\0\x09\0\0\0\0\0";
-        self.output.put_u8(b'B');
-        with_length(&mut self.output, 4, |output| {
-            for part in [b"\0", name.as_bytes(), b"\0", &ALL_BINARY, &count.to_be_bytes()] {
-                output.extend_from_slice(part);
-            }
-            bind(&mut Parameters(output));
-            output.extend_from_slice(&ALL_BINARY);
-        });
-        self.output.extend_from_slice(EXECUTE);
-    }
-
-    /// Makes one transaction of the statements queued since the last call. They get one response.
-    pub(super) fn commit(&mut self) {
-        frontend::sync(&mut self.output);
-    }
+/// Appends the messages that run a parsed statement. Parameters and results are binary.
+pub(super) fn bind_and_execute(
+    output: &mut BytesMut,
+    name: &str,
+    count: u16,
+    bind: impl FnOnce(&mut Parameters<'_>),
+) {
+    const ALL_BINARY: [u8; 4] = [0, 1, 0, 1];
+    /// `Execute` of the unnamed portal, without a limit on rows.
+    const EXECUTE: &[u8] = b"E\0\0\0\x09\0\0\0\0\0";
+    output.put_u8(b'B');
+    with_length(output, 4, |output| {
+        for part in [b"\0", name.as_bytes(), b"\0", &ALL_BINARY, &count.to_be_bytes()] {
+            output.extend_from_slice(part);
+        }
+        bind(&mut Parameters(output));
+        output.extend_from_slice(&ALL_BINARY);
+    });
+    output.extend_from_slice(EXECUTE);
 }
 
 /// Puts a length before what `write` appends; `own` of its bytes count too. The server refuses a length that does not
@@ -305,6 +305,12 @@ impl Parameters<'_> {
 pub(super) struct Rows(Bytes);
 
 impl Rows {
+    /// The id of the server's process, in the response to a log-in.
+    pub(super) fn process_id(&self) -> Option<u32> {
+        let (b'K', body, _) = frame(&self.0).ok()?? else { return None };
+        body.first_chunk().copied().map(u32::from_be_bytes)
+    }
+
     /// A field of one of these rows, without a copy.
     #[inline]
     pub(super) fn share(&self, field: &[u8]) -> Bytes {

@@ -40,7 +40,7 @@ impl Sender {
         while let Some(connection) = next.take() {
             let mut in_flight = InFlight::default();
             if let Err(error) = self.serve(connection, &mut in_flight).await {
-                tracing::debug!(%error, "publishing connection broke");
+                self.outbox.note_error(&error);
                 let reason = match error {
                     ConnectionError::TimedOut(_) => UnknownReason::TimedOut,
                     _ => UnknownReason::Disconnected,
@@ -60,18 +60,22 @@ impl Sender {
     ) -> Result<(), ConnectionError> {
         let (most, limit) = (self.config.batch_messages, self.config.answer_timeout());
         within(limit, connection.prepare(INSERT, &sql::insert(&self.config.table))).await?;
+        // A pooler may hand the session on after the first answer, in the middle of a second statement.
+        let depth = if connection.is_pooled() { 1 } else { 2 };
         let mut taken = Vec::new();
         // One timer for all statements: setting a new one wakes the runtime with a system call.
         let mut timer = pin!(sleep(limit));
         loop {
             while let Some(response) = connection.take_response()? {
                 let (count, _) = in_flight.statements.pop_front().ok_or_else(super::protocol::malformed)?;
-                let outcome = response.map_or_else(|error| rejected(&error), |_| Outcome::Acknowledged);
+                let outcome = response
+                    .inspect_err(|error| self.outbox.note_error(error))
+                    .map_or_else(|error| rejected(&error), |_| Outcome::Acknowledged);
                 self.outbox.settle(in_flight.tokens.drain(..count).map(|token| (token, outcome)));
             }
             let deadline = in_flight.statements.front().map(|(_, deadline)| *deadline);
             let may_send =
-                in_flight.statements.len() < 2 && !self.stop.is_cancelled() && !self.outbox.is_drained();
+                in_flight.statements.len() < depth && !self.stop.is_cancelled() && !self.outbox.is_drained();
             if deadline.is_none() && !may_send {
                 return Ok(());
             }
@@ -98,7 +102,6 @@ impl Sender {
 }
 
 fn rejected(error: &ConnectionError) -> Outcome {
-    tracing::debug!(%error, "messages were refused");
     Outcome::Rejected(if error.has_code(&[DISK_FULL]) { RejectReason::Full } else { RejectReason::Refused })
 }
 

@@ -67,7 +67,20 @@ pub(super) fn insert(table: &str) -> String {
 
 /// The server keeps a prepared statement's plan until the next `ANALYZE`. A plan made for the empty table would scan all
 /// of it for a minute, dead rows included. A bitmap scan does not mark dead index entries, and would visit them again.
-pub(super) const INDEX_SCANS_ONLY: &str = "SET enable_seqscan = off; SET enable_bitmapscan = off";
+pub(super) const INDEX_SCANS_ONLY: [(&str, &str); 2] =
+    [("enable_seqscan", "off"), ("enable_bitmapscan", "off")];
+
+/// At a stricter level, consumers that skip each other's rows fail to serialise.
+pub(super) const READ_COMMITTED: (&str, &str) = ("default_transaction_isolation", "read committed");
+
+/// The table's id, or null if it does not exist.
+pub(super) fn find(table: &str) -> String {
+    format!("to_regclass({})", escape_literal(&name(table)))
+}
+
+pub(super) fn remove(table: &str) -> String {
+    format!("DROP TABLE IF EXISTS {}", name(table))
+}
 
 /// Subscribes to the notifications of [`insert`].
 pub(super) fn listen(table: &str) -> String {

@@ -6,14 +6,17 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{BACKEND, Rabbitmq, Secret, Tls};
+use crate::address::Address;
 use crate::client::{Client, Credentials, QueueSpec};
+use crate::guest::{Flushing, Proof, Replication};
 use crate::{Durability, QueueError};
 
 /// One exchange of a RabbitMQ server and the queues behind it. Times are whole milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RabbitmqConfig {
-    /// `host:port`, or several nodes of a cluster with commas between them. The first that answers is used.
+    /// `host:port`, or several nodes of a cluster with commas between them. The first that answers is used. The
+    /// parameters of an AMQP URI may follow, as in `mq:5672?heartbeat=30`.
     pub address: String,
     /// The virtual host.
     pub vhost: String,
@@ -86,13 +89,7 @@ impl RabbitmqConfig {
     /// # Errors
     /// [`QueueError::Setting`] for the first invalid setting.
     pub fn validate(&self) -> Result<(), QueueError> {
-        if self.address.contains('@') {
-            return Err(setting("address", "must not hold a password, which would be shown: set `password`"));
-        }
-        if self.nodes().any(|node| node.rsplit_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_err()))
-        {
-            return Err(setting("address", "must be host:port, or several with commas between them"));
-        }
+        super::address::Route::of(&self.address).map_err(|reason| setting("address", &reason))?;
         for (name, text) in [("exchange", &self.exchange), ("vhost", &self.vhost)] {
             if !(1..=200).contains(&text.len()) {
                 return Err(setting(name, "must be a name of at most 200 bytes"));
@@ -120,16 +117,22 @@ impl RabbitmqConfig {
         }
     }
 
-    pub(super) fn promised_durability(&self) -> Durability {
-        match (self.durability, self.kind) {
-            (Durability::NodeLoss, _) => Durability::NodeLoss,
-            (_, RabbitmqKind::Quorum) => Durability::PowerLoss,
-            (_, RabbitmqKind::Stream) => Durability::ProcessCrash,
+    /// What a confirm means on a cluster of so many running `nodes`, if that is known. The server gives a queue fewer
+    /// replicas than were asked for without a word.
+    pub(super) fn proof(&self, nodes: Option<usize>) -> Proof {
+        let wanted = usize::from(self.replicas);
+        Proof {
+            flushing: if self.kind == RabbitmqKind::Quorum { Flushing::Flushed } else { Flushing::Written },
+            replication: match nodes {
+                None if wanted >= 3 => Replication::Stated(wanted),
+                _ => Replication::by_majority(wanted.min(nodes.unwrap_or(wanted))),
+            },
+            asked: Some(self.durability),
         }
     }
 
-    pub(super) fn nodes(&self) -> impl Iterator<Item = &str> {
-        self.address.split(',').map(str::trim)
+    pub(super) fn password(&self) -> &str {
+        self.password.as_ref().map_or("guest", Secret::reveal)
     }
 
     pub(super) fn queue_of(&self, group: &str) -> Result<String, QueueError> {
@@ -167,11 +170,10 @@ impl Client for Rabbitmq {
     fn fresh(spec: &QueueSpec<'_>) -> RabbitmqConfig {
         let default = RabbitmqConfig::default();
         // As in a URL, a path names the virtual host.
-        let address = spec.address.unwrap_or(&default.address);
-        let (address, vhost) = address.split_once('/').unwrap_or((address, &default.vhost));
+        let (address, vhost) = Address::without_path(spec.address.unwrap_or(&default.address));
         RabbitmqConfig {
-            address: address.to_owned(),
-            vhost: percent_encoding::percent_decode_str(vhost).decode_utf8_lossy().into_owned(),
+            address,
+            vhost: vhost.unwrap_or(default.vhost),
             exchange: spec.name.to_owned(),
             replicas: spec.replicas,
             durability: spec.durability,

@@ -8,8 +8,9 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep, timeout};
 
+use super::address::Route;
 use super::frame::{self, Frame, Method, Writer};
-use super::{BACKEND, RabbitmqConfig, RabbitmqKind, Secret};
+use super::{BACKEND, RabbitmqConfig, RabbitmqKind};
 use crate::QueueError;
 use crate::wire::{self, Stream};
 
@@ -18,7 +19,8 @@ pub(super) const PAUSE: Duration = Duration::from_millis(100);
 /// How often we send a heartbeat and check for silence.
 const TICK: Duration = Duration::from_secs(1);
 
-const ACCESS_REFUSED: u16 = 403;
+pub(super) const PRECONDITION_FAILED: u16 = 406;
+pub(super) const ACCESS_REFUSED: u16 = 403;
 const NOT_FOUND: u16 = 404;
 const NOT_ALLOWED: u16 = 530;
 const PASSIVE: u8 = 1;
@@ -52,6 +54,8 @@ pub(super) struct Connection {
     pub(super) longest_frame: usize,
     pub(super) properties: BTreeMap<String, String>,
     limit: Duration,
+    /// How long the server may send nothing, not even a heartbeat.
+    longest_silence: Duration,
     last_read: Instant,
     tick: Interval,
 }
@@ -96,10 +100,12 @@ impl Connection {
 
     /// Tries each node once. A frozen node takes only its share of the connect timeout.
     pub(super) async fn connect(config: &RabbitmqConfig) -> Result<Self, ConnectionError> {
-        let share = Duration::from_millis(config.connect_timeout_ms / config.nodes().count() as u64);
+        let route = Route::of(&config.address).map_err(wire::invalid)?;
+        let share = config.connect_timeout_ms / route.address.hosts.len() as u64;
+        let share = Duration::from_millis(route.connection_timeout_ms.map_or(share, u64::from));
         let mut last = timed_out();
-        for node in config.nodes() {
-            match timeout(share, Self::handshake(node, config)).await {
+        for node in &route.address.hosts {
+            match timeout(share, Self::handshake(node, &route, config)).await {
                 Ok(Ok(connection)) => return Ok(connection),
                 Ok(Err(failure)) => last = failure,
                 Err(_) => {}
@@ -108,12 +114,14 @@ impl Connection {
         Err(last)
     }
 
-    async fn handshake(node: &str, config: &RabbitmqConfig) -> Result<Self, ConnectionError> {
+    async fn handshake(node: &str, route: &Route, config: &RabbitmqConfig) -> Result<Self, ConnectionError> {
         let stream = wire::connect(node).await?;
-        let (reader, writer) = tokio::io::split(match &config.tls {
-            Some(tls) => tls.secure(stream, node).await?,
+        let name = route.address.get("server_name_indication").unwrap_or(node);
+        let stream: Box<dyn Stream> = match config.tls.clone() {
+            Some(tls) => route.tls(tls).secure(stream, name, route.verify).await?,
             None => Box::new(stream),
-        });
+        };
+        let (reader, writer) = tokio::io::split(stream);
         let mut this = Self {
             reader,
             writer,
@@ -123,6 +131,11 @@ impl Connection {
             longest_frame: 0,
             properties: BTreeMap::new(),
             limit: config.answer_timeout(),
+            longest_silence: match route.heartbeat_s {
+                None => config.answer_timeout() + TICK,
+                Some(0) => Duration::MAX,
+                Some(seconds) => 2 * Duration::from_secs(seconds.into()) + TICK,
+            },
             last_read: Instant::now(),
             tick: interval_at(Instant::now() + TICK, TICK),
         };
@@ -136,15 +149,20 @@ impl Connection {
                 this.properties.insert(name.to_owned(), String::from_utf8_lossy(&value).into_owned());
             }
         })?;
-        let login =
-            format!("\0{}\0{}", config.user, config.password.as_ref().map_or("guest", Secret::reveal));
-        let capabilities = ["authentication_failure_close", "consumer_cancel_notify", "basic.nack"];
+        let (user, password) = (config.user.as_bytes(), config.password().as_bytes());
+        let capabilities =
+            ["authentication_failure_close", "consumer_cancel_notify", "basic.nack", "connection.blocked"];
         this.send(frame::CONNECTION_START_OK, |to| {
             let to = to.sized(|to| {
                 let to = to.text_field("product", b"queuebench").short("capabilities").u8(b'F');
                 to.sized(|to| capabilities.iter().fold(to, |to, name| to.short(name).u8(b't').u8(1)))
             });
-            to.short("PLAIN").sized(|to| to.raw(login.as_bytes())).short("en_US")
+            let to = to.short(route.mechanism).sized(|to| match route.mechanism {
+                "PLAIN" => to.u8(0).raw(user).u8(0).raw(password),
+                "AMQPLAIN" => to.text_field("LOGIN", user).text_field("PASSWORD", password),
+                _ => to,
+            });
+            to.short("en_US")
         });
         let mut tune = this.reply(frame::CONNECTION_TUNE).await?;
         tune.try_get_u16()?;
@@ -152,8 +170,10 @@ impl Connection {
             0 => frame::LONGEST,
             offered => offered.clamp(4096, frame::LONGEST),
         };
+        let longest = route.frame_max.map_or(longest, |asked| asked.clamp(4096, longest));
         this.longest_frame = longest as usize;
-        let heartbeat_s = u16::try_from(this.limit.as_secs() / 2).unwrap_or(u16::MAX).max(1);
+        let heartbeat_s =
+            route.heartbeat_s.unwrap_or(u16::try_from(this.limit.as_secs() / 2).unwrap_or(u16::MAX).max(1));
         this.send(frame::CONNECTION_TUNE_OK, |to| to.u16(frame::CHANNEL).u32(longest).u16(heartbeat_s));
         this.call(frame::CONNECTION_OPEN, |to| to.short(&config.vhost).short("").u8(0)).await?;
         this.call(frame::CHANNEL_OPEN, |to| to.short("")).await?;
@@ -180,7 +200,7 @@ impl Connection {
                 _ => self.last_read = Instant::now(),
             },
             _ = self.tick.tick() => {
-                if self.last_read.elapsed() > self.limit + TICK {
+                if self.last_read.elapsed() > self.longest_silence {
                     return Err(timed_out());
                 }
                 if self.longest_frame > 0 {
@@ -240,10 +260,14 @@ impl Connection {
 
     /// Declares the exchange and returns whether it is new.
     pub(super) async fn ensure_exchange(&mut self, name: &str) -> Result<bool, ConnectionError> {
-        let reply = self.declare_exchange(name, PASSIVE).await;
-        let is_new = self.not_found_as_none(reply).await?.is_none();
+        let is_new = !self.has_exchange(name).await?;
         self.declare_exchange(name, DURABLE).await?;
         Ok(is_new)
+    }
+
+    pub(super) async fn has_exchange(&mut self, name: &str) -> Result<bool, ConnectionError> {
+        let reply = self.declare_exchange(name, PASSIVE).await;
+        Ok(self.not_found_as_none(reply).await?.is_some())
     }
 
     async fn declare_exchange(&mut self, name: &str, flags: u8) -> Result<Bytes, ConnectionError> {
@@ -268,9 +292,10 @@ impl Connection {
             to.u16(0).short(queue).u8(DURABLE).sized(|to| {
                 let to = to.text_field("x-queue-type", config.kind.name().as_bytes());
                 match config.kind {
-                    // By default the server drops a message after its 20th delivery.
+                    // By default the server drops a message after its 20th delivery, and the oldest at a length limit.
                     RabbitmqKind::Quorum => to
                         .number_field("x-quorum-initial-group-size", replicas)
+                        .text_field("x-overflow", b"reject-publish")
                         .number_field("x-delivery-limit", i32::MAX.into()),
                     RabbitmqKind::Stream => to.number_field("x-initial-cluster-size", replicas),
                 }

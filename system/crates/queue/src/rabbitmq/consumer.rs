@@ -66,7 +66,7 @@ impl Consumer {
             self.unacknowledged.fetch_sub(deliveries.open.len() as u64, Ordering::Relaxed);
             base = deliveries.last;
             let Err(error) = ended else { return connection.close().await };
-            tracing::debug!(queue = self.queue, %error, "receiving connection broke");
+            DeliveryContext::note_error(&self.context, "receiving", &error);
             drop(connection);
             let Some(Some(new)) = self.stop.run_until_cancelled(self.reconnect()).await else { return };
             connection = new;

@@ -13,6 +13,7 @@ pub(super) const CONNECTION_TUNE: Method = (10, 30);
 pub(super) const CONNECTION_TUNE_OK: Method = (10, 31);
 pub(super) const CONNECTION_OPEN: Method = (10, 40);
 pub(super) const CONNECTION_CLOSE: Method = (10, 50);
+pub(super) const CONNECTION_BLOCKED: Method = (10, 60);
 pub(super) const CHANNEL_OPEN: Method = (20, 10);
 pub(super) const CHANNEL_CLOSE: Method = (20, 40);
 pub(super) const CHANNEL_CLOSE_OK: Method = (20, 41);

@@ -41,7 +41,7 @@ pub(super) async fn run(
         outbox
             .settle(unconfirmed.tokens.into_iter().flatten().map(|token| (token, Outcome::Unknown(reason))));
         let Some(Err(error)) = ended else { return connection.close().await };
-        tracing::debug!(%error, "publishing connection broke");
+        outbox.note_error(&error);
         drop(connection);
         next = outbox.reconnect(&stop, config.answer_timeout(), connect).await;
     }
@@ -60,9 +60,17 @@ async fn send(
     loop {
         while let Some(frame) = connection.next_frame()? {
             match frame {
+                Frame::Method(frame::CONNECTION_BLOCKED, _) => {
+                    outbox.note_error(&"a memory or disk alarm blocks publishers")
+                }
                 Frame::Method(frame::BASIC_RETURN, _) => returned += 1,
                 Frame::Method(method @ (frame::BASIC_ACK | frame::BASIC_NACK), mut arguments) => {
                     let (number, multiple) = (arguments.try_get_u64()?, arguments.try_get_u8()? & 1 == 1);
+                    if method == frame::BASIC_NACK {
+                        outbox.note_error(
+                            &"the server sent a nack: a queue has failed, or is at a policy's max-length",
+                        );
+                    }
                     outbox.settle(unconfirmed.take(number, multiple).map(|token| {
                         let outcome = match (method, returned) {
                             (frame::BASIC_ACK, 0) => Outcome::Acknowledged,

@@ -58,7 +58,7 @@ impl Acknowledger {
             while let Err(error) =
                 within(self.config.answer_timeout(), self.send_dispositions(&mut connection, &unsent)).await
             {
-                tracing::debug!(group = self.group, %error, "cannot send acknowledgements yet");
+                DeliveryContext::note_error(&self.context, "acknowledging", &error);
                 if is_ending || self.stop.is_cancelled() {
                     return;
                 }

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::config::LONGEST_PAYLOAD;
 use super::{BACKEND, Redis, RedisConfig, Tls};
 use crate::QueueError;
+use crate::address::Address;
 use crate::client::{Client, Credentials, QueueSpec};
 
 impl Client for Redis {
@@ -22,11 +23,13 @@ impl Client for Redis {
     fn fresh(spec: &QueueSpec<'_>) -> RedisConfig {
         let default = RedisConfig::default();
         // As in a URL, a path names the database.
-        let address = spec.address.unwrap_or(&default.address);
-        let (address, database) = address.split_once('/').unwrap_or((address, ""));
+        let whole = spec.address.unwrap_or(&default.address);
+        let (address, path) = Address::without_path(whole);
+        let database = path.map_or(Ok(default.database), |path| path.parse());
         RedisConfig {
-            address: address.to_owned(),
-            database: database.parse().unwrap_or(default.database),
+            // A path that is no number stays, so that validation refuses it.
+            address: if database.is_ok() { address } else { whole.to_owned() },
+            database: database.unwrap_or(default.database),
             stream: spec.name.to_owned(),
             durability: spec.durability,
             max_in_flight: spec.in_flight.max(1),

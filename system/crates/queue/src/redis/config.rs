@@ -16,7 +16,7 @@ pub(super) const LONGEST_PAYLOAD: usize = 512 * 1024 * 1024 - 1024;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RedisConfig {
-    /// `host:port`.
+    /// `host:port` or the path of a Unix socket. Of a cluster, any nodes with commas between them.
     pub address: String,
     /// The number of the database.
     pub database: u32,
@@ -70,12 +70,7 @@ impl RedisConfig {
     /// # Errors
     /// [`QueueError::Setting`] for the first invalid setting.
     pub fn validate(&self) -> Result<(), QueueError> {
-        if self.address.contains('@') {
-            return Err(setting("address", "must not hold a password, which would be shown: set `password`"));
-        }
-        if self.address.rsplit_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_err()) {
-            return Err(setting("address", "must be host:port"));
-        }
+        super::address::of_setting(&self.address).map_err(|reason| setting("address", &reason))?;
         if self.user.is_some() && self.password.is_none() {
             return Err(setting("password", "is required when `user` is set"));
         }

@@ -8,12 +8,15 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::resp::{self, Item, Reply};
-use super::{BACKEND, RedisConfig, failed};
+use super::{BACKEND, RedisConfig, address, failed};
 use crate::QueueError;
 use crate::wire::{self, Stream};
 
 /// The pause between two attempts to connect.
 const PAUSE: Duration = Duration::from_millis(100);
+
+/// A settled cluster needs one redirection.
+const REDIRECTIONS_MAX: usize = 4;
 
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]
@@ -36,6 +39,8 @@ impl ConnectionError {
         // The server loads its data, runs a script, has lost its primary, or changed its role during a blocking read.
         match text.split(' ').next() {
             Some("LOADING" | "BUSY" | "MASTERDOWN" | "TRYAGAIN" | "UNBLOCKED") => Self::NotReady(text),
+            // A cluster moves the stream to another node, which the next connection finds.
+            Some("MOVED" | "ASK" | "CLUSTERDOWN") => Self::NotReady(text),
             _ => Self::Refused(text),
         }
     }
@@ -114,14 +119,54 @@ impl Connection {
         config: &RedisConfig,
     ) -> impl Future<Output = Result<Self, ConnectionError>> + Send {
         // The TLS handshake is large, and would be part of every future that receives a message.
-        crate::compiled_here(within(config.answer_timeout(), Self::handshake(config)))
+        crate::compiled_here(Self::connect_to_any(config))
     }
 
-    async fn handshake(config: &RedisConfig) -> Result<Self, ConnectionError> {
-        let stream = wire::connect(&config.address).await?;
-        let stream = match &config.tls {
-            Some(tls) => tls.secure(stream, &config.address).await?,
-            None => Box::new(stream) as Box<dyn Stream>,
+    async fn connect_to_any(config: &RedisConfig) -> Result<Self, ConnectionError> {
+        let hosts = address::of_setting(&config.address).map_err(wire::invalid)?.0.hosts;
+        let share = Duration::from_millis(config.answer_timeout_ms / hosts.len() as u64);
+        let mut failure = None;
+        for host in hosts {
+            match within(share, Self::follow(host, config)).await {
+                Ok(connection) => return Ok(connection),
+                Err(error) => failure = Some(error),
+            }
+        }
+        Err(failure.expect("an address has a host"))
+    }
+
+    /// Connects to `host`, or to the node of its cluster that has the stream.
+    async fn follow(mut host: String, config: &RedisConfig) -> Result<Self, ConnectionError> {
+        for _ in 0..=REDIRECTIONS_MAX {
+            let mut connection = Self::handshake(&host, config).await?;
+            match connection.request(&[b"TYPE", config.stream.as_bytes()]).await {
+                Err(ConnectionError::NotReady(reply)) if reply.starts_with("MOVED") => {
+                    host = beside(&host, reply.rsplit(' ').next().unwrap_or_default());
+                }
+                // The node is up, and each command says for itself that the cluster is not.
+                Err(ConnectionError::NotReady(reply)) if reply.starts_with("CLUSTERDOWN") => {
+                    return Ok(connection);
+                }
+                Ok(_) | Err(ConnectionError::Refused(_)) => return Ok(connection),
+                Err(failure) => return Err(failure),
+            }
+        }
+        Err(ConnectionError::NotReady(
+            "the nodes of the cluster disagree about who has the stream".to_owned(),
+        ))
+    }
+
+    /// Connects to this very node, and logs in.
+    pub(super) async fn handshake(host: &str, config: &RedisConfig) -> Result<Self, ConnectionError> {
+        let (address, verify) = address::of_setting(&config.address).map_err(wire::invalid)?;
+        let stream: Box<dyn Stream> = match config.tls.clone() {
+            _ if host.starts_with('/') => wire::connect_local(host).await?,
+            Some(tls) => {
+                tls.with_files(&address, address::TLS_FILES)
+                    .secure(wire::connect(host).await?, host, verify)
+                    .await?
+            }
+            None => Box::new(wire::connect(host).await?),
         };
         let mut connection = Self {
             stream,
@@ -132,12 +177,23 @@ impl Connection {
         };
         if let Some(password) = &config.password {
             let user = config.user.as_deref().unwrap_or("default");
-            connection.request(&[b"AUTH", user.as_bytes(), password.reveal().as_bytes()]).await?;
+            let password = password.reveal().as_bytes();
+            match connection.request(&[b"AUTH", user.as_bytes(), password]).await {
+                // Before version 6 there are no users. The log-in must work, so that the version can be named.
+                Err(ConnectionError::Refused(reason)) if reason.contains("wrong number of arguments") => {
+                    connection.request(&[b"AUTH", password]).await?
+                }
+                reply => reply?,
+            };
         }
-        // If the server requires a login and none was sent, this command fails.
-        connection.request(&[b"SELECT", config.database.to_string().as_bytes()]).await?;
+        if config.database != 0 {
+            connection.request(&[b"SELECT", config.database.to_string().as_bytes()]).await?;
+        }
         // A server that loads its data accepts `AUTH` and `SELECT`, but not `PING`. An ACL may forbid `PING`.
         match connection.request(&[b"PING"]).await {
+            Err(ConnectionError::Refused(reason)) if reason.starts_with("NOAUTH") => {
+                Err(ConnectionError::Refused(reason))
+            }
             Ok(_) | Err(ConnectionError::Refused(_)) => Ok(connection),
             Err(failure) => Err(failure),
         }
@@ -176,4 +232,10 @@ impl Connection {
     pub(super) fn next(&mut self) -> Result<Option<Bytes>, resp::Malformed> {
         Ok(self.scanner.whole(&self.input)?.map(|length| self.input.split_to(length).freeze()))
     }
+}
+
+/// The `host:port` of a node that `asked` names. Without a host it is on the same one.
+pub(super) fn beside(asked: &str, node: &str) -> String {
+    let host = if node.starts_with(':') { crate::address::Address::name_and_port(asked).0 } else { "" };
+    format!("{host}{node}")
 }

@@ -5,15 +5,14 @@ use std::sync::Arc;
 
 use tokio::sync::Mutex;
 
-use super::config::setting;
 use super::connection::{Connection, ConnectionError, within};
 use super::entry::EntryId;
 use super::resp::{Item, Malformed, Reply};
 use super::{BACKEND, RedisConfig, failed};
-use crate::{Depth, Durability, QueueError};
+use crate::{Depth, QueueError};
 
 /// Server settings that determine durability and the memory limit.
-const EVIDENCE: [&str; 6] =
+pub(super) const EVIDENCE: [&str; 6] =
     ["appendonly", "appendfsync", "no-appendfsync-on-rewrite", "save", "maxmemory", "maxmemory-policy"];
 
 /// Reads a server's durability and memory settings, version and process title, without opening a queue.
@@ -36,8 +35,8 @@ pub(super) struct Control {
 
 /// One group in the reply to `XINFO GROUPS`.
 #[derive(Debug)]
-struct Group {
-    name: String,
+pub(super) struct Group {
+    pub(super) name: String,
     pending: u64,
     last_delivered: EntryId,
     /// The number of undelivered entries; `None` if the server cannot tell.
@@ -50,7 +49,13 @@ impl Control {
         Ok(Self { config, connection: Mutex::new(Some(connection)) })
     }
 
-    async fn request(&self, words: &[&[u8]]) -> Result<Reply, ConnectionError> {
+    /// Asks one node of a cluster, whichever keys it has.
+    pub(super) async fn of_node(host: &str, config: Arc<RedisConfig>) -> Result<Self, ConnectionError> {
+        let connection = within(config.answer_timeout(), Connection::handshake(host, &config)).await?;
+        Ok(Self { config, connection: Mutex::new(Some(connection)) })
+    }
+
+    pub(super) async fn request(&self, words: &[&[u8]]) -> Result<Reply, ConnectionError> {
         let mut slot = self.connection.lock().await;
         // Take the connection out, so that cancelling this call drops it together with its unread reply.
         let mut connection = match slot.take() {
@@ -59,7 +64,7 @@ impl Control {
         };
         let limit = self.config.answer_timeout();
         let mut answer = within(limit, connection.request(words)).await;
-        if matches!(answer, Err(ConnectionError::Broken(_))) {
+        if matches!(answer, Err(ConnectionError::Broken(_) | ConnectionError::NotReady(_))) {
             connection = Connection::connect(&self.config).await?;
             answer = within(limit, connection.request(words)).await;
         }
@@ -73,36 +78,37 @@ impl Control {
         self.request(words).await.map_err(|error| failed(&format!("{what}: {error}")))
     }
 
-    /// Fails if the server does not provide the configured durability.
-    pub(super) async fn check_durability(&self) -> Result<(), QueueError> {
-        let wanted = self.config.durability;
-        if wanted == Durability::Volatile {
-            return Ok(());
-        }
-        let settings = self.settings(&EVIDENCE[..3]).await?;
-        let of = |name: &str| settings.get(name).map_or("unknown", String::as_str);
-        let (file, sync) = (of("appendonly"), of("appendfsync"));
-        let keeps = match (file, sync) {
-            ("yes", "always") => Durability::PowerLoss,
-            ("yes", "no") => Durability::ProcessCrash,
-            _ => Durability::Volatile,
+    /// The fields of `INFO`. For a user who may not call it, the version and role from `HELLO`.
+    pub(super) async fn info(&self) -> Result<BTreeMap<String, String>, QueueError> {
+        let read = async {
+            let mut fields = BTreeMap::new();
+            match self.request(&[b"INFO"]).await {
+                Err(ConnectionError::Refused(_)) => {}
+                reply => {
+                    let info = text(&reply?.text()?);
+                    let pairs = info.lines().filter_map(|line| line.split_once(':'));
+                    return Ok(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect());
+                }
+            }
+            let Ok(mut hello) = self.request(&[b"HELLO", b"2"]).await else { return Ok(fields) };
+            for _ in 0..hello.list()? / 2 {
+                let name = match &*hello.text()? {
+                    b"version" => "redis_version",
+                    b"mode" => "redis_mode",
+                    b"role" => "role",
+                    _ => {
+                        hello.skip()?;
+                        continue;
+                    }
+                };
+                fields.insert(name.to_owned(), text(&hello.text()?));
+            }
+            Ok(fields)
         };
-        if keeps >= wanted {
-            return Ok(());
-        }
-        let needed = match wanted {
-            Durability::PowerLoss => "power-loss needs `appendonly yes` and `appendfsync always`",
-            _ => "process-crash needs `appendonly yes` and `appendfsync no` or `always`",
-        };
-        Err(setting(
-            "durability",
-            &format!(
-                "{needed}; the server has `appendonly {file}`, `appendfsync {sync}`: change that, or set volatile"
-            ),
-        ))
+        read.await.map_err(|error: ConnectionError| failed(&format!("asking for the version: {error}")))
     }
 
-    async fn settings(&self, names: &[&str]) -> Result<BTreeMap<String, String>, QueueError> {
+    pub(super) async fn settings(&self, names: &[&str]) -> Result<BTreeMap<String, String>, QueueError> {
         let mut settings = BTreeMap::new();
         for name in names {
             // Hosted servers may forbid `CONFIG GET`.
@@ -142,19 +148,19 @@ impl Control {
         Ok(true)
     }
 
-    /// Creates the group if it does not exist. A new group reads from the start of the stream.
-    pub(super) async fn ensure_group(&self, group: &str) -> Result<(), QueueError> {
+    /// Creates the group if it does not exist, and returns whether it did so. A new group reads from the start.
+    pub(super) async fn ensure_group(&self, group: &str) -> Result<bool, QueueError> {
         let stream = self.config.stream.as_bytes();
         match self
             .request(&[b"XGROUP", b"CREATE", stream, group.as_bytes(), b"0", b"ENTRIESREAD", b"0"])
             .await
         {
-            Err(ConnectionError::Refused(reason)) if reason.starts_with("BUSYGROUP") => Ok(()),
-            made => made.map(drop).map_err(|error| failed(&format!("creating group `{group}`: {error}"))),
+            Err(ConnectionError::Refused(reason)) if reason.starts_with("BUSYGROUP") => Ok(false),
+            made => made.map(|_| true).map_err(|error| failed(&format!("creating group `{group}`: {error}"))),
         }
     }
 
-    async fn groups(&self) -> Result<Vec<Group>, ConnectionError> {
+    pub(super) async fn groups(&self) -> Result<Vec<Group>, ConnectionError> {
         let mut reply = self.request(&[b"XINFO", b"GROUPS", self.config.stream.as_bytes()]).await?;
         let mut groups = Vec::new();
         for _ in 0..reply.list()? {
@@ -206,16 +212,21 @@ impl Control {
 
     pub(super) async fn evidence(&self) -> Result<BTreeMap<String, String>, QueueError> {
         let mut evidence = self.settings(&EVIDENCE).await?;
-        let mut info = self.request_with_context("asking for the version", &[b"INFO", b"server"]).await?;
-        let info = text(&info.text().map_err(|error| failed(&error.to_string()))?);
-        for line in info.lines() {
-            if let Some((name @ ("redis_version" | "valkey_version" | "redis_mode"), value)) =
-                line.split_once(':')
-            {
-                evidence.insert(name.to_owned(), value.trim().to_owned());
-            }
-        }
+        let info = self.info().await?.into_iter();
+        evidence.extend(
+            info.filter(|(name, _)| {
+                ["redis_version", "valkey_version", "redis_mode"].contains(&name.as_str())
+            }),
+        );
         Ok(evidence)
+    }
+
+    pub(super) async fn remove_group(&self, group: &str) -> Result<(), QueueError> {
+        match self.request(&[b"XGROUP", b"DESTROY", self.config.stream.as_bytes(), group.as_bytes()]).await {
+            // The stream's owner has deleted it.
+            Err(ConnectionError::Refused(reason)) if reason.contains("key to exist") => Ok(()),
+            reply => reply.map(drop).map_err(|error| failed(&format!("deleting group `{group}`: {error}"))),
+        }
     }
 
     pub(super) async fn remove(&self) -> Result<(), QueueError> {
@@ -244,6 +255,6 @@ impl Group {
     }
 }
 
-fn text(bytes: &[u8]) -> String {
+pub(super) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }

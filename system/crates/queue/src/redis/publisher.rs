@@ -47,7 +47,7 @@ impl Sender {
             // These got no reply. The server may have stored them and does not deduplicate, so they are not resent.
             self.outbox.settle(pending.into_iter().map(|token| (token, Outcome::Unknown(reason))));
             if let Err(error) = ended {
-                tracing::debug!(%error, "publishing connection broke");
+                self.outbox.note_error(&error);
                 next = self
                     .outbox
                     .reconnect(&self.stop, self.config.answer_timeout(), || Connection::connect(&self.config))
@@ -68,8 +68,16 @@ impl Sender {
         // While many messages are unanswered, further ones wait until there are half as many. Without a backlog at the
         // server, any reply ends that wait too.
         let least = |pending: usize| if pending < BUSY { 1 } else { (pending / 2).min(BATCH) };
+        // After a cluster has moved the stream, the replies to what was sent are still read: each is a clear outcome.
+        let mut has_moved = false;
         loop {
-            if output.is_empty() && (!backlog.is_present() || self.outbox.has(least(pending.len()))) {
+            if has_moved && pending.is_empty() {
+                return Err(io::Error::other("the stream has moved to another node"));
+            }
+            if !has_moved
+                && output.is_empty()
+                && (!backlog.is_present() || self.outbox.has(least(pending.len())))
+            {
                 self.outbox.take(BATCH, &mut taken);
                 if !taken.is_empty() {
                     let now = Instant::now();
@@ -94,7 +102,7 @@ impl Sender {
                         return Err(io::ErrorKind::UnexpectedEof.into());
                     }
                     waiting_since = Instant::now();
-                    settle(&mut input, pending, &mut outcomes)?;
+                    has_moved |= settle(&self.outbox, &mut input, pending, &mut outcomes)?;
                     backlog.answered(outcomes.len(), waiting_since);
                     self.outbox.settle(outcomes.drain(..));
                 }
@@ -104,7 +112,7 @@ impl Sender {
                         writer.flush().await?;
                     }
                 }
-                () = self.outbox.has_at_least(least(pending.len())), if output.is_empty() && !self.outbox.is_drained() => {}
+                () = self.outbox.has_at_least(least(pending.len())), if !has_moved && output.is_empty() && !self.outbox.is_drained() => {}
                 _ = check.tick() => {
                     if !pending.is_empty() && waiting_since.elapsed() > self.config.answer_timeout() {
                         return Err(io::ErrorKind::TimedOut.into());
@@ -115,12 +123,15 @@ impl Sender {
     }
 }
 
-/// Turns the complete replies in `input` into outcomes. Replies arrive in the order of the messages.
+/// Turns the complete replies in `input` into outcomes. Replies arrive in the order of the messages. Returns whether
+/// one of them points to another node.
 fn settle(
+    outbox: &Outbox,
     input: &mut BytesMut,
     pending: &mut VecDeque<Token>,
     outcomes: &mut Vec<(Token, Outcome)>,
-) -> io::Result<()> {
+) -> io::Result<bool> {
+    let mut has_moved = false;
     let malformed = |error| io::Error::new(io::ErrorKind::InvalidData, error);
     let mut rest = &input[..];
     while let Some(length) = resp::whole(rest).map_err(malformed)? {
@@ -129,7 +140,8 @@ fn settle(
         let outcome = match reply {
             [b'-', b'O', b'O', b'M', ..] => Outcome::Rejected(RejectReason::Full),
             [b'-', words @ ..] => {
-                tracing::debug!(refusal = %String::from_utf8_lossy(words).trim_end(), "a message was refused");
+                has_moved |= words.starts_with(b"MOVED ") || words.starts_with(b"ASK ");
+                outbox.note_error(&String::from_utf8_lossy(words));
                 Outcome::Rejected(RejectReason::Refused)
             }
             _ => Outcome::Acknowledged,
@@ -138,7 +150,7 @@ fn settle(
         outcomes.push((token, outcome));
     }
     input.advance(input.len() - rest.len());
-    Ok(())
+    Ok(has_moved)
 }
 
 /// The encoded words that are the same in every `XADD` to `stream`, up to the payload.

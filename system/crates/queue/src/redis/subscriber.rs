@@ -76,7 +76,7 @@ impl RedisSubscriber {
                 }
                 Err(ConnectionError::Refused(reason)) => return Err(broken(&reason)),
                 Err(error) => {
-                    tracing::debug!(group = self.group, %error, "the subscriber cannot connect");
+                    context.counters.errors.note("receiving", &error);
                     self.check.tick().await;
                 }
             }
@@ -121,7 +121,7 @@ impl RedisSubscriber {
             // The group was deleted with the stream, which another client may have recreated.
             Err(ConnectionError::Refused(reason)) => Err(broken(&reason)),
             Err(error @ (ConnectionError::Broken(_) | ConnectionError::NotReady(_))) => {
-                tracing::debug!(group = self.group, %error, "receiving connection broke");
+                context.counters.errors.note("receiving", &error);
                 context.counters.reconnects.fetch_add(1, Ordering::Relaxed);
                 self.connection = None;
                 if matches!(error, ConnectionError::NotReady(_)) {

@@ -12,6 +12,11 @@ const ALIASES: &[(&str, &str)] = &[
     ("sasl.mechanisms", "sasl.mechanism"),
 ];
 
+/// The name under which we set a property.
+pub(super) fn canonical(name: &str) -> &str {
+    ALIASES.iter().find(|(alias, _)| *alias == name).map_or(name, |(_, canonical)| canonical)
+}
+
 /// The partition assignors that a group member offers. librdkafka offers one kind or the other, and a member can join a
 /// group only if it shares an assignor with the other members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +45,7 @@ impl Assignors {
 }
 
 /// The interval used for `commit_interval_ms = 0`, because 0 disables commits in librdkafka.
-const AT_ONCE_MS: u32 = 10;
+pub(super) const AT_ONCE_MS: u32 = 10;
 
 /// Batches up to this size fill up too quickly for sticky partitioning to help.
 const SMALL_BATCH_BYTES: usize = 64 * 1024;
@@ -57,10 +62,9 @@ impl SaslMechanism {
 
 impl KafkaConfig {
     /// Applies the user's properties, which override ours.
-    fn with_properties(&self, mut config: ClientConfig) -> ClientConfig {
+    pub(super) fn with_properties(&self, mut config: ClientConfig) -> ClientConfig {
         for (name, value) in &self.properties {
-            let alias = ALIASES.iter().find(|(alias, _)| alias == name);
-            config.set(alias.map_or(name.as_str(), |(_, canonical)| canonical), value);
+            config.set(canonical(name), value);
         }
         config
     }
@@ -71,7 +75,7 @@ impl KafkaConfig {
     }
 
     /// Properties of every client.
-    fn common(&self) -> ClientConfig {
+    pub(super) fn common(&self) -> ClientConfig {
         let mut config = ClientConfig::new();
         config
             .set("bootstrap.servers", &self.brokers)
@@ -166,8 +170,11 @@ impl KafkaConfig {
                 .set("socket.timeout.ms", self.socket_timeout_ms().min(timeout_ms.max(10)).to_string())
                 .set("delivery.timeout.ms", self.delivery_timeout_ms.min(timeout_ms).to_string());
         }
-        let mut config = self.with_properties(config);
-        // The broker refuses a whole batch that is larger than the topic allows.
+        self.within_topic_limit(self.with_properties(config))
+    }
+
+    /// The broker refuses a whole batch that is larger than the topic allows.
+    pub(super) fn within_topic_limit(&self, mut config: ClientConfig) -> ClientConfig {
         let most = self.max_batch_bytes();
         for property in ["batch.size", "message.max.bytes"] {
             let bytes = config.get(property).and_then(|bytes| bytes.parse::<usize>().ok());

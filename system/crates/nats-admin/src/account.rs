@@ -1,0 +1,24 @@
+//! What an account has on the server.
+
+use async_nats::jetstream::Context;
+use bytes::Bytes;
+use serde_json::Value;
+
+use crate::{Answer, with_causes};
+
+/// The answer of the JetStream API to a request without a body. A refusal is under `error`.
+pub fn ask(js: &Context, subject: String) -> Answer<'_, Value> {
+    Box::pin(async move {
+        let answer = js.client().request(format!("$JS.API.{subject}"), Bytes::new()).await;
+        let answer = answer.map_err(|error| with_causes(&error))?;
+        serde_json::from_slice(&answer.payload).map_err(|error| format!("no valid answer: {error}"))
+    })
+}
+
+/// The payload of a stored message. Reading it changes nothing.
+pub fn payload<'a>(js: &'a Context, stream: &'a str, sequence: u64) -> Answer<'a, Bytes> {
+    Box::pin(async move {
+        let stream = js.get_stream_no_info(stream).await.map_err(|error| with_causes(&error))?;
+        Ok(stream.get_raw_message(sequence).await.map_err(|error| with_causes(&error))?.payload)
+    })
+}

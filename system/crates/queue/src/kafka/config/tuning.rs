@@ -1,0 +1,112 @@
+//! The settings that are plain properties of librdkafka. The stock client takes these and no choice of ours.
+
+use rdkafka::ClientConfig;
+use serde_json::{Value, json};
+
+use super::KafkaConfig;
+use super::native::{AT_ONCE_MS, canonical};
+use crate::ClientKind;
+
+/// Each setting with its property.
+const OF_PRODUCER: [(&str, &str); 8] = [
+    ("batch_bytes", "batch.size"),
+    ("batch_messages", "batch.num.messages"),
+    ("compression", "compression.type"),
+    ("delivery_timeout_ms", "delivery.timeout.ms"),
+    ("linger_ms", "linger.ms"),
+    ("max_in_flight", "queue.buffering.max.messages"),
+    ("max_in_flight_bytes", "queue.buffering.max.kbytes"),
+    ("request_timeout_ms", "request.timeout.ms"),
+];
+const OF_CONSUMER: [(&str, &str); 3] = [
+    ("commit_interval_ms", "auto.commit.interval.ms"),
+    ("fetch_wait_ms", "fetch.wait.max.ms"),
+    ("session_timeout_ms", "session.timeout.ms"),
+];
+
+impl KafkaConfig {
+    pub(in crate::kafka) fn tuning_names() -> impl Iterator<Item = &'static str> {
+        OF_PRODUCER.into_iter().chain(OF_CONSUMER).map(|(name, _)| name)
+    }
+
+    /// The stock client with librdkafka's defaults.
+    pub(in crate::kafka) fn with_stock_defaults(self) -> Self {
+        Self {
+            client: ClientKind::Stock,
+            batch_bytes: 1_000_000,
+            batch_messages: 10_000,
+            delivery_timeout_ms: 300_000,
+            linger_ms: 5,
+            max_in_flight: 100_000,
+            max_in_flight_bytes: 1 << 30,
+            request_timeout_ms: 30_000,
+            commit_interval_ms: 5_000,
+            session_timeout_ms: 45_000,
+            ..self
+        }
+    }
+
+    /// The settings that have no effect because of `properties`.
+    pub(in crate::kafka) fn overridden(&self) -> Vec<&'static str> {
+        let protocol = self.properties.get("group.protocol");
+        let is_overridden = |&(name, property): &(&str, &str)| match name {
+            "session_timeout_ms" if protocol.is_some_and(|it| !it.eq_ignore_ascii_case("classic")) => true,
+            "max_in_flight" if self.client == ClientKind::Tuned => false,
+            _ => self.properties.keys().any(|given| canonical(given) == property),
+        };
+        OF_PRODUCER.into_iter().chain(OF_CONSUMER).filter(is_overridden).map(|(name, _)| name).collect()
+    }
+
+    pub(in crate::kafka) fn stock_producer(&self) -> ClientConfig {
+        self.within_topic_limit(self.stock(&OF_PRODUCER))
+    }
+
+    pub(in crate::kafka) fn stock_consumer(&self) -> ClientConfig {
+        self.stock(&OF_CONSUMER)
+    }
+
+    fn stock(&self, settings: &[(&str, &str)]) -> ClientConfig {
+        let (mut config, values, overridden) = (self.common(), json!(self), self.overridden());
+        for &(name, property) in settings.iter().filter(|(name, _)| !overridden.contains(name)) {
+            let value = match (name, &values[name]) {
+                ("max_in_flight_bytes", _) => (self.max_in_flight_bytes / 1024).to_string(),
+                ("commit_interval_ms", _) if self.commit_interval_ms == 0 => AT_ONCE_MS.to_string(),
+                (_, Value::String(word)) => word.clone(),
+                (_, number) => number.to_string(),
+            };
+            config.set(property, value);
+        }
+        self.with_properties(config)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stock_defaults_are_those_of_librdkafka() {
+        let stock =
+            KafkaConfig::default().with_stock_defaults().stock(&[&OF_PRODUCER[..], &OF_CONSUMER].concat());
+        // The library shows the defaults of a topic once one of them is set.
+        let untouched = ClientConfig::new().set("acks", "all").create_native_config().unwrap();
+        for (_, property) in OF_PRODUCER.into_iter().chain(OF_CONSUMER) {
+            assert_eq!(
+                stock.get(property),
+                Some(untouched.get(property).unwrap().trim_end_matches('\0')),
+                "{property}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_setting_takes_effect_or_is_named_as_overridden() {
+        let mut config = KafkaConfig { linger_ms: 200, ..KafkaConfig::default().with_stock_defaults() };
+        assert_eq!((config.stock_producer().get("linger.ms"), config.overridden()), (Some("200"), vec![]));
+        config.properties.insert("queue.buffering.max.ms".to_owned(), "7".to_owned());
+        assert_eq!(
+            (config.stock_producer().get("linger.ms"), config.overridden()),
+            (Some("7"), vec!["linger_ms"])
+        );
+    }
+}

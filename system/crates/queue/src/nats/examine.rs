@@ -1,0 +1,138 @@
+//! Asks NATS what it is and allows.
+
+use std::sync::Arc;
+
+use async_nats::Event;
+use async_nats::jetstream::{self, Context};
+use futures_util::future::BoxFuture;
+use queuebench_nats_admin::{self as admin, account};
+use serde_json::Value;
+
+use super::connect::{connect, failed};
+use super::{BACKEND, Nats, NatsConfig, NatsStorage, settings};
+use crate::address::Address;
+use crate::guest::{Existing, Findings, Guest};
+use crate::{ClientKind, QueueError};
+
+/// The first release that creates consumers as the client library asks for them.
+const OLDEST: (u32, u32) = (2, 9);
+/// The settings of our own publisher and acknowledgements.
+const ONLY_TUNED: [&str; 6] =
+    ["ack_timeout_ms", "confirm_acks", "connections", "max_in_flight", "max_tries", "retry_for_ms"];
+
+impl Guest for Nats {
+    fn queue_name(config: &NatsConfig) -> &str {
+        &config.stream
+    }
+
+    fn examine(config: &NatsConfig) -> BoxFuture<'_, Result<Findings, QueueError>> {
+        Box::pin(examine(config))
+    }
+
+    fn discard<'a>(config: &'a NatsConfig, _: &'a [String]) -> BoxFuture<'a, Result<(), QueueError>> {
+        Box::pin(async move {
+            let js = context(config).await?;
+            match stream(&js, config).await? {
+                Some(_) => admin::stream::delete(&js, &config.stream).await.map_err(failed),
+                None => Ok(()),
+            }
+        })
+    }
+}
+
+async fn context(config: &NatsConfig) -> Result<Context, QueueError> {
+    connect(config, "queuebench-control", 64, Arc::new(|_: &Event| ())).await.map(jetstream::new)
+}
+
+async fn stream(js: &Context, config: &NatsConfig) -> Result<Option<Value>, QueueError> {
+    let refused = |reason: &str| failed(format!("asking for stream `{}`: {reason}", config.stream));
+    let info = account::ask(js, format!("STREAM.INFO.{}", config.stream))
+        .await
+        .map_err(|reason| refused(&reason))?;
+    match info["error"]["description"].as_str() {
+        None => Ok(Some(info)),
+        Some(_) if info["error"]["code"] == 404 => Ok(None),
+        Some(reason) => Err(refused(reason)),
+    }
+}
+
+async fn examine(config: &NatsConfig) -> Result<Findings, QueueError> {
+    let (js, mut findings) = (context(config).await?, Findings::of(BACKEND));
+    let server = js.client().server_info();
+    if !findings.version(Some(&server.version), OLDEST) {
+        return Ok(findings);
+    }
+    for address in config.servers.iter().filter_map(|address| Address::read(address).ok()) {
+        findings.parameters(&address, &[]);
+        findings.cautions.extend(address.path.map(|_| "the address's path has no effect".to_owned()));
+    }
+    if config.client == ClientKind::Stock {
+        findings.unused.extend(ONLY_TUNED);
+    }
+    settings::durability(config, &mut findings).await?;
+    if server.cluster.is_none() && config.replicas > 1 {
+        findings
+            .obstacles
+            .push(format!("{} replicas need a cluster, and the server is alone", config.replicas));
+    }
+    findings.fact(
+        "replicas",
+        server.cluster.map_or("a single server".to_owned(), |name| format!("the cluster `{name}`")),
+    );
+    if let Ok(account) = account::ask(&js, "INFO".to_owned()).await {
+        limits(&account, config, &mut findings);
+    }
+    if let Ok(names) = account::ask(&js, "STREAM.NAMES".to_owned()).await {
+        findings.queues(texts(&names["streams"]));
+    }
+    let mut max_age_ms = config.max_age_ms;
+    if let Some(info) = stream(&js, config).await? {
+        max_age_ms =
+            max_age_ms.or(info["config"]["max_age"].as_u64().filter(|ns| *ns > 0).map(|ns| ns / 1_000_000));
+        let consumers =
+            account::ask(&js, format!("CONSUMER.NAMES.{}", config.stream)).await.map_err(failed)?;
+        let oldest = match info["state"]["first_seq"].as_u64().filter(|_| info["state"]["messages"] != 0) {
+            Some(first) => Some(account::payload(&js, &config.stream, first).await.unwrap_or_default()),
+            None => None,
+        };
+        findings.existing = Some(Existing {
+            what: format!("the stream `{}`", config.stream),
+            oldest,
+            readers: texts(&consumers["consumers"])
+                .filter(|name| Some(*name) != config.consumer.as_deref())
+                .map(str::to_owned)
+                .collect(),
+            is_consumed: info["config"]["retention"] != "limits",
+        });
+    }
+    if let Some(ms) = max_age_ms.filter(|ms| *ms < crate::guest::SHORT_RETENTION_MS) {
+        findings.drops(format!("`max_age` of {ms} ms"));
+    }
+    Ok(findings)
+}
+
+fn limits(account: &Value, config: &NatsConfig, findings: &mut Findings) {
+    let kind = if config.storage == NatsStorage::File { "storage" } else { "memory" };
+    let limit = |name: &str| account["limits"][format!("max_{name}")].as_u64().filter(|limit| *limit > 0);
+    let of = |name| {
+        format!("{} of {}", account[name], limit(name).map_or("unlimited".to_owned(), |it| it.to_string()))
+    };
+    findings.fact(
+        "limits",
+        format!("the account uses {} streams and {} bytes of {kind}", of("streams"), of(kind)),
+    );
+    if limit(kind).is_some() && account["streams"] != 0 && config.max_bytes.is_none() {
+        findings.cautions.push(format!(
+            "a load that fills the account's {kind} stops its other streams; `max_bytes` bounds it"
+        ));
+    }
+    if account["limits"]["max_bytes_required"] == true && config.max_bytes.is_none() {
+        findings
+            .obstacles
+            .push("the account takes only streams with a size limit: set `max_bytes`".to_owned());
+    }
+}
+
+fn texts(list: &Value) -> impl Iterator<Item = &str> {
+    list.as_array().into_iter().flatten().filter_map(Value::as_str)
+}

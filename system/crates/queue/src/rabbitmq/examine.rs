@@ -1,0 +1,174 @@
+//! Asks RabbitMQ what it is and allows.
+
+use futures_util::future::BoxFuture;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::Value;
+use tokio::time::timeout;
+
+use super::address::{Route, USED, USED_WITH_TLS};
+use super::config::setting;
+use super::connection::{ACCESS_REFUSED, Connection, ConnectionError, timed_out};
+use super::frame::{self, Frame};
+use super::{BACKEND, Rabbitmq, RabbitmqConfig, RabbitmqKind, content, management};
+use crate::QueueError;
+use crate::guest::{Existing, Findings, Guest, RUN_PREFIX, UNREAD};
+use crate::message::Message;
+
+const NEEDS_MANAGEMENT: &str =
+    "cannot be read without `?management=http://HOST:15672` and a user who may see them";
+/// The keys of a policy with which the server may drop messages.
+const DROPPING: [&str; 5] = ["expires", "max-age", "max-length", "max-length-bytes", "message-ttl"];
+
+impl Guest for Rabbitmq {
+    fn queue_name(config: &RabbitmqConfig) -> &str {
+        &config.exchange
+    }
+
+    fn examine(config: &RabbitmqConfig) -> BoxFuture<'_, Result<Findings, QueueError>> {
+        Box::pin(examine(config))
+    }
+
+    fn discard<'a>(
+        config: &'a RabbitmqConfig,
+        groups: &'a [String],
+    ) -> BoxFuture<'a, Result<(), QueueError>> {
+        Box::pin(async move {
+            let mut connection = Connection::open(config).await?;
+            for group in groups {
+                connection.delete(frame::QUEUE_DELETE, &config.queue_of(group)?).await?;
+            }
+            connection.delete(frame::EXCHANGE_DELETE, &config.exchange).await?;
+            connection.close().await;
+            Ok(())
+        })
+    }
+}
+
+async fn examine(config: &RabbitmqConfig) -> Result<Findings, QueueError> {
+    let route = Route::of(&config.address).map_err(|reason| setting("address", &reason))?;
+    let (mut connection, mut findings) = (Connection::open(config).await?, Findings::of(BACKEND));
+    let oldest = if config.kind == RabbitmqKind::Quorum { (3, 8) } else { (3, 9) };
+    findings.version(connection.properties.get("version").map(String::as_str), oldest);
+    findings.parameters(
+        &route.address,
+        &[&USED[..], if config.tls.is_some() { &USED_WITH_TLS } else { &[] }].concat(),
+    );
+    findings.fact("flushing", "quorum queues flush before they confirm, streams do not");
+    let exists = connection.has_exchange(&config.exchange).await?;
+    rights(&mut connection, config, &mut findings).await?;
+    if findings.obstacles.is_empty() {
+        timeout(config.answer_timeout(), alarms(&mut connection, &mut findings))
+            .await
+            .map_err(|_| timed_out())??;
+    }
+    connection.close().await;
+
+    let route = &route;
+    let list = |path: String| async move {
+        management::list(config, route, &path)
+            .await
+            .map_err(|error| setting("address", &format!("`management`: {error}")))
+    };
+    let [vhost, exchange] =
+        [&config.vhost, &config.exchange].map(|name| utf8_percent_encode(name, NON_ALPHANUMERIC).to_string());
+    let nodes = list("nodes?columns=running".to_owned()).await?;
+    let nodes = nodes.map(|nodes| nodes.iter().filter(|node| node["running"] == true).count());
+    findings.fact(
+        "replicas",
+        nodes.map_or(NEEDS_MANAGEMENT.to_owned(), |count| format!("{count} running nodes")),
+    );
+    findings.proof = config.proof(nodes);
+    findings.proof.require(
+        BACKEND,
+        format!("node-loss needs 3 running nodes, and the cluster has {}", nodes.unwrap_or(0)),
+    )?;
+
+    let of_operator = list(format!("operator-policies/{vhost}")).await?.unwrap_or_default();
+    match list(format!("policies/{vhost}")).await? {
+        Some(of_users) => policies(&[of_users, of_operator].concat(), config, &mut findings),
+        None => {
+            findings.fact("policies", NEEDS_MANAGEMENT);
+            findings.dropping_policies = None;
+        }
+    }
+    if let Some(exchanges) = list(format!("exchanges/{vhost}?columns=name")).await? {
+        findings.queues(exchanges.iter().filter_map(|exchange| exchange["name"].as_str()));
+    }
+    if exists {
+        let readers = match list(format!("exchanges/{vhost}/{exchange}/bindings/source")).await? {
+            Some(bindings) => {
+                bindings.iter().filter_map(|it| it["destination"].as_str()).map(str::to_owned).collect()
+            }
+            None => vec!["any queue that is bound to it".to_owned()],
+        };
+        findings.existing = Some(Existing {
+            what: format!("the exchange `{}`", config.exchange),
+            readers,
+            ..Existing::default()
+        });
+    }
+    Ok(findings)
+}
+
+/// Deleting a queue that does not exist changes nothing, but needs the right to configure it.
+async fn rights(
+    connection: &mut Connection,
+    config: &RabbitmqConfig,
+    findings: &mut Findings,
+) -> Result<(), QueueError> {
+    let absent = format!("{}.{RUN_PREFIX}{}", config.exchange, uuid::Uuid::new_v4().simple());
+    match connection.delete(frame::QUEUE_DELETE, &absent).await {
+        Ok(()) => findings.fact(
+            "rights",
+            format!("`{}` may create queues in the virtual host `{}`", config.user, config.vhost),
+        ),
+        Err(ConnectionError::Closed(ACCESS_REFUSED, reason)) => findings.obstacles.push(reason),
+        Err(failure) => return Err(failure.into()),
+    }
+    Ok(())
+}
+
+/// The server tells only a publisher of an alarm. An empty message without a routing key reaches no queue.
+async fn alarms(connection: &mut Connection, findings: &mut Findings) -> Result<(), ConnectionError> {
+    connection.select_confirms().await?;
+    content::publish(&mut connection.output, "", &Message::default(), connection.longest_frame);
+    let alarm = loop {
+        match connection.next_frame() {
+            Ok(Some(Frame::Method(frame::BASIC_ACK, _))) => break "none".to_owned(),
+            Ok(Some(Frame::Method(frame::CONNECTION_BLOCKED, mut reason))) => {
+                let reason = String::from_utf8_lossy(&frame::short_string(&mut reason)?).into_owned();
+                findings.obstacles.push(format!("an alarm blocks all publishers: {reason}"));
+                break reason;
+            }
+            Ok(Some(_)) => {}
+            Ok(None) => connection.transfer().await?,
+            Err(ConnectionError::Closed(ACCESS_REFUSED, _)) => break UNREAD.to_owned(),
+            Err(failure) => return Err(failure),
+        }
+    };
+    findings.fact("alarms", alarm);
+    Ok(())
+}
+
+fn policies(all: &[Value], config: &RabbitmqConfig, findings: &mut Findings) {
+    let own_kind = if config.kind == RabbitmqKind::Quorum { "quorum_queues" } else { "streams" };
+    let (mut shown, mut may_drop) = (Vec::new(), false);
+    for policy in
+        all.iter().filter(|policy| ["all", "queues", own_kind].iter().any(|kind| policy["apply-to"] == *kind))
+    {
+        let text = format!("{} for {}: {}", policy["name"], policy["pattern"], policy["definition"]);
+        if DROPPING.iter().any(|key| policy["definition"].get(key).is_some()) {
+            // Only the server can match other patterns.
+            match policy["pattern"]
+                .as_str()
+                .map(|pattern| pattern.trim_start_matches('^').trim_end_matches(".*"))
+            {
+                Some(start) if config.exchange.starts_with(start) => findings.drops(text.clone()),
+                _ => may_drop = true,
+            }
+        }
+        shown.push(text);
+    }
+    findings.dropping_policies.take_if(|known| known.is_empty() && may_drop);
+    findings.fact("policies", if shown.is_empty() { "none".to_owned() } else { shown.join("; ") });
+}
