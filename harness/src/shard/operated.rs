@@ -10,6 +10,7 @@ use serde_json::{Value, from_value};
 use tokio_util::sync::CancellationToken;
 
 use super::{ShardResult, emit, write};
+use crate::event::Event;
 use crate::plan::Plan;
 use crate::trial::TrialSpec;
 use crate::{cluster, store};
@@ -23,9 +24,21 @@ pub(super) fn run(
     stop: &CancellationToken,
 ) -> anyhow::Result<()> {
     let events = &mut |event| emit(&event);
+    let is_given = config["given"] == true;
     let (outcome, store) = if let Some(config) = config.get("store") {
-        let config = from_value(config.clone()).context("`config` does not describe a store")?;
-        let (outcome, store) = store::run(&config, plan, spec, out, stop, events)?;
+        let config: store::StoreConfig =
+            from_value(config.clone()).context("`config` does not describe a store")?;
+        let prefix = &config.prefix;
+        if is_given && store::has_keys(&config).map_err(anyhow::Error::msg)? {
+            anyhow::bail!(
+                "the store has keys under `{prefix}/`, which the load would overwrite: name another `prefix`, or none"
+            );
+        }
+        let result = store::run(&config, plan, spec, out, stop, events);
+        if is_given && let Err(reason) = store::remove_keys(&config) {
+            emit(&Event::Warning { text: format!("keys under `{prefix}/` are left in the store: {reason}") });
+        }
+        let (outcome, store) = result?;
         (outcome, Some(store))
     } else {
         let config = from_value(config["cluster"].clone()).context("`config` does not describe a cluster")?;

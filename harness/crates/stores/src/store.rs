@@ -9,6 +9,7 @@ mod check;
 mod client;
 mod etcd;
 mod etcd_messages;
+mod guest;
 mod http;
 mod ranges;
 mod recorder;
@@ -16,6 +17,8 @@ mod response;
 mod subject;
 mod trial;
 
+#[doc(hidden)]
+pub use guest::{has_keys, remove_keys};
 #[doc(inline)]
 pub use queuebench_harness::store::*;
 pub use trial::run;

@@ -67,11 +67,13 @@ pub(super) enum Request {
     Range {
         limit: u32,
     },
+    /// Only after a trial; its revision is not read.
+    Delete,
 }
 
 impl Request {
     pub(super) fn is_write(&self) -> bool {
-        matches!(self, Self::Put { .. } | Self::Cas { .. })
+        matches!(self, Self::Put { .. } | Self::Cas { .. } | Self::Delete)
     }
 }
 

@@ -17,8 +17,8 @@ use tonic_prost::ProstCodec;
 use super::StoreConfig;
 use super::client::{Client, LEADER_QUERY_TIMEOUT, LeaderSearch, Request, retry_until_found};
 use super::etcd_messages::{
-    Compare, HashKvRequest, HashKvResponse, KeyValue, PutRequest, PutResponse, RangeRequest, RangeResponse,
-    RequestOp, StatusRequest, StatusResponse, TxnRequest, TxnResponse,
+    Compare, DeleteRangeRequest, HashKvRequest, HashKvResponse, KeyValue, PutRequest, PutResponse,
+    RangeRequest, RangeResponse, RequestOp, StatusRequest, StatusResponse, TxnRequest, TxnResponse,
 };
 use super::response::{ReadValue, StoreError, StoreResponse, decode};
 
@@ -134,6 +134,11 @@ impl EtcdClient {
                 } else {
                     StoreResponse::Conflict
                 })
+            }
+            Request::Delete => {
+                unary::<_, ()>(leader, "/etcdserverpb.KV/DeleteRange", DeleteRangeRequest { key: key_bytes })
+                    .await?;
+                Ok(StoreResponse::Written(0))
             }
             Request::Range { limit } => {
                 // Up to the end of the trial's keys: the slash plus one.

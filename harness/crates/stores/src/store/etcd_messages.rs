@@ -28,6 +28,13 @@ pub(super) struct PutResponse {
     pub(super) header: Option<ResponseHeader>,
 }
 
+/// `etcdserverpb.DeleteRangeRequest` for one key.
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct DeleteRangeRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub(super) key: Bytes,
+}
+
 /// `etcdserverpb.RangeRequest`.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct RangeRequest {

@@ -196,6 +196,7 @@ fn build(target: &str, key: &str, request: &Request) -> Result<HttpRequest<Full<
             };
             builder.body(Full::new(value.clone()))
         }
+        Request::Delete => builder.method(Method::DELETE).uri(format!("/kv/{key}")).body(Full::default()),
         Request::Range { limit } => {
             let folder = key.rsplit_once('/').map_or("", |(folder, _)| folder);
             builder.uri(format!("/kv/?prefix={folder}/&after={key}&limit={limit}")).body(Full::default())
@@ -227,6 +228,7 @@ fn read(
                 page.kvs.iter().map(|pair| (pair.key.clone().into_owned(), pair.seen())).collect(),
             ))
         }
+        (StatusCode::OK | StatusCode::NOT_FOUND, Request::Delete) => Ok(StoreResponse::Written(0)),
         (StatusCode::NOT_FOUND, Request::Get { .. }) => Ok(StoreResponse::Read(None)),
         (StatusCode::PRECONDITION_FAILED, Request::Cas { .. }) => Ok(StoreResponse::Conflict),
         (StatusCode::TEMPORARY_REDIRECT, _) => Err(StoreError::Elsewhere),

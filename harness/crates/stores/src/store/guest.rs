@@ -1,0 +1,72 @@
+//! A trial on a store that the run did not start: its prefix must be free, and is freed again.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use queuebench_harness::runtime::{block_on_local, on_this_thread};
+use tokio::time::timeout;
+
+use super::client::{Client, Request};
+use super::etcd::EtcdClient;
+use super::http::HttpClient;
+use super::response::{StoreError, StoreResponse};
+use super::{Api, StoreConfig};
+
+/// Keys that are deleted at once.
+const LANES: u32 = 128;
+const TIME_LIMIT: Duration = Duration::from_secs(60);
+
+/// Whether the store has a key under the trial's prefix.
+pub fn has_keys(config: &StoreConfig) -> Result<bool, String> {
+    let keys = match config.api {
+        Api::Kv => in_time(async { first_keys(&HttpClient::connect(config, 1).await?, config, 1).await }),
+        Api::Etcd => in_time(async { first_keys(&EtcdClient::connect(config, 1).await?, config, 1).await }),
+    };
+    Ok(!keys?.is_empty())
+}
+
+/// Deletes all keys under the trial's prefix.
+pub fn remove_keys(config: &StoreConfig) -> Result<(), String> {
+    match config.api {
+        Api::Kv => in_time(remove::<HttpClient>(config)),
+        Api::Etcd => in_time(remove::<EtcdClient>(config)),
+    }
+}
+
+fn in_time<T>(work: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+    let runtime = on_this_thread().map_err(|error| error.to_string())?;
+    let done = block_on_local(&runtime, async { timeout(TIME_LIMIT, work).await });
+    done.map_err(|_| format!("not done within {TIME_LIMIT:?}"))?
+}
+
+async fn remove<C: Client>(config: &StoreConfig) -> Result<(), String> {
+    let (client, mut limit) = (C::connect(config, LANES).await?, LANES);
+    loop {
+        match first_keys(&client, config, limit).await {
+            Ok(keys) if keys.is_empty() => return Ok(()),
+            Ok(keys) => {
+                let deletes =
+                    (0..LANES).zip(&keys).map(|(lane, key)| client.send(lane, key, Request::Delete));
+                // The next page shows what is left, so only a page without any success is a failure.
+                join_all(deletes).await.into_iter().reduce(Result::or).transpose().map_err(reason)?;
+            }
+            // A page of large values may not fit into one response.
+            Err(_) if limit > 1 => limit /= 2,
+            Err(reason) => return Err(reason),
+        }
+    }
+}
+
+async fn first_keys(client: &impl Client, config: &StoreConfig, limit: u32) -> Result<Vec<String>, String> {
+    match client.send(0, &format!("{}/", config.prefix), Request::Range { limit }).await.map_err(reason)? {
+        StoreResponse::Ranged(pairs) => Ok(pairs.into_iter().map(|(key, _)| key).collect()),
+        _ => Err("the store did not list its keys".to_owned()),
+    }
+}
+
+fn reason(error: StoreError) -> String {
+    match error {
+        StoreError::Elsewhere => "the leader has changed".to_owned(),
+        StoreError::Refused(text) | StoreError::Unknown(text) => text,
+    }
+}
