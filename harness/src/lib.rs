@@ -19,6 +19,7 @@
 //!
 //! Nothing here averages percentiles, and no wall clock enters a result.
 
+mod admission;
 pub mod capacity;
 pub mod cli;
 pub mod exit;

@@ -18,6 +18,7 @@ use queuebench_reports::statistics::{stall_warnings, summarize};
 use queuebench_testcontainers::{External, Via};
 use tokio_util::sync::CancellationToken;
 
+use crate::admission;
 use crate::clock::{self, Nanos};
 use crate::cluster::ClusterConfig;
 use crate::consistency::Verdict;
@@ -33,6 +34,7 @@ pub mod environment;
 mod failover;
 mod gates;
 mod growth;
+mod guest;
 mod meter;
 mod nemesis;
 mod nodes;
@@ -167,6 +169,7 @@ pub(crate) async fn run_on(
         unsaved: Histograms::default(),
         failures: Vec::new(),
         missing: Vec::new(),
+        visits: Vec::new(),
         trials_begun: 0,
         shares_of_others: Vec::new(),
         short_id,
@@ -222,6 +225,7 @@ struct ActiveRun {
     unsaved: Histograms,
     failures: Vec<String>,
     missing: Vec<Skipped>,
+    visits: Vec<guest::Visit>,
     trials_begun: usize,
     /// The share of the cores that other processes used, in each trial that shows it.
     shares_of_others: Vec<f64>,
@@ -323,8 +327,19 @@ impl ActiveRun {
                 }
             };
             // Wrong settings are found before the first trial.
-            let config =
-                configure_at(&request, &self.spec.profile, &self.servers.endpoints(&request), "probe")?;
+            let config = configure_at(
+                &request,
+                &self.spec.profile,
+                &self.servers.endpoints(&request),
+                admission::PROBE,
+            )?;
+            let admission = match &probed {
+                Some(probed) => probed.admission.clone(),
+                None => self.admit(&request, &config).await,
+            };
+            if !self.take_admission(&request, &admission) {
+                continue;
+            }
             let mut subject = Subject {
                 name: request.name.clone(),
                 backend: request.backend.name().to_owned(),
@@ -342,6 +357,7 @@ impl ActiveRun {
             if let Some(probed) = probed {
                 probed.describe(&mut subject);
             }
+            admission.describe(&mut subject);
             self.record.subjects.push(subject);
             self.record_setup(&request, &config);
             self.warn_of_conditions(&request);
@@ -398,6 +414,9 @@ impl ActiveRun {
             }
         }
         subject.trials.push(trial);
+        let policy =
+            admission::explain_loss(subject).filter(|warning| !self.record.warnings.contains(warning));
+        self.record.warnings.extend(policy);
         let begun_s = clock::seconds(begun.saturating_sub(self.started_ns));
         for known in [&mut self.histograms, &mut self.unsaved] {
             known.merge_at(begun_s, &histograms).expect("all of a run's histograms have the same range");

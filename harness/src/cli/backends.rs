@@ -9,9 +9,15 @@ use crate::own_servers;
 use crate::program::with_own_program;
 use crate::subject::Backend;
 
+mod findings;
+
 /// Arguments of `queuebench backends`.
 #[derive(Debug, Args)]
 pub(super) struct Backends {
+    /// Ask a running server, like `redis=host:6379`, for its version, durability, limits and rights, and say whether a
+    /// run would refuse it. Sends no load; may be given more than once
+    #[arg(long, value_name = "SERVER=ADDRESS")]
+    at: Vec<String>,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -19,6 +25,9 @@ pub(super) struct Backends {
 
 impl Backends {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
+        if !self.at.is_empty() {
+            return findings::show(&self.at, self.json);
+        }
         let runtime = runtime()?;
         let mut ways = Vec::new();
         for server in Server::ALL {

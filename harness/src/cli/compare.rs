@@ -151,6 +151,7 @@ pub(super) fn run_task(
         false => "cargo journeys ",
     };
     command.insert_str(0, program);
+    command.extend(options.place.allow_harm.then_some(" --allow-harm"));
     command.extend(options.place.replicas.map(|replicas| format!(" --replicas {replicas}")));
     for subject in subjects.iter().filter(|subject| subject.name.parse::<Server>().is_err()) {
         let at =

@@ -8,6 +8,7 @@ use rustix::fs::{FileType, Mode, fchmod, fstat};
 
 use super::servers::ServerOptions;
 use super::{Usage, print, runtime, say, warn};
+use crate::admission;
 use crate::exit::Exit;
 use crate::profile::Profile;
 use crate::run::uuid_seed;
@@ -74,6 +75,12 @@ impl Plan {
             }
         }
         let addresses = Addresses { members: &servers, ..Addresses::default() };
+        let probe = configure(&request, &profile, addresses, admission::PROBE)?;
+        let admission = runtime()?.block_on(admission::admit(&probe, &request, &profile, true));
+        admission.warnings.iter().for_each(|warning| warn(&warning.text));
+        if let Some(reason) = admission.refusal {
+            anyhow::bail!("{} gets no load: {reason}", request.name);
+        }
         let trial_id = uuid_seed();
         let name = format!("qb-{:06x}-{}", trial_id & 0xff_ffff, request.plain_name());
         let config = configure(&request, &profile, addresses, &name)?;

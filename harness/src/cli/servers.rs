@@ -5,7 +5,7 @@ use queuebench_queue::Durability;
 use queuebench_testcontainers::{External, Server};
 
 use super::{Usage, warn};
-use crate::subject::SubjectRequest;
+use crate::subject::{Deployment, SubjectRequest};
 
 /// Server options shared by `compare`, `run`, `capacity` and `plan`.
 #[derive(Debug, Args)]
@@ -18,6 +18,10 @@ pub(super) struct ServerOptions {
     /// The `--at` entries that name a kind of server rather than a subject.
     #[arg(skip)]
     pub(super) servers: Vec<(Server, External)>,
+    /// Load a running server even if that can harm the data of others, for instance by making Redis evict their keys.
+    /// `backends --at` shows what a run would refuse
+    #[arg(long)]
+    pub(super) allow_harm: bool,
     /// What an acknowledgement must survive
     #[arg(long, value_enum, value_name = "CLASS")]
     pub(super) durability: Option<DurabilityArg>,
@@ -46,6 +50,9 @@ impl ServerOptions {
                 }
             }
         }
+        for subject in subjects.iter_mut().filter(|_| self.allow_harm) {
+            subject.overrides.entry(Deployment::ALLOW_HARM).or_insert(true.into());
+        }
         let Some(replicas) = self.replicas.filter(|replicas| *replicas > 1) else { return Ok(()) };
         if !subjects.iter().any(|subject| subject.backend.has_replicas()) {
             let able = Server::ALL.into_iter().filter(|server| server.has_replicas()).map(Server::name);
@@ -66,7 +73,7 @@ impl ServerOptions {
 }
 
 /// Reads `nats=nats://10.0.0.1:4222`.
-fn server_at(text: &str) -> Result<(Server, External), String> {
+pub(super) fn server_at(text: &str) -> Result<(Server, External), String> {
     let named = text.split_once('=').filter(|(server, _)| !server.contains([':', '@']));
     let (server, address) = named.ok_or("want a server and its address, like nats=host:4222")?;
     let server = server.parse::<Server>().map_err(|error| error.to_string())?;
@@ -75,6 +82,7 @@ fn server_at(text: &str) -> Result<(Server, External), String> {
     }
     let external = External::at_for(server, address);
     let external = external.ok_or_else(|| format!("the nodes of a {server} are fresh for every trial"))?;
+    external.check(server).map_err(|reason| format!("the address of {server}: {reason}"))?;
     Ok((server, external))
 }
 

@@ -36,6 +36,8 @@ impl ActiveRun {
                     continue;
                 };
                 match self.servers.start_for(request).await {
+                    // A server of somebody else gets no load before it is examined.
+                    Ok(()) if !self.given_servers(request).is_empty() => {}
                     Ok(()) => _ = self.warm_up_passes(request, "early", &all_built).await,
                     // The builds may have taken the cores that the server needed. It gets a second start after them.
                     Err(_) => self.servers.forget_failures(),

@@ -37,7 +37,7 @@ fn hide_in(value: &mut Value, is_secret: bool) {
         }
         Value::Array(items) => items.iter_mut().for_each(|item| hide_in(item, is_secret)),
         Value::String(_) | Value::Number(_) if is_secret => *value = HIDDEN.into(),
-        Value::String(text) if text.contains('@') => *text = External::at(text.as_str()).shown(),
+        Value::String(text) if text.contains(['@', '?', '=']) => *text = External::at(text.as_str()).shown(),
         _ => {}
     }
 }

@@ -220,7 +220,11 @@ impl Servers {
                 .unwrap_or(self.via),
         };
         let external = own_address.or(given.external).filter(|_| via == containers::Via::Auto);
-        let flushed = if durability == Durability::PowerLoss { "-flushed" } else { "" };
+        let flushed = if durability == Durability::PowerLoss && durability != backend.default_durability() {
+            "-flushed"
+        } else {
+            ""
+        };
         let is_first = !self.named.contains(&backend);
         let options = containers::StartOptions {
             // An external server is either up or not. Ours has to start first, and its replicas share the cores.

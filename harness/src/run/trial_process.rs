@@ -87,6 +87,9 @@ impl ActiveRun {
             || Meter::start(self.own_servers(request, pass.profile, pids()), pass.profile.window_ns());
         let meter = self.machines.is_none().then(start_meter).transpose().context("starting the meter")?;
         let mut finished = run_shards(&spec, shards, &scratch, &trial_context).await;
+        if finished.is_err() {
+            self.clean_up(request, &spec, &name).await;
+        }
         if let Ok(Finished { result, faults, .. }) = &mut finished {
             // The outcome depends on them.
             result.record.trial.faults.clone_from(faults);

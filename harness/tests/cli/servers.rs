@@ -14,6 +14,9 @@ use super::{
     text, wait_until, with_profile, words,
 };
 
+mod guest;
+mod host;
+
 /// Whether a NATS server can be started as a child process, or built for it.
 pub(super) fn nats_is_available() -> bool {
     is_available("nats")

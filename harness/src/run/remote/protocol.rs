@@ -105,6 +105,7 @@ pub(in crate::run) struct Probed {
     pub(super) version: Option<String>,
     /// Without secrets.
     pub(super) settings: Settings,
+    pub(in crate::run) admission: crate::admission::Admission,
 }
 
 impl Probed {

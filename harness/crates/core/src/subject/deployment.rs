@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use queuebench_queue::Durability;
+use queuebench_testcontainers::External;
 
 use super::overrides::Source;
 use super::{SettingsError, SubjectRequest};
@@ -26,7 +27,14 @@ pub struct Deployment {
 }
 
 impl Deployment {
-    pub(super) const KEYS: [&str; 4] = ["at", "image", "program", "replicas"];
+    pub(super) const KEYS: [&str; 5] = [Self::ALLOW_HARM, "at", "image", "program", "replicas"];
+    /// The key that `--allow-harm` sets.
+    pub const ALLOW_HARM: &str = "allow_harm";
+
+    /// Whether the subject may get load that can harm the data of others.
+    pub fn allows_harm(request: &SubjectRequest) -> bool {
+        request.overrides.get(Self::ALLOW_HARM).and_then(toml::Value::as_bool) == Some(true)
+    }
 
     /// Reads the deployment keys, ignoring values that [`check`](Self::check) rejects.
     #[doc(hidden)]
@@ -63,6 +71,8 @@ impl Deployment {
         let SubjectRequest { backend, overrides, .. } = source.request;
         for (key, value) in Self::KEYS.into_iter().filter_map(|key| Some((key, overrides.get(key)?))) {
             let problem = match (key, value.as_integer()) {
+                (Self::ALLOW_HARM, _) if value.is_bool() => continue,
+                (Self::ALLOW_HARM, _) => "must be true or false".to_owned(),
                 ("replicas", Some(1)) => continue,
                 ("replicas", Some(2..=REPLICAS_MAX)) if backend.has_replicas() => continue,
                 ("replicas", Some(2..=REPLICAS_MAX)) => format!("{backend} cannot have replicas; want 1"),
@@ -71,6 +81,12 @@ impl Deployment {
                 ("at", _) if backend.is_custom() => continue,
                 _ if backend.servers().len() != 1 => {
                     format!("needs a subject with one kind of server, which {backend} is not")
+                }
+                ("at", _) => {
+                    let server = backend.servers()[0];
+                    let given = value.as_str().and_then(|address| External::at_for(server, address));
+                    let Some(Err(reason)) = given.map(|given| given.check(server)) else { continue };
+                    reason
                 }
                 _ => continue,
             };

@@ -2,6 +2,7 @@
 
 use queuebench_queue::client::QueueSpec;
 use queuebench_queue::composite::CompositeConfig;
+use queuebench_queue::guest::{self, Choices};
 use queuebench_queue::{Durability, QueueConfig};
 use queuebench_testcontainers::{Running, Server};
 use serde_json::Value;
@@ -124,6 +125,7 @@ pub fn configure_at(
     };
     let mut value = serde_json::to_value(&base).map_err(|e| source.refuse(e))?;
     source.overlay(&mut value)?;
+    complete(request, endpoints, &mut value);
     for running in &endpoints.running {
         let backend = running.backend().name();
         if let Some(external) = running.external_access()
@@ -135,6 +137,20 @@ pub fn configure_at(
     // Find invalid settings before any server starts.
     source.validate(&value)?;
     Ok(value)
+}
+
+/// Fits each backend's defaults to the settings that the user named.
+fn complete(request: &SubjectRequest, endpoints: &Endpoints<'_>, value: &mut Value) {
+    for &server in request.backend.servers() {
+        let of_child = request.overrides.get(server.name()).and_then(toml::Value::as_table);
+        let mut named: Vec<_> = of_child.unwrap_or(&request.overrides).keys().map(String::as_str).collect();
+        named.extend(request.durability.map(|_| "durability"));
+        let is_given = endpoints.external.contains(&server)
+            || endpoints.of(server).any(|it| it.external_access().is_some());
+        if let Some(settings) = settings_of(value, server.name()) {
+            guest::complete(server.name(), settings, Choices { named: &named, is_given });
+        }
+    }
 }
 
 /// The default settings of a single-backend queue, or `None` if `backend` is not one.
@@ -193,7 +209,11 @@ fn configure_store(source: Source<'_>, members: &[&Running], name: &str) -> Resu
         "prefix": name,
     });
     let typed: StoreConfig = source.read_over(store)?;
-    Ok(serde_json::json!({ "store": typed }))
+    let mut config = serde_json::json!({ "store": typed });
+    if members.iter().any(|member| member.external_access().is_some()) {
+        config["given"] = true.into();
+    }
+    Ok(config)
 }
 
 /// The settings of a cluster, as JSON that [`ClusterConfig`] reads, under the key `cluster`. The nodes' addresses are

@@ -6,6 +6,7 @@ use anyhow::Context as _;
 use queuebench_testcontainers::{External, Running, StartOptions, start};
 use serde_json::Value;
 
+use crate::admission::admit;
 use crate::profile::Profile;
 use crate::run::remote::protocol::{Probed, Target};
 use crate::run::servers::EXTERNAL_LIMIT;
@@ -23,6 +24,7 @@ impl Subjects {
         Ok(Probed {
             version: (!versions.is_empty()).then(|| versions.join(" + ")),
             settings: visible_settings(&config),
+            admission: admit(&config, &target.request, profile, true).await,
         })
     }
 

@@ -1,0 +1,220 @@
+//! Decides from what a subject's servers say whether it gets load, and what the record says about them.
+
+use std::time::Duration;
+
+use queuebench_queue::QueueConfig;
+use queuebench_queue::guest::{self, Findings, Flushing, Proof, Replication};
+use queuebench_reports::record::{Durability, Settings, Subject, Warning};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::envelope::{Envelope, Received};
+use crate::profile::Profile;
+use crate::shard::recorded_durability;
+use crate::subject::{Deployment, SubjectConfig, SubjectRequest};
+
+/// The name of the queue that is asked about. It is never created. Rights often go by a name's beginning.
+pub(crate) const PROBE: &str = "qb-probe";
+
+/// How long the servers of one queue may take to answer all questions.
+const TIME_LIMIT: Duration = Duration::from_secs(90);
+/// The setting with the policies that drop messages.
+const POLICIES: &str = "server.dropping_policies";
+const UNKNOWN: &str = "unknown";
+/// Further leftovers are only counted.
+const NAMES_MAX: usize = 10;
+
+/// The decision about one subject.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Admission {
+    /// Why it gets no load.
+    pub(crate) refusal: Option<String>,
+    pub(crate) warnings: Vec<Warning>,
+    /// Whether its servers list what other runs left.
+    pub(crate) lists_leftovers: bool,
+    durability: Option<Durability>,
+    settings: Settings,
+    /// The settings without effect.
+    unused: Vec<String>,
+}
+
+/// Examines the servers of a subject whose `config` was made with the name [`PROBE`]. `is_given` says that the run did
+/// not start them.
+pub(crate) async fn admit(
+    config: &Value,
+    request: &SubjectRequest,
+    profile: &Profile,
+    is_given: bool,
+) -> Admission {
+    let mut admission = Admission::default();
+    let Some(queue) = queue_of(config) else { return admission };
+    // Each topic of a queue that the user named may exist.
+    let topics = if is_given && !guest::is_named_after(&queue, PROBE) { profile.workload.topics } else { 1 };
+    let mut all = Vec::new();
+    for topic in 0..topics {
+        let mut queue = queue.clone();
+        queue.among(topic);
+        match examine(&queue).await {
+            Ok(findings) => all.extend(findings),
+            // On our own servers nobody can be harmed, and a trial reports an error that lasts.
+            Err(reason) => return Admission { refusal: is_given.then_some(reason), ..admission },
+        }
+    }
+    for findings in &mut all {
+        if is_given {
+            admission.judge(findings, request);
+        } else {
+            // We started and counted the members, and gave them no policy.
+            if let Replication::Stated(count) = findings.proof.replication {
+                findings.proof.replication = Replication::Synchronous(count);
+            }
+            findings.dropping_policies.get_or_insert_default();
+        }
+        for &name in &findings.unused {
+            admission.unused.push(name.to_owned());
+            if request.overrides.contains_key(name) {
+                admission.warn(
+                    "server-caution",
+                    request,
+                    &format!("the setting `{name}` has no effect here"),
+                );
+            }
+        }
+    }
+    admission.note_durability(&all.iter().map(|findings| findings.proof).collect::<Vec<_>>(), request);
+    admission.lists_leftovers = all.iter().all(|findings| findings.leftovers.is_some());
+    let mut policies: Vec<_> =
+        all.iter().flat_map(|findings| findings.dropping_policies.clone()).flatten().collect();
+    policies.dedup();
+    if !policies.is_empty() {
+        admission.settings.insert(POLICIES.to_owned(), policies.join("; ").into());
+    } else if all.iter().any(|findings| findings.dropping_policies.is_none()) {
+        admission.settings.insert(POLICIES.to_owned(), UNKNOWN.into());
+    }
+    admission
+}
+
+pub(crate) fn queue_of(config: &Value) -> Option<QueueConfig> {
+    SubjectConfig::deserialize(config).ok()?.queue()
+}
+
+/// The findings of each server of a queue.
+pub(crate) async fn examine(queue: &QueueConfig) -> Result<Vec<Findings>, String> {
+    let examined = tokio::time::timeout(TIME_LIMIT, guest::examine(queue, is_of_a_run)).await;
+    examined.map_err(|_| format!("no answer within {TIME_LIMIT:?}"))?.map_err(|error| error.to_string())
+}
+
+/// Whether a payload is an intact message of the trial that it names.
+fn is_of_a_run(payload: &[u8]) -> bool {
+    let trial_id = payload.get(8..).and_then(<[u8]>::first_chunk).map(|id| u64::from_le_bytes(*id));
+    trial_id.is_some_and(|id| matches!(Envelope::open(payload, id), Received::Whole(_)))
+}
+
+/// Why a run refuses the server.
+pub(crate) fn refusal(findings: &Findings, allows_harm: bool) -> Option<String> {
+    if !findings.obstacles.is_empty() {
+        return Some(findings.obstacles.join("; "));
+    }
+    let is_refused = !allows_harm && !findings.hazards.is_empty();
+    is_refused.then(|| format!("{}; --allow-harm runs it anyway", findings.hazards.join("; ")))
+}
+
+/// The names of what other runs have on the server, if there are any.
+pub(crate) fn leftovers(findings: &Findings) -> Option<String> {
+    let names = findings.leftovers.as_ref().filter(|names| !names.is_empty())?;
+    Some(match names.split_at(names.len().min(NAMES_MAX)) {
+        (all, []) => all.join(", "),
+        (first, rest) => format!("{} and {} more", first.join(", "), rest.len()),
+    })
+}
+
+impl Admission {
+    fn judge(&mut self, findings: &Findings, request: &SubjectRequest) {
+        let allows_harm = Deployment::allows_harm(request);
+        self.refusal = self.refusal.take().or_else(|| refusal(findings, allows_harm));
+        for text in findings.cautions.iter().chain(findings.hazards.iter().filter(|_| allows_harm)) {
+            self.warn("server-caution", request, text);
+        }
+        if let Some(names) = leftovers(findings) {
+            self.warn(
+                "leftovers",
+                request,
+                &format!("a run that was killed, or is still under way, left {names} on the server"),
+            );
+        }
+    }
+
+    /// A composite is as durable as its weakest part.
+    fn note_durability(&mut self, proofs: &[Proof], request: &SubjectRequest) {
+        let Some(replication) = proofs.iter().map(|proof| proof.replication).min() else { return };
+        let (replication, replicas) = match replication {
+            Replication::Unprotected(1) => ("none", 1),
+            Replication::Unprotected(count) => ("after-ack", count),
+            Replication::Stated(count) | Replication::Synchronous(count) => ("before-ack", count),
+        };
+        let flushing = match proofs.iter().map(|proof| proof.flushing).min() {
+            Some(Flushing::Flushed) => "before-ack",
+            Some(Flushing::InMemory | Flushing::Written) => "after-ack",
+            _ => UNKNOWN,
+        };
+        self.durability = proofs.iter().map(|proof| proof.class()).min().flatten().map(recorded_durability);
+        let facts = [
+            ("flushing", json!(flushing)),
+            ("replication", json!(replication)),
+            ("replicas", json!(replicas)),
+        ];
+        self.settings.extend(facts.map(|(name, value)| (format!("durability.{name}"), value)));
+        if proofs.iter().any(|proof| proof.is_stated()) {
+            self.settings.insert("durability.stated".to_owned(), true.into());
+            let hidden = if self.durability == Some(Durability::NodeLoss) {
+                "its replicas"
+            } else {
+                "whether it flushes"
+            };
+            self.warn(
+                "durability-stated",
+                request,
+                &format!("the durability class is as stated by you, since the server does not show {hidden}"),
+            );
+        }
+    }
+
+    pub(crate) fn warn(&mut self, code: &str, request: &SubjectRequest, text: &str) {
+        let warning = warning(code, &request.name, text);
+        if !self.warnings.contains(&warning) {
+            self.warnings.push(warning);
+        }
+    }
+
+    /// Writes the facts into the subject's record.
+    pub(crate) fn describe(self, subject: &mut Subject) {
+        subject.durability = self.durability.unwrap_or(subject.durability);
+        subject.settings.retain(|name, _| !self.unused.contains(name));
+        subject.settings.extend(self.settings);
+        if let (Some(asked), Some(proven)) = (subject.settings.get_mut("durability"), self.durability) {
+            *asked = json!(proven);
+        }
+    }
+}
+
+/// A server that drops messages as it was told to has not lost them. Withdraws the loss of the subject's last trial if
+/// such a policy is known, and returns a warning if one is known or possible.
+pub(crate) fn explain_loss(subject: &mut Subject) -> Option<Warning> {
+    let policies = subject.settings.get(POLICIES)?.as_str()?;
+    let trial = subject.trials.last_mut().filter(|trial| trial.delivery.lost + trial.not_received() > 0)?;
+    if policies == UNKNOWN {
+        let text = "the server's policies could not be read, and a limit on length, age or memory may have dropped the missing messages";
+        return Some(warning("server-policy", &subject.name, text));
+    }
+    let cause = format!("messages are missing, and the server has a policy that drops them ({policies})");
+    if trial.delivery.lost > 0 {
+        crate::ledger::allow_loss(&mut trial.delivery);
+        trial.withdraw_loss();
+    }
+    trial.set_not_verified(&cause);
+    Some(warning("server-policy", &subject.name, &cause))
+}
+
+fn warning(code: &str, subject: &str, text: &str) -> Warning {
+    Warning { code: code.to_owned(), subject: Some(subject.to_owned()), text: format!("{subject}: {text}.") }
+}

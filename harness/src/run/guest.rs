@@ -1,0 +1,117 @@
+//! The run as a guest on servers that it did not start: it asks first, and leaves nothing behind.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use queuebench_queue::guest::{RUN_PREFIX, discard};
+use queuebench_reports::record::Skipped;
+use queuebench_testcontainers::{External, StartOptions};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::ActiveRun;
+use crate::admission::{self, Admission};
+use crate::shard::ShardSpec;
+use crate::subject::SubjectRequest;
+use crate::trial::subscription;
+
+/// How long removing one queue of a failed trial may take.
+const DISCARD_LIMIT: Duration = Duration::from_secs(15);
+
+impl ActiveRun {
+    /// The addresses of the subject's servers that this run reaches and did not start.
+    pub(super) fn given_servers(&self, request: &SubjectRequest) -> Vec<String> {
+        let servers = self.servers.endpoints(request).running;
+        servers.iter().filter_map(|server| server.external_access()).map(External::shown).collect()
+    }
+
+    /// Examines the subject's servers from this machine.
+    pub(super) async fn admit(&mut self, request: &SubjectRequest, config: &serde_json::Value) -> Admission {
+        let given = self.given_servers(request);
+        let admitting = Box::pin(admission::admit(config, request, &self.spec.profile, !given.is_empty()));
+        let mut admission = self.stop.run_until_cancelled(admitting).await.unwrap_or_default();
+        if !given.is_empty() && !admission.lists_leftovers {
+            let folder = StartOptions::default().cache_dir.join("visits");
+            let server = format!("{:016x}", xxh3_64(given.concat().as_bytes()));
+            for prefix in Visit::abandoned(&folder, &server) {
+                admission.warn(
+                    "leftovers",
+                    request,
+                    &format!("a killed run may have left names that begin with {prefix} on the server"),
+                );
+            }
+            let prefix = format!("{RUN_PREFIX}{}-{}-", self.short_id, request.plain_name());
+            // A run works without a cache that it can write.
+            self.visits.extend(Visit::begin(&folder, &server, &prefix).ok());
+        }
+        admission
+    }
+
+    /// Records the warnings, and returns whether the subject gets load.
+    pub(super) fn take_admission(&mut self, request: &SubjectRequest, admission: &Admission) -> bool {
+        for warning in &admission.warnings {
+            self.ui.say(&warning.text);
+            self.record.warnings.push(warning.clone());
+        }
+        let Some(reason) = admission.refusal.clone() else { return true };
+        self.ui.say(&format!("skipping {}: {reason}", request.name));
+        self.failures.push(format!("{} got no load: {reason}", request.name));
+        self.record.skipped.push(Skipped { subject: request.name.clone(), reason });
+        false
+    }
+
+    /// Removes the queues of a trial whose processes failed, and so may not have done it.
+    pub(super) async fn clean_up(&self, request: &SubjectRequest, spec: &ShardSpec, name: &str) {
+        let queue = admission::queue_of(&spec.config).filter(|_| !self.given_servers(request).is_empty());
+        let (Some(queue), workload) = (queue, &spec.profile.workload) else { return };
+        for topic in 0..workload.topics {
+            let mut queue = queue.clone();
+            queue.among(topic);
+            let groups: Vec<_> =
+                (0..workload.groups).map(|group| subscription(spec.trial_id, topic, group).group).collect();
+            let reason = match tokio::time::timeout(DISCARD_LIMIT, discard(&queue, name, &groups)).await {
+                Ok(Ok(())) => continue,
+                Ok(Err(error)) => error.to_string(),
+                Err(_) => "no answer in time".to_owned(),
+            };
+            return self.ui.say(&format!("{name} may be left on the server: {reason}"));
+        }
+    }
+}
+
+/// A note that this run uses a server which cannot list its queues. The file is locked while the run lives, and removed
+/// when it ends. So one without a lock is that of a killed run.
+pub(super) struct Visit {
+    path: PathBuf,
+    _locked: File,
+}
+
+impl Visit {
+    fn begin(folder: &Path, server: &str, prefix: &str) -> io::Result<Self> {
+        fs::create_dir_all(folder)?;
+        let path = folder.join(format!("{server}.{prefix}"));
+        let mut file = File::create_new(&path)?;
+        file.lock()?;
+        file.write_all(prefix.as_bytes())?;
+        Ok(Self { path, _locked: file })
+    }
+
+    /// The prefixes that killed runs used on this server. Each is returned once.
+    fn abandoned(folder: &Path, server: &str) -> Vec<String> {
+        let notes = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+        let take = |path: PathBuf| {
+            // A note is empty until it is locked.
+            let prefix = fs::read_to_string(&path).ok().filter(|prefix| !prefix.is_empty())?;
+            File::open(&path).ok()?.try_lock().ok()?;
+            fs::remove_file(&path).ok().map(|()| prefix)
+        };
+        notes.filter(|path| path.file_stem().is_some_and(|stem| stem == server)).filter_map(take).collect()
+    }
+}
+
+impl Drop for Visit {
+    fn drop(&mut self) {
+        let _ = fs::remove_file(&self.path);
+    }
+}

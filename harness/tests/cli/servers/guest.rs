@@ -1,0 +1,171 @@
+//! Runs on servers that belong to somebody else.
+
+use queuebench_queue::Durability::{PowerLoss, ProcessCrash};
+use serde_json::json;
+
+use super::host::{Host, exchange, free_port};
+use crate::{assert_exit, assert_fails, busy_turn, files_with, text, wait_until};
+
+/// A phase whose messages wait for their consumers.
+const BACKLOG: &str = "duration = '2s'\nconsumers = 'absent'";
+
+#[test]
+fn a_guest_of_postgres_does_no_harm() {
+    let Some(host) = Host::start("postgres", PowerLoss, "") else { return };
+    host.conforms("power-loss", "before-ack", "table = 'orders'", false);
+    assert_fails(&host.run("", "--replicas 3"), 1, "node-loss needs `synchronous_standby_names`");
+}
+
+#[test]
+fn our_own_postgres_flushes_unless_a_class_is_asked_for() {
+    if !super::is_available("postgres") {
+        return;
+    }
+    let dir = crate::with_profile(&format!(
+        "warm_up = '0s'{}[subjects.postgres]\n[subjects.lax]\nbackend = 'postgres'\ndurability = 'process-crash'",
+        crate::QUICK
+    ));
+    assert_exit(&crate::queuebench(dir.path(), &crate::words("run quick.toml --via native --trials 1")), 0);
+    for subject in crate::record(dir.path())["subjects"].as_array().unwrap() {
+        let wanted = if subject["name"] == "lax" { ["process-crash", "off"] } else { ["power-loss", "on"] };
+        assert_eq!([&subject["durability"], &subject["settings"]["server.fsync"]], wanted);
+    }
+}
+
+#[test]
+fn a_guest_of_nats_does_no_harm() {
+    let Some(host) = Host::start("nats", ProcessCrash, "") else { return };
+    host.conforms("process-crash", "unknown", "stream = 'orders'\nsubject = 'orders.messages'", true);
+    assert_fails(&host.run("client = 'stock'\nconnections = 2", ""), 0, "`connections` has no effect");
+    assert_eq!(host.subject()["settings"].get("connections"), None);
+
+    let expired = host.load("max_age_ms = 100", BACKLOG, "");
+    assert_exit(&expired, 1);
+    assert!(text(&expired.stdout).contains("`max_age`"), "{}", text(&expired.stdout));
+    assert_eq!(host.subject()["trials"][0]["delivery"]["lost"], 0);
+}
+
+#[test]
+fn a_guest_of_kafka_does_no_harm_and_uses_a_topic_made_beforehand() {
+    let _turn = busy_turn();
+    let Some(host) = Host::start("kafka", ProcessCrash, "") else { return };
+    host.conforms("process-crash", "after-ack", "topic = 'orders'", true);
+    let settings =
+        json!({ "max.message.bytes": "1048588", "compression.type": "zstd", "flush.messages": "1" });
+    host.create("given", &json!({ "partitions": 2, "topic_settings": settings }));
+    assert_exit(&host.run("topic = 'given'", ""), 0);
+    assert_eq!(host.subject()["durability"], "power-loss");
+
+    // The first run's messages are no reason to refuse the topic.
+    assert_exit(&host.run("topic = 'given'\nclient = 'stock'\nlinger_ms = 900", ""), 0);
+    let subject = host.subject();
+    assert_eq!([&subject["settings"]["linger_ms"], &subject["settings"]["batch_messages"]], [900, 10_000]);
+    assert!(subject["trials"][0]["phases"][0]["response_us"]["max"].as_f64() > Some(850_000.0));
+}
+
+#[test]
+fn a_guest_of_rabbitmq_does_no_harm_and_counts_its_nodes() {
+    let (_turn, port) = (busy_turn(), free_port());
+    let script = format!(
+        "echo '[rabbitmq_management].' > \"$RABBITMQ_ENABLED_PLUGINS_FILE\"\n\
+         printf 'management.tcp.ip = 127.0.0.1\\nmanagement.tcp.port = {port}\\n' >> \"$RABBITMQ_CONFIG_FILE\""
+    );
+    let Some(mut host) = Host::start("rabbitmq", ProcessCrash, &script) else { return };
+    host.listing
+        .push_str(&format!("?heartbeat=30&auth_mechanism=amqplain&management=http://127.0.0.1:{port}"));
+    host.conforms("power-loss", "before-ack", "exchange = 'orders'", true);
+
+    let policy =
+        json!({ "pattern": "^qb-", "apply-to": "queues", "definition": { "max-length": 10 } }).to_string();
+    let request = format!(
+        "PUT /api/policies/%2F/short HTTP/1.0\r\nAuthorization: Basic Z3Vlc3Q6Z3Vlc3Q=\r\nContent-Length: {}\r\n\r\n{policy}",
+        policy.len()
+    );
+    assert!(exchange(&format!("127.0.0.1:{port}"), &request).contains(" 201 "));
+    assert_fails(&host.load("", BACKLOG, "--replicas 3"), 0, "as stated by you");
+    let delivery = &host.subject()["trials"][0]["delivery"];
+    assert!(delivery["lost"] == 0 && delivery["acknowledged"].as_u64() < Some(200), "{delivery}");
+
+    host.address.clone_from(&host.listing);
+    assert!(host.findings().contains("max-length"));
+    assert_fails(&host.run("", "--replicas 3"), 1, "the cluster has 1");
+}
+
+#[test]
+fn a_guest_of_redis_does_no_harm() {
+    let script = r#"set -- "$@" --unixsocket "${0%/*}/socket""#;
+    let Some(mut host) = Host::start("redis", PowerLoss, script) else { return };
+    host.conforms("power-loss", "before-ack", "stream = 'orders'\ntrim = false", true);
+    let groups = host.tell("XINFO GROUPS orders");
+    assert!(groups.contains("shop") && !groups.contains("qb-"), "{groups}");
+    assert_fails(&host.run("stream = 'orders'", "--allow-harm"), 1, "would remove");
+    host.tell("CONFIG SET maxmemory 100mb maxmemory-policy volatile-lru");
+    assert_fails(&host.run("", ""), 1, "evict the keys of others; --allow-harm");
+
+    // Without `INFO` and `CONFIG`, a run passes only in an empty database.
+    host.tell("ACL SETUSER app on >hunter2 ~qb-* +@all -@dangerous");
+    host.address = format!("unix://{}/socket?username=app&password=hunter2", host.dir.path().display());
+    assert!(host.findings().contains("the database has keys of others"));
+    host.address.push_str("&db=3");
+    assert_fails(
+        &host.run(&format!("at = '{}'", host.address), "--durability power-loss"),
+        0,
+        "as stated by you",
+    );
+    assert!(files_with(&host.dir.path().join("reports"), "hunter2").is_empty());
+    host.tell("ACL SETUSER app -unlink");
+    assert!(host.findings().contains("may not call UNLINK"));
+}
+
+#[test]
+fn a_redis_cluster_is_followed_to_the_stream_also_when_that_moves() {
+    let buses = [free_port(), free_port()];
+    let nodes = buses.map(|bus| {
+        let options =
+            format!("--cluster-enabled yes --cluster-port {bus} --cluster-allow-replica-migration no");
+        Host::start("redis", ProcessCrash, &format!("set -- \"$@\" {options}"))
+    });
+    let [Some(given), Some(owner)] = &nodes else { return };
+    owner.tell("CLUSTER ADDSLOTSRANGE 0 16383");
+    given.tell(&format!("CLUSTER MEET {} {}", owner.address.replace(':', " "), buses[1]));
+    for node in [given, owner] {
+        wait_until("the cluster is up", || node.tell("CLUSTER INFO").contains("cluster_state:ok"));
+    }
+    let run = given.begin("stream = 'load'\ntrim = false\nack_wait_ms = 1000", "duration = '2m'", "");
+    let number = |node: &Host, command| node.tell(command).lines().next().unwrap()[1..].parse().unwrap_or(0);
+    wait_until("the load reaches the owner", || number(owner, "XLEN load") > 10);
+
+    let slot = number(owner, "CLUSTER KEYSLOT load");
+    let [to, from] = [given, owner].map(|node| node.tell("CLUSTER MYID").lines().nth(1).unwrap().to_owned());
+    given.tell(&format!("CLUSTER SETSLOT {slot} IMPORTING {from}"));
+    owner.tell(&format!("CLUSTER SETSLOT {slot} MIGRATING {to}"));
+    owner.tell(&format!("MIGRATE {} load 0 60000", given.address.replace(':', " ")));
+    for node in [given, owner] {
+        node.tell(&format!("CLUSTER SETSLOT {slot} NODE {to}"));
+    }
+    let moved = number(given, "XLEN load");
+    wait_until("producer and consumer follow", || {
+        number(given, "XLEN load") > moved + 10 && given.tell("XINFO GROUPS load").contains("lag\r\n:0")
+    });
+    crate::signal(run.id(), rustix::process::Signal::INT);
+    assert_exit(&crate::finish(run, std::time::Duration::from_secs(120)), 130);
+    assert_eq!(given.subject()["trials"][0]["delivery"]["lost"], 0);
+    assert_eq!(number(given, "DBSIZE"), 0);
+}
+
+#[test]
+fn a_guest_of_a_store_overwrites_no_key_and_leaves_none() {
+    let Some(host) = Host::start("etcd", PowerLoss, "") else { return };
+    let call = |method: &str, body: &str| {
+        exchange(
+            &host.address,
+            &format!("POST /v3/kv/{method} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len()),
+        )
+    };
+    // `app/x` in Base64.
+    call("put", r#"{"key":"YXBwL3g="}"#);
+    assert_fails(&host.run("prefix = 'app'", ""), 1, "the store has keys under `app/`");
+    assert_exit(&host.load("", "duration = '300ms'\noperation = 'mixed'", ""), 0);
+    let all = call("range", r#"{"key":"AA==","range_end":"AA=="}"#);
+    assert!(all.contains(r#""count":"1""#), "{all}");
+}
