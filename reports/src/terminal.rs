@@ -60,6 +60,8 @@ fn notes(run: &Run, sentences: &Sentences, width: usize, lines: usize) -> String
         (importance(warning), warning.code.clone(), format!("{sign} {}: {}", warning.code, warning.text))
     }));
     notes.sort_by_key(|(importance, ..)| *importance);
+    // Subjects that share a server have the same warning about it.
+    notes.dedup();
     let with_first = |count: usize| {
         let mut out = String::new();
         notes[..count].iter().for_each(|(.., text)| push_wrapped(&mut out, width, "  ", text));
