@@ -197,7 +197,10 @@ fn notes(run: &Run) -> (Vec<Note>, Vec<Note>) {
             Some(note) => note.texts.push(warning.text.clone()),
             None => notes.push(Note {
                 title: code.map_or_else(
-                    || capitalized(&warning.code.replace('-', " ")),
+                    || match warning.code.as_str() {
+                        "subject" => "Notes on subjects".to_owned(),
+                        code => capitalized(&code.replace('-', " ")),
+                    },
                     |code| code.title().to_owned(),
                 ),
                 code: warning.code.clone(),

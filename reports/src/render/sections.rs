@@ -9,14 +9,14 @@ use super::{
 };
 use crate::{
     columns::{cost_columns, latency_metric},
-    figures::count,
+    figures::{bounds, count},
     groups::{Group, groups},
     histograms::Histograms,
     load::{load_of, phases_of},
     palette::Palette,
     record::{Interval, Model, Run, Subject},
     scale::{Scale, column_scale},
-    statistics::{Metric, Unit, consumers_fell_behind, measured_phases},
+    statistics::{Metric, NOISE_THRESHOLD, Unit, consumers_fell_behind, measured_phases},
     words::{Counted, and, capitalized, or_dash, plural},
 };
 
@@ -282,15 +282,15 @@ impl Sections<'_> {
         } else {
             load_of(self.run, phase)
         };
-        let mut text =
-            format!("What each subject's processes used {load}. Memory is the peak of a whole trial.");
-        if self.run.capacity.is_some()
-            || phases_of(self.run, phase).any(|phase| phase.model == Model::Closed || phase.fell_short())
-        {
+        let mut text = format!("What each subject's processes used {load}.");
+        let rates = self.run.subjects.iter().filter_map(|subject| subject.figure(phase, Metric::Throughput));
+        let (lowest, highest) = bounds(rates.map(|rate| rate.median));
+        if highest > lowest * (1.0 + NOISE_THRESHOLD) {
             text.push_str(
                 " The subjects carried different rates here, and a higher rate usually costs less for each.",
             );
         }
+        text.push_str(" Memory is the peak of a whole trial.");
         let heap = |subject: &Subject| {
             Some(format!("{} ({} MiB)", subject.name, count(subject.setup().fixed_heap_bytes? >> 20)))
         };
