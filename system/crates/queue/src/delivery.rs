@@ -66,6 +66,8 @@ pub(crate) struct DeliveryContext<I> {
     pub(crate) changed: Notify,
     /// Whether the subscriber has ended.
     pub(crate) is_over: AtomicBool,
+    /// Whether the server waits out the backoff of a retry. Otherwise the subscriber does.
+    pub(crate) server_backs_off: AtomicBool,
     pub(crate) runtime: Handle,
 }
 
@@ -85,6 +87,7 @@ impl<I: Name> DeliveryContext<I> {
             returned: Mutex::default(),
             changed: Notify::new(),
             is_over: AtomicBool::new(false),
+            server_backs_off: AtomicBool::new(false),
             runtime: Handle::current(),
         };
         (Arc::new(context), receiver)
@@ -194,10 +197,22 @@ impl<I: Name> DeliveryContext<I> {
     }
 
     fn give_up(&self, entry: &Entry<I>) {
+        self.dispose(entry, Disposition::GivenUp(entry.id));
+    }
+
+    fn retry(&self, entry: &Entry<I>, backoff: Duration) {
+        if self.is_over.load(Ordering::Acquire) {
+            return self.give_up(entry);
+        }
+        let backoff_ms = u32::try_from(backoff.as_micros().div_ceil(1_000)).unwrap_or(u32::MAX);
+        self.dispose(entry, Disposition::Retry(entry.id, backoff_ms));
+    }
+
+    fn dispose(&self, entry: &Entry<I>, disposition: Disposition<I>) {
         let mut unacknowledged = self.unacknowledged.lock();
         entry.forget(&mut unacknowledged);
         // The task lives as long as the queue. After that, the server redelivers the message by itself.
-        unacknowledged.send(Disposition::GivenUp(entry.id));
+        unacknowledged.send(disposition);
     }
 
     /// Requeues a message for this subscriber, or releases it to the group if the subscriber has ended.
@@ -289,6 +304,19 @@ impl<I: Name> Delivery for TrackedDelivery<I> {
         let failed = by_subscriber.map(|deliveries| Self::settle(deliveries, true)).sum();
         deliveries.clear();
         failed
+    }
+
+    async fn retry_after(mut self, backoff: Duration) -> Result<(), AckError> {
+        let (entry, context) = (self.release(), Arc::clone(&self.context));
+        if backoff.is_zero() || context.server_backs_off.load(Relaxed) {
+            context.retry(&entry, backoff);
+        } else {
+            self.context.runtime.spawn(async move {
+                tokio::time::sleep(backoff).await;
+                context.retry(&entry, Duration::ZERO);
+            });
+        }
+        Ok(())
     }
 
     async fn nack(mut self, delay: Duration) -> Result<(), AckError> {

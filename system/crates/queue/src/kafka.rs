@@ -207,6 +207,16 @@ impl Queue for Kafka {
         self.0.counters.errors.read()
     }
 
+    fn assignments(&self) -> Vec<crate::Assignment> {
+        let subscribers = self.0.subscribers.lock().clone();
+        let mut groups: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
+        for member in subscribers.iter().filter(|member| member.phase() == Phase::Running) {
+            groups.entry(&member.group).or_default().push(member.tracker.lock().assigned());
+        }
+        let partitions = self.0.config.partitions as usize;
+        groups.into_values().map(|members| crate::Assignment { partitions, members }).collect()
+    }
+
     fn statistics(&self) -> Statistics {
         self.0.counters.snapshot()
     }

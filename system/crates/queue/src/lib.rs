@@ -116,7 +116,7 @@ pub use memory::{Memory, MemoryConfig};
 pub use outbox::OutboxPublisher;
 pub use outcome::{Outcome, RejectReason, Submitted, Token, UnknownReason};
 pub use producer::{Acknowledgement, Producer};
-pub use statistics::{Depth, Statistics, Storage};
+pub use statistics::{Assignment, Depth, Statistics, Storage};
 
 use crate::message::Message;
 
@@ -166,6 +166,24 @@ pub trait Queue: Send + Sync + 'static {
     /// The disk space that the queue uses on the server, if the backend reports it.
     fn storage(&self) -> impl Future<Output = Result<Option<Storage>, QueueError>> + Send {
         async { Ok(None) }
+    }
+
+    /// How each group with members in this process divides the partitions. Empty if consumers own no partitions.
+    #[doc(hidden)]
+    fn assignments(&self) -> Vec<Assignment> {
+        Vec::new()
+    }
+
+    /// Makes the server keep each new message from consumers for `delay`. Call it before the queue has clients.
+    #[doc(hidden)]
+    fn delay_messages(&self, _delay: Duration) -> Result<(), QueueError> {
+        Err(QueueError::Failed { backend: self.backend(), reason: "cannot delay messages".to_owned() })
+    }
+
+    /// Holds a snapshot of the database for `duration`, as a long transaction of another client would.
+    #[doc(hidden)]
+    fn hold_snapshot(&self, _duration: Duration) -> impl Future<Output = Result<(), QueueError>> + Send {
+        async { Err(QueueError::Failed { backend: self.backend(), reason: "has no snapshots".to_owned() }) }
     }
 
     /// Counters of this client since it was opened; for a composite also each child's.
@@ -292,6 +310,16 @@ pub trait Delivery: Send + 'static {
 
     /// Asks the backend to redeliver the message, after `delay` if the backend supports delays.
     fn nack(self, delay: Duration) -> impl Future<Output = Result<(), AckError>> + Send;
+
+    /// Like [`nack`](Self::nack), but through the server where a nack stays inside the client. A RabbitMQ stream does
+    /// not support it.
+    #[doc(hidden)]
+    fn retry_after(self, backoff: Duration) -> impl Future<Output = Result<(), AckError>> + Send
+    where
+        Self: Sized,
+    {
+        self.nack(backoff)
+    }
 }
 
 /// A position in a log. Every reader must find the same message at the same position.

@@ -22,6 +22,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -38,6 +39,7 @@ mod protocol;
 mod publisher;
 mod session;
 mod sql;
+mod wakeups;
 
 pub use super::secret::Secret;
 pub use super::wire::Tls;
@@ -98,6 +100,8 @@ pub struct Postgres {
     /// Whether this queue created the table.
     created: bool,
     group: Mutex<Option<String>>,
+    /// How long new rows are hidden from consumers.
+    delay: Mutex<Duration>,
     connections: Connections,
 }
 
@@ -128,6 +132,7 @@ impl Postgres {
             control,
             created,
             group: Mutex::default(),
+            delay: Mutex::default(),
             connections: Connections::new(BACKEND),
         })
     }
@@ -151,7 +156,8 @@ impl Queue for Postgres {
     fn promise(&self) -> Promise {
         Promise {
             delivery: DeliveryPromise::AtLeastOnce,
-            ordered_per_key: true,
+            // A row may become due just after a scan has passed it.
+            ordered_per_key: self.delay.lock().is_zero(),
             ordered_among_consumers: true,
             durability: self.config.durability,
         }
@@ -169,7 +175,7 @@ impl Queue for Postgres {
                 config.max_in_flight,
                 config::LONGEST_PAYLOAD,
                 completions,
-                |outbox, stop| Sender { config, outbox, stop }.run(connection),
+                |outbox, stop| Sender { config, outbox, stop, delay: *self.delay.lock() }.run(connection),
             )
         })
     }
@@ -195,7 +201,9 @@ impl Queue for Postgres {
             let connection = connection::open(&self.config).await?;
             let (context, dispositions) =
                 DeliveryContext::new(BACKEND, true, Arc::clone(&self.connections.counters));
+            context.server_backs_off.store(true, Ordering::Relaxed);
             let consumer = Consumer {
+                delay: *self.delay.lock(),
                 config: Arc::clone(&self.config),
                 context: Arc::downgrade(&context),
                 dispositions,
@@ -216,6 +224,20 @@ impl Queue for Postgres {
 
     fn client_errors(&self) -> crate::ClientErrors {
         self.connections.counters.errors.read()
+    }
+
+    fn delay_messages(&self, delay: Duration) -> Result<(), QueueError> {
+        *self.delay.lock() = delay;
+        Ok(())
+    }
+
+    async fn hold_snapshot(&self, duration: Duration) -> Result<(), QueueError> {
+        let session = Control::default();
+        session.query(&self.config, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1").await?;
+        tokio::time::sleep(duration).await;
+        // A savepoint is refused outside a transaction, so this fails if the server has ended ours.
+        let ended = session.query(&self.config, "SAVEPOINT held; COMMIT").await;
+        ended.map(drop).map_err(|error| failed(&format!("the long transaction ended early: {error}")))
     }
 
     fn statistics(&self) -> Statistics {

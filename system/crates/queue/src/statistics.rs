@@ -62,3 +62,12 @@ pub struct Storage {
     /// Rows that were deleted or replaced and still use space.
     pub dead_rows: u64,
 }
+
+/// How a consumer group divides a topic's partitions.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Assignment {
+    pub partitions: usize,
+    /// The number of partitions of each member in this process. Never empty.
+    pub members: Vec<usize>,
+}

@@ -18,6 +18,8 @@ pub(crate) enum Disposition<I> {
     Done(I),
     /// Released for redelivery to the group.
     GivenUp(I),
+    /// Failed. The server delivers it again, after so many milliseconds if it can wait.
+    Retry(I, u32),
 }
 
 #[derive(Debug)]

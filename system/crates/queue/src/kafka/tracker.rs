@@ -100,6 +100,11 @@ impl Tracker {
         Some(RecordHandle { partition, epoch, sequence })
     }
 
+    /// The number of partitions that are assigned to this consumer.
+    pub(super) fn assigned(&self) -> usize {
+        self.partitions.iter().filter(|state| state.assigned).count()
+    }
+
     /// The partition's assignment epoch; `None` while it is not assigned.
     pub(super) fn assignment(&self, partition: u32) -> Option<u32> {
         self.partitions.get(partition as usize).filter(|state| state.assigned).map(|state| state.epoch)

@@ -9,6 +9,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::protocol::{BIGINT, Connection, ConnectionError, Rows, malformed, within};
+use super::wakeups::Wakeups;
 use super::{PostgresConfig, connection, sql};
 use crate::connections::every;
 use crate::delivery::{DeliveryContext, Disposition, Dispositions, Entry};
@@ -31,6 +32,8 @@ pub(super) struct Consumer {
     pub(super) context: Weak<DeliveryContext<i64>>,
     pub(super) dispositions: Dispositions<i64>,
     pub(super) prefetch: usize,
+    /// How long after its notification a row can be claimed.
+    pub(super) delay: Duration,
     /// Whether messages are acknowledged on receipt.
     pub(super) acks_on_receipt: bool,
     pub(super) closed: CancellationToken,
@@ -72,12 +75,17 @@ impl Consumer {
         let (mut may_be_more, mut is_over, mut is_ending) = (true, false, false);
         let most = self.config.batch_messages;
         let mut full_batches = 0;
+        let mut wakeups = Wakeups::default();
         let (mut poll, is_pooled) = (every(POLL_INTERVAL), connection.is_pooled());
         while !is_over {
             if connection.take_response()?.is_some() {
                 return Err(malformed().into());
             }
-            may_be_more |= std::mem::take(&mut connection.is_notified);
+            match std::mem::take(&mut connection.is_notified) {
+                true if !self.delay.is_zero() => wakeups.add(self.delay),
+                is_notified => may_be_more |= is_notified,
+            }
+            may_be_more |= wakeups.take_due();
             let context = self.context.upgrade().filter(|_| !self.closed.is_cancelled());
             let room = context.as_ref().map_or(0, |context| context.room(self.prefetch)).min(most);
             if unsent.is_empty() && (room == 0 || !may_be_more) {
@@ -86,6 +94,7 @@ impl Consumer {
                     count = self.dispositions.recv_many(unsent, most) => is_over = count == 0,
                     exchanged = connection.exchange() => exchanged?,
                     _ = poll.tick(), if is_pooled => may_be_more = true,
+                    () = wakeups.wait() => {}
                     _ = check.tick() => {
                         may_be_more = true;
                         self.renew_leases(&mut connection).await?;
@@ -112,7 +121,11 @@ impl Consumer {
             } else {
                 within(self.config.answer_timeout(), connection.response()).await?
             };
-            unsent.clear();
+            for disposition in unsent.drain(..) {
+                if let Disposition::Retry(_, backoff_ms) = disposition {
+                    wakeups.add(Duration::from_millis(backoff_ms.into()));
+                }
+            }
             if let Some(context) = context.filter(|_| room > 0) {
                 may_be_more = hand_over(&context, &rows)? == room;
                 full_batches = if may_be_more && room == most { full_batches.saturating_add(1) } else { 0 };
@@ -143,12 +156,18 @@ impl Consumer {
             dispositions.iter().filter_map(move |disposition| match *disposition {
                 Disposition::Done(id) => is_done.then_some(id),
                 Disposition::GivenUp(id) => (!is_done).then_some(id),
+                Disposition::Retry(..) => None,
             })
         };
         if !self.acks_on_receipt && ids(true).next().is_some() {
             connection.execute(ACKNOWLEDGE, 1, |parameters| {
                 parameters.array(BIGINT, ids(true).map(i64::to_be_bytes))
             });
+        }
+        for disposition in dispositions {
+            if let Disposition::Retry(id, backoff_ms) = *disposition {
+                hold(connection, std::iter::once(id), backoff_ms.into());
+            }
         }
         let releases = ids(false).next().is_some();
         if releases {

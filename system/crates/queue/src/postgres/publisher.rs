@@ -24,6 +24,7 @@ pub(super) struct Sender {
     pub(super) config: Arc<PostgresConfig>,
     pub(super) outbox: Arc<Outbox>,
     pub(super) stop: CancellationToken,
+    pub(super) delay: std::time::Duration,
 }
 
 /// The statements that wait for their response.
@@ -59,7 +60,7 @@ impl Sender {
         in_flight: &mut InFlight,
     ) -> Result<(), ConnectionError> {
         let (most, limit) = (self.config.batch_messages, self.config.answer_timeout());
-        within(limit, connection.prepare(INSERT, &sql::insert(&self.config.table))).await?;
+        within(limit, connection.prepare(INSERT, &sql::insert(&self.config.table, self.delay))).await?;
         // A pooler may hand the session on after the first answer, in the middle of a second statement.
         let depth = if connection.is_pooled() { 1 } else { 2 };
         let mut taken = Vec::new();

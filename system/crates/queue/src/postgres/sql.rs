@@ -55,10 +55,14 @@ pub(super) fn storage(table: &str) -> String {
 }
 
 /// Inserts one row for each message and notifies waiting consumers.
-pub(super) fn insert(table: &str) -> String {
+pub(super) fn insert(table: &str, delay: std::time::Duration) -> String {
+    let (column, hidden_until) = match delay.as_nanos().div_ceil(1_000) {
+        0 => ("", String::new()),
+        us => (", taken_until", format!(", clock_timestamp() + {us} * interval '1 microsecond'")),
+    };
     format!(
-        "WITH added AS (INSERT INTO {table} (payload, key, id, headers) \
-         SELECT * FROM unnest($1::bytea[], $2::bytea[], $3::text[], $4::bytea[]) RETURNING 1) \
+        "WITH added AS (INSERT INTO {table} (payload, key, id, headers{column}) \
+         SELECT *{hidden_until} FROM unnest($1::bytea[], $2::bytea[], $3::text[], $4::bytea[]) RETURNING 1) \
          SELECT pg_notify('{channel}', '') FROM added LIMIT 1",
         table = name(table),
         channel = table

@@ -153,13 +153,14 @@ impl Consumer {
         let before = deliveries.open.len();
         let mut in_order = None;
         for disposition in dispositions {
-            let (Disposition::Done(id) | Disposition::GivenUp(id)) = disposition;
+            let (Disposition::Done(id) | Disposition::GivenUp(id) | Disposition::Retry(id, _)) = disposition;
             let Ok(place) = deliveries.open.binary_search(&id) else { continue };
             deliveries.open.remove(place);
             let tag = id - deliveries.base;
             match disposition {
                 Disposition::Done(_) if place == 0 => in_order = Some(tag),
                 Disposition::Done(_) => connection.send(frame::BASIC_ACK, |to| to.u64(tag).u8(0)),
+                Disposition::Retry(..) => connection.send(frame::BASIC_NACK, |to| to.u64(tag).u8(REQUEUE)),
                 Disposition::GivenUp(_) => {
                     // The subscriber is gone, and the message must not come back to this channel.
                     if !std::mem::replace(&mut deliveries.is_cancelled, true) {

@@ -85,15 +85,22 @@ impl Acknowledger {
         connection: &mut Connection,
         dispositions: &[Disposition<EntryId>],
     ) -> Result<(), ConnectionError> {
-        let (mut done, mut given_up) = (Vec::new(), Vec::new());
+        let (mut done, mut given_up, mut failed) = (Vec::new(), Vec::new(), Vec::new());
         for disposition in dispositions {
             match disposition {
                 Disposition::Done(id) => done.push(*id),
                 Disposition::GivenUp(id) => given_up.push(*id),
+                Disposition::Retry(id, _) => failed.push(*id),
             }
         }
         if !done.is_empty() {
             self.request(connection, b"XACK", &[], &done, &[]).await?;
+        }
+        if !failed.is_empty() {
+            match self.context.upgrade() {
+                Some(context) => self.fetch_again(connection, &context, &failed).await?,
+                None => given_up.extend(failed),
+            }
         }
         if !given_up.is_empty() {
             self.claim(connection, &given_up, &[b"IDLE", RELEASED_IDLE_MS, b"JUSTID"]).await?;
@@ -105,6 +112,19 @@ impl Acknowledger {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Claims failed messages with their content. The server counts that as another delivery.
+    async fn fetch_again(
+        &self,
+        connection: &mut Connection,
+        context: &DeliveryContext<EntryId>,
+        ids: &[EntryId],
+    ) -> Result<(), ConnectionError> {
+        let Some(mut reply) = self.claim(connection, ids, &[]).await? else { return Ok(()) };
+        let count = reply.list()?;
+        Ok(context
+            .hand_over(|entries| (0..count).try_for_each(|_| entry::read(&mut reply, None, entries)))?)
     }
 
     /// Keeps other consumers from claiming messages that are still in progress.
@@ -150,7 +170,7 @@ impl Acknowledger {
         connection: &mut Connection,
         ids: &[EntryId],
         options: &[&[u8]],
-    ) -> Result<(), ConnectionError> {
+    ) -> Result<Option<resp::Reply>, ConnectionError> {
         self.request(connection, b"XCLAIM", &[self.consumer.as_bytes(), b"0"], ids, options).await
     }
 
@@ -161,7 +181,7 @@ impl Acknowledger {
         consumer: &[&[u8]],
         ids: &[EntryId],
         options: &[&[u8]],
-    ) -> Result<(), ConnectionError> {
+    ) -> Result<Option<resp::Reply>, ConnectionError> {
         let prefix: &[&[u8]] = &[command, self.config.stream.as_bytes(), self.group.as_bytes()];
         let output = &mut connection.output;
         resp::begin(output, prefix.len() + consumer.len() + ids.len() + options.len());
@@ -170,8 +190,8 @@ impl Acknowledger {
         options.iter().for_each(|word| resp::word(output, word));
         match connection.answer().await {
             // The stream or the group was deleted, so there is nothing left to acknowledge or claim.
-            Err(ConnectionError::Refused(reason)) if reason.starts_with("NOGROUP") => Ok(()),
-            answer => answer.map(drop),
+            Err(ConnectionError::Refused(reason)) if reason.starts_with("NOGROUP") => Ok(None),
+            answer => answer.map(Some),
         }
     }
 }
