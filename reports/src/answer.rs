@@ -7,6 +7,7 @@
 
 mod capacity;
 mod clients;
+pub(crate) mod consumers;
 mod evidence;
 mod failover;
 mod faults;
@@ -73,6 +74,7 @@ pub(crate) fn sentences(run: &Run) -> Sentences {
     all.headline.splice(0..0, broken_promises(run).into_iter().chain(evidence::not_verified(run)));
     let overflow = all.headline.split_off(HEADLINE_SENTENCES.min(all.headline.len()));
     all.findings.splice(0..0, overflow);
+    all.findings.extend(consumers::findings(run));
     all.findings.extend(run.subjects.iter().filter_map(evidence::client_errors));
     all.settings = run.subjects.iter().filter_map(|subject| settings(run, subject)).collect();
     all
@@ -221,7 +223,10 @@ fn unmeasured(run: &Run) -> Vec<String> {
 fn skipped(run: &Run) -> Vec<String> {
     run.skipped
         .iter()
-        .map(|skipped| format!("{} could not be started and is missing here.", skipped.subject))
+        .map(|skipped| match skipped.reason.starts_with(crate::record::Skipped::UNABLE) {
+            true => format!("{} {}.", skipped.subject, skipped.reason),
+            false => format!("{} could not be started and is missing here.", skipped.subject),
+        })
         .collect()
 }
 

@@ -19,6 +19,11 @@ pub(crate) fn millis(us: f64) -> String {
     significant(us / 1e3, 3)
 }
 
+/// The same with the unit.
+pub(crate) fn in_millis(us: f64) -> String {
+    format!("{} ms", millis(us))
+}
+
 /// Formats a value with `decimals` decimals; a negative number rounds to tens, hundreds and so on.
 pub(crate) fn rounded(value: f64, decimals: i32) -> String {
     let unit = 10_f64.powi(-decimals);

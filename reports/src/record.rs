@@ -9,6 +9,7 @@ use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
 mod capacity;
+mod consumers;
 mod delivery;
 mod disturbance;
 mod environment;
@@ -21,6 +22,7 @@ mod series;
 mod subject;
 
 pub use capacity::{Capacity, CapacityLimit, CapacitySearch, Probe, ProbeKind};
+pub use consumers::{ConsumerFigures, ConsumerPeriod};
 pub use delivery::{Delivery, DeliveryVerdict, Promise};
 #[doc(hidden)]
 pub use disturbance::Disturbance;

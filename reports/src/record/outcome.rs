@@ -151,11 +151,11 @@ impl Trial {
     }
 
     /// Searches all phases, since merged shards may have ended in different ones.
-    fn note<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
+    pub(super) fn note<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
         T::deserialize(self.phases.iter().rev().find_map(|phase| phase.extra.get(key))?).ok()
     }
 
-    fn set_note(&mut self, key: &str, value: impl Serialize) {
+    pub(super) fn set_note(&mut self, key: &str, value: impl Serialize) {
         if let Some(phase) = self.phases.last_mut() {
             phase.extra.insert(key.to_owned(), json!(value));
         }

@@ -39,6 +39,7 @@ pub(super) struct Page {
     /// Whether the load consists of operations rather than messages.
     operations: bool,
     backlog: Option<Table>,
+    consumers: Vec<Table>,
     faults: Option<Table>,
     settings: Vec<tables::Settings>,
     environment: Vec<(String, String)>,
@@ -161,6 +162,7 @@ impl Page {
             operations: Counted::of(run) == Counted::Operations,
             faults: tables::faults(run),
             backlog: tables::backlog(run),
+            consumers: tables::consumers(run),
             settings: tables::settings(run, &palette),
             environment: tables::environment(run),
             harness_overhead: tables::harness_overhead(run),

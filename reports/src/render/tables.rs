@@ -15,6 +15,7 @@ use crate::{
     words::{Counted, capitalized, describe_permitted_loss, provisioner, survives},
 };
 
+mod consumers;
 mod faults;
 mod gates;
 mod ledger;
@@ -22,6 +23,7 @@ mod pairs;
 mod settings;
 mod trials;
 
+pub(super) use consumers::consumers;
 pub(super) use faults::faults;
 pub(super) use gates::{GateRow, gates};
 pub(super) use ledger::{Ledger, backlog, ledger};

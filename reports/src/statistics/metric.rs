@@ -52,6 +52,10 @@ pub enum Metric {
     DiskPerMessage,
     /// Bytes that the subject sent and received per acknowledged message, within the phase.
     NetworkPerMessage,
+    /// Due time, plus any delay, until a worker first has the message. Only with `[consumer]`.
+    WaitingP50,
+    /// Due time, plus any delay, until a worker first has the message. Only with `[consumer]`.
+    WaitingP99,
 }
 
 /// Which way a metric is better.
@@ -103,7 +107,13 @@ impl Metric {
 
     /// Every metric, in the order of summaries.
     pub fn all() -> impl Iterator<Item = Self> {
-        Self::ALL.into_iter().chain([Self::PhaseCpuPerMessage, Self::DiskPerMessage, Self::NetworkPerMessage])
+        Self::ALL.into_iter().chain([
+            Self::PhaseCpuPerMessage,
+            Self::DiskPerMessage,
+            Self::NetworkPerMessage,
+            Self::WaitingP50,
+            Self::WaitingP99,
+        ])
     }
 
     /// Whether it is a resource that the subject uses.
@@ -135,6 +145,8 @@ impl Metric {
             Self::PhaseCpuPerMessage => "phase_cpu_us_per_message",
             Self::DiskPerMessage => "disk_bytes_per_message",
             Self::NetworkPerMessage => "network_bytes_per_message",
+            Self::WaitingP50 => "waiting_p50_us",
+            Self::WaitingP99 => "waiting_p99_us",
         }
     }
 
@@ -161,6 +173,8 @@ impl Metric {
             Self::DrainTime => "time to drain",
             Self::Unavailable => "time without answers",
             Self::Recovery => "time to recover",
+            Self::WaitingP50 => "waiting p50",
+            Self::WaitingP99 => "waiting p99",
         }
     }
 
@@ -201,6 +215,8 @@ impl Metric {
             Self::EndToEndP50 => latency(&phase.end_to_end_us, |l| l.p50),
             Self::EndToEndP95 => latency(&phase.end_to_end_us, |l| l.p95),
             Self::EndToEndP99 => latency(&phase.end_to_end_us, |l| l.p99),
+            Self::WaitingP50 => latency(&phase.consumers()?.waiting_us, |l| l.p50),
+            Self::WaitingP99 => latency(&phase.consumers()?.waiting_us, |l| l.p99),
             Self::Errors => Some(phase.errors as f64),
             Self::ErrorShare => {
                 let failed = phase.errors + phase.unknown;

@@ -1,0 +1,165 @@
+//! Says what limited working consumers, what became of failed messages, and what the timeline did.
+
+use indexmap::IndexMap;
+
+use crate::{
+    figures::{count, in_millis, rate, rounded},
+    load::load_of,
+    record::{ConsumerFigures, Run, Subject},
+    statistics::{Metric, consumers_fell_behind, measured_phases, median},
+    words::{and, capitalized},
+};
+
+/// Workers that work for this share of a phase have no time to spare.
+const SATURATED: f64 = 0.9;
+/// Work that takes this many times its plan shows the machine and not the subject.
+const STRETCHED: f64 = 1.1;
+
+pub(super) fn findings(run: &Run) -> Vec<String> {
+    let mut all = Vec::new();
+    for phase in measured_phases(run) {
+        let mut by_limit: IndexMap<String, Vec<String>> = IndexMap::new();
+        for subject in run.subjects.iter().filter(|subject| consumers_fell_behind(run, subject, &phase)) {
+            if let (Some(limit), Some(done)) =
+                (limit_in(run, subject, &phase), subject.figure(&phase, Metric::Received))
+            {
+                let subjects = by_limit.entry(limit).or_default();
+                let verb = if subjects.is_empty() { " finished" } else { "" };
+                subjects.push(format!("{}{verb} {}/s", subject.name, rate(done.median)));
+            }
+        }
+        let load = capitalized(&load_of(run, &phase));
+        all.extend(by_limit.iter().map(|(limit, subjects)| format!("{load} {}: {limit}.", and(subjects))));
+    }
+    for subject in &run.subjects {
+        if !measured_phases(run).iter().any(|phase| consumers_fell_behind(run, subject, phase)) {
+            all.extend(limit(run, subject).map(|limit| format!("In {}, {limit}.", subject.name)));
+        }
+        all.extend([timeline(subject), failures(subject), lateness(run, subject)].into_iter().flatten());
+    }
+    all.extend(stretch(run).into_iter().chain(order(run)));
+    all
+}
+
+/// What held a subject's consumers back, like `4 of 8 consumers had no partition`.
+pub(crate) fn limit(run: &Run, subject: &Subject) -> Option<String> {
+    measured_phases(run).iter().find_map(|phase| limit_in(run, subject, phase))
+}
+
+fn limit_in(run: &Run, subject: &Subject, phase: &str) -> Option<String> {
+    let trials = || subject.counted(phase).map(|(_, phase)| phase);
+    if let Some((idle @ 1.., all)) = trials().filter_map(|phase| phase.unassigned()).min() {
+        return Some(format!("{idle} of {all} consumers had no partition"));
+    }
+    let mut trials: Vec<_> = trials().filter(|_| consumers_fell_behind(run, subject, phase)).collect();
+    trials.sort_by(|a, b| a.received_per_s.total_cmp(&b.received_per_s));
+    why_behind(&trials.get(trials.len() / 2)?.consumers()?)
+}
+
+fn why_behind(figures: &ConsumerFigures) -> Option<String> {
+    let busy: Vec<f64> = figures.busy.iter().flatten().copied().collect();
+    let all = Some(busy.len()).filter(|all| *all > 0)?;
+    let mean = busy.iter().sum::<f64>() / all as f64;
+    let (least, most) = crate::figures::bounds(busy.iter().copied());
+    Some(if mean >= SATURATED {
+        match all as u64 * u64::from(figures.concurrency) {
+            1 => "the only worker was busy".to_owned(),
+            workers => format!("all {} workers were busy", count(workers)),
+        }
+    } else if most >= SATURATED && least < most * 0.75 {
+        let saturated = busy.iter().filter(|share| **share >= SATURATED).count();
+        format!("messages waited for {saturated} of {all} consumers while others had time")
+    } else {
+        let idle = rounded((1.0 - mean) * 100.0, 0);
+        format!("workers waited for the queue {idle} % of the time, with a prefetch of {}", figures.prefetch)
+    })
+}
+
+fn failures(subject: &Subject) -> Option<String> {
+    let figures = subject.consumer_figures();
+    let method = figures.first()?.retry_method.as_ref()?;
+    let sum = |of: fn(&ConsumerFigures) -> u64| count(figures.iter().map(of).sum());
+    Some(format!(
+        "{}: {} done, {} moved to a dead-letter queue, {} lost, {} duplicated; {} retries, each by {method}.",
+        subject.name,
+        sum(|it| it.done),
+        sum(|it| it.dead_lettered),
+        count(subject.total(|delivery| delivery.lost)),
+        count(subject.total(|delivery| delivery.duplicated)),
+        sum(|it| it.retries),
+    ))
+}
+
+fn timeline(subject: &Subject) -> Option<String> {
+    let pause =
+        subject.by_period(|period| period.longest_pause_us).into_iter().map(|(_, us)| us).reduce(f64::max)?;
+    let periods = subject.by_period(|period| period.end_to_end_us.p99);
+    let times: Vec<_> = periods.iter().map(|(what, us)| format!("{} {what}", in_millis(*us))).collect();
+    Some(format!(
+        "{}: p99 until done was {}; deliveries paused for up to {}.",
+        subject.name,
+        and(&times),
+        in_millis(pause)
+    ))
+}
+
+fn lateness(run: &Run, subject: &Subject) -> Option<String> {
+    let early: u64 = subject.consumer_figures().iter().map(|figures| figures.early).sum::<Option<_>>()?;
+    let phase = crate::load::headline_phase(run)?;
+    let late = |metric| subject.figure(&phase, metric).map(|figure| in_millis(figure.median));
+    Some(format!(
+        "{}: delayed messages were {} late at p50 and {} at p99, and {} came early.",
+        subject.name,
+        late(Metric::WaitingP50)?,
+        late(Metric::WaitingP99)?,
+        if early == 0 { "none".to_owned() } else { count(early) },
+    ))
+}
+
+fn stretch(run: &Run) -> Option<String> {
+    let of_subject = |subject: &Subject| {
+        let worked = subject.consumer_figures().into_iter().filter(|it| it.planned_work_s > 0.0);
+        let ratio = median(&worked.map(|it| it.work_s / it.planned_work_s).collect::<Vec<_>>())?;
+        (ratio > STRETCHED).then(|| format!("{} % for {}", rounded((ratio - 1.0) * 100.0, 0), subject.name))
+    };
+    let subjects: Vec<_> = run.subjects.iter().filter_map(of_subject).collect();
+    (!subjects.is_empty()).then(|| {
+        format!("This machine woke the workers late, which lengthened the work by {}.", and(&subjects))
+    })
+}
+
+fn order(run: &Run) -> Option<String> {
+    let of_subject = |subject: &Subject| {
+        let figures = subject.consumer_figures();
+        let late: u64 = figures.iter().filter_map(|it| it.done_out_of_order).sum();
+        (late > 0).then(|| {
+            format!(
+                "{} of {} in {}",
+                count(late),
+                count(figures.iter().map(|it| it.done).sum()),
+                subject.name
+            )
+        })
+    };
+    let subjects: Vec<_> = run.subjects.iter().filter_map(of_subject).collect();
+    (!subjects.is_empty())
+        .then(|| format!("Messages done after a later one of their key: {}.", and(&subjects)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_limit_follows_from_who_was_busy() {
+        for (busy, wanted) in [
+            ([0.99, 0.95], "all 6 workers were busy"),
+            ([0.99, 0.4], "messages waited for 1 of 2 consumers while others had time"),
+            ([0.5, 0.3], "workers waited for the queue 60 % of the time, with a prefetch of 3"),
+        ] {
+            let busy = busy.map(Some).into_iter().chain([None]).collect();
+            let figures = ConsumerFigures { busy, concurrency: 3, prefetch: 3, ..ConsumerFigures::default() };
+            assert_eq!(why_behind(&figures).unwrap(), wanted);
+        }
+    }
+}
