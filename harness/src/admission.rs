@@ -49,7 +49,7 @@ pub(crate) async fn admit(
     let mut admission = Admission::default();
     let Some(queue) = queue_of(config) else { return admission };
     // Each topic of a queue that the user named may exist.
-    let topics = if is_given && !guest::is_named_after(&queue, PROBE) { profile.workload.topics } else { 1 };
+    let topics = if is_given && !guest::is_named_after(&queue, PROBE) { profile.queues() } else { 1 };
     let mut all = Vec::new();
     for topic in 0..topics {
         let mut queue = queue.clone();
@@ -62,6 +62,11 @@ pub(crate) async fn admit(
     }
     for findings in &mut all {
         if is_given {
+            if profile.has_long_transaction() {
+                findings
+                    .hazards
+                    .push("a long-transaction holds back vacuum in the whole database".to_owned());
+            }
             admission.judge(findings, request);
         } else {
             // We started and counted the members, and gave them no policy.

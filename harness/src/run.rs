@@ -53,6 +53,7 @@ mod shard_handle;
 mod shards;
 mod timeline;
 mod trial_process;
+mod unable;
 mod warm_up;
 
 pub use capacity::CapacityTask;
@@ -243,6 +244,7 @@ impl ActiveRun {
         // Save now, so that a killed run leaves a record that renders.
         self.save()?;
         self.servers.sweep().await;
+        self.skip_unable();
         let wanted = self.spec.subjects.clone();
         self.servers.choose_store_via(&wanted).await;
         let is_one_at_a_time = matches!(self.spec.task, Task::Rounds)

@@ -80,6 +80,12 @@ pub(super) fn check_settings(
     longest: Size,
     is_given: &dyn Fn(Server) -> bool,
 ) -> anyhow::Result<()> {
+    let unable = subjects.iter().map(|it| Some(format!("{}: {}", it.name, it.cannot_run(profile)?)));
+    if let Some(reasons) = unable.collect::<Option<Vec<_>>>().filter(|reasons| !reasons.is_empty()) {
+        return Err(
+            Usage(format!("no subject can run profile {}; {}", profile.name, reasons.join("; "))).into()
+        );
+    }
     for subject in subjects {
         let is_external = |server| Deployment::of(subject).at.is_some() || is_given(server);
         let external =

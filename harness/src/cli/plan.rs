@@ -45,6 +45,12 @@ impl Plan {
         let durability = self.place.durability.map(Into::into);
         let mut request = SubjectRequest::new(&self.subject, &profile, durability).map_err(Usage)?;
         self.place.apply(std::slice::from_mut(&mut request))?;
+        if profile.consumer().is_some() {
+            return Err(Usage(
+                "[consumer] does not go with shards: one process counts a message's attempts".to_owned(),
+            )
+            .into());
+        }
         let backend = request.backend;
         if backend.is_store() || backend.has_own_processes() {
             return Err(

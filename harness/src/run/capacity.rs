@@ -191,7 +191,7 @@ fn probe_profile(base: &Profile, rate: f64, step: Duration) -> Profile {
     let mut profile = base.clone();
     profile.trials = 1;
     // Faults and users are part of a timeline, and a search has none.
-    profile.faults.clear();
+    profile.clear_timeline();
     profile.users.clear();
     profile.phases = vec![phase("warmup", warmup, false), phase(PHASE, step, true)];
     profile

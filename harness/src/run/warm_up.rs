@@ -176,7 +176,8 @@ fn warm_up_profile(base: &Profile) -> Option<Profile> {
     let is_usable = !phases.is_empty() && base.users.is_empty();
     is_usable.then(|| {
         let mut profile = base.clone();
-        (profile.phases, profile.faults, profile.judge_growth) = (phases, Vec::new(), false);
+        (profile.phases, profile.judge_growth) = (phases, false);
+        profile.clear_timeline();
         profile
     })
 }

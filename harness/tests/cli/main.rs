@@ -1,6 +1,7 @@
 //! The program as a user runs it: exit codes, refusals, an interrupted run, a killed one.
 
 mod cluster;
+mod consumers;
 mod faults;
 mod journeys;
 mod kubernetes;

@@ -22,7 +22,7 @@ pub(super) fn nats_is_available() -> bool {
     is_available("nats")
 }
 
-fn is_available(server: &str) -> bool {
+pub(super) fn is_available(server: &str) -> bool {
     native_way(server).is_some()
 }
 

@@ -25,7 +25,7 @@ use crate::trial::{TrialError, TrialOutcome, TrialSpec};
 
 mod coordinator;
 mod lanes;
-mod precise_timer;
+pub(crate) mod precise_timer;
 mod worker;
 
 #[cfg(test)]

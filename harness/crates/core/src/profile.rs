@@ -13,6 +13,7 @@ use crate::units::{Size, Span};
 
 mod any_case;
 pub mod builtin;
+mod consumer;
 mod document;
 mod error;
 mod fault;
@@ -31,6 +32,8 @@ mod user;
 mod validate;
 mod workload;
 
+pub use consumer::{Consumer, Share, Work};
+pub(crate) use consumer::{EventKind, Member};
 pub use error::ProfileError;
 pub(crate) use error::{did_you_mean, with_suggestion};
 pub use fault::{Fault, FaultKind, FaultTarget};
@@ -79,6 +82,8 @@ pub struct Profile {
     pub drain_deadline: Span,
     /// The messages, producers and consumers.
     pub workload: Workload,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    consumer: Option<Consumer>,
     /// The phases, in time order.
     #[serde(rename = "phase")]
     pub phases: Vec<Phase>,

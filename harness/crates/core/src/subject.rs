@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use crate::profile::did_you_mean;
 
+mod abilities;
 mod config;
 #[doc(hidden)]
 pub mod custom;
@@ -23,6 +24,7 @@ pub mod pipeline;
 mod queue_trial;
 mod settings;
 
+pub(crate) use abilities::retry_method;
 pub use config::SubjectConfig;
 #[doc(hidden)]
 pub use deployment::Deployment;

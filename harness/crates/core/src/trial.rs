@@ -4,7 +4,7 @@
 //! which runs its client and drives closed phases. In an open phase, a separate pacing thread sends after precise
 //! sleeps. A consumer is a thread with its own runtime. The thread that receives a response timestamps it. While the
 //! load runs, threads share only single-writer counters, the next open slot, and each producer's table of messages in
-//! flight.
+//! flight. Consumers that work on their messages also share a tally.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +19,7 @@ use crate::profile::{MessageIds, Profile};
 
 mod arrival;
 mod assemble;
+mod assignment;
 mod barrier;
 mod block_on;
 mod blocks;
@@ -27,6 +28,7 @@ mod consumer;
 mod coordinator;
 mod drain;
 mod in_flight;
+mod jobs;
 mod outcome;
 mod phase;
 mod producer;
@@ -142,6 +144,10 @@ pub fn run<Q: Queue>(
     stop: &CancellationToken,
     events: &mut dyn FnMut(Event),
 ) -> Result<TrialOutcome, TrialError> {
+    if spec.profile.queues() > spec.profile.workload.topics {
+        let reason = "needs a second queue for dead letters: pass both to `run_topics`".to_owned();
+        return Err(QueueError::Setting { backend: queue.backend(), setting: "consumer.fail", reason }.into());
+    }
     run_topics(std::slice::from_ref(queue), plan, spec, stop, None, events)
 }
 
@@ -152,7 +158,7 @@ pub fn run<Q: Queue>(
 /// As [`run`].
 ///
 /// # Panics
-/// When there are not as many queues as the profile has topics.
+/// When there are not as many queues as [`Profile::queues`] says.
 pub fn run_topics<Q: Queue>(
     topics: &[Arc<Q>],
     plan: &Arc<Plan>,

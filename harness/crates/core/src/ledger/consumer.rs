@@ -103,6 +103,36 @@ impl ConsumerLedger {
         true
     }
 
+    /// Whether the message's producer and key are in the plan. The next three methods take only such messages. They are
+    /// the steps of [`receive`](Self::receive), for a consumer that works between receipt and acknowledgement.
+    pub(crate) fn expects(&self, message: &Envelope) -> bool {
+        self.producers
+            .get(usize::from(message.producer))
+            .is_some_and(|from| (message.key as usize) < from.next_by_key.len())
+    }
+
+    pub(crate) fn check_order(&mut self, message: &Envelope, is_redelivered: bool) {
+        let next = &mut self.producers[usize::from(message.producer)].next_by_key[message.key as usize];
+        if message.sequence < *next && self.keyless != Some(message.key as usize) {
+            self.reordered += 1;
+            self.reordered_redelivered += u64::from(is_redelivered);
+        } else {
+            *next = message.sequence + 1;
+        }
+    }
+
+    pub(crate) fn finish(&mut self, message: &Envelope) {
+        self.producers[usize::from(message.producer)].seen.insert(message.sequence);
+    }
+
+    pub(crate) fn duplicate(&mut self, message: &Envelope) {
+        self.producers[usize::from(message.producer)].duplicates += 1;
+    }
+
+    pub(crate) fn forget_order(&mut self) {
+        (self.reordered, self.reordered_redelivered) = (0, 0);
+    }
+
     /// Records that the subject, a log, had this message at `position`.
     pub(crate) fn read_at(&mut self, position: Position, message: &Envelope, is_redelivered: bool) {
         self.log.read(position, message.producer, message.sequence, is_redelivered);

@@ -12,21 +12,21 @@ use crate::clock::{self, Nanos, Pacing, SLICE_NS, timespec};
 
 /// One worker's timer.
 #[derive(Debug)]
-pub(super) struct PreciseTimer {
+pub(crate) struct PreciseTimer {
     timer: AsyncFd<OwnedFd>,
     pacing: Pacing,
 }
 
 impl PreciseTimer {
     #[expect(deprecated, reason = "its successor is unsafe; what it asks for, an owned descriptor, is given")]
-    pub(super) fn new(pacing: Pacing) -> io::Result<Self> {
+    pub(crate) fn new(pacing: Pacing) -> io::Result<Self> {
         let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
         let timer = AsyncFd::new(timerfd_create(TimerfdClockId::Monotonic, flags)?)?;
         Ok(Self { timer, pacing })
     }
 
     /// Returns at `due` or when `stopped` turns true, with the time at which it did.
-    pub(super) async fn until(&self, due: Nanos, stopped: impl Fn() -> bool) -> io::Result<Nanos> {
+    pub(crate) async fn until(&self, due: Nanos, stopped: impl Fn() -> bool) -> io::Result<Nanos> {
         let early = self.pacing.spin_ns();
         loop {
             let now = clock::now();

@@ -1,6 +1,6 @@
 //! The profiles that come with the program. Each is a file a user can print and change.
 
-const ALL: [(&str, &str); 25] = [
+const ALL: [(&str, &str); 28] = [
     ("smoke", include_str!("../../profiles/smoke.toml")),
     ("standard", include_str!("../../profiles/standard.toml")),
     ("long", include_str!("../../profiles/long.toml")),
@@ -9,6 +9,9 @@ const ALL: [(&str, &str); 25] = [
     ("soak", include_str!("../../profiles/soak.toml")),
     ("backlog", include_str!("../../profiles/backlog.toml")),
     ("fanout", include_str!("../../profiles/fanout.toml")),
+    ("jobs", include_str!("../../profiles/jobs.toml")),
+    ("retries", include_str!("../../profiles/retries.toml")),
+    ("rebalance", include_str!("../../profiles/rebalance.toml")),
     ("failover", include_str!("../../profiles/failover.toml")),
     ("leader-kills", include_str!("../../profiles/leader-kills.toml")),
     ("power-cut", include_str!("../../profiles/power-cut.toml")),

@@ -40,6 +40,7 @@ pub(super) fn profile(name: &str, description: String, workload: Workload) -> Pr
         window: super::default_window(),
         drain_deadline: super::default_drain_deadline(),
         workload,
+        consumer: None,
         phases: Vec::new(),
         judge_growth: false,
         gates: Vec::new(),

@@ -186,6 +186,7 @@ pub(super) fn first_problem(profile: &Profile) -> Option<Problem> {
         }
     }
     super::user::rules(profile, &mut check);
+    super::consumer::rules(profile, &mut check);
     for (index, gate) in profile.gates.iter().enumerate() {
         if let Err(error) = gate.parse::<Gate>() {
             check(false, &["gates", &index.to_string()], &format!("is not a valid gate: {error}"));

@@ -79,14 +79,14 @@ impl QueueTrial<'_> {
     }
 
     fn topics(&self, has_witness: bool) -> Range<u16> {
-        let end = self.spec.first_topic.saturating_add(self.spec.profile.workload.topics);
+        let end = self.spec.first_topic.saturating_add(self.spec.profile.queues());
         self.spec.first_topic..end.saturating_add(has_witness.into())
     }
 
     fn over(self, topics: &[Arc<dyn Topic>]) -> PassResult {
         let emit = self.emit;
         let mut on_event = |event: Event| emit(&event);
-        let (loaded, spare) = topics.split_at(self.spec.profile.workload.topics.into());
+        let (loaded, spare) = topics.split_at(self.spec.profile.queues().into());
         let load = |events: &mut dyn FnMut(Event)| {
             trial::run_erased(
                 loaded,

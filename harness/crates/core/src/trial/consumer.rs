@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::clocks::ConsumerClock;
+use super::jobs::{Jobs, worker};
 use super::phase::ReplySender;
 use super::{Topic, TrialError, TrialSpec};
 use crate::clock;
@@ -28,7 +29,7 @@ const BATCH: usize = 512;
 /// thousands pending.
 pub(super) const PREFETCH: usize = 4_096;
 
-const RETRY_PAUSE: Duration = Duration::from_millis(250);
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// A consumer's results.
 #[derive(Debug)]
@@ -70,13 +71,20 @@ pub(super) fn start(
     topic: Arc<dyn Topic>,
     trial: TrialSpec,
     spec: ConsumerSpec,
+    jobs: Option<Arc<Jobs>>,
     ready: ReplySender,
 ) -> std::io::Result<ConsumerHandle> {
     let group = spec.group;
     let received = Arc::new(Progress::default());
     let name = format!("consumer-{group}-{}", spec.index);
     let task = ConsumerTask { trial, spec, received: Arc::clone(&received), ready };
-    let work = move || runtime::block_on(&runtime::on_this_thread()?, topic.consume(task));
+    let work = move || {
+        let consuming = match &jobs {
+            Some(jobs) => Box::pin(worker::run(&*topic, jobs, task)),
+            None => topic.consume(task),
+        };
+        runtime::block_on(&runtime::on_this_thread()?, consuming)
+    };
     let thread = runtime::spawn_thread(name, Box::new(work))?;
     Ok(ConsumerHandle { group, received, thread })
 }
@@ -90,15 +98,14 @@ pub fn subscription(trial_id: u64, topic: u16, group: u16) -> SubscribeOptions {
 }
 
 /// Retries until `stop`, since the servers may still recover. The drain deadline bounds that.
-async fn subscribe_after_fault<Q: Queue>(
-    queue: &Q,
-    options: &SubscribeOptions,
+pub(super) async fn subscribe_after_fault<S, F: Future<Output = Result<S, QueueError>>>(
+    subscribe: impl Fn() -> F,
     stop: &CancellationToken,
     last_received: &AtomicU64,
-) -> Result<Q::Subscriber, QueueError> {
+) -> Result<S, QueueError> {
     let mut attempts = pin!(async {
         loop {
-            match queue.subscriber(options.clone()).await {
+            match subscribe().await {
                 Err(QueueError::Unreachable { .. } | QueueError::Failed { .. }) if !stop.is_cancelled() => {
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }
@@ -117,10 +124,10 @@ async fn subscribe_after_fault<Q: Queue>(
 
 /// All that a consumer's thread needs beside its queue.
 pub(crate) struct ConsumerTask {
-    trial: TrialSpec,
-    spec: ConsumerSpec,
-    received: Arc<Progress>,
-    ready: ReplySender,
+    pub(super) trial: TrialSpec,
+    pub(super) spec: ConsumerSpec,
+    pub(super) received: Arc<Progress>,
+    pub(super) ready: ReplySender,
 }
 
 pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<ConsumerResult, TrialError> {
@@ -148,7 +155,7 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Cons
         }
     }
     let subscribed = if absent && !trial.profile.faults.is_empty() {
-        subscribe_after_fault(queue, &options, &stop, &last_received).await
+        subscribe_after_fault(|| queue.subscriber(options.clone()), &stop, &last_received).await
     } else {
         queue.subscriber(options).await
     };

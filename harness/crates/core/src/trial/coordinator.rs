@@ -11,6 +11,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::assemble::{self, Collected, PhaseMark};
+use super::assignment;
 use super::barrier::Barrier;
 use super::consumer::PREFETCH;
 use super::drain::{self, Drain, QUEUE_POLL_INTERVAL};
@@ -50,7 +51,11 @@ pub(crate) fn run_erased(
     clocks: Option<&Arc<ShardClocks>>,
     events: &mut dyn FnMut(Event),
 ) -> Result<TrialOutcome, TrialError> {
-    assert_eq!(topics.len(), usize::from(spec.profile.workload.topics), "one queue for each topic");
+    assert_eq!(
+        topics.len(),
+        usize::from(spec.profile.queues()),
+        "one queue for each topic, and one for dead letters"
+    );
     let coordinator = Coordinator { topics, plan, spec, stop: &stop.child_token(), clocks };
     let runtime = runtime::on_this_thread()?;
     let mut samples = Vec::new();
@@ -95,6 +100,14 @@ impl Coordinator<'_> {
         let window_ns = profile.window_ns();
         let windows = WindowClock::new(window_ns);
         let pool = WorkerPool::spawn(self.topics, self.plan, self.spec, &windows, self.clocks).await?;
+        let jobs = pool.jobs.clone();
+        if self.stop.run_until_cancelled(assignment::until_balanced(self.topics, self.spec)).await
+            == Some(false)
+        {
+            events(Event::Warning {
+                text: "the load began before the consumers had even shares of the partitions".to_owned(),
+            });
+        }
 
         let ordered_start = barrier.begin(0, || pool.totals(clock::now()), self.stop, events).await;
         let before = OwnUsage::now().with_network();
@@ -103,6 +116,7 @@ impl Coordinator<'_> {
         events(Event::Started { at_ns: origin, planned_s: profile.planned_duration().as_secs_f64() });
 
         let mut marks = Vec::new();
+        let mut unassigned = Vec::new();
         let mut backlog = None;
         let mut failure = None;
         for index in 0..profile.phases.len() {
@@ -119,6 +133,7 @@ impl Coordinator<'_> {
             match self.phase(&pool, index, (origin, start), &mut backlog, events).await {
                 Ok(mark) => {
                     marks.push(mark);
+                    unassigned.push(assignment::unassigned(self.topics, self.spec));
                     let phase = &profile.phases[index];
                     let last = index + 1 == profile.phases.len();
                     // With several shards, only their coordinator knows what is outstanding.
@@ -189,6 +204,14 @@ impl Coordinator<'_> {
         let promise = Ledger::promise_to(profile.workload.has_keys(), self.topics[0].promise());
         let judge = |ledger: &Ledger, _: &[_]| ledger.judge(promise, groups);
         let mut outcome = assemble::assemble(collected, self.plan, self.spec, groups, &judge, events)?;
+        if let Some(jobs) = jobs {
+            jobs.describe(&mut outcome.trial);
+        }
+        for (phase, counts) in outcome.trial.phases.iter_mut().zip(unassigned) {
+            if let Some((idle, all)) = counts {
+                phase.set_unassigned(idle, all);
+            }
+        }
         if let Some(doubt) = &doubt {
             outcome.trial.set_doubt(doubt);
         }
@@ -220,6 +243,9 @@ impl Coordinator<'_> {
         let usage = OwnUsage::now();
         let producers = profile.workload.all_producers();
         let order = PhaseOrder::new(index, start, producers, self.plan, self.spec, &pool.halt);
+        if let Some(jobs) = &pool.jobs {
+            jobs.begin_phase(origin);
+        }
         let answers = pool.open(&order).await;
 
         let watch_parity = (was_paused && phase.consumers == Consumers::Running).then_some(received_before);
@@ -247,6 +273,9 @@ impl Coordinator<'_> {
             };
             sent_by = clock::now();
             received_while = pool.received() - received_before;
+            if let Some(jobs) = &pool.jobs {
+                jobs.end_phase();
+            }
             result
         };
         let work = async {
@@ -289,7 +318,8 @@ impl Coordinator<'_> {
     async fn warn_of_prefetch(&self, phase: &str, backlog: u64, events: &mut dyn FnMut(Event)) {
         let workload = &self.spec.profile.workload;
         let backlog = backlog / u64::from(workload.groups);
-        let most = backlog.min(PREFETCH as u64 * u64::from(workload.consumers) * u64::from(workload.topics));
+        let prefetch = self.spec.profile.consumer().map_or(PREFETCH as u64, |it| it.prefetch().into());
+        let most = backlog.min(prefetch * u64::from(workload.consumers) * u64::from(workload.topics));
         // A hundredth of the backlog does not change the time to drain it.
         if most * 100 <= backlog {
             return;

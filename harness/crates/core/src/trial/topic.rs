@@ -8,11 +8,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
-use queuebench_queue::{ClientErrors, Depth, Promise, Queue, QueueError, Statistics, Storage};
+use queuebench_queue::{
+    Assignment, ClientErrors, Depth, Producer, Promise, Queue, QueueError, Statistics, Storage,
+    SubscribeOptions,
+};
 
 use super::TrialError;
 use super::consumer::{self, ConsumerResult, ConsumerTask};
+use super::jobs::client::{Sink, Source};
 use super::producer::{self, ProducerResult, ProducerTask};
+
+/// Workers wait while so many dead letters have no acknowledgement.
+const DEAD_LETTERS_IN_FLIGHT: usize = 256;
 
 type Pending<'a, T, E = QueueError> = LocalBoxFuture<'a, Result<T, E>>;
 
@@ -26,6 +33,13 @@ pub(crate) trait Topic: Send + Sync {
     fn effective_settings(&self) -> Pending<'_, BTreeMap<String, String>>;
     fn close(&self, deadline: Duration) -> Pending<'_, ()>;
     fn remove(&self) -> Pending<'_, ()>;
+    fn backend(&self) -> &'static str;
+    fn assignments(&self) -> Vec<Assignment>;
+    fn delay_messages(&self, delay: Duration) -> Result<(), QueueError>;
+    fn hold_snapshot(&self, duration: Duration) -> Pending<'_, ()>;
+    fn declare_group<'a>(&'a self, group: &'a str) -> Pending<'a, ()>;
+    fn subscribe(&self, options: SubscribeOptions) -> Pending<'_, Box<dyn Source>>;
+    fn sink(&self) -> Pending<'_, Box<dyn Sink>>;
     fn produce(&self, task: ProducerTask) -> Pending<'_, ProducerResult, TrialError>;
     fn consume(&self, task: ConsumerTask) -> Pending<'_, ConsumerResult, TrialError>;
 }
@@ -68,6 +82,36 @@ impl<Q: Queue> Topic for Erased<Q> {
 
     fn remove(&self) -> Pending<'_, ()> {
         Box::pin(self.0.remove())
+    }
+
+    fn backend(&self) -> &'static str {
+        self.0.backend()
+    }
+
+    fn assignments(&self) -> Vec<Assignment> {
+        self.0.assignments()
+    }
+
+    fn delay_messages(&self, delay: Duration) -> Result<(), QueueError> {
+        self.0.delay_messages(delay)
+    }
+
+    fn hold_snapshot(&self, duration: Duration) -> Pending<'_, ()> {
+        Box::pin(self.0.hold_snapshot(duration))
+    }
+
+    fn declare_group<'a>(&'a self, group: &'a str) -> Pending<'a, ()> {
+        Box::pin(self.0.declare_group(group))
+    }
+
+    fn subscribe(&self, options: SubscribeOptions) -> Pending<'_, Box<dyn Source>> {
+        Box::pin(async { Ok(Box::new(self.0.subscriber(options).await?) as Box<dyn Source>) })
+    }
+
+    fn sink(&self) -> Pending<'_, Box<dyn Sink>> {
+        Box::pin(async {
+            Ok(Box::new(Producer::open(&*self.0, DEAD_LETTERS_IN_FLIGHT).await?) as Box<dyn Sink>)
+        })
     }
 
     fn produce(&self, task: ProducerTask) -> Pending<'_, ProducerResult, TrialError> {

@@ -42,7 +42,7 @@ pub(crate) fn run_beside(
     let own = TrialSpec {
         profile: Arc::new(profile(&spec.profile, rate)),
         shard: Shard::WHOLE,
-        first_topic: spec.first_topic + workload.topics,
+        first_topic: spec.first_topic + spec.profile.queues(),
         ..spec.clone()
     };
     let stop = stop.child_token();

@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 use super::arrival::Arrival;
 use super::clocks::{ConsumerClock, ShardClocks};
 use super::consumer::{self, ConsumerHandle, ConsumerResult, ConsumerSpec};
+use super::jobs::Jobs;
 use super::phase::{Halt, PhaseOrder, ReplyReceiver, all_answered};
 use super::producer::{self, ProducerHandle, ProducerResult, ProducerSpec};
 use super::{SETTLE_DEADLINE, Topic, TrialError, TrialSpec};
@@ -39,6 +40,8 @@ pub(super) struct WorkerPool {
     last_received: Arc<AtomicU64>,
     groups: u64,
     has_faults: bool,
+    /// Present if consumers work on their messages.
+    pub(super) jobs: Option<Arc<Jobs>>,
 }
 
 impl WorkerPool {
@@ -69,13 +72,22 @@ impl WorkerPool {
             last_received: Arc::new(AtomicU64::new(clock::now())),
             groups: u64::from(workload.groups),
             has_faults: !trial.profile.faults.is_empty(),
+            jobs: Jobs::prepare(topics, plan, trial)?,
         };
         let mut ready = Vec::new();
         for (topic, queue) in (0_u16..).zip(topics) {
-            for number in 0..workload.groups * workload.consumers {
-                let (group, index) = (number / workload.consumers, number % workload.consumers);
+            // One plain consumer reads the dead-letter queue.
+            let has_dead_letters = topic == workload.topics;
+            let jobs = pool.jobs.as_ref().filter(|_| !has_dead_letters);
+            let group_size = match jobs {
+                Some(jobs) => u16::try_from(jobs.members.len()).expect("validated: at most 512 consumers"),
+                None if has_dead_letters => 1,
+                None => workload.consumers,
+            };
+            for number in 0..workload.groups * group_size {
+                let (group, index) = (number / group_size, number % group_size);
                 let (answer, answered) = oneshot::channel();
-                let sends = |producer: u16| producer % here / workload.producers == topic;
+                let sends = |producer: u16| has_dead_letters || producer % here / workload.producers == topic;
                 let spec = ConsumerSpec {
                     topic,
                     group,
@@ -83,17 +95,28 @@ impl WorkerPool {
                     ledger: ConsumerLedger::of_topic(topic, group, all_producers, keys, sends)
                         .with_keyless(keyless),
                     recorder: ReceiveRecorder::new(phases, Windows::new(windows.clone())),
-                    clock: clocks.map(|clocks| ConsumerClock::new(clocks, here, phases)),
+                    clock: clocks
+                        .filter(|_| !has_dead_letters)
+                        .map(|clocks| ConsumerClock::new(clocks, here, phases)),
                     paused: pool.paused.subscribe(),
                     absent: at_first == Consumers::Absent,
                     stop: pool.consumer_stop.clone(),
                     last_received: Arc::clone(&pool.last_received),
                 };
-                pool.consumers.push(consumer::start(Arc::clone(queue), trial.clone(), spec, answer)?);
+                pool.consumers.push(consumer::start(
+                    Arc::clone(queue),
+                    trial.clone(),
+                    spec,
+                    jobs.cloned(),
+                    answer,
+                )?);
                 ready.push(answered);
             }
         }
         pool.await_ready(std::mem::take(&mut ready), "subscribe").await?;
+        if let (Some(jobs), Some(dead_letters)) = (&pool.jobs, topics.get(usize::from(workload.topics))) {
+            jobs.connect(&**dead_letters).await.inspect_err(|_| pool.consumer_stop.cancel())?;
+        }
         let capacity = plan.phases.iter().map(|phase| phase.in_flight_each(here)).max().unwrap_or(1);
         for index in 0..here {
             let (answer, answered) = oneshot::channel();
@@ -250,6 +273,9 @@ impl WorkerPool {
         }
         for consumer in self.consumers {
             consumers.push(join(consumer.thread).await??);
+        }
+        if let Some(jobs) = self.jobs {
+            jobs.count_dead_letters(&mut consumers);
         }
         Ok((producers, consumers))
     }

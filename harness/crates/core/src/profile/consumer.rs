@@ -1,0 +1,168 @@
+//! The table `[consumer]`: consumers that take time for a message, fail, join and leave.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::Profile;
+use crate::units::Span;
+
+mod event;
+mod share;
+mod work;
+
+pub(crate) use event::{ConsumerEvent, EventKind, Member};
+pub use share::Share;
+pub use work::Work;
+
+/// AMQP has 16 bits for the prefetch, and each worker needs a message.
+const PREFETCH_MAX: u32 = 65_535;
+
+/// What each consumer does with a message. The default takes no time and never fails.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Consumer {
+    /// How long an attempt takes. The worker waits and uses no CPU.
+    pub work: Work,
+    /// The workers of each consumer: how many messages it works on at once.
+    pub concurrency: u32,
+    /// The most messages that a consumer holds, with those in work. See [`prefetch`](Self::prefetch()) for the default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub prefetch: Option<u32>,
+    /// The share of attempts that fail.
+    pub fail: Share,
+    /// The share of messages that fail at every attempt.
+    pub always_fail: Share,
+    /// A message is dead-lettered when so many attempts have failed.
+    pub max_attempts: u32,
+    /// The time between a failed attempt and the next.
+    pub backoff: Span,
+    /// How long the server keeps each new message from the consumers.
+    pub delay: Span,
+    #[serde(rename = "event", skip_serializing_if = "Vec::is_empty")]
+    pub(crate) events: Vec<ConsumerEvent>,
+}
+
+impl Default for Consumer {
+    fn default() -> Self {
+        Self {
+            work: Work::fixed(Span(Duration::ZERO)),
+            concurrency: 1,
+            prefetch: None,
+            fail: Share::default(),
+            always_fail: Share::default(),
+            max_attempts: 10,
+            backoff: Span(Duration::ZERO),
+            delay: Span(Duration::ZERO),
+            events: Vec::new(),
+        }
+    }
+}
+
+impl Consumer {
+    /// The prefetch in effect. By default it is twice the concurrency, and at least 10.
+    pub fn prefetch(&self) -> u32 {
+        self.prefetch.unwrap_or(self.concurrency.saturating_mul(2).clamp(10, PREFETCH_MAX))
+    }
+
+    /// The mean number of attempts for a message.
+    pub fn mean_attempts(&self) -> f64 {
+        let chances = std::iter::successors(Some(1.0), |chance| Some(chance * self.fail.get()));
+        let usual: f64 = chances.take(self.max_attempts as usize).sum();
+        usual + self.always_fail.get() * (f64::from(self.max_attempts) - usual)
+    }
+
+    pub(crate) fn fails(&self) -> bool {
+        self.fail.get() > 0.0 || self.always_fail.get() > 0.0
+    }
+
+    pub(crate) fn has_event(&self, kind: EventKind) -> bool {
+        self.events.iter().any(|event| event.kind == kind)
+    }
+}
+
+impl Profile {
+    /// The table `[consumer]`. Without it, consumers acknowledge each message at once.
+    pub fn consumer(&self) -> Option<&Consumer> {
+        self.consumer.as_ref()
+    }
+
+    /// Replaces the table `[consumer]`. [`check`](Self::check) validates the result.
+    pub fn set_consumer(&mut self, consumer: Option<Consumer>) {
+        self.consumer = consumer;
+    }
+
+    /// The most messages a second that the workers at the start can finish; `None` if work takes no time.
+    pub fn worker_limit_per_s(&self) -> Option<f64> {
+        let consumer = self.consumer().filter(|consumer| !consumer.work.mean().is_zero())?;
+        let consumers = f64::from(self.workload.topics) * f64::from(self.workload.consumers);
+        let each_s = consumer.work.mean().as_secs_f64() * consumer.mean_attempts();
+        Some(consumers * f64::from(consumer.concurrency) / each_s)
+    }
+
+    /// Removes the faults and the consumers' events, for a load with other phases.
+    #[doc(hidden)]
+    pub fn clear_timeline(&mut self) {
+        self.faults.clear();
+        if let Some(consumer) = &mut self.consumer {
+            consumer.events.clear();
+        }
+    }
+
+    /// The queues of a trial: one for each topic, and then one for dead letters if consumers fail.
+    pub fn queues(&self) -> u16 {
+        self.workload.topics.saturating_add(self.consumer().is_some_and(Consumer::fails).into())
+    }
+
+    #[doc(hidden)]
+    pub fn has_long_transaction(&self) -> bool {
+        self.consumer().is_some_and(|consumer| consumer.has_event(EventKind::LongTransaction))
+    }
+}
+
+/// Validates `[consumer]`. `check` takes whether a rule holds, the key's path, and the error message.
+pub(super) fn rules(profile: &Profile, check: &mut dyn FnMut(bool, &[&str], &str)) {
+    let Some(consumer) = profile.consumer() else { return };
+    let at = |key| ["consumer", key];
+    check(
+        profile.shards == 1,
+        &["shards"],
+        "must be 1 with [consumer]: one process counts a message's attempts",
+    );
+    check(
+        profile.users.is_empty(),
+        &["consumer"],
+        "does not go with users: a pipeline has its own processor",
+    );
+    check((1..=PREFETCH_MAX).contains(&consumer.concurrency), &at("concurrency"), "must be 1 to 65535");
+    check(
+        (consumer.concurrency..=PREFETCH_MAX).contains(&consumer.prefetch()),
+        &at("prefetch"),
+        &format!(
+            "must be {} (the concurrency) to 65535, since it includes the messages in work",
+            consumer.concurrency
+        ),
+    );
+    check((1..=100).contains(&consumer.max_attempts), &at("max_attempts"), "must be 1 to 100");
+    for (key, wait) in
+        [("work", consumer.work.p99()), ("backoff", consumer.backoff), ("delay", consumer.delay)]
+    {
+        check(
+            wait.0 < profile.drain_deadline.0,
+            &at(key),
+            &format!(
+                "must be shorter than the drain_deadline ({}), or the last messages are never done",
+                profile.drain_deadline
+            ),
+        );
+    }
+    check(
+        !consumer.fails() || profile.workload.groups == 1,
+        &["workload", "groups"],
+        "must be 1 with consumers that fail: a trial has one dead-letter queue",
+    );
+    event::rules(profile, consumer, check);
+}
+
+#[cfg(test)]
+mod tests;

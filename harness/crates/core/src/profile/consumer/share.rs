@@ -1,0 +1,45 @@
+//! A share, written like `10%`.
+
+use std::str::FromStr;
+
+use serde::de::{Deserializer, Error as _};
+use serde::{Deserialize, Serialize, Serializer};
+
+/// A share from 0 to 100 %.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Share {
+    percent: f64,
+}
+
+impl Share {
+    /// From 0 to 1.
+    pub fn get(self) -> f64 {
+        self.percent / 100.0
+    }
+}
+
+impl FromStr for Share {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let percent = text.strip_suffix('%').and_then(|number| number.trim().parse().ok());
+        percent
+            .filter(|percent| (0.0..=100.0).contains(percent))
+            .map(|percent| Self { percent })
+            .ok_or_else(|| format!("`{text}` is not a share from \"0%\" to \"100%\""))
+    }
+}
+
+impl Serialize for Share {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(&format_args!("{}%", self.percent))
+    }
+}
+
+impl<'de> Deserialize<'de> for Share {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text =
+            String::deserialize(deserializer).map_err(|_| D::Error::custom("want a share like \"10%\""))?;
+        text.parse().map_err(D::Error::custom)
+    }
+}

@@ -1,0 +1,169 @@
+//! Consumers that work on their messages, for a profile with `[consumer]`.
+//!
+//! A consumer is one thread, and each of its busy workers is an entry in a map of deadlines. A retry may reach another
+//! consumer, so all share one [`Tally`]. A message enters the ledger only when it is done, or when it was read back from
+//! the dead-letter queue. So a retry or a dead letter that the server drops is lost.
+
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use parking_lot::Mutex;
+use queuebench_queue::QueueError;
+use queuebench_queue::message::Message;
+use queuebench_reports::record::Trial;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::consumer::{ConsumerResult, RETRY_PAUSE};
+use super::{Topic, TrialSpec};
+use crate::clock::{self, Nanos};
+use crate::plan::Plan;
+use crate::profile::{Consumer, EventKind, Member, Model};
+use crate::subject::retry_method;
+
+pub(super) mod client;
+mod tally;
+pub(super) mod worker;
+
+use client::Sink;
+use tally::Tally;
+
+/// What the working consumers of a trial share.
+pub(super) struct Jobs {
+    settings: Consumer,
+    /// The consumers of each group.
+    pub(super) members: Vec<Member>,
+    backend: &'static str,
+    tally: Mutex<Tally>,
+    dead_letters: OnceLock<Box<dyn Sink>>,
+    /// When the load began.
+    origin: watch::Sender<Option<Nanos>>,
+    phases_begun: AtomicUsize,
+    phases_ended: AtomicUsize,
+    is_closed: Vec<bool>,
+}
+
+impl Jobs {
+    /// `None` for a profile without `[consumer]`. Call it before the queues have clients.
+    pub(super) fn prepare(
+        queues: &[Arc<dyn Topic>],
+        plan: &Plan,
+        trial: &TrialSpec,
+    ) -> Result<Option<Arc<Self>>, QueueError> {
+        let profile = &trial.profile;
+        let Some(settings) = profile.consumer() else { return Ok(None) };
+        let backend = queues[0].backend();
+        if trial.shard.of > 1 {
+            let reason = "must be 1 with [consumer]".to_owned();
+            return Err(QueueError::Setting { backend, setting: "shards", reason });
+        }
+        if !settings.delay.0.is_zero() {
+            for topic in &queues[..profile.workload.topics.into()] {
+                topic.delay_messages(settings.delay.0)?;
+            }
+        }
+        let members = settings.members(profile.workload.consumers);
+        Ok(Some(Arc::new(Self {
+            tally: Mutex::new(Tally::new(settings, members.len(), plan, trial)),
+            settings: settings.clone(),
+            members,
+            backend,
+            dead_letters: OnceLock::new(),
+            origin: watch::Sender::new(None),
+            phases_begun: AtomicUsize::new(0),
+            phases_ended: AtomicUsize::new(0),
+            is_closed: profile.phases.iter().map(|phase| phase.model == Model::Closed).collect(),
+        })))
+    }
+
+    /// Connects the publisher of dead letters. It runs on the caller's runtime.
+    pub(super) async fn connect(&self, dead_letters: &dyn Topic) -> Result<(), QueueError> {
+        let sink = dead_letters.sink().await?;
+        self.dead_letters.get_or_init(|| sink);
+        Ok(())
+    }
+
+    pub(super) fn begin_phase(&self, origin: Nanos) {
+        self.tally.lock().origin = origin;
+        self.origin.send_replace(Some(origin));
+        self.phases_begun.fetch_add(1, Relaxed);
+    }
+
+    pub(super) fn end_phase(&self) {
+        self.phases_ended.fetch_add(1, Relaxed);
+    }
+
+    fn current_phase(&self) -> Option<usize> {
+        Some(self.phases_ended.load(Relaxed)).filter(|ended| *ended < self.phases_begun.load(Relaxed))
+    }
+
+    /// Whether a message of this phase gets no work any more. A second of a closed phase can leave minutes of it.
+    fn clears(&self, phase: usize) -> bool {
+        phase < self.phases_ended.load(Relaxed)
+            && self.is_closed[phase]
+            && !self.settings.work.mean().is_zero()
+    }
+
+    /// Waits until the load has run for `time`, and returns when it began.
+    async fn wait_until(&self, time: Duration) -> Nanos {
+        let origin = self.origin.subscribe().wait_for(Option::is_some).await.ok().and_then(|origin| *origin);
+        let origin = origin.expect("`self` holds the sender");
+        if !time.is_zero() {
+            sleep(Duration::from_nanos((origin + clock::nanos(time)).saturating_sub(clock::now()))).await;
+        }
+        origin
+    }
+
+    /// Returns when the dead-letter queue has the message. The end of the trial bounds the attempts.
+    async fn dead_letter(&self, message: &Message) {
+        let sink = self.dead_letters.get().expect("consumers that fail have a dead-letter queue");
+        while !sink.publish(message.clone()).await {
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    async fn run_long_transactions(&self, topic: &dyn Topic) -> Result<(), QueueError> {
+        let events = self.settings.events.iter().zip(self.settings.periods());
+        let transactions =
+            events.filter(|(event, _)| event.kind == EventKind::LongTransaction).map(async |(_, period)| {
+                self.wait_until(period.start).await;
+                topic.hold_snapshot(period.end - period.start).await
+            });
+        try_join_all(transactions).await.map(drop)
+    }
+
+    /// Counts what the reader of the dead-letter queue received. Dead letters have no order and no time until done.
+    pub(super) fn count_dead_letters(&self, consumers: &mut [ConsumerResult]) {
+        let Some(reader) = consumers.last_mut().filter(|_| self.settings.fails()) else { return };
+        reader.ledger.forget_order();
+        for (phase, received) in self.tally.lock().phases.iter_mut().zip(&mut reader.recorder.end_to_end) {
+            phase.figures.dead_lettered = received.len();
+            received.reset();
+        }
+    }
+
+    /// Adds the consumers' figures to the record.
+    pub(super) fn describe(&self, trial: &mut Trial) {
+        let tally = self.tally.lock();
+        for (phase, counted) in trial.phases.iter_mut().zip(&tally.phases) {
+            let period = Duration::from_secs_f64(phase.start_s)..Duration::from_secs_f64(phase.end_s);
+            let busy = counted.busy_s.iter().zip(self.members.iter().cycle()).map(|(busy_s, member)| {
+                let available_s =
+                    member.presence(&period).as_secs_f64() * f64::from(self.settings.concurrency);
+                (available_s > 0.0).then(|| (busy_s / available_s).min(1.0))
+            });
+            let mut figures = counted.figures();
+            figures.busy = busy.collect();
+            (figures.concurrency, figures.prefetch) = (self.settings.concurrency, self.settings.prefetch());
+            figures.retry_method =
+                retry_method(self.backend).filter(|_| self.settings.fails()).map(str::to_owned);
+            phase.set_consumers(&figures);
+        }
+        trial.set_consumer_periods(&tally.periods());
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,234 @@
+//! Decides how each attempt ends, and counts what all consumers did. It uses no clock, thread or socket.
+
+use std::collections::HashMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use hdrhistogram::Histogram;
+use queuebench_reports::histograms::new_histogram;
+use queuebench_reports::record::{ConsumerFigures, ConsumerPeriod, Latency};
+
+use crate::clock::{self, Nanos};
+use crate::envelope::Envelope;
+use crate::ledger::SeqSet;
+use crate::plan::{Plan, mix};
+use crate::profile::Consumer;
+use crate::trial::TrialSpec;
+
+/// One delivery of a message to a worker.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Attempt {
+    pub(super) message: Envelope,
+    pub(super) group: u16,
+    /// The consumer's number among those of all topics and groups.
+    pub(super) consumer: usize,
+    pub(super) began: Nanos,
+    /// Whether it is acknowledged without work.
+    pub(super) is_cleared: bool,
+}
+
+/// How an attempt ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Ending {
+    Done,
+    Cleared,
+    Retry,
+    DeadLetter,
+    /// Another delivery has finished the message.
+    Duplicate,
+}
+
+/// What a random draw decides.
+#[derive(Clone, Copy)]
+enum Draw {
+    Radius,
+    Angle,
+    Failure,
+}
+
+/// The messages of one producer in one group.
+#[derive(Default)]
+struct Stream {
+    begun: SeqSet,
+    finished: SeqSet,
+    /// Failed attempts by sequence, until the message is finished.
+    failures: HashMap<u64, u32>,
+    /// The highest sequence that is done, by key.
+    newest: HashMap<u32, u64>,
+}
+
+pub(super) struct PhaseTally {
+    pub(super) figures: ConsumerFigures,
+    /// By consumer: the time that its workers were busy during the phase.
+    pub(super) busy_s: Vec<f64>,
+    waiting: Histogram<u64>,
+    is_measured: bool,
+}
+
+impl PhaseTally {
+    pub(super) fn figures(&self) -> ConsumerFigures {
+        ConsumerFigures { waiting_us: Latency::from_nanoseconds(&self.waiting), ..self.figures.clone() }
+    }
+}
+
+struct Period {
+    what: String,
+    time: Range<Duration>,
+    until_done: Histogram<u64>,
+    longest_pause: Nanos,
+}
+
+pub(super) struct Tally {
+    pub(super) origin: Nanos,
+    pub(super) phases: Vec<PhaseTally>,
+    settings: Consumer,
+    seed: u64,
+    /// By key number. Messages without a key have no order.
+    is_key: Vec<bool>,
+    streams: HashMap<(u16, u16), Stream>,
+    /// The time before the first event, and then each event's.
+    periods: Vec<Period>,
+    last_delivery: Nanos,
+}
+
+impl Tally {
+    pub(super) fn new(settings: &Consumer, group_size: usize, plan: &Plan, trial: &TrialSpec) -> Self {
+        let workload = &trial.profile.workload;
+        let consumers = group_size * usize::from(workload.topics) * usize::from(workload.groups);
+        let phases = trial.profile.phases.iter().map(|phase| PhaseTally {
+            figures: ConsumerFigures {
+                done_by_consumer: vec![0; consumers],
+                done_out_of_order: workload.has_keys().then_some(0),
+                early: (!settings.delay.0.is_zero()).then_some(0),
+                ..ConsumerFigures::default()
+            },
+            busy_s: vec![0.0; consumers],
+            waiting: new_histogram(),
+            is_measured: phase.measured,
+        });
+        let before = settings.events.first().map(|first| ("at first".to_owned(), Duration::ZERO..first.at.0));
+        let periods =
+            before.into_iter().chain(settings.events.iter().map(ToString::to_string).zip(settings.periods()));
+        Self {
+            origin: 0,
+            phases: phases.collect(),
+            settings: settings.clone(),
+            seed: trial.seed,
+            is_key: plan.keys.iter().map(|key| !key.is_empty()).collect(),
+            streams: HashMap::new(),
+            periods: periods
+                .map(|(what, time)| Period { what, time, until_done: new_histogram(), longest_pause: 0 })
+                .collect(),
+            last_delivery: 0,
+        }
+    }
+
+    /// Returns whether this is the message's first delivery in its group, and how long the work takes.
+    pub(super) fn begin(&mut self, attempt: &Attempt) -> (bool, Duration) {
+        let Attempt { message, began, .. } = *attempt;
+        let stream = self.streams.entry((attempt.group, message.producer)).or_default();
+        let is_first = stream.begun.insert(message.sequence);
+        if attempt.is_cleared {
+            return (is_first, Duration::ZERO);
+        }
+        let number = stream.failures.get(&message.sequence).unwrap_or(&0) + 1;
+        if is_first {
+            let available = message.due + clock::nanos(self.settings.delay.0);
+            let phase = &mut self.phases[usize::from(message.phase)];
+            phase.waiting.saturating_record(began.saturating_sub(available).max(1));
+            if let Some(early) = &mut phase.figures.early {
+                *early += u64::from(began < available);
+            }
+            // Time in which no message waited is no pause.
+            let pause = began.saturating_sub(self.last_delivery.max(available));
+            self.periods_of(&message)
+                .for_each(|period| period.longest_pause = period.longest_pause.max(pause));
+        }
+        self.last_delivery = self.last_delivery.max(began);
+        (
+            is_first,
+            self.settings
+                .work
+                .draw([Draw::Radius, Draw::Angle].map(|what| draw(self.seed, &message, number, what))),
+        )
+    }
+
+    /// Ends an attempt whose work was to end at `planned`.
+    pub(super) fn end(&mut self, attempt: &Attempt, planned: Nanos, now: Nanos) -> Ending {
+        let (message, ending) = (&attempt.message, self.decide(attempt));
+        let figures = &mut self.phases[usize::from(message.phase)].figures;
+        figures.deliveries += 1;
+        if !attempt.is_cleared {
+            figures.planned_work_s += clock::seconds(planned - attempt.began);
+            figures.work_s += clock::seconds(now - attempt.began);
+        }
+        match ending {
+            Ending::Cleared => figures.cleared += 1,
+            Ending::Retry => figures.retries += 1,
+            Ending::Duplicate => figures.duplicates += 1,
+            // It counts when it is read back.
+            Ending::DeadLetter => {}
+            Ending::Done => {
+                figures.done += 1;
+                figures.done_by_consumer[attempt.consumer] += 1;
+                if let (Some(count), Some(true)) =
+                    (&mut figures.done_out_of_order, self.is_key.get(message.key as usize))
+                {
+                    let stream = self.streams.entry((attempt.group, message.producer)).or_default();
+                    let newest = stream.newest.entry(message.key).or_default();
+                    *count += u64::from(message.sequence < *newest);
+                    *newest = message.sequence.max(*newest);
+                }
+                let until_done = now.saturating_sub(message.due).max(1);
+                self.periods_of(message).for_each(|period| period.until_done.saturating_record(until_done));
+            }
+        }
+        ending
+    }
+
+    fn decide(&mut self, attempt: &Attempt) -> Ending {
+        let message = &attempt.message;
+        let stream = self.streams.entry((attempt.group, message.producer)).or_default();
+        if stream.finished.contains(message.sequence) {
+            return Ending::Duplicate;
+        }
+        let number = stream.failures.remove(&message.sequence).unwrap_or(0) + 1;
+        let fails = draw(self.seed, message, 0, Draw::Failure) < self.settings.always_fail.get()
+            || draw(self.seed, message, number, Draw::Failure) < self.settings.fail.get();
+        let ending = match fails {
+            _ if attempt.is_cleared => Ending::Cleared,
+            false => Ending::Done,
+            true if number >= self.settings.max_attempts => Ending::DeadLetter,
+            true => {
+                stream.failures.insert(message.sequence, number);
+                return Ending::Retry;
+            }
+        };
+        stream.finished.insert(message.sequence);
+        ending
+    }
+
+    /// The periods in which a measured message was due.
+    fn periods_of(&mut self, message: &Envelope) -> impl Iterator<Item = &mut Period> {
+        let due = Duration::from_nanos(message.due.saturating_sub(self.origin));
+        let is_measured = self.phases[usize::from(message.phase)].is_measured;
+        self.periods.iter_mut().filter(move |period| is_measured && period.time.contains(&due))
+    }
+
+    pub(super) fn periods(&self) -> Vec<ConsumerPeriod> {
+        let recorded = |period: &Period| ConsumerPeriod {
+            what: period.what.clone(),
+            start_s: period.time.start.as_secs_f64(),
+            end_to_end_us: Latency::from_nanoseconds(&period.until_done),
+            longest_pause_us: clock::seconds(period.longest_pause) * 1e6,
+        };
+        self.periods.iter().map(recorded).collect()
+    }
+}
+
+/// A number between 0 and 1 that is the same for every subject. Attempt 0 stands for the message as a whole.
+fn draw(seed: u64, message: &Envelope, attempt: u32, what: Draw) -> f64 {
+    let bits =
+        [message.producer.into(), message.sequence, attempt.into(), what as u64].into_iter().fold(seed, mix);
+    (f64::from((bits >> 32) as u32) + 0.5) / 2_f64.powi(32)
+}

@@ -1,0 +1,92 @@
+use queuebench_queue::Queue;
+use queuebench_queue::memory::{Memory, MemoryConfig};
+use queuebench_reports::record::{ConsumerFigures, Outcome};
+use tokio_util::sync::CancellationToken;
+
+use super::tally::{Attempt, Ending};
+use super::*;
+use crate::envelope::Envelope;
+use crate::subject::null::Null;
+use crate::trial::run_topics;
+use crate::trial::tests::{plan, spec};
+
+const OPEN: &str = "model = 'open', rate = '2k/s', duration = '500ms'";
+
+fn spec_of(phase: &str, keys: &str) -> TrialSpec {
+    spec(&format!(
+        "name = 'a'\nworkload = {{ payload = '64B', consumers = 2 }}\nphase = [{{ name = 'a', {phase} }}]\nconsumer = {{ {keys} }}"
+    ))
+}
+
+fn run_over<Q: Queue>(open: fn() -> Q, spec: &TrialSpec) -> (Trial, ConsumerFigures) {
+    let queues: Vec<_> = (0..spec.profile.queues()).map(|_| Arc::new(open())).collect();
+    let trial =
+        run_topics(&queues, &plan(spec), spec, &CancellationToken::new(), None, &mut |_| {}).unwrap().trial;
+    let figures = trial.phases[0].consumers().unwrap();
+    (trial, figures)
+}
+
+fn memory() -> Memory<Message> {
+    Memory::open(MemoryConfig::default()).unwrap()
+}
+
+#[test]
+fn ten_thousand_workers_wait_on_two_threads() {
+    // With a hundred workers the drain deadline would pass.
+    let spec = spec_of(
+        "model = 'open', rate = '10k/s', duration = '1s'",
+        "work = '2s', concurrency = 5000, prefetch = 5000",
+    );
+    let (trial, figures) = run_over(memory, &spec);
+    assert_eq!((trial.outcome(), figures.done_by_consumer.len()), (Outcome::Kept, 2));
+    assert_eq!(figures.done, trial.delivery.acknowledged);
+    assert!(trial.phases[0].end_to_end_us.min > 1.99e6);
+}
+
+#[test]
+fn a_retry_that_the_queue_drops_is_missing_although_it_was_delivered() {
+    let mut spec = spec_of(OPEN, "fail = '20%'");
+    Arc::make_mut(&mut spec.profile).drain_deadline.0 = Duration::from_secs(5);
+    let (trial, figures) = run_over(Null::default, &spec);
+    assert!((150..250).contains(&figures.retries), "{figures:?}");
+    assert_eq!(trial.delivery.lost + trial.not_received(), figures.retries);
+}
+
+#[test]
+fn the_backlog_of_a_closed_phase_is_cleared_without_work() {
+    let (trial, figures) =
+        run_over(memory, &spec_of("model = 'closed', in_flight = 8, duration = '500ms'", "work = '100ms'"));
+    assert_eq!(figures.done + figures.cleared, trial.delivery.acknowledged);
+    assert!(figures.cleared > figures.done);
+    assert_eq!(trial.phases[0].end_to_end_us.count, figures.done);
+}
+
+/// Delivers these sequences of one key to two consumers in turn.
+fn deliver(keys: &str, sequences: &[u64]) -> (Vec<Ending>, ConsumerFigures) {
+    let spec = spec_of(OPEN, keys);
+    let mut tally = Tally::new(spec.profile.consumer().unwrap(), 2, &plan(&spec), &spec);
+    let endings = sequences.iter().enumerate().map(|(turn, &sequence)| {
+        let message = Envelope { trial_id: 0, sequence, due: 0, key: 0, producer: 0, phase: 0 };
+        let attempt = Attempt { message, group: 0, consumer: turn % 2, began: 1, is_cleared: false };
+        tally.begin(&attempt);
+        tally.end(&attempt, 1, 1)
+    });
+    (endings.collect(), tally.phases[0].figures())
+}
+
+#[test]
+fn attempts_count_across_consumers_and_one_too_many_is_a_duplicate() {
+    let (endings, figures) = deliver("always_fail = '100%', max_attempts = 3", &[0; 4]);
+    assert_eq!(endings, [Ending::Retry, Ending::Retry, Ending::DeadLetter, Ending::Duplicate]);
+    assert_eq!((figures.waiting_us.count, figures.dead_lettered), (1, 0), "it was not read back");
+}
+
+#[test]
+fn a_key_is_out_of_order_although_each_consumer_saw_it_in_order() {
+    assert_eq!(deliver("", &[1, 0, 2, 3]).1.done_out_of_order, Some(1));
+}
+
+#[test]
+fn a_message_before_its_delay_is_early() {
+    assert_eq!(deliver("delay = '1s'", &[0]).1.early, Some(1));
+}

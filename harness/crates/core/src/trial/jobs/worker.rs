@@ -1,0 +1,237 @@
+//! One working consumer: it takes a message for each free worker, waits out the work, and answers the queue.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use futures_util::future::{Fuse, FusedFuture as _, LocalBoxFuture};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
+use queuebench_queue::{AckError, QueueError, SubscribeError, SubscribeOptions};
+
+use super::Jobs;
+use super::client::{Job, Source};
+use super::tally::{Attempt, Ending};
+use crate::clock::{self, Nanos, Pacing};
+use crate::envelope::{Envelope, Received};
+use crate::operation::precise_timer::PreciseTimer;
+use crate::profile::Member;
+use crate::recorder::Progress;
+use crate::trial::consumer::{
+    ConsumerResult, ConsumerSpec, ConsumerTask, subscribe_after_fault, subscription,
+};
+use crate::trial::phase::ReplySender;
+use crate::trial::{Topic, TrialError, TrialSpec};
+
+/// How long a consumer that leaves waits for the answer to its last request. If it hung up at once, the server could
+/// send a message after it and hold that until the ack wait ends.
+const LAST_FETCH: Duration = Duration::from_secs(1);
+
+struct Workers<'a> {
+    jobs: &'a Jobs,
+    member: &'a Member,
+    trial: &'a TrialSpec,
+    spec: ConsumerSpec,
+    /// Among the consumers of all topics and groups.
+    number: usize,
+    finished: &'a Progress,
+    /// By the end of the work, and then by the order of arrival.
+    working: BTreeMap<(Nanos, u64), (Attempt, Box<dyn Job>)>,
+    arrivals: u64,
+    /// Acknowledgements, retries and dead letters on their way. Each still takes its worker.
+    answering: FuturesUnordered<LocalBoxFuture<'a, Result<(), AckError>>>,
+    failed_acks: u64,
+}
+
+pub(in crate::trial) async fn run(
+    topic: &dyn Topic,
+    jobs: &Jobs,
+    task: ConsumerTask,
+) -> Result<ConsumerResult, TrialError> {
+    let ConsumerTask { trial, spec, received, ready } = task;
+    let (stop, index) = (spec.stop.clone(), usize::from(spec.index));
+    let number =
+        usize::from(spec.topic * trial.profile.workload.groups + spec.group) * jobs.members.len() + index;
+    let mut workers = Workers {
+        jobs,
+        member: &jobs.members[index],
+        trial: &trial,
+        spec,
+        number,
+        finished: &received,
+        working: BTreeMap::new(),
+        arrivals: 0,
+        answering: FuturesUnordered::new(),
+        failed_acks: 0,
+    };
+    let consuming = async {
+        let source = workers.subscribe(topic, ready).await?;
+        workers.consume(source).await
+    };
+    let transactions = async { if number == 0 { jobs.run_long_transactions(topic).await } else { Ok(()) } };
+    let (consumed, held) =
+        tokio::join!(stop.run_until_cancelled(Box::pin(consuming)), stop.run_until_cancelled(transactions));
+    consumed.transpose()?;
+    held.transpose()?;
+    // The client of a consumer that has left returns its prefetched messages on this thread's runtime.
+    stop.cancelled().await;
+    let Workers { spec: ConsumerSpec { ledger, recorder, clock, .. }, failed_acks, .. } = workers;
+    if let Some(clock) = clock {
+        clock.finish();
+    }
+    Ok(ConsumerResult { ledger, recorder, failed_acks })
+}
+
+impl Workers<'_> {
+    /// Subscribes when it is this consumer's time. One that comes later reports on `ready` at once.
+    async fn subscribe(
+        &mut self,
+        topic: &dyn Topic,
+        ready: ReplySender,
+    ) -> Result<Box<dyn Source>, QueueError> {
+        let spec = &mut self.spec;
+        let options = SubscribeOptions {
+            prefetch: self.jobs.settings.prefetch() as usize,
+            ..subscription(self.trial.trial_id, self.trial.first_topic + spec.topic, spec.group)
+        };
+        let subscribe = || topic.subscribe(options.clone());
+        if let Some(time) = self.member.joins {
+            let _ = ready.send(Ok(()));
+            self.jobs.wait_until(time).await;
+        } else if spec.absent {
+            let _ = ready.send(topic.declare_group(&options.group).await.map_err(Into::into));
+            let _ = spec.paused.wait_for(|paused| !paused).await;
+        } else {
+            let subscribed = subscribe().await;
+            let _ = ready.send(subscribed.as_ref().map(|_| ()).map_err(|error| error.clone().into()));
+            return subscribed;
+        }
+        if self.trial.profile.faults.is_empty() {
+            subscribe().await
+        } else {
+            subscribe_after_fault(subscribe, &spec.stop, &spec.last_received).await
+        }
+    }
+
+    /// Works until the consumer has left or the queue is closed.
+    async fn consume(&mut self, source: Box<dyn Source>) -> Result<(), TrialError> {
+        let timer = PreciseTimer::new(Pacing::Sleep)?;
+        let origin = self.jobs.wait_until(Duration::ZERO).await;
+        let leaves = self.member.leaves.map(|time| origin + clock::nanos(time));
+        let hangs_up = leaves.map(|at| at + clock::nanos(LAST_FETCH));
+        let (mut idle_source, mut fetching) = (Some(source), Fuse::terminated());
+        loop {
+            // With messages always there and no work, nothing below would let the client's tasks run.
+            tokio::task::coop::consume_budget().await;
+            let now = clock::now();
+            self.end_work(now);
+            let has_passed = |time: Option<Nanos>| time.is_some_and(|time| time <= now);
+            let busy = self.working.len() + self.answering.len();
+            let free = (self.jobs.settings.concurrency as usize).saturating_sub(busy);
+            if has_passed(leaves) {
+                if busy == 0 && (fetching.is_terminated() || has_passed(hangs_up)) {
+                    return Ok(());
+                }
+            } else if let Some(source) = idle_source.take_if(|_| free > 0) {
+                fetching = source.fetch(free).fuse();
+            }
+            let wake = self.working.keys().next().map(|(end, _)| *end).or(hangs_up.filter(|_| busy == 0));
+            let is_paused = *self.spec.paused.borrow_and_update();
+            let (phase, in_work) = (self.jobs.current_phase(), self.working.len());
+            tokio::select! {
+                biased;
+                Some(answered) = self.answering.next() => self.failed_acks += u64::from(answered.is_err()),
+                changed = self.spec.paused.changed() => if changed.is_err() { return Ok(()) },
+                (source, fetched) = &mut fetching, if !is_paused => {
+                    idle_source = Some(source);
+                    match fetched {
+                        Ok(batch) => batch.into_iter().for_each(|job| self.begin_work(job, origin)),
+                        Err(SubscribeError::Closed) => return Ok(()),
+                        Err(error) => {
+                            let ConsumerSpec { group, index: consumer, .. } = self.spec;
+                            return Err(TrialError::Subscribe { group, consumer, reason: error.to_string() });
+                        }
+                    }
+                }
+                woken = timer.until(wake.unwrap_or(now), || false), if wake.is_some() => { woken?; }
+            }
+            if let Some(phase) = phase.filter(|_| in_work > 0) {
+                self.jobs.tally.lock().phases[phase].busy_s[self.number] +=
+                    in_work as f64 * clock::seconds(clock::now() - now);
+            }
+        }
+    }
+
+    fn begin_work(&mut self, job: Box<dyn Job>, origin: Nanos) {
+        let Some(message) = self.open(&*job) else { return self.answering.push(job.ack()) };
+        let (began, is_cleared) = (clock::now(), self.jobs.clears(message.phase.into()));
+        let attempt = Attempt { message, group: self.spec.group, consumer: self.number, began, is_cleared };
+        let (is_first, work) = self.jobs.tally.lock().begin(&attempt);
+        if is_first {
+            self.spec.ledger.check_order(&message, job.redelivered());
+        }
+        let slowdown = self.member.slowdown(Duration::from_nanos(began.saturating_sub(origin)));
+        let end = began + clock::nanos(work.mul_f64(slowdown));
+        // The drain must not take work for silence.
+        self.spec.last_received.fetch_max(end, Relaxed);
+        self.arrivals += 1;
+        self.working.insert((end, self.arrivals), (attempt, job));
+    }
+
+    /// The envelope of an intact message of this trial. The ledger counts any other.
+    fn open(&mut self, job: &dyn Job) -> Option<Envelope> {
+        let (payload, ledger, profile) = (&job.message().payload, &mut self.spec.ledger, &self.trial.profile);
+        match Envelope::open(payload, self.trial.trial_id) {
+            Received::Whole(message)
+                if ledger.expects(&message) && usize::from(message.phase) < profile.phases.len() =>
+            {
+                if !profile.faults.is_empty()
+                    && let Some(position) = job.position()
+                {
+                    ledger.read_at(position, &message, job.redelivered());
+                }
+                return Some(message);
+            }
+            Received::Corrupted => ledger.corrupted_one(),
+            Received::Stray if Envelope::is_of_same_plan(payload, self.trial.trial_id) => {
+                ledger.stray_of_same_plan()
+            }
+            Received::Whole(_) | Received::Stray => ledger.stray_one(),
+        }
+        None
+    }
+
+    fn end_work(&mut self, now: Nanos) {
+        let (jobs, spec) = (self.jobs, &mut self.spec);
+        while let Some(first) = self.working.first_entry().filter(|first| first.key().0 <= now) {
+            let ((planned, _), (attempt, job)) = first.remove_entry();
+            let (message, ending) = (attempt.message, jobs.tally.lock().end(&attempt, planned, now));
+            self.answering.push(match ending {
+                Ending::Done | Ending::Cleared => {
+                    if ending == Ending::Done {
+                        let due =
+                            spec.clock.as_mut().map_or(message.due, |clock| clock.receive(&message, now));
+                        spec.recorder.receive(message.phase.into(), due, now);
+                    } else {
+                        spec.recorder.windows.count(now, now.saturating_sub(message.due));
+                    }
+                    spec.ledger.finish(&message);
+                    Progress::add(&self.finished.done, 1);
+                    job.ack()
+                }
+                Ending::Duplicate => {
+                    spec.ledger.duplicate(&message);
+                    job.ack()
+                }
+                Ending::Retry => {
+                    spec.last_received.fetch_max(now + clock::nanos(jobs.settings.backoff.0), Relaxed);
+                    job.retry(jobs.settings.backoff.0)
+                }
+                Ending::DeadLetter => Box::pin(async move {
+                    jobs.dead_letter(job.message()).await;
+                    job.ack().await
+                }),
+            });
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! Consumers that work, fail, join and leave, held against arithmetic on real servers.
+
+use queuebench_reports::record::{ConsumerFigures, Run, Trial};
+
+use super::servers::is_available;
+use super::{assert_exit, assert_fails, page, queuebench, record, with_profile, words};
+
+fn profile(workload: &str, rate: &str, duration: &str, consumer: &str) -> String {
+    format!(
+        "name = 'quick'\ntrials = 1\nworkload = {{ payload = '128B', {workload} }}\n\
+         phase = [{{ name = 'load', model = 'open', rate = '{rate}', duration = '{duration}' }}]\n[consumer]\n{}",
+        consumer.replace("; ", "\n")
+    )
+}
+
+/// Runs the profile on the memory queue and those of `servers` that are available. Returns the record and the page.
+fn run(profile: &str, servers: &str) -> (Run, String) {
+    let dir = with_profile(profile);
+    let servers: String = servers.split(',').filter(|it| is_available(it)).flat_map(|it| [",", it]).collect();
+    let line = format!("compare queues --via native --profile quick.toml --backends memory{servers}");
+    assert_exit(&queuebench(dir.path(), &words(&line)), 0);
+    (serde_json::from_value(record(dir.path())).expect("a record"), page(dir.path()))
+}
+
+fn trials(run: &Run) -> impl Iterator<Item = (&str, &Trial, ConsumerFigures)> {
+    run.subjects.iter().map(|subject| {
+        let trial = &subject.trials[0];
+        (subject.name.as_str(), trial, trial.phases[0].consumers().expect("the consumers' figures"))
+    })
+}
+
+#[test]
+fn workers_and_partitions_cap_the_rate() {
+    let (run, page) =
+        run(&profile("consumers = 4, partitions = 2", "60/s", "2s", "work = '100ms'"), "nats,kafka");
+    assert!(run.skipped.is_empty(), "{:?}", run.skipped);
+    for (name, trial, figures) in trials(&run) {
+        let workers = figures.done_by_consumer.iter().filter(|done| **done > 0).count();
+        assert_eq!(workers, if name == "kafka" { 2 } else { 4 }, "{name}: {figures:?}");
+        assert!(trial.phases[0].received_per_s <= workers as f64 * 10.0, "{name}");
+        assert!(trial.phases[0].end_to_end_us.mean - figures.waiting_us.mean > 95_000.0, "{name}");
+        assert!(name != "kafka" || page.contains("2 of 4 consumers had no partition"));
+    }
+}
+
+#[test]
+fn every_backend_retries_and_dead_letters_the_same_messages() {
+    let consumer =
+        "work = '1ms'; concurrency = 8; fail = '30%'; always_fail = '5%'; max_attempts = 4; backoff = '50ms'";
+    let (run, page) =
+        run(&profile("consumers = 2", "250/s", "2s", consumer), "postgres,redis,nats,rabbitmq,kafka");
+    assert!(run.skipped.is_empty(), "{:?}", run.skipped);
+    let (.., of_memory) = trials(&run).next().unwrap();
+    // 500 × (0.95 × (1 + 0.3 + 0.09 + 0.027) + 0.05 × 4) = 773
+    assert!((670..880).contains(&of_memory.deliveries) && of_memory.dead_lettered > 0, "{of_memory:?}");
+    for (name, trial, figures) in trials(&run) {
+        let counts = |it: &ConsumerFigures| [it.deliveries, it.done, it.retries, it.dead_lettered];
+        assert_eq!(counts(&figures), counts(&of_memory), "{name}");
+        assert_eq!(figures.done + figures.dead_lettered, trial.delivery.acknowledged, "{name}");
+        assert_eq!((trial.delivery.lost, trial.delivery.duplicated), (0, 0), "{name}");
+        assert!(trial.phases[0].end_to_end_us.p90 > 50_000.0, "{name} ignored the backoff");
+        assert!(figures.retry_method.is_some(), "{name}");
+    }
+    assert!(page.contains("each by a nack") && page.contains("Dead-lettered"));
+}
+
+#[test]
+fn a_consumer_that_joins_takes_over_from_one_that_leaves() {
+    let consumer = "work = '20ms'; event = [{ at = '500ms', kind = 'join' }, { at = '1s', kind = 'leave' }, \
+                    { at = '2s', kind = 'slow', factor = 5, duration = '900ms' }]";
+    let (run, page) = run(&profile("consumers = 1", "60/s", "3s", consumer), "postgres,redis,nats");
+    for (name, trial, figures) in trials(&run) {
+        assert_eq!(figures.done, trial.delivery.acknowledged, "{name}");
+        assert!(figures.done_by_consumer[0] <= 51, "{name}: {figures:?}");
+        assert!(figures.planned_work_s > 0.02 * figures.deliveries as f64 + 0.07, "{name}: nobody was slow");
+    }
+    assert!(page.contains("after 1 consumer left"));
+}
+
+#[test]
+fn postgres_delays_messages_under_a_long_transaction_and_the_others_are_skipped() {
+    if !is_available("postgres") {
+        return;
+    }
+    let consumer = "delay = '1s'; event = [{ at = '500ms', kind = 'long-transaction', duration = '1s' }]";
+    let (run, page) = run(&profile("consumers = 2", "100/s", "2s", consumer), "postgres");
+    let (name, trial, figures) = trials(&run).next().unwrap();
+    assert_eq!((name, figures.early, figures.done), ("postgres", Some(0), trial.delivery.acknowledged));
+    assert!(trial.phases[0].end_to_end_us.min > 0.999e6);
+    for wanted in ["memory cannot run this profile", "none came early", "while a long transaction"] {
+        assert!(page.contains(wanted), "{wanted}");
+    }
+}
+
+#[test]
+fn what_has_no_such_consumers_is_refused() {
+    let dir = with_profile(&profile("consumers = 1", "10/s", "1s", "fail = '10%'"));
+    for (line, wanted) in [
+        ("compare kv", "[consumer] is for queues"),
+        ("compare queues --backends null", "need retries"),
+        ("compare queues --backends nats --shards 2", "must be 1 with [consumer]"),
+        ("plan nats", "does not go with shards"),
+    ] {
+        assert_fails(&queuebench(dir.path(), &words(&format!("{line} --profile quick.toml"))), 2, wanted);
+    }
+}
