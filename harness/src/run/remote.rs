@@ -135,7 +135,10 @@ impl Machines {
         profile.subjects.clear();
         let probe = Request::Probe { target: self.target(request, "probe"), profile };
         match self.unless_stopped(link.ask(probe)).await {
-            Ok(Reply::Probed(probed)) => Ok(Ok(*probed)),
+            Ok(Reply::Probed(mut probed)) => {
+                probed.settings.insert("harness.on".to_owned(), self.platform().into());
+                Ok(Ok(*probed))
+            }
             Ok(_) => bail!("{} did not answer the probe", link.name()),
             Err(error) if link.is_usable() => Ok(Err(error.to_string())),
             Err(error) => Err(error),

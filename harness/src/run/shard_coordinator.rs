@@ -110,7 +110,7 @@ impl ShardCoordinator {
     }
 
     /// Messages acknowledged and not yet received, over all shards and groups.
-    fn outstanding(&self) -> u64 {
+    pub(super) fn outstanding(&self) -> u64 {
         let acknowledged: u64 = self.shards.iter().map(|shard| shard.totals.acknowledged).sum();
         (acknowledged * self.groups).saturating_sub(self.received)
     }

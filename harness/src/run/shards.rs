@@ -173,9 +173,12 @@ pub(super) async fn run_shards(
                         }
                     }
                     // Take a last sample while the connections that carried the load are still open.
-                    Event::Draining { .. } => {
+                    Event::Draining { outstanding } => {
                         sampler.sample();
-                        bar.event(&event);
+                        let outstanding = coordinator.as_ref().map_or(outstanding, ShardCoordinator::outstanding);
+                        if index == 0 {
+                            bar.event(&Event::Draining { outstanding });
+                        }
                     }
                     Event::Progress(_) | Event::Waiting { .. } => match &coordinator {
                         Some(coordinator) => bar.event(&Event::Progress(coordinator.totals())),

@@ -113,6 +113,7 @@ fn two_hosts_replay_a_trace_that_only_the_runner_has() {
         assert!(page(hosts.dir.path()).contains(warning), "{}", record["warnings"]);
         assert!(record["subjects"][0]["version"].as_str().unwrap().starts_with("2."));
         assert_eq!(record["subjects"][0]["provisioner"], "external");
+        assert!(!has_warning(&record, "cores-shared"));
         complete_phase(&record["subjects"][0], 400)["end_to_end_us"]["count"].as_u64().unwrap()
     };
     assert_eq!(timed_with("10s", "are corrected"), 400);

@@ -104,7 +104,8 @@ impl Warnings {
             self.push(WarningCode::ClosedModelPercentiles, None, text);
         }
         let environment = &run.environment;
-        if environment.cores > 0 && environment.cores < CORES_TO_SHARE {
+        let is_remote = run.subjects.iter().any(|subject| subject.settings.contains_key("harness.on"));
+        if environment.cores > 0 && environment.cores < CORES_TO_SHARE && !is_remote {
             let text = format!(
                 "Subjects, load generator and consumers share {}: expect higher figures where each has \
                  its own.",
