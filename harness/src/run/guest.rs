@@ -5,6 +5,7 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use anyhow::Context as _;
 use queuebench_queue::guest::{RUN_PREFIX, discard};
 use queuebench_reports::record::Skipped;
 use queuebench_testcontainers::{External, StartOptions};
@@ -12,6 +13,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::ActiveRun;
 use crate::admission::{self, Admission};
+use crate::profile::Profile;
 use crate::shard::ShardSpec;
 use crate::subject::SubjectRequest;
 use crate::trial::subscription;
@@ -63,21 +65,36 @@ impl ActiveRun {
 
     /// Removes the queues of a trial whose processes failed, and so may not have done it.
     pub(super) async fn clean_up(&self, request: &SubjectRequest, spec: &ShardSpec, name: &str) {
-        let queue = admission::queue_of(&spec.config).filter(|_| !self.given_servers(request).is_empty());
-        let (Some(queue), workload) = (queue, &spec.profile.workload) else { return };
-        for topic in 0..workload.topics {
-            let mut queue = queue.clone();
-            queue.among(topic);
-            let groups: Vec<_> =
-                (0..workload.groups).map(|group| subscription(spec.trial_id, topic, group).group).collect();
-            let reason = match tokio::time::timeout(DISCARD_LIMIT, discard(&queue, name, &groups)).await {
-                Ok(Ok(())) => continue,
-                Ok(Err(error)) => error.to_string(),
-                Err(_) => "no answer in time".to_owned(),
-            };
-            return self.ui.say(&format!("{name} may be left on the server: {reason}"));
+        let removed = match &self.machines {
+            _ if request.backend.servers().is_empty() => return,
+            Some(machines) => machines.discard(request, spec, name).await,
+            None if self.given_servers(request).is_empty() => return,
+            None => discard_queues(&spec.config, &spec.profile, spec.trial_id, name).await,
+        };
+        if let Err(reason) = removed {
+            self.ui.say(&format!("{name} may be left on the server: {reason}"));
         }
     }
+}
+
+/// Removes a trial's queues, if they carry its `name`.
+pub(super) async fn discard_queues(
+    config: &serde_json::Value,
+    profile: &Profile,
+    trial_id: u64,
+    name: &str,
+) -> anyhow::Result<()> {
+    let (Some(queue), workload) = (admission::queue_of(config), &profile.workload) else { return Ok(()) };
+    for topic in 0..workload.topics {
+        let mut queue = queue.clone();
+        queue.among(topic);
+        let groups: Vec<_> =
+            (0..workload.groups).map(|group| subscription(trial_id, topic, group).group).collect();
+        tokio::time::timeout(DISCARD_LIMIT, discard(&queue, name, &groups))
+            .await
+            .context("no answer in time")??;
+    }
+    Ok(())
 }
 
 /// A note that this run uses a server which cannot list its queues. The file is locked while the run lives, and removed

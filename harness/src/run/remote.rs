@@ -16,6 +16,7 @@ use queuebench_testcontainers::Server;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
+use crate::shard::ShardSpec;
 use crate::subject::SubjectRequest;
 use crate::ui::Ui;
 
@@ -133,7 +134,7 @@ impl Machines {
         let link = self.links().await?.swap_remove(0);
         let mut profile = Box::new(spec.profile.clone());
         profile.subjects.clear();
-        let probe = Request::Probe { target: self.target(request, "probe"), profile };
+        let probe = Request::Probe { target: self.target(request, crate::admission::PROBE), profile };
         match self.unless_stopped(link.ask(probe)).await {
             Ok(Reply::Probed(mut probed)) => {
                 probed.settings.insert("harness.on".to_owned(), self.platform().into());
@@ -143,6 +144,19 @@ impl Machines {
             Err(error) if link.is_usable() => Ok(Err(error.to_string())),
             Err(error) => Err(error),
         }
+    }
+
+    /// Removes the queues of a failed trial from any machine that is left.
+    pub(super) async fn discard(
+        &self,
+        request: &SubjectRequest,
+        spec: &ShardSpec,
+        queue: &str,
+    ) -> anyhow::Result<()> {
+        let link = self.links.borrow().values().find(|link| link.is_usable()).cloned();
+        let Some(link) = link else { bail!("no machine is left to remove it") };
+        let (target, profile) = (self.target(request, queue), Box::new(spec.profile.clone()));
+        link.ask(Request::Discard { target, profile, trial_id: spec.trial_id }).await.map(drop)
     }
 
     fn target(&self, request: &SubjectRequest, queue: &str) -> Target {

@@ -15,6 +15,10 @@ const LEAD_NS: u64 = 30_000_000;
 /// Between phases, consumers may catch up this long.
 const CATCH_UP: Duration = Duration::from_secs(10);
 
+/// How long partitions may still move after the last consumer has joined. Members notice the second round of a rebalance
+/// at their next heartbeat, after up to 3 s.
+const REBALANCE: Duration = Duration::from_secs(4);
+
 /// The coordinator of one trial.
 pub(super) struct ShardCoordinator {
     phases: usize,
@@ -22,6 +26,8 @@ pub(super) struct ShardCoordinator {
     /// Whether the trial has faults, so that messages may arrive twice.
     has_faults: bool,
     drain_deadline: Duration,
+    /// The pause before the first phase.
+    settling: Duration,
     shards: Vec<Shard>,
     /// The phase that was announced last.
     announced: Option<usize>,
@@ -46,6 +52,7 @@ impl ShardCoordinator {
             groups: u64::from(profile.workload.groups),
             has_faults: !profile.faults.is_empty(),
             drain_deadline: profile.drain_deadline.0,
+            settling: Duration::ZERO,
             shards: vec![Shard::default(); usize::from(shards)],
             announced: None,
             all_wait_since: None,
@@ -53,6 +60,15 @@ impl ShardCoordinator {
             received_at: now,
             ended: false,
         }
+    }
+
+    /// Where consumers hold sessions in a group, those of the first shard hand partitions over to the others. That must
+    /// not count as latency, so a trial without a warm-up phase waits for it.
+    pub(super) fn after_rebalance(self, profile: &Profile, config: &serde_json::Value) -> Self {
+        let mut settings = config.as_object().into_iter().flat_map(|config| config.values());
+        let has_sessions = settings.any(|settings| settings.get("session_timeout_ms").is_some());
+        let waits = has_sessions && profile.phases.first().is_some_and(|first| first.measured);
+        Self { settling: if waits { REBALANCE } else { Duration::ZERO }, ..self }
     }
 
     /// Records an event of a shard.
@@ -83,7 +99,7 @@ impl ShardCoordinator {
         let waited = now.duration_since(*self.all_wait_since.get_or_insert(now));
         let outstanding = self.outstanding();
         if next < self.phases {
-            if next > 0 && outstanding > 0 && waited < CATCH_UP {
+            if next > 0 && outstanding > 0 && waited < CATCH_UP || next == 0 && waited < self.settling {
                 return None;
             }
             self.announced = Some(next);
@@ -174,6 +190,20 @@ duration = "1s"
         coordinator.observe(1, &waiting(0, 0, 0), now);
         assert_eq!(coordinator.decide(now, 5), Some(Order::Begin { phase: 0, at_ns: 5 + LEAD_NS }));
         assert_eq!(coordinator.decide(now, 5), None, "once");
+    }
+
+    #[test]
+    fn a_measured_first_phase_waits_for_kafkas_rebalance() {
+        let profile = Profile::parse(PROFILE, "test").unwrap();
+        for (backend, waits) in [("kafka", true), ("nats", false)] {
+            let request = crate::subject::SubjectRequest::new(backend, &profile, None).unwrap();
+            let config = crate::subject::configure(&request, &profile, Default::default(), "qb").unwrap();
+            let (coordinator, now) = coordinator();
+            let mut coordinator = coordinator.after_rebalance(&profile, &config);
+            (0..2).for_each(|shard| coordinator.observe(shard, &waiting(0, 0, 0), now));
+            let begins = [now, now + REBALANCE].map(|at| coordinator.decide(at, 0).is_some());
+            assert_eq!(begins, [!waits, waits]);
+        }
     }
 
     #[test]

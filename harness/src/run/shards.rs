@@ -98,7 +98,9 @@ pub(super) async fn run_shards(
     // The first one creates what the trial needs on the servers; the others find it there.
     let mut shards = vec![shard(0)?];
     let mut running = 1_usize;
-    let mut coordinator = (of > 1).then(|| ShardCoordinator::new(&spec.profile, of, Instant::now()));
+    let mut coordinator = (of > 1).then(|| {
+        ShardCoordinator::new(&spec.profile, of, Instant::now()).after_rebalance(&spec.profile, &spec.config)
+    });
 
     let mut sampler = Sampler::new(pids(), tasks.clone());
     sampler.watch_harness(shards[0].local_pid());

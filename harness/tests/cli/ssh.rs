@@ -170,6 +170,18 @@ fn a_host_that_goes_silent_fails_the_trial_and_not_the_server() {
 }
 
 #[test]
+fn another_host_removes_the_topic_of_one_that_died() {
+    let (Some(hosts), Some(nats)) = (Hosts::start(&light_load("10m")), Nats::start()) else { return };
+    let run = hosts.under_load(&nats);
+    let is_first =
+        |shard: &u32| fs::read_to_string(format!("/proc/{shard}/cmdline")).unwrap().contains("results/0/");
+    let owner = hosts.agents().into_iter().find(|agent| super::shards_of(*agent).iter().any(is_first));
+    signal(owner.unwrap(), Signal::KILL);
+    assert_fails(&finish(run, LIMIT), 1, "host a was lost");
+    assert!(nats.streams().are_gone());
+}
+
+#[test]
 fn another_version_a_missing_program_and_a_cut_stream_are_named() {
     let Some(hosts) = Hosts::start(&light_load("100ms")) else { return };
     for (program, wanted) in [

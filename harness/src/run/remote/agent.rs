@@ -91,6 +91,9 @@ impl Agent {
                     stored.with_context(|| format!("cannot write {}", path.display()))?;
                     continue;
                 }
+                Request::Discard { target, profile, trial_id } => {
+                    self.subjects.discard(&target, &profile, trial_id).await.map(|()| Reply::Done)
+                }
                 Request::Flush => Ok(Reply::Done),
                 Request::Start(start) => Box::pin(self.trial(*start)).await,
                 Request::Fetch { name } => {

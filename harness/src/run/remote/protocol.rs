@@ -44,6 +44,12 @@ pub(super) enum Request {
     Input(Input),
     /// Interrupts the running shard.
     Stop,
+    /// Removes the queues of a failed trial.
+    Discard {
+        target: Target,
+        profile: Box<Profile>,
+        trial_id: u64,
+    },
     /// Asks for a result file of the last shard.
     Fetch {
         name: String,
@@ -62,7 +68,7 @@ pub(super) enum Reply {
     Ended(CpuUse),
     /// The frame's body continues the file that was asked for.
     Chunk,
-    /// The file is complete.
+    /// The file is complete, or the request is carried out.
     Done,
     Failed(String),
     /// The agent was told to end, and takes no further trial.

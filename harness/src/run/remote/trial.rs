@@ -198,14 +198,7 @@ impl RemoteShard<'_> {
 
     /// How the shard ended. Call it once, after its last event.
     pub(in crate::run) async fn wait(&mut self) -> anyhow::Result<()> {
-        let ended = (&mut self.listener).await?;
-        let is_gone = self.link().closing().is_cancelled();
-        match (ended, &self.trial.target) {
-            (Err(error), Some(Target { queue, .. })) if self.index == 0 && is_gone => {
-                bail!("{error}; it had created {queue}, which may be left on the server")
-            }
-            (ended, _) => self.cpu = Some(ended?),
-        }
+        self.cpu = Some((&mut self.listener).await??);
         Ok(())
     }
 

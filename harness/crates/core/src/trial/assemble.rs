@@ -20,6 +20,8 @@ use queuebench_reports::record::{
 
 /// The p99 schedule lag above which the harness, not the subject, may have limited a phase.
 const LAG_LIMIT_NS: u64 = 1_000_000;
+/// A stop overtakes the slots that fell due just before it. The subject did not hold those up.
+const STOP_MARGIN: Duration = Duration::from_millis(100);
 /// Share of all cores above which the harness itself counts as saturated.
 const SATURATED: f64 = 0.9;
 
@@ -171,7 +173,8 @@ impl Merged {
         let offered = Duration::from_nanos(mark.planned_end.saturating_sub(mark.start));
         let due = plan.schedule.as_ref().map(|schedule| schedule.slots_within(offered));
         let offered_per_s = due.map(|due| due as f64 / offered.as_secs_f64().max(1e-9));
-        let unsent = due.map_or(0, |due| due.saturating_sub(self.sent));
+        let owed = if offered < written.duration.0 { offered.saturating_sub(STOP_MARGIN) } else { offered };
+        let unsent = plan.schedule.as_ref().map_or(0, |it| it.slots_within(owed).saturating_sub(self.sent));
         let mut extra = Settings::new();
         for (name, count) in [("unsent", unsent), ("blocked", self.blocked)] {
             if count > 0 {

@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use crate::admission::admit;
 use crate::profile::Profile;
+use crate::run::guest::discard_queues;
 use crate::run::remote::protocol::{Probed, Target};
 use crate::run::servers::EXTERNAL_LIMIT;
 use crate::run::visible_settings;
@@ -26,6 +27,15 @@ impl Subjects {
             settings: visible_settings(&config),
             admission: admit(&config, &target.request, profile, true).await,
         })
+    }
+
+    pub(super) async fn discard(
+        &mut self,
+        target: &Target,
+        profile: &Profile,
+        trial_id: u64,
+    ) -> anyhow::Result<()> {
+        discard_queues(&self.configure(target, profile).await?, profile, trial_id, &target.queue).await
     }
 
     pub(super) async fn configure(&mut self, target: &Target, profile: &Profile) -> anyhow::Result<Value> {
