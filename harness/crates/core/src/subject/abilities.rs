@@ -15,7 +15,7 @@ pub(crate) fn retry_method(backend: &str) -> Option<&'static str> {
         "redis" => "XCLAIM of the pending entry after the backoff",
         "rabbitmq" => "basic.nack with requeue after the backoff, holding a prefetch slot meanwhile",
         "kafka" => {
-            "a retry inside the consumer, holding a prefetch slot and the partition's commit meanwhile"
+            "redelivery inside the consumer, holding a prefetch slot and the partition's commit meanwhile"
         }
         _ => return None,
     })

@@ -24,6 +24,7 @@ use crate::profile::{Consumer, EventKind, Member, Model};
 use crate::subject::retry_method;
 
 pub(super) mod client;
+mod overrun;
 mod tally;
 pub(super) mod worker;
 

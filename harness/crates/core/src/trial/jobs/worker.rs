@@ -11,6 +11,7 @@ use queuebench_queue::{AckError, QueueError, SubscribeError, SubscribeOptions};
 
 use super::Jobs;
 use super::client::{Job, Source};
+use super::overrun::Overrun;
 use super::tally::{Attempt, Ending};
 use crate::clock::{self, Nanos, Pacing};
 use crate::envelope::{Envelope, Received};
@@ -27,6 +28,9 @@ use crate::trial::{Topic, TrialError, TrialSpec};
 /// send a message after it and hold that until the ack wait ends.
 const LAST_FETCH: Duration = Duration::from_secs(1);
 
+/// An attempt, the end of its work by the profile, and its delivery.
+type InWork = (Attempt, Nanos, Box<dyn Job>);
+
 struct Workers<'a> {
     jobs: &'a Jobs,
     member: &'a Member,
@@ -36,7 +40,8 @@ struct Workers<'a> {
     number: usize,
     finished: &'a Progress,
     /// By the end of the work, and then by the order of arrival.
-    working: BTreeMap<(Nanos, u64), (Attempt, Box<dyn Job>)>,
+    working: BTreeMap<(Nanos, u64), InWork>,
+    overrun: Overrun,
     arrivals: u64,
     /// Acknowledgements, retries and dead letters on their way. Each still takes its worker.
     answering: FuturesUnordered<LocalBoxFuture<'a, Result<(), AckError>>>,
@@ -60,6 +65,7 @@ pub(in crate::trial) async fn run(
         number,
         finished: &received,
         working: BTreeMap::new(),
+        overrun: Overrun::new(jobs.settings.concurrency),
         arrivals: 0,
         answering: FuturesUnordered::new(),
         failed_acks: 0,
@@ -171,11 +177,13 @@ impl Workers<'_> {
             self.spec.ledger.check_order(&message, job.redelivered());
         }
         let slowdown = self.member.slowdown(Duration::from_nanos(began.saturating_sub(origin)));
-        let end = began + clock::nanos(work.mul_f64(slowdown));
+        let work = clock::nanos(work.mul_f64(slowdown));
+        let waited = began.saturating_sub(message.due + clock::nanos(self.jobs.settings.delay.0));
+        let end = began + self.overrun.shorten(work, waited);
         // The drain must not take work for silence.
         self.spec.last_received.fetch_max(end, Relaxed);
         self.arrivals += 1;
-        self.working.insert((end, self.arrivals), (attempt, job));
+        self.working.insert((end, self.arrivals), (attempt, began + work, job));
     }
 
     /// The envelope of an intact message of this trial. The ledger counts any other.
@@ -204,7 +212,8 @@ impl Workers<'_> {
     fn end_work(&mut self, now: Nanos) {
         let (jobs, spec) = (self.jobs, &mut self.spec);
         while let Some(first) = self.working.first_entry().filter(|first| first.key().0 <= now) {
-            let ((planned, _), (attempt, job)) = first.remove_entry();
+            let ((end, _), (attempt, planned, job)) = first.remove_entry();
+            self.overrun.add(now - end);
             let (message, ending) = (attempt.message, jobs.tally.lock().end(&attempt, planned, now));
             self.answering.push(match ending {
                 Ending::Done | Ending::Cleared => {

@@ -1,0 +1,44 @@
+//! Makes up for workers that the machine woke late. Otherwise each late wake-up would lower the rate of a busy consumer,
+//! and the subject would get the blame.
+
+use crate::clock::Nanos;
+
+/// The most that a worker makes up. A longer stall shows in the figures, and causes no burst afterwards.
+const OWED_MAX: Nanos = 20_000_000;
+
+/// The time that one consumer's workers have worked beyond their plan.
+pub(super) struct Overrun {
+    owed: Nanos,
+    most: Nanos,
+}
+
+impl Overrun {
+    pub(super) fn new(workers: u32) -> Self {
+        Self { owed: 0, most: OWED_MAX * u64::from(workers) }
+    }
+
+    pub(super) fn add(&mut self, late: Nanos) {
+        self.owed = self.most.min(self.owed + late);
+    }
+
+    /// The time to spend on a message that has `waited`. Only a message of a backlog gets less than `work`, so that
+    /// this never hides the latency of a queue that keeps up.
+    pub(super) fn shorten(&mut self, work: Nanos, waited: Nanos) -> Nanos {
+        let saved = if waited / 10 >= work { self.owed.min(work / 2) } else { 0 };
+        self.owed -= saved;
+        work - saved
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_backlog_makes_up_for_a_stall_and_only_for_its_beginning() {
+        let (mut overrun, ms) = (Overrun::new(1), 1_000_000);
+        overrun.add(500 * ms);
+        let times = [100, 500, 500, 500].map(|waited| overrun.shorten(30 * ms, waited * ms) / ms);
+        assert_eq!(times, [30, 15, 25, 30]);
+    }
+}
