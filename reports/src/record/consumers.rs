@@ -18,6 +18,8 @@ const UNASSIGNED: [&str; 2] = ["consumers_without_partition", "consumers_in_grou
 pub struct ConsumerFigures {
     pub concurrency: u32,
     pub prefetch: u32,
+    /// The delay and the mean work: what a message takes in the fastest queue.
+    pub least_time_s: f64,
     pub retry_method: Option<String>,
     /// From the due time, plus any delay, to the first attempt.
     pub waiting_us: Latency,

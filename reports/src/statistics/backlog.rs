@@ -16,7 +16,9 @@ const IN_TRANSIT: f64 = 10.0;
 #[doc(hidden)]
 pub fn backlog_growth(trial: &Trial, phase: &Phase, groups: u64) -> Option<f64> {
     let groups = groups.max(1) as f64;
-    let shortfall = phase.achieved_per_s - phase.received_per_s / groups;
+    // The last messages of a phase cannot be done within it if they are delayed or take work.
+    let too_late = phase.consumers().map_or(0.0, |it| it.least_time_s / (phase.end_s - phase.start_s));
+    let shortfall = phase.achieved_per_s * (1.0 - too_late) - phase.received_per_s / groups;
     let least = (GROWING_SHARE * phase.achieved_per_s).max(IN_TRANSIT / (phase.end_s - phase.start_s));
     // A constant delay leaves a shortfall too, but its backlog is level.
     let mut backlogs =

@@ -157,6 +157,7 @@ impl Jobs {
             });
             let mut figures = counted.figures();
             figures.busy = busy.collect();
+            figures.least_time_s = (self.settings.delay.0 + self.settings.work.mean()).as_secs_f64();
             (figures.concurrency, figures.prefetch) = (self.settings.concurrency, self.settings.prefetch());
             figures.retry_method =
                 retry_method(self.backend).filter(|_| self.settings.fails()).map(str::to_owned);

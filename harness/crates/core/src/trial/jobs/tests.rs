@@ -1,6 +1,7 @@
 use queuebench_queue::Queue;
 use queuebench_queue::memory::{Memory, MemoryConfig};
 use queuebench_reports::record::{ConsumerFigures, Outcome};
+use queuebench_reports::statistics::backlog_growth;
 use tokio_util::sync::CancellationToken;
 
 use super::tally::{Attempt, Ending};
@@ -35,12 +36,13 @@ fn ten_thousand_workers_wait_on_two_threads() {
     // With a hundred workers the drain deadline would pass.
     let spec = spec_of(
         "model = 'open', rate = '10k/s', duration = '1s'",
-        "work = '2s', concurrency = 5000, prefetch = 5000",
+        "work = '4s', concurrency = 5000, prefetch = 5000",
     );
     let (trial, figures) = run_over(memory, &spec);
     assert_eq!((trial.outcome(), figures.done_by_consumer.len()), (Outcome::Kept, 2));
     assert_eq!(figures.done, trial.delivery.acknowledged);
-    assert!(trial.phases[0].end_to_end_us.min > 1.99e6);
+    assert!(trial.phases[0].end_to_end_us.min > 3.99e6);
+    assert_eq!(backlog_growth(&trial, &trial.phases[0], 1), None, "messages in work are no backlog");
 }
 
 #[test]
