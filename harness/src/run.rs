@@ -131,7 +131,7 @@ impl RunReport {
 /// When the folder cannot be written. A subject that cannot be started is skipped and listed; a trial that
 /// fails is listed; neither is an error here.
 pub async fn run(spec: RunSpec, ui: &Ui, stop: &CancellationToken) -> anyhow::Result<RunReport> {
-    run_on(spec, None, ui, stop).await
+    Box::pin(run_on(spec, None, ui, stop)).await
 }
 
 /// As [`run`], with the shards on `machines` if there are any.
