@@ -93,6 +93,15 @@ fn postgres_delays_messages_under_a_long_transaction_and_the_others_are_skipped(
 }
 
 #[test]
+fn a_prefetch_of_one_does_not_keep_the_backlog_of_a_closed_phase_past_the_deadline() {
+    let profile = profile("consumers = 1", "", "2s", "prefetch = 1")
+        .replace("'open', rate = ''", "'closed', in_flight = 100");
+    for (name, trial, figures) in trials(&run(&profile, "postgres").0) {
+        assert_eq!(figures.done + figures.cleared, trial.delivery.acknowledged, "{name}");
+    }
+}
+
+#[test]
 fn what_has_no_such_consumers_is_refused() {
     let dir = with_profile(&profile("consumers = 1", "10/s", "1s", "fail = '10%'"));
     for (line, wanted) in [

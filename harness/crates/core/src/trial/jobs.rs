@@ -102,9 +102,12 @@ impl Jobs {
 
     /// Whether a message of this phase gets no work any more. A second of a closed phase can leave minutes of it.
     fn clears(&self, phase: usize) -> bool {
-        phase < self.phases_ended.load(Relaxed)
-            && self.is_closed[phase]
-            && !self.settings.work.mean().is_zero()
+        phase < self.phases_ended.load(Relaxed) && self.is_closed[phase]
+    }
+
+    /// Whether the load is over, and all that it left is cleared.
+    fn only_clears(&self) -> bool {
+        self.clears(self.is_closed.len() - 1)
     }
 
     /// Waits until the load has run for `time`, and returns when it began.

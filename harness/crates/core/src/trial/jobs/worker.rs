@@ -28,6 +28,10 @@ use crate::trial::{Topic, TrialError, TrialSpec};
 /// send a message after it and hold that until the ack wait ends.
 const LAST_FETCH: Duration = Duration::from_secs(1);
 
+/// A consumer that still clears a backlog this long after the load subscribes again, with the default prefetch. With a
+/// round trip for each message, it would miss the drain deadline.
+const SLOW_CLEARING: Duration = Duration::from_secs(5);
+
 /// An attempt, the end of its work by the profile, and its delivery.
 type InWork = (Attempt, Nanos, Box<dyn Job>);
 
@@ -46,6 +50,9 @@ struct Workers<'a> {
     /// Acknowledgements, retries and dead letters on their way. Each still takes its worker.
     answering: FuturesUnordered<LocalBoxFuture<'a, Result<(), AckError>>>,
     failed_acks: u64,
+    /// When it first cleared a message after the load.
+    clears_since: Option<Nanos>,
+    clears_slowly: bool,
 }
 
 pub(in crate::trial) async fn run(
@@ -69,10 +76,20 @@ pub(in crate::trial) async fn run(
         arrivals: 0,
         answering: FuturesUnordered::new(),
         failed_acks: 0,
+        clears_since: None,
+        clears_slowly: false,
     };
     let consuming = async {
         let source = workers.subscribe(topic, ready).await?;
-        workers.consume(source).await
+        // Kafka's client fetches ahead whatever the prefetch, and a composite's consumers cannot leave.
+        let may_resubscribe = ["rabbitmq", "postgres", "redis", "nats"].contains(&jobs.backend);
+        workers.consume(source, may_resubscribe).await?;
+        if may_resubscribe && workers.clears_slowly {
+            let options =
+                subscription(trial.trial_id, trial.first_topic + workers.spec.topic, workers.spec.group);
+            workers.consume(topic.subscribe(options).await?, false).await?;
+        }
+        Ok::<_, TrialError>(())
     };
     let transactions = async { if number == 0 { jobs.run_long_transactions(topic).await } else { Ok(()) } };
     let (consumed, held) =
@@ -119,8 +136,8 @@ impl Workers<'_> {
         }
     }
 
-    /// Works until the consumer has left or the queue is closed.
-    async fn consume(&mut self, source: Box<dyn Source>) -> Result<(), TrialError> {
+    /// Works until the consumer has left or the queue is closed. If it `may_resubscribe`, slow clearing ends it too.
+    async fn consume(&mut self, source: Box<dyn Source>, may_resubscribe: bool) -> Result<(), TrialError> {
         let timer = PreciseTimer::new(Pacing::Sleep)?;
         let origin = self.jobs.wait_until(Duration::ZERO).await;
         let leaves = self.member.leaves.map(|time| origin + clock::nanos(time));
@@ -134,7 +151,7 @@ impl Workers<'_> {
             let has_passed = |time: Option<Nanos>| time.is_some_and(|time| time <= now);
             let busy = self.working.len() + self.answering.len();
             let free = (self.jobs.settings.concurrency as usize).saturating_sub(busy);
-            if has_passed(leaves) {
+            if has_passed(leaves) || may_resubscribe && self.clears_slowly {
                 if busy == 0 && (fetching.is_terminated() || has_passed(hangs_up)) {
                     return Ok(());
                 }
@@ -171,6 +188,10 @@ impl Workers<'_> {
     fn begin_work(&mut self, job: Box<dyn Job>, origin: Nanos) {
         let Some(message) = self.open(&*job) else { return self.answering.push(job.ack()) };
         let (began, is_cleared) = (clock::now(), self.jobs.clears(message.phase.into()));
+        if is_cleared && self.jobs.only_clears() {
+            self.clears_slowly =
+                began - *self.clears_since.get_or_insert(began) > clock::nanos(SLOW_CLEARING);
+        }
         let attempt = Attempt { message, group: self.spec.group, consumer: self.number, began, is_cleared };
         let (is_first, work) = self.jobs.tally.lock().begin(&attempt);
         if is_first {
