@@ -5,6 +5,8 @@ use std::io;
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep, timeout};
 
@@ -18,6 +20,10 @@ use crate::wire::{self, Stream};
 pub(super) const PAUSE: Duration = Duration::from_millis(100);
 /// How often we send a heartbeat and check for silence.
 const TICK: Duration = Duration::from_secs(1);
+/// How long a node may take to answer before the next one is tried as well.
+const HEAD_START: Duration = Duration::from_millis(500);
+/// The heartbeat timeout where there are other nodes to go to, unless the address has one.
+const CLUSTER_HEARTBEAT_S: u16 = 2;
 
 pub(super) const PRECONDITION_FAILED: u16 = 406;
 pub(super) const ACCESS_REFUSED: u16 = 403;
@@ -43,6 +49,15 @@ impl From<bytes::TryGetError> for ConnectionError {
 
 pub(super) fn timed_out() -> ConnectionError {
     ConnectionError::Broken(io::ErrorKind::TimedOut.into())
+}
+
+/// How long a connection that replaces a broken one waits for its queue's first answer. A channel that was opened during
+/// an election can stay with the frozen leader, while a newer one is served. The time doubles with each of the
+/// `failures` in a row, so that a slow queue still gets its answer through.
+pub(super) fn patience(config: &RabbitmqConfig, failures: u32) -> Duration {
+    let is_cluster = Route::of(&config.address).is_ok_and(|route| route.address.hosts.len() > 1);
+    let limit = config.answer_timeout();
+    if is_cluster && failures > 0 { limit.min(TICK * 2_u32.saturating_pow(failures)) } else { limit }
 }
 
 pub(super) struct Connection {
@@ -98,20 +113,28 @@ impl Connection {
         })
     }
 
-    /// Tries each node once. A frozen node takes only its share of the connect timeout.
+    /// Tries each node once, without waiting for one that is frozen.
     pub(super) async fn connect(config: &RabbitmqConfig) -> Result<Self, ConnectionError> {
-        let route = Route::of(&config.address).map_err(wire::invalid)?;
+        let mut route = Route::of(&config.address).map_err(wire::invalid)?;
+        if route.address.hosts.len() > 1 {
+            route.heartbeat_s.get_or_insert(CLUSTER_HEARTBEAT_S);
+        }
+        let route = &route;
         let share = config.connect_timeout_ms / route.address.hosts.len() as u64;
         let share = Duration::from_millis(route.connection_timeout_ms.map_or(share, u64::from));
+        let (mut nodes, mut attempts) = (route.address.hosts.iter(), FuturesUnordered::new());
         let mut last = timed_out();
-        for node in &route.address.hosts {
-            match timeout(share, Self::handshake(node, &route, config)).await {
-                Ok(Ok(connection)) => return Ok(connection),
-                Ok(Err(failure)) => last = failure,
-                Err(_) => {}
+        loop {
+            if let Some(node) = nodes.next() {
+                attempts.push(timeout(share, Self::handshake(node, route, config)));
+            }
+            match timeout(HEAD_START, attempts.next()).await {
+                Ok(Some(Ok(Ok(connection)))) => return Ok(connection),
+                Ok(Some(Ok(Err(failure)))) => last = failure,
+                Ok(None) => return Err(last),
+                Ok(Some(Err(_))) | Err(_) => {}
             }
         }
-        Err(last)
     }
 
     async fn handshake(node: &str, route: &Route, config: &RabbitmqConfig) -> Result<Self, ConnectionError> {

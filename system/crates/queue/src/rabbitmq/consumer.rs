@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use bytes::Buf as _;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::connection::{Connection, ConnectionError, PAUSE};
+use super::connection::{Connection, ConnectionError, PAUSE, patience};
 use super::content::Incoming;
 use super::frame::{self, Frame};
 use super::{RabbitmqConfig, RabbitmqKind};
@@ -74,10 +74,13 @@ impl Consumer {
     }
 
     async fn reconnect(&self) -> Option<Connection> {
+        let mut failures = 0;
         while self.context.strong_count() > 0 {
             sleep(PAUSE).await;
-            if let Ok(mut connection) = Connection::connect(&self.config).await
-                && self.subscribe(&mut connection).await.is_ok()
+            let Ok(mut connection) = Connection::connect(&self.config).await else { continue };
+            failures += 1;
+            if let Ok(Ok(())) =
+                timeout(patience(&self.config, failures), self.subscribe(&mut connection)).await
             {
                 self.context.upgrade()?.counters.reconnects.fetch_add(1, Ordering::Relaxed);
                 return Some(connection);

@@ -8,7 +8,7 @@ use bytes::Buf as _;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::connection::{Connection, ConnectionError, timed_out};
+use super::connection::{Connection, ConnectionError, patience, timed_out};
 use super::frame::{self, Frame};
 use super::{RabbitmqConfig, content};
 use crate::outbox::Outbox;
@@ -29,9 +29,12 @@ pub(super) async fn run(
         connection.select_confirms().await.map(|()| connection)
     };
     let mut next = Some(connection);
+    let mut failures = 0;
     while let Some(mut connection) = next {
         let mut unconfirmed = Unconfirmed::default();
-        let ended = stop.run_until_cancelled(send(&config, &mut connection, &outbox, &mut unconfirmed)).await;
+        let ended = stop
+            .run_until_cancelled(send(&config, &mut connection, &outbox, &mut unconfirmed, &mut failures))
+            .await;
         let reason = match &ended {
             Some(Err(ConnectionError::Broken(error))) if error.kind() == io::ErrorKind::TimedOut => {
                 UnknownReason::TimedOut
@@ -42,6 +45,7 @@ pub(super) async fn run(
             .settle(unconfirmed.tokens.into_iter().flatten().map(|token| (token, Outcome::Unknown(reason))));
         let Some(Err(error)) = ended else { return connection.close().await };
         outbox.note_error(&error);
+        failures += 1;
         drop(connection);
         next = outbox.reconnect(&stop, config.answer_timeout(), connect).await;
     }
@@ -52,8 +56,10 @@ async fn send(
     connection: &mut Connection,
     outbox: &Outbox,
     unconfirmed: &mut Unconfirmed,
+    failures: &mut u32,
 ) -> Result<(), ConnectionError> {
     let mut batch = Vec::with_capacity(BATCH);
+    let mut limit = patience(config, *failures);
     let mut progress = Instant::now();
     // The server returns an unroutable message and then confirms it like any other.
     let mut returned = 0_usize;
@@ -83,6 +89,7 @@ async fn send(
                         (token, outcome)
                     }));
                     unconfirmed.trim();
+                    (*failures, limit) = (0, config.answer_timeout());
                     progress = Instant::now();
                 }
                 _ => {}
@@ -90,7 +97,7 @@ async fn send(
         }
         if unconfirmed.tokens.is_empty() {
             progress = Instant::now();
-        } else if progress.elapsed() > config.answer_timeout() {
+        } else if progress.elapsed() > limit {
             return Err(timed_out());
         }
         if connection.output.is_empty() {
