@@ -189,7 +189,10 @@ impl<'a> Timeline<'a> {
             _ => {
                 // In a block, so that the time counts from when the servers are broken.
                 let wait = async { timeout(wait, self.stop.cancelled()).await };
-                set.apply_fault(fault.kind, &victims, wait, seed).await?;
+                match set.apply_fault(fault.kind, &victims, wait, seed).await {
+                    Err(Cause::NoEffect(_)) if self.stop.is_cancelled() => {}
+                    applied => applied?,
+                }
             }
         }
         self.end(place, &name, origin, bar);
