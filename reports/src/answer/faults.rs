@@ -99,6 +99,9 @@ pub(crate) fn describe_fault(subject: &Subject, fault: &Fault) -> String {
 
 /// Describes the slowest delivery of all trials.
 fn longest_delay(trials: &[&Trial]) -> Option<String> {
+    if trials.iter().any(|trial| trial.not_received() > 0) {
+        return Some("some deliveries had not come when the trial ended".to_owned());
+    }
     let phases = trials.iter().flat_map(|trial| &trial.phases);
     let seconds = phases.map(|phase| phase.end_to_end_us.max).reduce(f64::max)? / 1e6;
     Some(format!("every delivery came within {:.1} s", (seconds * 10.0).ceil() / 10.0))

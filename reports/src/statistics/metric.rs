@@ -238,6 +238,7 @@ impl Metric {
                 let found = after_faults(trial, phase)?;
                 Some(found.iter().map(|after| after.unavailable_s).sum::<f64>() * 1e6)
             }
+            Self::Recovery if trial.not_received() > 0 => None,
             Self::Recovery if trial.faults.iter().all(|fault| fault.hit_client()) => {
                 let was_hit = trial.faults.iter().any(|fault| phase_of(trial, fault) == Some(phase));
                 was_hit.then_some(phase.end_to_end_us.max)

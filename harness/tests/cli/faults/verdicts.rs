@@ -34,6 +34,7 @@ fn a_pending_ack_wait_is_no_loss_in_one_shard_or_two() {
         assert!(text(&run.stdout).contains("nats is not verified"));
         let record = record(dir.path());
         assert_eq!(record["subjects"][0]["trials"][0]["delivery"]["lost"], 0);
+        assert!(record["subjects"][0]["summary"]["steady"]["recovery_us"].is_null());
         assert!(record["verdicts"]["delivery"].is_null());
         assert!(!page(dir.path()).contains("none lost"));
     }
