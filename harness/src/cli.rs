@@ -24,10 +24,13 @@ mod compare;
 mod completions;
 mod faults;
 mod gates;
+mod key;
+mod load;
 mod pipeline;
 mod placement;
 mod plan;
 mod profiles;
+mod question;
 mod remote_servers;
 mod report;
 mod runs;
@@ -36,6 +39,7 @@ mod servers;
 mod shard;
 mod signals;
 mod standard;
+mod sweep;
 mod up;
 #[cfg(feature = "servers")]
 mod verify;
@@ -66,6 +70,8 @@ enum Command {
         file: PathBuf,
         #[command(flatten)]
         options: RunOptions,
+        #[command(flatten)]
+        load: load::LoadOptions,
     },
     /// Find the highest rate that meets an objective
     Capacity(capacity::Capacity),
@@ -126,11 +132,13 @@ enum Compare {
             default_value = "memory,nats,kafka,composite"
         )]
         backends: Vec<crate::subject::Backend>,
-        /// A built-in profile or a file
-        #[arg(long, value_name = "NAME|FILE", default_value = "standard")]
-        profile: String,
+        /// A built-in profile or a file [default: standard; steady with --rate; jobs with --work alone]
+        #[arg(long, value_name = "NAME|FILE")]
+        profile: Option<String>,
         #[command(flatten)]
         options: RunOptions,
+        #[command(flatten)]
+        load: load::LoadOptions,
     },
     /// The HTTP pipeline (gateway, ingest, processor) over each queue
     Pipeline {
@@ -178,6 +186,13 @@ struct RunOptions {
     /// Inject this fault during the longest measured phase, instead of the profile's faults
     #[arg(long, value_enum, value_name = "NAME")]
     faults: Option<scenario::Scenario>,
+    /// Measure at each value of a key of the profile or of a subject, like `consumers=1,2,4` or `kafka.linger_ms=0,5`;
+    /// may be given twice
+    #[arg(long, value_name = "KEY=VALUES")]
+    sweep: Vec<String>,
+    /// Filled in by the commands that have these flags.
+    #[arg(skip)]
+    load: load::LoadOptions,
     /// Check everything and print the timeline of a trial, or the Job of `--on kubernetes`; start nothing
     #[arg(long)]
     dry_run: bool,
@@ -248,8 +263,8 @@ impl Cli {
     #[must_use]
     pub fn run(self) -> Exit {
         let result = match self.command {
-            Command::Compare(Compare::Queues { backends, profile, options }) => {
-                compare::queues(&backends, &profile, options)
+            Command::Compare(Compare::Queues { backends, profile, options, load }) => {
+                compare::queues(&backends, profile.as_deref(), RunOptions { load, ..options })
             }
             Command::Compare(Compare::Pipeline { backends, profile, shape, options }) => {
                 pipeline::compare(&backends, &profile, &shape, options)
@@ -257,7 +272,7 @@ impl Cli {
             Command::Compare(Compare::Kv { backends, profile, options }) => {
                 compare::stores(&backends, &profile, options)
             }
-            Command::Run { file, options } => compare::file(&file, options),
+            Command::Run { file, options, load } => compare::file(&file, RunOptions { load, ..options }),
             #[cfg(feature = "servers")]
             Command::Verify(verify) => verify.run(),
             #[cfg(not(feature = "servers"))]
@@ -343,6 +358,9 @@ fn load_profile(name: &str, options: &RunOptions) -> anyhow::Result<Profile> {
     let mut profile = Profile::load(name, warn)?;
     if let Some(trials) = options.trials {
         profile.trials = trials;
+    }
+    if !options.sweep.is_empty() && profile.trials == Profile::AUTO_TRIALS {
+        profile.trials = sweep::TRIALS;
     }
     if let Some(budget) = options.budget {
         profile.budget = budget;

@@ -13,6 +13,7 @@ use anyhow::Context as _;
 use queuebench_queue::with_causes;
 use queuebench_reports::folder::RunFolder;
 use queuebench_reports::histograms::Histograms;
+use queuebench_reports::objective::Objective;
 use queuebench_reports::record::{self, Run, Skipped, Subject, Warning};
 use queuebench_reports::statistics::{stall_warnings, summarize};
 use queuebench_testcontainers::{External, Via};
@@ -40,6 +41,7 @@ mod nemesis;
 mod nodes;
 mod preparation;
 mod process;
+mod question;
 pub(crate) mod remote;
 mod renewal;
 mod rounds;
@@ -51,6 +53,7 @@ mod setup;
 mod shard_coordinator;
 mod shard_handle;
 mod shards;
+mod sweep;
 mod timeline;
 mod trial_process;
 mod unable;
@@ -59,11 +62,13 @@ mod warm_up;
 pub use capacity::CapacityTask;
 use environment::CpuTicks;
 pub use gates::Gates;
+pub(crate) use question::Question;
 use remote::Machines;
 use servers::Servers;
 use shards::Finished;
 pub use shards::ShardFailure;
 pub(crate) use shards::time_limit;
+pub(crate) use sweep::{PointPlan, SweepPlan};
 pub use timeline::TimelineError;
 
 /// What is done with the subjects.
@@ -131,19 +136,19 @@ impl RunReport {
 /// When the folder cannot be written. A subject that cannot be started is skipped and listed; a trial that
 /// fails is listed; neither is an error here.
 pub async fn run(spec: RunSpec, ui: &Ui, stop: &CancellationToken) -> anyhow::Result<RunReport> {
-    Box::pin(run_on(spec, None, ui, stop)).await
+    Box::pin(run_on(spec, Question::default(), None, ui, stop)).await
 }
 
 /// As [`run`], with the shards on `machines` if there are any.
 pub(crate) async fn run_on(
     spec: RunSpec,
+    question: Question,
     machines: Option<Rc<Machines>>,
     ui: &Ui,
     stop: &CancellationToken,
 ) -> anyhow::Result<RunReport> {
-    let (started_at, started_ns) = (jiff::Timestamp::now(), clock::now());
-    let short_id = format!("{:06x}", (uuid_seed() ^ spec.seed) & 0xff_ffff);
-    let id = RunFolder::id_of(started_at, &spec.profile.name, &short_id);
+    let short_id = short_id(spec.seed);
+    let id = RunFolder::id_of(jiff::Timestamp::now(), &spec.profile.name, &short_id);
     let profile = secrets::shown(&spec.profile)?;
     let environment = match &machines {
         Some(machines) => machines.environment().await?,
@@ -152,39 +157,13 @@ pub(crate) async fn run_on(
     spec.gates.check_fit(&profile, &environment)?;
     let folder = RunFolder::create(&spec.out, &id)?;
     ui.log_to(folder.log_file()?);
-    let mut work = ActiveRun {
-        servers: Servers::new(&spec, &short_id, folder.path(), ui, stop),
-        machines,
-        ui: ui.clone(),
-        stop: stop.clone(),
-        record: Run {
-            started_at: started_at.to_string(),
-            compared: spec.compared.clone(),
-            command: spec.command.clone(),
-            seed: spec.seed,
-            profile,
-            environment,
-            ..empty_record(id)
-        },
-        histograms: Histograms::default(),
-        unsaved: Histograms::default(),
-        failures: Vec::new(),
-        missing: Vec::new(),
-        visits: Vec::new(),
-        trials_begun: 0,
-        shares_of_others: Vec::new(),
-        short_id,
-        started_at,
-        started_ns,
-        begun: Instant::now(),
-        folder,
-        spec,
-    };
-    work.spec.profile.share_trace(&work.folder.path().join("shards"))?;
-    let result = work.trials().await;
+    let mut work = ActiveRun::new(spec, folder, short_id, environment, ui, stop)?;
+    work.machines = machines;
+    let result = Box::pin(work.answer(question)).await;
     // Stop every server that was started, also after an error.
     work.servers.stop().await;
     result?;
+    ui.stop_logging();
     work.finish()
 }
 
@@ -228,6 +207,9 @@ struct ActiveRun {
     missing: Vec<Skipped>,
     visits: Vec<guest::Visit>,
     trials_begun: usize,
+    /// In a sweep, the trials of all points.
+    trials_planned: Option<usize>,
+    objective: Option<Objective>,
     /// The share of the cores that other processes used, in each trial that shows it.
     shares_of_others: Vec<f64>,
     short_id: String,
@@ -240,6 +222,47 @@ struct ActiveRun {
 }
 
 impl ActiveRun {
+    fn new(
+        spec: RunSpec,
+        folder: RunFolder,
+        short_id: String,
+        environment: record::Environment,
+        ui: &Ui,
+        stop: &CancellationToken,
+    ) -> anyhow::Result<Self> {
+        let (started_at, started_ns) = (jiff::Timestamp::now(), clock::now());
+        Ok(Self {
+            servers: Servers::new(&spec, &short_id, folder.path(), ui, stop),
+            machines: None,
+            ui: ui.clone(),
+            stop: stop.clone(),
+            record: Run {
+                started_at: started_at.to_string(),
+                compared: spec.compared.clone(),
+                command: spec.command.clone(),
+                seed: spec.seed,
+                profile: secrets::shown(&spec.profile)?,
+                environment,
+                ..empty_record(folder.id().to_owned())
+            },
+            histograms: Histograms::default(),
+            unsaved: Histograms::default(),
+            failures: Vec::new(),
+            missing: Vec::new(),
+            visits: Vec::new(),
+            trials_begun: 0,
+            trials_planned: None,
+            objective: None,
+            shares_of_others: Vec::new(),
+            short_id,
+            started_at,
+            started_ns,
+            begun: Instant::now(),
+            folder,
+            spec,
+        })
+    }
+
     async fn trials(&mut self) -> anyhow::Result<()> {
         // Save now, so that a killed run leaves a record that renders.
         self.save()?;
@@ -360,6 +383,9 @@ impl ActiveRun {
                 probed.describe(&mut subject);
             }
             admission.describe(&mut subject);
+            if let Some(objective) = &self.objective {
+                objective.describe(&mut subject);
+            }
             self.record.subjects.push(subject);
             self.record_setup(&request, &config);
             self.warn_of_conditions(&request);
@@ -433,13 +459,7 @@ impl ActiveRun {
         Ok(())
     }
 
-    fn finish(mut self) -> anyhow::Result<RunReport> {
-        let interrupted = self.stop.is_cancelled();
-        self.record.finished_at = Some(jiff::Timestamp::now().to_string());
-        self.record.partial = interrupted || !self.failures.is_empty();
-        for failure in self.failures.clone() {
-            self.warn("trial-failed", None, failure);
-        }
+    fn judge(&mut self) {
         self.record.warnings.extend(self.record.subjects.iter().flat_map(remote::clock_warnings));
         summarize(&mut self.record);
         self.warn_of_other_processes();
@@ -453,10 +473,22 @@ impl ActiveRun {
                 growth::judge(&mut self.record);
             }
         }
+    }
+
+    fn finish(mut self) -> anyhow::Result<RunReport> {
+        let interrupted = self.stop.is_cancelled();
+        self.record.finished_at = Some(jiff::Timestamp::now().to_string());
+        self.record.partial = interrupted || !self.failures.is_empty();
+        for failure in self.failures.clone() {
+            self.warn("trial-failed", None, failure);
+        }
+        // The points of a sweep have been judged, and gave it their verdicts.
+        if !queuebench_reports::sweep::is_sweep(&self.folder) {
+            self.judge();
+        }
         self.folder.write_record(&self.record)?;
         self.folder.write_histograms(&self.histograms, self.started_at)?;
         let _ = std::fs::remove_dir_all(self.folder.path().join("shards"));
-        self.ui.stop_logging();
         // Rename the folder first: under its partial name, the report would show the run as interrupted.
         let folder = self.folder.finish()?;
         queuebench_reports::render::write_all(&folder).context("drawing the report")?;
@@ -494,6 +526,11 @@ pub(crate) fn visible_settings(config: &serde_json::Value) -> record::Settings {
             !value.is_null() && !["stream", "subject", "topic", "table", "exchange"].contains(&key.as_str())
         })
         .collect()
+}
+
+/// The part of a run's id that goes into the names of its queues.
+fn short_id(seed: u64) -> String {
+    format!("{:06x}", (uuid_seed() ^ seed) & 0xff_ffff)
 }
 
 /// A seed that differs between runs started in the same second on one machine.

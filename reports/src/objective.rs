@@ -7,6 +7,7 @@ use serde::{Deserialize as _, Serialize};
 use serde_json::{Value, json};
 
 use crate::{
+    answer::consumers,
     figures::rate,
     gate::Slo,
     record::{Capacity, CapacityLimit, Run, Subject},
@@ -146,7 +147,7 @@ impl Objective {
         } else {
             is_busy(run, &self.phase).then_some("the machine was busy with other work")
         };
-        misses.extend(self.where_time_goes(subject));
+        misses.extend(consumers::limit(run, subject).or_else(|| self.where_time_goes(subject)));
         misses.extend(excuse.map(str::to_owned));
         (if excuse.is_some() { Verdict::NotJudged } else { Verdict::Missed }, misses)
     }

@@ -47,15 +47,19 @@ pub(super) struct Capacity {
     options: RunOptions,
 }
 
+pub(super) fn warn_of_assumed_units(objective: &[Slo]) {
+    for slo in objective {
+        // A bare 10 is easily meant as milliseconds.
+        if let Some(unit) = slo.assumed_unit() {
+            warn(&format!("--slo '{slo}' has no unit and is read as '{slo}{unit}'"));
+        }
+    }
+}
+
 impl Capacity {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         self.check().map_err(Usage)?;
-        for slo in &self.slo {
-            // A bare 10 is easily meant as milliseconds.
-            if let Some(unit) = slo.assumed_unit() {
-                warn(&format!("--slo '{slo}' has no unit and is read as '{slo}{unit}'"));
-            }
-        }
+        warn_of_assumed_units(&self.slo);
         let gates: Gates = self.options.gates.read(&[])?;
         let profile = load_profile(&self.profile, &self.options)?;
         let durability = self.options.place.durability.map(Into::into);

@@ -4,13 +4,16 @@ use std::path::Path;
 
 use clap::ValueEnum as _;
 use queuebench_reports::export;
+use queuebench_reports::folder::RunFolder;
+use queuebench_reports::objective::Objective;
 use queuebench_reports::record::DeliveryVerdict;
+use queuebench_reports::sweep::Sweep;
 use queuebench_testcontainers::{External, Server, Via};
 
 use super::checks::{check_gates, check_pipelines, check_settings, subjects_of};
 use super::{
-    RunOptions, Usage, ViaArg, faults, load_profile, placement, print, quoted, remote_servers, runtime, say,
-    standard, stop_on_signal,
+    RunOptions, Usage, ViaArg, faults, load_profile, placement, print, question, quoted, remote_servers,
+    runtime, say, standard, stop_on_signal, sweep,
 };
 use crate::exit::Exit;
 use crate::profile::Profile;
@@ -19,7 +22,12 @@ use crate::subject::{Backend, Deployment, SubjectRequest};
 use crate::ui::Ui;
 
 /// Compares backends under one profile.
-pub(super) fn queues(backends: &[Backend], profile: &str, options: RunOptions) -> anyhow::Result<Exit> {
+pub(super) fn queues(
+    backends: &[Backend],
+    profile: Option<&str>,
+    mut options: RunOptions,
+) -> anyhow::Result<Exit> {
+    let profile = profile.map_or_else(|| options.load.choose_profile(&options.sweep), Ok)?;
     let queue = |backend: Backend| match backend {
         Backend::Cluster => Err(Usage(format!("{backend} is not a queue, see `queuebench run cluster`"))),
         _ if backend.is_store() => Err(Usage(format!("{backend} is a store, see `queuebench compare kv`"))),
@@ -108,6 +116,7 @@ pub(super) fn run_task(
     gates: Gates,
     task: Task,
 ) -> anyhow::Result<Exit> {
+    question::check_flags(&options, &gates, &task)?;
     options.place.apply(&mut subjects)?;
     let brokers = subjects.iter().filter(|subject| !subject.backend.is_embedded()).count();
     let reason = standard::reason_for_long_trials(&gates, options.faults.is_some());
@@ -116,6 +125,8 @@ pub(super) fn run_task(
     if let Some(remark) = standard::fit(&mut profile, brokers, options.budget, reason)? {
         say(&remark);
     }
+    options.load.apply(&mut profile)?;
+    command.push_str(&options.load.words());
     if let Some(scenario) = options.faults {
         if !matches!(task, Task::Rounds) {
             return Err(Usage(
@@ -128,13 +139,9 @@ pub(super) fn run_task(
         command.extend(scenario.to_possible_value().map(|value| format!(" --faults {}", value.get_name())));
     }
     let placement = placement::read(&options, &subjects, &mut profile, &task)?;
-    faults::check(&profile, &subjects, options.via)?;
-    check_users(&profile, &subjects)?;
-    check_servers(&options, &subjects)?;
-    // Find bad files and settings before any server starts.
-    let (longest, _) = profile.check_files_verbose(&mut say)?;
-    check_settings(&profile, &subjects, longest, &|server| external_server(&options, server).is_some())?;
+    check(&options, &profile, &subjects)?;
     let require = required(&options.require, &subjects)?;
+    let mut question = question::read(&options, &profile, &subjects)?;
     if options.dry_run {
         let timeline = faults::timeline(&profile, &subjects);
         if placement.is_some() {
@@ -190,6 +197,12 @@ pub(super) fn run_task(
     }
     command.push_str(&options.placement.words());
     command.push_str(&options.gates.words());
+    if let Some(plan) = &mut question.sweep {
+        sweep::add_to_command(plan, &mut command);
+    }
+    // The last point of a sweep usually has its heaviest load.
+    let announced =
+        question.sweep.iter().flat_map(|plan| &plan.points).last().map_or(&profile, |it| &it.profile).clone();
     let spec = RunSpec {
         task,
         gates,
@@ -206,14 +219,30 @@ pub(super) fn run_task(
     let ui = Ui::detect();
     let report = runtime()?.block_on(async {
         let stop = stop_on_signal();
-        if !remote_servers::announce(&of_environment, &spec.profile, &stop).await {
+        if !remote_servers::announce(&of_environment, &announced, &stop).await {
             return Ok(None);
         }
-        placement::run(spec, placement, &ui, &stop).await
+        drop(announced);
+        placement::run(spec, question, placement, &ui, &stop).await
     })?;
     let Some(report) = report else { return Ok(Exit::Interrupted) };
-    show(&report, options.json)?;
-    Ok(exit(&report))
+    let sweep = Sweep::open(&RunFolder::open(&report.folder)?)?;
+    show(&report, sweep.as_ref(), options.json)?;
+    Ok(exit(&report, sweep.as_ref()))
+}
+
+/// Checks that this machine and these subjects can run the profile.
+pub(super) fn check(
+    options: &RunOptions,
+    profile: &Profile,
+    subjects: &[SubjectRequest],
+) -> anyhow::Result<()> {
+    faults::check(profile, subjects, options.via)?;
+    check_users(profile, subjects)?;
+    check_servers(options, subjects)?;
+    // Find bad files and settings before any server starts.
+    let (longest, _) = profile.check_files_verbose(&mut say)?;
+    check_settings(profile, subjects, longest, &|server| external_server(options, server).is_some())
 }
 
 /// The subjects and servers that must start: from `--require`, else from `QUEUEBENCH_REQUIRE`. Every entry of the flag
@@ -274,7 +303,7 @@ fn check_users(profile: &Profile, subjects: &[SubjectRequest]) -> Result<(), Usa
 }
 
 /// The external server given by `--at` or the environment, if any. Its settings are not under our control.
-fn external_server(options: &RunOptions, server: Server) -> Option<External> {
+pub(super) fn external_server(options: &RunOptions, server: Server) -> Option<External> {
     let of_environment = || External::from_env(server).filter(|_| matches!(options.via, ViaArg::Auto));
     let last = options.place.servers.iter().rev().find(|(given, _)| *given == server);
     last.map(|(_, at)| at.clone()).or_else(of_environment)
@@ -294,13 +323,18 @@ fn check_servers(options: &RunOptions, subjects: &[SubjectRequest]) -> Result<()
     }
 }
 
-fn show(report: &RunReport, json: bool) -> anyhow::Result<()> {
+fn show(report: &RunReport, sweep: Option<&Sweep>, json: bool) -> anyhow::Result<()> {
     let page = report.folder.join("index.html");
     if json {
         // The summary needs no histograms.
         let histograms = queuebench_reports::histograms::Histograms::default();
-        print(&export::to_string(&report.run, &histograms, export::Format::Json)?);
+        print(&sweep.map_or_else(
+            || export::to_string(&report.run, &histograms, export::Format::Json),
+            Sweep::json,
+        )?);
         say(&format!("report: {}", page.display()));
+    } else if let Some(sweep) = sweep {
+        print(&sweep.terminal(&page, crate::ui::width()));
     } else {
         print(&queuebench_reports::terminal::summary_within(&report.run, Some(&page), crate::ui::width()));
     }
@@ -316,7 +350,7 @@ fn show(report: &RunReport, json: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn exit(report: &RunReport) -> Exit {
+fn exit(report: &RunReport, sweep: Option<&Sweep>) -> Exit {
     let mut reasons = Vec::new();
     if report.interrupted {
         reasons.push(Exit::Interrupted);
@@ -326,6 +360,11 @@ fn exit(report: &RunReport) -> Exit {
         reasons.push(Exit::Violated);
     }
     if report.run.verdicts.gate.as_deref() == Some("failed") || !report.objective_held() {
+        reasons.push(Exit::Gate);
+    }
+    let runs = sweep.into_iter().flat_map(Sweep::runs).chain([&report.run]);
+    let measured = runs.filter(|run| run.subjects.iter().any(|subject| !subject.trials.is_empty()));
+    if measured.filter_map(|run| Some(Objective::of(run)?.met_by(run).len())).max() == Some(0) {
         reasons.push(Exit::Gate);
     }
     if !report.missing.is_empty() {

@@ -37,6 +37,9 @@ impl GateOptions {
             .collect::<Result<Vec<_>, _>>()
             .map_err(|e| Usage(e.to_string()))?;
         let open = |path: &PathBuf| {
+            if RunFolder::open(path).is_ok_and(|folder| queuebench_reports::sweep::is_sweep(&folder)) {
+                return Err(super::report::needs_a_point("--baseline", path));
+            }
             let record = RunFolder::open(path).and_then(|folder| folder.record());
             record.map_err(|e| Usage(format!("--baseline: {e}")))
         };

@@ -97,6 +97,10 @@ impl PlacementOptions {
         flags.into_iter().filter_map(|(flag, value, platform)| Some((flag, value?, platform))).chain(secrets)
     }
 
+    pub(super) fn is_remote(&self) -> bool {
+        self.on.is_some()
+    }
+
     /// These options in the command that repeats a run.
     pub(super) fn words(&self) -> String {
         self.given().map(|(flag, value, _)| format!(" --{flag} {}", quoted(&value))).collect()
@@ -216,15 +220,18 @@ pub(super) fn preview(placement: &Placement) -> String {
 /// Runs on this machine or on those of `placement`. `None` if it was interrupted while those started.
 pub(super) async fn run(
     spec: RunSpec,
+    question: run::Question,
     placement: Option<Placement>,
     ui: &Ui,
     stop: &CancellationToken,
 ) -> anyhow::Result<Option<RunReport>> {
-    let Some(placement) = placement else { return Box::pin(run::run(spec, ui, stop)).await.map(Some) };
+    let Some(placement) = placement else {
+        return Box::pin(run::run_on(spec, question, None, ui, stop)).await.map(Some);
+    };
     let machines = Rc::new(Machines::new(placement, ui, stop));
     let report = match machines.start().await {
         _ if stop.is_cancelled() => Ok(None),
-        Ok(()) => Box::pin(run::run_on(spec, Some(Rc::clone(&machines)), ui, stop)).await.map(Some),
+        Ok(()) => Box::pin(run::run_on(spec, question, Some(Rc::clone(&machines)), ui, stop)).await.map(Some),
         Err(error) => Err(error),
     };
     machines.stop().await;

@@ -8,6 +8,7 @@ use clap::builder::{PossibleValue, PossibleValuesParser};
 use queuebench_reports::export::{self, Format};
 use queuebench_reports::folder::{FolderError, RunFolder};
 use queuebench_reports::render::{self, RenderError};
+use queuebench_reports::sweep::{POINTS_FOLDER, Sweep};
 
 use super::gates::GateOptions;
 use super::{Usage, print, say};
@@ -46,6 +47,17 @@ impl Report {
         let folders = self.runs.iter().map(|path| RunFolder::open(path)).collect::<Result<Vec<_>, _>>()?;
         if !gates.is_empty() && folders.len() > 1 {
             return Err(Usage("--gate takes one run; give the other as --baseline".to_owned()).into());
+        }
+        for (folder, path) in folders.iter().zip(&self.runs) {
+            let Some(sweep) = Sweep::open(folder)? else { continue };
+            if folders.len() > 1 || !gates.is_empty() {
+                return Err(needs_a_point(
+                    if gates.is_empty() { "a page of several runs" } else { "--gate" },
+                    path,
+                )
+                .into());
+            }
+            return write_sweep(&sweep, folder, format, self.out.as_deref());
         }
         let gates_passed = match &folders[..] {
             // Check the gates first, so that the report shows their results.
@@ -90,6 +102,33 @@ impl Report {
         }
         Ok(if gates_passed { Exit::Done } else { Exit::Gate })
     }
+}
+
+pub(super) fn needs_a_point(what: &str, sweep: &Path) -> Usage {
+    let path = sweep.display();
+    Usage(format!("{path} is a sweep, and {what} takes one of its points, like {path}/{POINTS_FOLDER}/1"))
+}
+
+fn write_sweep(
+    sweep: &Sweep,
+    folder: &RunFolder,
+    format: Option<Format>,
+    out: Option<&Path>,
+) -> anyhow::Result<Exit> {
+    let Some(format) = format.or(out.map(|_| Format::Html)) else {
+        for point in sweep.folders() {
+            render::write_all(&RunFolder::open(&folder.path().join(point))?)?;
+        }
+        print(&render::write_all(folder)?.display().to_string());
+        return Ok(Exit::Done);
+    };
+    let text =
+        sweep.export(format)?.ok_or_else(|| needs_a_point(&format!("--format {format}"), folder.path()))?;
+    if let Some(out) = out {
+        std::fs::write(out, &text).with_context(|| format!("cannot write {}", out.display()))?;
+    }
+    print(&out.map_or(text, |out| out.display().to_string()));
+    Ok(Exit::Done)
 }
 
 /// Writes `SUBJECT/PHASE/KIND.hgrm` below `out`, because HdrHistogram's plotter needs one distribution per file.

@@ -86,7 +86,7 @@ impl ActiveRun {
         (!next.is_empty()).then_some((next, why))
     }
 
-    fn so_far(&self) -> Run {
+    pub(super) fn so_far(&self) -> Run {
         let mut run = self.record.clone();
         summarize(&mut run);
         run
@@ -111,7 +111,7 @@ impl ActiveRun {
     }
 
     /// Runs one trial for each of `subjects`, which are indices into the record.
-    async fn round(
+    pub(super) async fn round(
         &mut self,
         round: u32,
         subjects: &[usize],
@@ -152,7 +152,7 @@ impl ActiveRun {
         }
         let rounds = Some(self.spec.profile.trials).filter(|trials| *trials != Profile::AUTO_TRIALS);
         // With `auto`, the number of trials is not known in advance.
-        let total = rounds.map_or(0, |rounds| rounds as usize * round_size);
+        let total = rounds.map_or(0, |rounds| self.trials_planned.unwrap_or(rounds as usize * round_size));
         self.trials_begun += 1;
         let number = self.trials_begun;
         let bar =

@@ -23,7 +23,7 @@ pub(crate) fn shown(profile: &Profile) -> serde_json::Result<Value> {
 }
 
 /// Replaces the secrets among settings.
-pub(super) fn hide(settings: &mut Value) {
+pub(crate) fn hide(settings: &mut Value) {
     hide_in(settings, false);
 }
 

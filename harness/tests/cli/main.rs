@@ -15,6 +15,7 @@ mod servers;
 mod shards;
 mod ssh;
 mod stores;
+mod sweeps;
 mod traces;
 
 use std::path::Path;

@@ -4,7 +4,7 @@ use indexmap::{IndexMap, IndexSet};
 
 use super::{Measure, Point, Slice, Sweep};
 use crate::{
-    answer::{Answer, Lead, leads},
+    answer::{Answer, Lead, consumers, leads},
     groups::groups,
     objective::{Objective, Verdict},
     record::{Run, Subject},
@@ -26,6 +26,7 @@ enum Topic {
     Change,
     Lead,
     Tie,
+    Limit,
     Trend,
     Aside,
 }
@@ -38,6 +39,7 @@ impl Sweep {
         }
         let mut all = self.promises();
         all.extend(self.objectives());
+        all.extend(self.limits());
         for measure in self.ranked() {
             for slice in self.slices() {
                 all.extend(self.winners(&measure, &slice));
@@ -102,6 +104,23 @@ impl Sweep {
             (Topic::Objective, format!("{} is met {}.", capitalized(&objective.words()), clauses.join("; "))),
         );
         all
+    }
+
+    /// What held each subject's consumers back, at the last point where something did.
+    fn limits(&self) -> Vec<(Topic, String)> {
+        let mut found = IndexMap::<_, Vec<&str>>::new();
+        for name in self.subjects() {
+            let limit = |Point { run, values, .. }: &Point| {
+                Some((super::label(&self.axes, values), consumers::limit(run, run.subject(name)?)?))
+            };
+            if let Some(limit) = self.points.iter().rev().find_map(limit) {
+                found.entry(limit).or_default().push(name);
+            }
+        }
+        found
+            .iter()
+            .map(|((at, limit), names)| (Topic::Limit, format!("With {} at {at}, {limit}.", and(names))))
+            .collect()
     }
 
     fn winners(&self, measure: &Measure, slice: &Slice<'_>) -> Vec<(Topic, String)> {

@@ -1,9 +1,10 @@
 //! The profiles that come with the program. Each is a file a user can print and change.
 
-const ALL: [(&str, &str); 28] = [
+const ALL: [(&str, &str); 29] = [
     ("smoke", include_str!("../../profiles/smoke.toml")),
     ("standard", include_str!("../../profiles/standard.toml")),
     ("long", include_str!("../../profiles/long.toml")),
+    ("steady", include_str!("../../profiles/steady.toml")),
     ("ramp", include_str!("../../profiles/ramp.toml")),
     ("spike", include_str!("../../profiles/spike.toml")),
     ("soak", include_str!("../../profiles/soak.toml")),

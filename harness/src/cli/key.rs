@@ -1,0 +1,209 @@
+//! A key of a profile or of a subject, named on the command line: finds what it means, and sets it.
+
+use toml::{Table, Value};
+
+use crate::profile::{Model, Phase, Profile};
+use crate::subject::{Endpoints, SubjectRequest, configure_at};
+
+/// Where a key is set.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Place {
+    /// At the top of the profile.
+    Profile,
+    /// In these elements of a list such as `phase`.
+    List(&'static str, Vec<usize>),
+    /// In the settings of the subjects at these indices.
+    Subjects(Vec<usize>),
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Key {
+    pub(super) place: Place,
+    /// From the place down; never empty.
+    pub(super) path: Vec<String>,
+}
+
+impl Key {
+    /// Reads a dotted key. Without its table's name, it is the first that exists of: a key of the profile, of
+    /// `[workload]`, of `[consumer]`, of the phases, of the subjects.
+    pub(super) fn find(text: &str, profile: &Profile, subjects: &[SubjectRequest]) -> Result<Self, String> {
+        let parts: Vec<&str> =
+            split(text, '.').into_iter().map(|part| part.trim_matches(['"', '\''])).collect();
+        if parts.len() > 8 || parts.contains(&"") {
+            return Err("want a key like consumers, phase.steady.rate or kafka.linger_ms".to_owned());
+        }
+        let key =
+            |place, path: &[&str]| Self { place, path: path.iter().map(|part| (*part).to_owned()).collect() };
+        let subject = |name: &str| subjects.iter().position(|subject| subject.name == name);
+        let names = || subjects.iter().map(|subject| subject.name.as_str()).collect::<Vec<_>>().join(", ");
+        if let Some(list) = ["phase", "fault", "user"].into_iter().find(|list| *list == parts[0]) {
+            let [_, name, _, ..] = parts[..] else {
+                return Err(format!("want {list}.NAME.KEY or {list}.NUMBER.KEY"));
+            };
+            return Ok(key(Place::List(list, vec![element(profile, list, name)?]), &parts[2..]));
+        }
+        match (&parts[..], subject(parts[0])) {
+            (["subjects", "*", _, ..], _) => {
+                return Ok(key(Place::Subjects((0..subjects.len()).collect()), &parts[2..]));
+            }
+            (["subjects", name, _, ..], _) => {
+                let at = subject(name)
+                    .ok_or_else(|| format!("this run has no subject {name}; it has {}", names()))?;
+                return Ok(key(Place::Subjects(vec![at]), &parts[2..]));
+            }
+            (["subjects", ..], _) => return Err("want subjects.NAME.KEY".to_owned()),
+            ([_, _, ..], Some(at)) => return Ok(key(Place::Subjects(vec![at]), &parts[1..])),
+            _ => {}
+        }
+        for table in [&[][..], &["workload"], &["consumer"]] {
+            if key(Place::Profile, &[table, &parts[..1]].concat()).exists_in(profile) {
+                return Ok(key(Place::Profile, &[table, &parts].concat()));
+            }
+        }
+        if key(Place::List("phase", vec![0]), &parts[..1]).exists_in(profile) {
+            return Ok(key(Place::List("phase", phases_for(parts[0], profile)?), &parts));
+        }
+        let takers: Vec<usize> =
+            (0..subjects.len()).filter(|at| takes(&subjects[*at], profile, parts[0])).collect();
+        if takers.is_empty() {
+            return Err(format!(
+                "`{}` is no key of the profile and no setting of {}; keys are like consumers, payload, rate, work or SUBJECT.SETTING",
+                parts[0],
+                names()
+            ));
+        }
+        Ok(key(Place::Subjects(takers), &parts))
+    }
+
+    /// Asks the profile's own parser, so that no list of keys has to follow it.
+    fn exists_in(&self, profile: &Profile) -> bool {
+        !self.set(&Value::Boolean(true), &mut profile.clone(), &mut []).is_err_and(|error| is_unknown(&error))
+    }
+
+    /// Whether one of the two would overwrite the other.
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
+        let share = |a: &[usize], b: &[usize]| a.iter().any(|at| b.contains(at));
+        let same_place = match (&self.place, &other.place) {
+            (Place::List(list, a), Place::List(other, b)) => list == other && share(a, b),
+            (Place::Subjects(a), Place::Subjects(b)) => share(a, b),
+            (a, b) => a == b,
+        };
+        same_place && self.path.iter().zip(&other.path).all(|(a, b)| a == b)
+    }
+
+    /// Its full name, or all of them.
+    pub(super) fn full_names(&self, profile: &Profile, subjects: &[SubjectRequest]) -> String {
+        let tables = match &self.place {
+            Place::Profile => vec![String::new()],
+            Place::List("phase", all) => {
+                all.iter().map(|at| format!("phase.{}.", profile.phases[*at].name)).collect()
+            }
+            Place::List(list, all) => all.iter().map(|at| format!("{list}.{}.", at + 1)).collect(),
+            Place::Subjects(all) => {
+                all.iter().map(|at| format!("subjects.{}.", subjects[*at].name)).collect()
+            }
+        };
+        tables.into_iter().map(|table| table + &self.path.join(".")).collect::<Vec<_>>().join(", ")
+    }
+
+    /// Sets the key. The caller checks the profile's rules and the subjects' settings, once all keys are set.
+    pub(super) fn set(
+        &self,
+        value: &Value,
+        profile: &mut Profile,
+        subjects: &mut [SubjectRequest],
+    ) -> Result<(), String> {
+        let mut table = Table::try_from(&*profile).map_err(|error| error.to_string())?;
+        match &self.place {
+            Place::Profile => put(&mut table, &self.path, value)?,
+            Place::List(list, all) => {
+                for at in all {
+                    let element = table.get_mut(*list).and_then(|list| list.get_mut(at)?.as_table_mut());
+                    put(element.ok_or_else(|| format!("the profile has no {list}"))?, &self.path, value)?;
+                }
+            }
+            Place::Subjects(all) => {
+                all.iter().try_for_each(|at| put(&mut subjects[*at].overrides, &self.path, value))?
+            }
+        }
+        *profile = table.try_into().map_err(|error: toml::de::Error| error.message().to_owned())?;
+        Ok(())
+    }
+}
+
+fn put(table: &mut Table, path: &[String], value: &Value) -> Result<(), String> {
+    let Some((name, below)) = path.split_first() else { return Ok(()) };
+    match (table.entry(name).or_insert(Table::new().into()), below) {
+        // A size alone keeps the kind of payload.
+        (Value::Table(payload), [])
+            if name == "payload" && payload.contains_key("kind") && !value.is_table() =>
+        {
+            payload.insert("size".to_owned(), value.clone());
+        }
+        (known, []) => *known = value.clone(),
+        (Value::Table(inner), _) => put(inner, below, value)?,
+        _ => return Err(format!("`{name}` is a single value and has no keys")),
+    }
+    Ok(())
+}
+
+/// The index of a list's element, by its name or by its number from 1.
+fn element(profile: &Profile, list: &str, name: &str) -> Result<usize, String> {
+    let profile = serde_json::to_value(profile).map_err(|error| error.to_string())?;
+    let all = profile[list].as_array().ok_or_else(|| format!("the profile has no {list}"))?;
+    let names: Vec<_> = (1_usize..)
+        .zip(all)
+        .map(|(number, it)| it["name"].as_str().map_or(number.to_string(), str::to_owned))
+        .collect();
+    let numbered = || name.parse::<usize>().ok()?.checked_sub(1).filter(|at| *at < all.len());
+    let found = names.iter().position(|known| known == name).or_else(numbered);
+    found.ok_or_else(|| format!("the profile has no {list} {name}; it has {}", names.join(", ")))
+}
+
+/// The phases that a key without a phase's name is for.
+fn phases_for(key: &str, profile: &Profile) -> Result<Vec<usize>, String> {
+    let (kind, is_meant): (_, fn(&Phase) -> bool) = match key {
+        "rate" | "arrivals" => ("open", |phase| phase.model == Model::Open),
+        "in_flight" => ("closed", |phase| phase.model == Model::Closed),
+        _ => ("measured", |phase| phase.measured),
+    };
+    if !profile.phases.iter().any(|phase| phase.measured && is_meant(phase)) {
+        return Err(format!("{key} is for {kind} phases, and profile {} measures none", profile.name));
+    }
+    Ok((0..profile.phases.len()).filter(|at| is_meant(&profile.phases[*at])).collect())
+}
+
+/// Whether a subject has a setting of this name.
+fn takes(subject: &SubjectRequest, profile: &Profile, name: &str) -> bool {
+    match name {
+        "replicas" => subject.backend.has_replicas(),
+        "image" | "program" => subject.backend.servers().len() == 1,
+        _ => {
+            let mut probe = subject.clone();
+            probe.overrides.insert(name.to_owned(), true.into());
+            let nowhere = Endpoints { running: Vec::new(), external: Vec::new() };
+            !configure_at(&probe, profile, &nowhere, "probe")
+                .is_err_and(|error| is_unknown(&error.to_string()))
+        }
+    }
+}
+
+fn is_unknown(error: &str) -> bool {
+    error.contains("unknown field") || error.contains("has no settings")
+}
+
+/// Splits at each `separator` that is outside quotes and brackets.
+pub(super) fn split(text: &str, separator: char) -> Vec<&str> {
+    let (mut depth, mut quote) = (0_usize, None);
+    let separates = |c: char| {
+        match (quote, c) {
+            (Some(open), _) if c == open => quote = None,
+            (None, '"' | '\'') => quote = Some(c),
+            (None, '{' | '[') => depth += 1,
+            (None, '}' | ']') => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        c == separator && depth == 0 && quote.is_none()
+    };
+    text.split(separates).map(str::trim).collect()
+}
