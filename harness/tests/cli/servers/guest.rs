@@ -1,5 +1,7 @@
 //! Runs on servers that belong to somebody else.
 
+use std::io::{BufRead as _, BufReader};
+
 use queuebench_queue::Durability::{PowerLoss, ProcessCrash};
 use serde_json::json;
 
@@ -52,7 +54,7 @@ fn a_guest_of_kafka_does_no_harm_and_uses_a_topic_made_beforehand() {
     host.conforms("process-crash", "after-ack", "topic = 'orders'", true);
     let settings =
         json!({ "max.message.bytes": "1048588", "compression.type": "zstd", "flush.messages": "1" });
-    host.create("given", &json!({ "partitions": 2, "topic_settings": settings }));
+    let given = host.create("given", &json!({ "partitions": 2, "topic_settings": settings }));
     assert_exit(&host.run("topic = 'given'", ""), 0);
     assert_eq!(host.subject()["durability"], "power-loss");
 
@@ -61,6 +63,9 @@ fn a_guest_of_kafka_does_no_harm_and_uses_a_topic_made_beforehand() {
     let subject = host.subject();
     assert_eq!([&subject["settings"]["linger_ms"], &subject["settings"]["batch_messages"]], [900, 10_000]);
     assert!(subject["trials"][0]["phases"][0]["response_us"]["max"].as_f64() > Some(850_000.0));
+
+    let _reader = host.subscribe(&given);
+    assert_fails(&host.run("topic = 'given'", ""), 1, "the readers of the topic `given`: shop");
 }
 
 #[test]
@@ -89,6 +94,14 @@ fn a_guest_of_rabbitmq_does_no_harm_and_counts_its_nodes() {
     host.address.clone_from(&host.listing);
     assert!(host.findings().contains("max-length"));
     assert_fails(&host.run("", "--replicas 3"), 1, "the cluster has 1");
+}
+
+#[test]
+fn a_rabbitmq_with_an_alarm_gets_no_load() {
+    let _turn = busy_turn();
+    let script = r#"echo 'vm_memory_high_watermark.absolute = 1MB' >> "$RABBITMQ_CONFIG_FILE""#;
+    let Some(host) = Host::start("rabbitmq", ProcessCrash, script) else { return };
+    assert_fails(&host.run("", "--allow-harm"), 1, "an alarm blocks all publishers: low on memory");
 }
 
 #[test]
@@ -168,4 +181,20 @@ fn a_guest_of_a_store_overwrites_no_key_and_leaves_none() {
     assert_exit(&host.load("", "duration = '300ms'\noperation = 'mixed'", ""), 0);
     let all = call("range", r#"{"key":"AA==","range_end":"AA=="}"#);
     assert!(all.contains(r#""count":"1""#), "{all}");
+}
+
+#[test]
+fn a_guest_of_our_own_store_leaves_no_key() {
+    let dir = crate::with_profile(
+        "name = 'guest'\ntrials = 2\nwarm_up = '0s'\n[subjects.kv]\nprefix = 'same'\n[workload]\npayload = '64B'\n\
+         [[phase]]\nname = 'put'\nmodel = 'open'\nrate = '100/s'\nduration = '300ms'",
+    );
+    let mut store = crate::start(dir.path(), &crate::words("up kv --nodes 1 --via native"));
+    let line = BufReader::new(store.stdout.as_mut().unwrap()).lines().next().unwrap().unwrap();
+    let at = format!("kv={}", line.rsplit(' ').next().unwrap());
+    // The second trial would refuse a prefix under which the first has left a key.
+    let run = crate::queuebench(dir.path(), &["run", "quick.toml", "--at", &at]);
+    crate::signal(store.id(), rustix::process::Signal::INT);
+    crate::finish(store, std::time::Duration::from_secs(60));
+    assert_exit(&run, 0);
 }

@@ -6,6 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Child, Output, Stdio};
 use std::time::Duration;
 
+use queuebench_queue::any::AnySubscriber;
 use queuebench_queue::client::QueueSpec;
 use queuebench_queue::message::Message;
 use queuebench_queue::{
@@ -172,20 +173,16 @@ impl Host {
         assert_fails(&self.run(orders, ""), 1, if may_share { "--allow-harm" } else { "would remove" });
         assert_fails(&self.run(orders, "--allow-harm"), i32::from(!may_share), "`orders`");
         let queue = self.create("orders", &json!({}));
-        let first = self.runtime.block_on(async {
-            let options = SubscribeOptions {
-                group: "shop".to_owned(),
-                prefetch: 1,
-                acknowledge: Acknowledge::Explicit,
-            };
-            let mut subscriber = queue.subscriber(options).await.expect("a subscriber");
-            tokio::time::timeout(PATIENCE, subscriber.recv())
-                .await
-                .expect("in time")
-                .expect("a message")
-                .take_message()
-        });
-        assert_eq!(first.payload, "order");
+        let mut subscriber = self.subscribe(&queue);
+        let first = self.runtime.block_on(async { tokio::time::timeout(PATIENCE, subscriber.recv()).await });
+        assert_eq!(first.expect("in time").expect("a message").message().payload, "order");
+    }
+
+    /// Joins the owner's group, `shop`.
+    pub(super) fn subscribe(&self, queue: &AnyQueue) -> AnySubscriber {
+        let options =
+            SubscribeOptions { group: "shop".to_owned(), prefetch: 1, acknowledge: Acknowledge::Explicit };
+        self.runtime.block_on(queue.subscriber(options)).expect("a subscriber")
     }
 
     /// Sends an inline command to Redis, and returns the reply.

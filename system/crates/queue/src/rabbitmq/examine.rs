@@ -130,11 +130,12 @@ async fn rights(
 
 /// The server tells only a publisher of an alarm. An empty message without a routing key reaches no queue.
 async fn alarms(connection: &mut Connection, findings: &mut Findings) -> Result<(), ConnectionError> {
-    connection.select_confirms().await?;
     content::publish(&mut connection.output, "", &Message::default(), connection.longest_frame);
+    // During an alarm the server reads nothing after the message, so an answer to this shows that there is none.
+    connection.send(frame::BASIC_QOS, |to| to.u32(0).u16(1).u8(0));
     let alarm = loop {
         match connection.next_frame() {
-            Ok(Some(Frame::Method(frame::BASIC_ACK, _))) => break "none".to_owned(),
+            Ok(Some(Frame::Method(frame::BASIC_QOS_OK, _))) => break "none".to_owned(),
             Ok(Some(Frame::Method(frame::CONNECTION_BLOCKED, mut reason))) => {
                 let reason = String::from_utf8_lossy(&frame::short_string(&mut reason)?).into_owned();
                 findings.obstacles.push(format!("an alarm blocks all publishers: {reason}"));
@@ -157,7 +158,10 @@ fn policies(all: &[Value], config: &RabbitmqConfig, findings: &mut Findings) {
         all.iter().filter(|policy| ["all", "queues", own_kind].iter().any(|kind| policy["apply-to"] == *kind))
     {
         let text = format!("{} for {}: {}", policy["name"], policy["pattern"], policy["definition"]);
-        if DROPPING.iter().any(|key| policy["definition"].get(key).is_some()) {
+        // At a length limit our quorum queues refuse new messages, unless the policy says otherwise.
+        let refuses = config.kind == RabbitmqKind::Quorum && policy["definition"]["overflow"] != "drop-head";
+        let mut keys = DROPPING.iter().filter(|key| !(refuses && key.starts_with("max-length")));
+        if keys.any(|key| policy["definition"].get(key).is_some()) {
             // Only the server can match other patterns.
             match policy["pattern"]
                 .as_str()

@@ -23,6 +23,7 @@ pub(super) const QUEUE_DECLARE: Method = (50, 10);
 pub(super) const QUEUE_BIND: Method = (50, 20);
 pub(super) const QUEUE_DELETE: Method = (50, 40);
 pub(super) const BASIC_QOS: Method = (60, 10);
+pub(super) const BASIC_QOS_OK: Method = (60, 11);
 pub(super) const BASIC_CONSUME: Method = (60, 20);
 pub(super) const BASIC_CANCEL: Method = (60, 30);
 pub(super) const BASIC_PUBLISH: Method = (60, 40);
