@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use queuebench_queue::QueueConfig;
 use queuebench_queue::guest::{self, Findings, Flushing, Proof, Replication};
-use queuebench_reports::record::{Durability, Settings, Subject, Warning};
+use queuebench_reports::record::{Durability, DurabilityFacts, Settings, Subject, Warning};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -33,6 +33,7 @@ pub(crate) struct Admission {
     /// Whether its servers list what other runs left.
     pub(crate) lists_leftovers: bool,
     durability: Option<Durability>,
+    facts: Option<DurabilityFacts>,
     settings: Settings,
     /// The settings without effect.
     unused: Vec<String>,
@@ -152,25 +153,19 @@ impl Admission {
     /// A composite is as durable as its weakest part.
     fn note_durability(&mut self, proofs: &[Proof], request: &SubjectRequest) {
         let Some(replication) = proofs.iter().map(|proof| proof.replication).min() else { return };
-        let (replication, replicas) = match replication {
-            Replication::Unprotected(1) => ("none", 1),
-            Replication::Unprotected(count) => ("after-ack", count),
-            Replication::Stated(count) | Replication::Synchronous(count) => ("before-ack", count),
+        let (waits_for_replica, replicas) = match replication {
+            Replication::Unprotected(count) => (false, count),
+            Replication::Stated(count) | Replication::Synchronous(count) => (true, count),
         };
-        let flushing = match proofs.iter().map(|proof| proof.flushing).min() {
-            Some(Flushing::Flushed) => "before-ack",
-            Some(Flushing::InMemory | Flushing::Written) => "after-ack",
-            _ => UNKNOWN,
+        let waits_for_flush = match proofs.iter().map(|proof| proof.flushing).min() {
+            Some(Flushing::Flushed) => Some(true),
+            Some(Flushing::InMemory | Flushing::Written) => Some(false),
+            _ => None,
         };
+        let is_stated = proofs.iter().any(|proof| proof.is_stated());
         self.durability = proofs.iter().map(|proof| proof.class()).min().flatten().map(recorded_durability);
-        let facts = [
-            ("flushing", json!(flushing)),
-            ("replication", json!(replication)),
-            ("replicas", json!(replicas)),
-        ];
-        self.settings.extend(facts.map(|(name, value)| (format!("durability.{name}"), value)));
-        if proofs.iter().any(|proof| proof.is_stated()) {
-            self.settings.insert("durability.stated".to_owned(), true.into());
+        self.facts = Some(DurabilityFacts { waits_for_flush, waits_for_replica, replicas, is_stated });
+        if is_stated {
             let hidden = if self.durability == Some(Durability::NodeLoss) {
                 "its replicas"
             } else {
@@ -196,6 +191,9 @@ impl Admission {
         subject.durability = self.durability.unwrap_or(subject.durability);
         subject.settings.retain(|name, _| !self.unused.contains(name));
         subject.settings.extend(self.settings);
+        if let Some(facts) = self.facts {
+            subject.set_durability_facts(facts);
+        }
         if let (Some(asked), Some(proven)) = (subject.settings.get_mut("durability"), self.durability) {
             *asked = json!(proven);
         }

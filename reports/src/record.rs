@@ -28,7 +28,7 @@ pub use delivery::{Delivery, DeliveryVerdict, Promise};
 pub use disturbance::Disturbance;
 pub use environment::{ContainerEngine, Environment};
 #[doc(hidden)]
-pub use facts::{Cost, Setup};
+pub use facts::{Cost, DurabilityFacts, Setup};
 pub use failover::Failover;
 pub use gate::{AgainstBaseline, GateResult};
 pub use outcome::{Doubt, Outcome, Witness};

@@ -6,6 +6,7 @@ use super::{Phase, Subject};
 
 const FLUSHING: &str = "durability.flushing";
 const REPLICATION: &str = "durability.replication";
+const REPLICAS: &str = "durability.replicas";
 const STATED: &str = "durability.stated";
 const MESSAGE_IDS: &str = "message_ids";
 const CHANGED_DEFAULTS: &str = "harness.changed_defaults";
@@ -22,6 +23,18 @@ pub struct Setup {
     pub changed_defaults: Vec<String>,
     /// The memory that the servers reserve whatever the load.
     pub fixed_heap_bytes: Option<u64>,
+}
+
+/// The facts behind a subject's durability class.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct DurabilityFacts {
+    /// Whether an acknowledgement waits for a flush; `None` if the server does not tell.
+    pub waits_for_flush: Option<bool>,
+    pub waits_for_replica: bool,
+    pub replicas: usize,
+    /// Whether the class is the user's word.
+    pub is_stated: bool,
 }
 
 /// What a subject used per acknowledged message during one phase.
@@ -51,6 +64,16 @@ impl Subject {
             changed_defaults: changed.filter_map(Value::as_str).map(str::to_owned).collect(),
             fixed_heap_bytes: self.settings.get(FIXED_HEAP).and_then(Value::as_u64),
         }
+    }
+
+    #[doc(hidden)]
+    pub fn set_durability_facts(&mut self, facts: DurabilityFacts) {
+        let when = |waits| if waits { "before-ack" } else { "after-ack" };
+        let replication = if facts.replicas > 1 { when(facts.waits_for_replica) } else { "none" };
+        self.settings.insert(FLUSHING.to_owned(), facts.waits_for_flush.map_or("unknown", when).into());
+        self.settings.insert(REPLICATION.to_owned(), replication.into());
+        self.settings.insert(REPLICAS.to_owned(), facts.replicas.into());
+        self.settings.extend(facts.is_stated.then(|| (STATED.to_owned(), true.into())));
     }
 
     /// Whether an acknowledgement waits for a flush, and whether it waits for a replica; `None` if not recorded.
