@@ -15,6 +15,8 @@ use crate::units::{Rate, Size, Span};
 const MESSAGES_MIN: f64 = 1_000.0;
 /// A worker should finish about so many messages in a trial.
 const TURNS_MIN: f64 = 20.0;
+/// So much prefetched work hides the round trip to a server.
+const PREFETCHED_WORK: Duration = Duration::from_millis(10);
 
 /// Each flag of the load sets the profile's key of the same name.
 #[derive(Debug, Default, Args)]
@@ -32,6 +34,9 @@ pub(super) struct LoadOptions {
     /// Consumers that share the messages
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     consumers: Option<u16>,
+    /// Messages that a consumer holds at once [default: the profile's; without one, 10ms of --work and at least 1]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    prefetch: Option<u16>,
     /// Partitions of a topic [default: the profile's; without one, as many as --consumers and at least 4]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     partitions: Option<u16>,
@@ -62,6 +67,11 @@ impl LoadOptions {
             // Nobody would give a Kafka group fewer partitions than consumers on purpose.
             self.partitions = self.consumers.filter(|consumers| *consumers > 4);
         }
+        if self.prefetch.is_none() && !is_swept("prefetch") && !is_swept("concurrency") {
+            // With more, messages wait behind a busy consumer while others are idle, and the queue gets the blame.
+            let count = |work: Span| PREFETCHED_WORK.as_nanos().div_ceil(work.0.as_nanos().max(1)).min(1_000);
+            self.prefetch = self.work.and_then(|work| count(work).try_into().ok());
+        }
         if let (Some(rate), None, false) = (self.rate, self.duration, is_swept("duration")) {
             let seconds = (MESSAGES_MIN / rate.get())
                 .max(TURNS_MIN * self.work.map_or(0.0, |work| work.0.as_secs_f64()));
@@ -86,6 +96,7 @@ impl LoadOptions {
             ("payload", self.payload.map(|it| text(&it))),
             ("work", self.work.map(|it| text(&it))),
             ("consumers", self.consumers.map(count)),
+            ("prefetch", self.prefetch.map(count)),
             ("partitions", self.partitions.map(count)),
             ("duration", self.duration.map(|it| text(&it))),
         ];

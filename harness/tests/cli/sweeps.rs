@@ -184,6 +184,7 @@ fn flags_alone_give_a_verdict_and_leave_a_profile_that_runs() {
     );
     assert!(found["subjects"][0]["summary"]["steady"]["end_to_end_p50_us"]["median"].as_f64() > Some(19e3));
     assert_eq!(found["profile"]["workload"]["partitions"], 6);
+    assert_eq!(found["profile"]["consumer"]["prefetch"], 1);
     let search: Value = serde_json::from_str(&read(dir.path(), "headroom/result.json")).unwrap();
     assert_eq!(search["capacity"]["subjects"][0]["probes"][0]["offered_per_s"], 20.0);
 
