@@ -103,7 +103,7 @@ impl Sampler {
             }
             sample.open_files += process.fd_count().map_or(0, |count| count as u64);
             if let Ok(io) = process.io() {
-                self.last.entry(pid).or_default().1 = io.write_bytes;
+                self.last.entry(pid).or_default().1 = disk_written(&io);
             }
         }
         sample.tasks = self.tasks.as_ref().map_or(0, |tasks| tasks.load(Ordering::Relaxed));
@@ -117,6 +117,12 @@ impl Sampler {
     pub(super) fn finish(self) -> TrialUsage {
         TrialUsage { samples: self.samples, subject_observed: !self.last.is_empty() }
     }
+}
+
+/// The bytes that a process has given the disk to write. The kernel charges a whole folio, up to 2 MiB, for a small write
+/// after each flush. So the count is capped at what the process wrote, plus a page for each call.
+fn disk_written(io: &procfs::process::Io) -> u64 {
+    io.write_bytes.min(io.wchar + io.syscw * procfs::page_size())
 }
 
 #[expect(clippy::cast_precision_loss, reason = "CPU ticks of one process stay far below 2^53")]
@@ -291,5 +297,17 @@ pub(super) mod tests {
             .fill(&mut trial, 1_000);
         let highest: Vec<_> = trial.series.windows.iter().map(|window| window.subject_rss_bytes).collect();
         assert_eq!(highest, [3, 7, 11, 15, 19].map(Some));
+    }
+
+    #[test]
+    fn a_small_write_is_not_charged_a_whole_folio() {
+        let written = |charged: u64| {
+            let io = format!(
+                "rchar: 0\nwchar: 8192\nsyscr: 0\nsyscw: 1\nread_bytes: 0\nwrite_bytes: {charged}\ncancelled_write_bytes: 0\n"
+            );
+            disk_written(&procfs::FromRead::from_read(io.as_bytes()).unwrap())
+        };
+        assert_eq!(written(2 << 20), 8192 + procfs::page_size());
+        assert_eq!(written(0), 0, "a write to a socket is none to the disk");
     }
 }
