@@ -1,8 +1,7 @@
 //! Looks up, creates, changes and deletes JetStream's streams and consumers, and reads the server's settings. Use it
 //! through the NATS backend of `queuebench-queue`.
 //!
-//! None of this runs per message, and the client library's parsers for it take long to optimise. As a crate of its
-//! own it is built without optimisation. The futures are boxed, or their callers would compile them.
+//! None of this runs per message. The futures are boxed, so that the client library's large parsers are compiled once.
 //!
 //! Errors are text for the user.
 
