@@ -95,8 +95,8 @@ fn ask(
             Ok(()) => return Ok(()),
             Err(reason) => last = reason,
         }
-        // The client reports errors only while it is polled.
-        while consumer.poll(Duration::ZERO).is_some() {}
+        // The client reports errors only while it is polled. A poll without a timeout would end at a log line.
+        while consumer.poll(Duration::from_millis(2)).is_some() {}
         if consumer.context().is_refused.load(Ordering::Relaxed) {
             return Err(NotReady::Never(LOGIN_REFUSED.to_owned()));
         }

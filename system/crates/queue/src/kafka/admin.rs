@@ -127,9 +127,14 @@ impl Admin {
         self.created
     }
 
+    /// Events wait on the probe's queue until it is polled. Log lines go ahead of errors, and a poll without a timeout
+    /// ends at the first one.
+    fn serve_events(&self) {
+        while self.probe.poll(Duration::from_millis(2)).is_some() {}
+    }
+
     fn unreachable(&self) -> QueueError {
-        // Events wait on the probe's queue until it is polled.
-        while self.probe.poll(Duration::ZERO).is_some() {}
+        self.serve_events();
         QueueError::Unreachable {
             backend: BACKEND,
             address: self.config.brokers.clone(),
@@ -144,7 +149,7 @@ impl Admin {
             let left = until.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
             let answer =
                 self.probe.fetch_metadata(Some(&self.config.topic), left.min(Duration::from_secs(1)));
-            while self.probe.poll(Duration::ZERO).is_some() {}
+            self.serve_events();
             match answer {
                 Ok(metadata) => {
                     let Some(topic) = metadata.topics().first() else { return Ok(None) };
@@ -358,7 +363,7 @@ impl Admin {
                 .map_err(|_| self.unreachable())?;
             all.push(Lag { begin, end, committed: None });
         }
-        while self.probe.poll(Duration::ZERO).is_some() {}
+        self.serve_events();
         let Some(group) = group else { return Ok(all) };
         let reader = self.reader(group)?;
         let mut positions = TopicPartitionList::new();

@@ -1,7 +1,7 @@
 //! Client state gathered from librdkafka's callbacks: recent errors, reconnects and readiness.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
@@ -39,10 +39,13 @@ struct Report {
     cgrp: Option<Group>,
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[serde(default)]
 struct Broker {
     nodeid: i32,
-    connects: Option<i64>,
+    connects: u64,
+    /// Requests sent.
+    tx: u64,
 }
 
 #[derive(Deserialize)]
@@ -61,7 +64,8 @@ pub(super) struct ClientStatus {
     counters: Arc<Counters>,
     errors: Mutex<VecDeque<String>>,
     refusal: OnceLock<&'static str>,
-    connects: AtomicI64,
+    /// The last counts of each broker that the client has connected to, by node id.
+    brokers: Mutex<HashMap<i32, Broker>>,
     producer_ready: AtomicBool,
     group_joined: AtomicBool,
 }
@@ -130,16 +134,7 @@ impl ClientStatus {
             Ok(report) => report,
             Err(error) => return tracing::warn!(%error, "cannot read the statistics of librdkafka"),
         };
-        // A first connection to a broker is no reconnect. Connections of librdkafka's bootstrap entry
-        // (node -1) end when the real broker is known.
-        let connects: i64 = report
-            .brokers
-            .values()
-            .filter(|broker| broker.nodeid >= 0)
-            .map(|broker| (broker.connects.unwrap_or(0) - 1).max(0))
-            .sum();
-        let before = self.connects.fetch_max(connects, SeqCst);
-        self.counters.reconnected(u64::try_from(connects - before).unwrap_or(0));
+        self.counters.reconnected(self.new_reconnects(&report));
         if report.eos.as_ref().is_some_and(|eos| eos.idemp_state == "Assigned") {
             self.producer_ready.store(true, SeqCst);
         }
@@ -147,6 +142,21 @@ impl ClientStatus {
         if joined {
             self.group_joined.store(true, SeqCst);
         }
+    }
+
+    /// The reconnects since the last report. When all brokers are down, librdkafka forgets them and counts from zero.
+    fn new_reconnects(&self, report: &Report) -> u64 {
+        // Connections of librdkafka's bootstrap entry (node -1) end when the real broker is known.
+        let connected = || report.brokers.values().filter(|broker| broker.nodeid >= 0 && broker.connects > 0);
+        let mut known = self.brokers.lock();
+        for (id, last) in known.iter_mut() {
+            if !connected().any(|now| now.nodeid == *id && now.tx >= last.tx) {
+                last.connects = 0;
+            }
+        }
+        // A first connection to a broker is no reconnect.
+        let mut counted = |now: &Broker| known.insert(now.nodeid, *now).map_or(1, |last| last.connects);
+        connected().map(|now| now.connects.saturating_sub(counted(now))).sum()
     }
 
     /// Whether the idempotent producer has its id.
@@ -165,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_report_tells_readiness_and_counts_only_repeated_connections_to_real_brokers() {
+    fn a_report_tells_readiness() {
         let status = ClientStatus::default();
         status.report(b"not JSON");
         status.report(br#"{"brokers": {}, "eos": {"idemp_state": "RequestPID"}}"#);
@@ -178,6 +188,16 @@ mod tests {
                 "two": {"nodeid": 2}}}"#,
         );
         assert!(status.producer_ready() && status.group_joined());
-        assert_eq!(status.connects.load(SeqCst), 2);
+    }
+
+    #[test]
+    fn only_repeated_connections_to_real_brokers_count_also_after_a_new_bootstrap() {
+        let status = ClientStatus::default();
+        for (nodeid, connects, tx, new) in
+            [(1, 1, 5, 0), (1, 3, 9, 2), (1, 3, 9, 0), (1, 1, 2, 1), (-1, 9, 0, 0), (1, 1, 7, 1)]
+        {
+            let brokers = HashMap::from([(String::new(), Broker { nodeid, connects, tx })]);
+            assert_eq!(status.new_reconnects(&Report { brokers, eos: None, cgrp: None }), new);
+        }
     }
 }
