@@ -1,4 +1,4 @@
-//! Measures the machine's disturbance during a trial, from signals that the subject cannot cause.
+//! Measures the machine's disturbance during a trial, from signals other than the subject's results.
 
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -24,7 +24,8 @@ const PAUSE_PER_COST: u32 = 100;
 
 /// The limits of a calm open phase. A disturbance reaches the p95 when it delays one message in twenty.
 const STOLEN_MAX: f64 = 0.05;
-const HICCUP_MAX: f64 = 0.02;
+/// On a virtual disk, a subject's own flushes cause up to 4 % of hiccups and of stolen time. Those stay charged to it.
+const HICCUP_MAX: f64 = 0.05;
 const FOREIGN_MAX: f64 = 0.05;
 /// The limit of each signal in a closed phase, whose rate falls only in proportion.
 const CLOSED_MAX: f64 = 0.1;
@@ -171,6 +172,8 @@ mod tests {
         assert_eq!((found[1].stolen_share, found[1].hiccup_share), (Some(0.0), None));
         assert_eq!(found.map(|it| readings.exceeds_limits(it, Model::Open)), [false, true, true, false]);
         assert_eq!(found.map(|it| readings.exceeds_limits(it, Model::Closed)), [false, false, true, false]);
+        let flushing = Disturbance { stolen_share: Some(0.035), hiccup_share: Some(0.038), ..found[0] };
+        assert!(!readings.exceeds_limits(flushing, Model::Open));
         assert!(!Readings { cores: 16, ..readings }.exceeds_limits(found[2], Model::Open));
     }
 }
