@@ -77,13 +77,19 @@ impl ActiveRun {
     }
 }
 
-/// Removes a trial's queues, if they carry its `name`.
+/// Removes a trial's queues, or its keys in a store, if they carry its `name`.
 pub(super) async fn discard_queues(
     config: &serde_json::Value,
     profile: &Profile,
     trial_id: u64,
     name: &str,
 ) -> anyhow::Result<()> {
+    #[cfg(feature = "servers")]
+    if config["store"]["prefix"] == name {
+        let store = serde_json::from_value(config["store"].clone())?;
+        let removed = tokio::task::spawn_blocking(move || crate::store::remove_keys(&store));
+        return removed.await?.map_err(anyhow::Error::msg);
+    }
     let (Some(queue), workload) = (admission::queue_of(config), &profile.workload) else { return Ok(()) };
     for topic in 0..workload.topics {
         let mut queue = queue.clone();

@@ -179,8 +179,18 @@ fn a_guest_of_a_store_overwrites_no_key_and_leaves_none() {
     call("put", r#"{"key":"YXBwL3g="}"#);
     assert_fails(&host.run("prefix = 'app'", ""), 1, "the store has keys under `app/`");
     assert_exit(&host.load("", "duration = '300ms'\noperation = 'mixed'", ""), 0);
-    let all = call("range", r#"{"key":"AA==","range_end":"AA=="}"#);
-    assert!(all.contains(r#""count":"1""#), "{all}");
+    let has_one_key = || call("range", r#"{"key":"AA==","range_end":"AA=="}"#).contains(r#""count":"1""#);
+    assert!(has_one_key(), "a finished trial has left keys");
+
+    // Reads only: no write of the killed trial may arrive after its keys were removed.
+    let run = host.begin("", "duration = '2m'\noperation = 'get'", "");
+    let all = || call("range", r#"{"key":"AA==","range_end":"AA==","count_only":true}"#);
+    wait_until("the trial has written its 300 keys", || all().contains(r#""count":"301""#));
+    for shard in crate::shards_of(run.id()) {
+        crate::signal(shard, rustix::process::Signal::KILL);
+    }
+    assert_exit(&crate::finish(run, std::time::Duration::from_secs(120)), 1);
+    assert!(has_one_key(), "a killed trial has left keys");
 }
 
 #[test]
