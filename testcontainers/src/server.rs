@@ -100,6 +100,11 @@ impl Server {
         self.recipe().address_variable()
     }
 
+    /// The address of a server that this crate started, as its usual clients want it: with a scheme and the login.
+    pub fn url(self, address: &str) -> String {
+        self.recipe().url(address).unwrap_or_else(|| format!("{self}://{address}"))
+    }
+
     /// Whether several of them form a cluster, which [`start_cluster`](crate::start_cluster) starts.
     pub fn has_members(self) -> bool {
         self.recipe().members().is_some()
@@ -220,6 +225,19 @@ mod tests {
             assert!(
                 include_str!("../images/build-local.sh").contains(&format!("\n{server}_version={tag}\n"))
             );
+        }
+    }
+
+    #[test]
+    fn a_url_has_the_scheme_and_login_of_the_usual_clients() {
+        for (server, url) in [
+            ("redis", "redis://host:1"),
+            ("postgres", "postgresql://postgres@host:1/postgres?sslmode=disable"),
+            ("rabbitmq", "amqp://guest:guest@host:1"),
+            ("etcd", "http://host:1"),
+            ("kv", "http://host:1"),
+        ] {
+            assert_eq!(Server::named(server).url("host:1"), url);
         }
     }
 

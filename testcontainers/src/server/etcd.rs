@@ -45,6 +45,10 @@ impl Recipe for Etcd {
         Some("ETCDCTL_ENDPOINTS")
     }
 
+    fn url(&self, address: &str) -> Option<String> {
+        Some(format!("http://{address}"))
+    }
+
     fn members(&self) -> Option<&dyn Members> {
         Some(self)
     }

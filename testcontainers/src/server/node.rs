@@ -35,6 +35,10 @@ impl<N: OwnNode> Recipe for N {
         N::ADDRESS_VARIABLE
     }
 
+    fn url(&self, address: &str) -> Option<String> {
+        Some(format!("http://{address}"))
+    }
+
     fn members(&self) -> Option<&dyn Members> {
         Some(self)
     }

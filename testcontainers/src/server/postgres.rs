@@ -90,6 +90,10 @@ impl Recipe for Postgres {
         Some(self)
     }
 
+    fn url(&self, address: &str) -> Option<String> {
+        Some(format!("postgresql://postgres@{address}/postgres?sslmode=disable"))
+    }
+
     /// PostgreSQL ships with `fsync = on`, and nobody deploys it without.
     fn default_durability(&self) -> Durability {
         Durability::PowerLoss

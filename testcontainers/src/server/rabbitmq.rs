@@ -56,6 +56,10 @@ impl Recipe for Rabbitmq {
         read_address(address).map(drop)
     }
 
+    fn url(&self, address: &str) -> Option<String> {
+        Some(format!("amqp://guest:guest@{address}"))
+    }
+
     fn replicas(&self) -> Option<&dyn Replicas> {
         Some(self)
     }

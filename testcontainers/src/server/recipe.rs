@@ -37,6 +37,11 @@ pub(crate) trait Recipe: Sync {
         Ok(())
     }
 
+    /// See [`Server::url`](super::Server::url). `None` if the server's name is the scheme, and it wants no login.
+    fn url(&self, _address: &str) -> Option<String> {
+        None
+    }
+
     /// See [`Server::processor_environment`](super::Server::processor_environment).
     fn processor_environment(&self, _queue: &ProcessorQueue<'_>) -> Option<Vec<(&'static str, String)>> {
         None

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use queuebench_queue::{DeliveryPromise, Durability};
+use queuebench_testcontainers::Server;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -63,13 +64,8 @@ impl ProgramConfig {
     /// The first server as its usual clients want it, with the login of the servers that we start.
     pub(super) fn url(&self) -> String {
         let first = self.address.split(',').next().unwrap_or_default();
-        match self.server.as_deref() {
-            Some("postgres") => format!("postgresql://postgres@{first}/postgres?sslmode=disable"),
-            Some("rabbitmq") => format!("amqp://guest:guest@{first}"),
-            Some("etcd" | "kv") => format!("http://{first}"),
-            Some(scheme) => format!("{scheme}://{first}"),
-            None => String::new(),
-        }
+        let server = self.server.as_deref().and_then(|name| name.parse::<Server>().ok());
+        server.map(|server| server.url(first)).unwrap_or_default()
     }
 }
 
