@@ -63,6 +63,10 @@ impl Shard {
         // Signals need a runtime that lives as long as the trial.
         let runtime = runtime()?;
         let stop = runtime.block_on(async { stop_on_signal() });
+        if self.with_parent {
+            // The runner sends no signal before this line.
+            print("");
+        }
         let shard = plan::Shard { index: self.index, of: self.of };
         let clocks = self.own_clock.then(|| Arc::new(ShardClocks::new(shard)));
         let orders = self.conducted.then(|| orders(clocks.clone(), stop.clone()));

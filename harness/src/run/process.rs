@@ -4,10 +4,12 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use anyhow::Context as _;
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
 
 use super::shards::ShardFailure;
 use crate::event::Event;
@@ -34,7 +36,7 @@ pub(super) struct ShardProcess {
     out: PathBuf,
     listener: JoinHandle<()>,
     stderr_tail: JoinHandle<String>,
-    is_terminated: bool,
+    stop: CancellationToken,
 }
 
 impl ShardProcess {
@@ -69,6 +71,15 @@ impl ShardProcess {
         } else {
             command.stdin(Stdio::null());
         }
+        Self::spawn(&mut command, usize::from(shard.index), out, events)
+    }
+
+    fn spawn(
+        command: &mut Command,
+        index: usize,
+        out: PathBuf,
+        events: mpsc::Sender<ShardEvent>,
+    ) -> anyhow::Result<Self> {
         let mut child = command
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -78,13 +89,15 @@ impl ShardProcess {
             .context("cannot start a shard's process")?;
         let stdout = child.stdout.take().context("the shard has no output")?;
         let stderr = child.stderr.take().context("the shard has no output")?;
+        let pid = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
+        let (pid, stop) = (pid.context("the shard has no process id")?, CancellationToken::new());
         Ok(Self {
             orders: child.stdin.take(),
             child,
             out,
-            listener: tokio::spawn(listen(stdout, usize::from(shard.index), events)),
+            listener: tokio::spawn(listen(stdout, index, events, pid, stop.clone())),
             stderr_tail: tokio::spawn(stderr_tail(stderr)),
-            is_terminated: false,
+            stop,
         })
     }
 
@@ -107,16 +120,9 @@ impl ShardProcess {
         self.child.id().and_then(|id| i32::try_from(id).ok())
     }
 
-    /// Sends SIGTERM. The shard drains briefly and writes what it measured.
-    pub(super) fn terminate(&mut self) {
-        // A second signal would end it before it has removed its topics.
-        if std::mem::replace(&mut self.is_terminated, true) {
-            return;
-        }
-        if let Some(pid) = self.pid().and_then(rustix::process::Pid::from_raw) {
-            // The process may have ended already, which is fine.
-            let _ = rustix::process::kill_process(pid, rustix::process::Signal::TERM);
-        }
+    /// Sends SIGTERM, as soon as the shard can catch it. The shard drains briefly and writes what it measured.
+    pub(super) fn terminate(&self) {
+        self.stop.cancel();
     }
 
     /// Waits for the process to exit. Call it once, after its output has ended.
@@ -137,10 +143,30 @@ impl ShardProcess {
     }
 }
 
-/// Forwards a shard's events until its output ends or the receiver is dropped.
-async fn listen(stdout: ChildStdout, index: usize, events: mpsc::Sender<ShardEvent>) {
+/// Forwards a shard's events until its output ends or the receiver is dropped, and passes on `stop`.
+///
+/// The shard writes a first line once it catches signals. An earlier signal would kill it, and a second one would end it
+/// before it has removed its topics.
+async fn listen(
+    stdout: ChildStdout,
+    index: usize,
+    events: mpsc::Sender<ShardEvent>,
+    pid: Pid,
+    stop: CancellationToken,
+) {
     let mut lines = BufReader::new(stdout).lines();
-    while let Ok(Some(line)) = lines.next_line().await {
+    let mut awaits_stop = matches!(lines.next_line().await, Ok(Some(_)));
+    loop {
+        let line = tokio::select! {
+            line = lines.next_line() => line,
+            () = stop.cancelled(), if awaits_stop => {
+                awaits_stop = false;
+                // The process may have ended already, which is fine.
+                let _ = kill_process(pid, Signal::TERM);
+                continue;
+            }
+        };
+        let Ok(Some(line)) = line else { break };
         match serde_json::from_str(&line) {
             Ok(event) => {
                 if events.send((index, Some(event))).await.is_err() {
@@ -171,4 +197,21 @@ fn write_private(path: &Path, content: &[u8]) -> anyhow::Result<()> {
     let file = std::fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path);
     file.and_then(|mut file| file.write_all(content))
         .with_context(|| format!("cannot write {}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_stop_waits_until_the_process_catches_signals() {
+        let slow_start =
+            "sleep 0.2; trap 'exit 0' TERM; echo; for _ in $(seq 200); do sleep 0.05; done; exit 1";
+        let (events, _receiver) = mpsc::channel(1);
+        let mut process =
+            ShardProcess::spawn(Command::new("sh").args(["-c", slow_start]), 0, PathBuf::new(), events)
+                .unwrap();
+        process.terminate();
+        process.wait().await.unwrap();
+    }
 }

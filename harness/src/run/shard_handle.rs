@@ -37,7 +37,7 @@ impl ShardHandle<'_> {
     }
 
     /// Makes the shard drain briefly and write what it measured.
-    pub(super) fn terminate(&mut self) {
+    pub(super) fn terminate(&self) {
         match self {
             Self::Local(process) => process.terminate(),
             Self::Remote(shard) => shard.terminate(),

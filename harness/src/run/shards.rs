@@ -136,7 +136,7 @@ pub(super) async fn run_shards(
     while running > 0 {
         if !stopping && (failure.is_some() || stop.is_cancelled()) {
             stopping = true;
-            shards.iter_mut().for_each(ShardHandle::terminate);
+            shards.iter().for_each(ShardHandle::terminate);
             deadline.as_mut().reset(tokio::time::Instant::now() + STOP_LIMIT);
             last_order = last_order.or((of > 1).then_some(Order::End { deadline_passed: true }));
         }
