@@ -50,6 +50,25 @@ async fn a_subscriber_joins_a_group_that_uses_round_robin_assignment() {
 }
 
 #[tokio::test]
+async fn a_subscriber_without_a_partition_tells_the_broker_that_it_leaves() {
+    let Some(mut config) = shared_topic("spare-member") else { return };
+    (config.partitions, config.session_timeout_ms) = (1, 120_000);
+    let queue = open(config.clone()).await;
+    let observer: BaseConsumer =
+        ClientConfig::new().set("bootstrap.servers", &config.brokers).create().unwrap();
+    let members = async || {
+        let groups = observer.fetch_group_list(Some(&options(&config).group), PATIENCE).unwrap();
+        groups.groups()[0].members().len()
+    };
+    let _owner = subscribe(&queue).await;
+    let spare = subscribe(&queue).await;
+    assert_eq!(members().await, 2);
+    drop(spare);
+    eventually("has left", members, |count| *count == 1).await;
+    close_and_remove(&queue).await;
+}
+
+#[tokio::test]
 async fn the_newer_group_protocol_serves_too() {
     let Some(mut config) = shared_topic("newer-protocol") else { return };
     config.properties.insert("group.protocol".to_owned(), "consumer".to_owned());

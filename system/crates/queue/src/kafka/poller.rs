@@ -349,7 +349,7 @@ impl Poller {
     /// Commits the processed offsets and leaves the group. Later acks fail.
     fn leave(mut self) {
         self.store_processed();
-        let Self { unroute, queue, shared, consumer, .. } = self;
+        let Self { unroute, queue, shared, consumer, config, .. } = self;
         if !shared.on_receive
             && let Err(error) = consumer.commit_consumer_state(CommitMode::Sync)
             && error.rdkafka_error_code() != Some(RDKafkaErrorCode::NoOffset)
@@ -357,6 +357,11 @@ impl Poller {
             tracing::warn!(%error, group = shared.group, "processed messages may be delivered again");
         }
         drop((unroute, queue));
+        // librdkafka closes a cooperative member that has no partition without telling the broker. The group's next
+        // rebalance would then wait out that member's session timeout.
+        if config.has_classic_groups() && consumer.assignment().is_ok_and(|own| own.count() == 0) {
+            consumer.unsubscribe();
+        }
         // Revokes all partitions, so that late acks are refused, and leaves the group.
         drop(consumer);
     }
