@@ -93,14 +93,15 @@ def _is_prompt(trial: Table) -> bool:
 
 
 def jobs(scenario: Scenario, result: Result) -> Iterator[str]:
-    """Duplicates are in the answer, and a consumer that leaves returns what it was sent."""
+    """Duplicates are in the answer, and a consumer that leaves returns what it was sent, or the answer says why not."""
     for point in result.points if scenario.consumer and result.code == Exit.DONE else []:
         duplicates = sum(subject["delivery"]["duplicated"] for subject in point["subjects"])
         if duplicates and not re.search("duplicate|twice|more than once", json.dumps(point["answer"])):
             yield f"the answer leaves out {duplicates} duplicates"
     if any(event["kind"] == "leave" for event in scenario.consumer.get("event", [])):
         waits = (wait for trial in result.trials(scenario.subject) for wait in _longest_waits_us(trial))
-        if (longest := max(waits, default=0)) > _STRANDED_US:
+        is_explained = "cannot return the messages" in json.dumps([point["answer"] for point in result.points])
+        if (longest := max(waits, default=0)) > _STRANDED_US and not is_explained:
             yield f"a message waited {longest / 1e6:.0f} s after a consumer left"
 
 

@@ -3,7 +3,7 @@
 use indexmap::IndexMap;
 
 use crate::{
-    figures::{count, in_millis, rate, rounded},
+    figures::{count, in_millis, rate, rounded, span},
     load::load_of,
     record::{ConsumerFigures, Run, Subject, Trial},
     statistics::{Metric, consumers_fell_behind, measured_phases, median},
@@ -44,7 +44,11 @@ pub(super) fn findings(run: &Run) -> Vec<String> {
         if !measured_phases(run).iter().any(|phase| consumers_fell_behind(run, subject, phase)) {
             all.extend(limit(run, subject).map(|limit| format!("In {}, {limit}.", subject.name)));
         }
-        all.extend([timeline(subject), failures(subject), lateness(run, subject)].into_iter().flatten());
+        all.extend(
+            [timeline(subject), stranded(subject), failures(subject), lateness(run, subject)]
+                .into_iter()
+                .flatten(),
+        );
     }
     all.extend(stretch(run).into_iter().chain(order(run)));
     all
@@ -180,6 +184,15 @@ fn timeline(subject: &Subject) -> Option<String> {
     ))
 }
 
+fn stranded(subject: &Subject) -> Option<String> {
+    let wait_s = subject.consumer_figures().iter().find_map(|figures| figures.stranded_s)?;
+    Some(format!(
+        "The client of {} cannot return the messages on their way to a consumer that leaves, so they waited {}.",
+        subject.name,
+        span(wait_s)
+    ))
+}
+
 fn lateness(run: &Run, subject: &Subject) -> Option<String> {
     let early: u64 = subject.consumer_figures().iter().map(|figures| figures.early).sum::<Option<_>>()?;
     let phase = crate::load::headline_phase(run)?;
@@ -250,6 +263,16 @@ mod tests {
             }]);
         }
         assert!(findings(&run)[0].starts_with("kafka: p99 until done"), "{:?}", findings(&run));
+    }
+
+    #[test]
+    fn messages_that_the_client_stranded_are_put_down_to_it() {
+        let (mut run, _) = crate::sample::raw(1);
+        let figures = ConsumerFigures { stranded_s: Some(30.0), ..ConsumerFigures::default() };
+        run.subjects[1].trials[0].phases[1].set_consumers(&figures);
+        let wanted = "The client of nats cannot return the messages on their way to a consumer that leaves, so they \
+                      waited 30 s.";
+        assert_eq!(findings(&run), [wanted]);
     }
 
     #[test]

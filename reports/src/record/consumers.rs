@@ -46,6 +46,8 @@ pub struct ConsumerFigures {
     pub slowest_dead_letter_us: f64,
     /// The server's limit on unacknowledged messages, if the jobs in work and in a backoff reached it.
     pub reached_limit: Option<String>,
+    /// How long messages waited that the client could not return when their consumer left; `None` if none did.
+    pub stranded_s: Option<f64>,
     pub planned_work_s: f64,
     /// More than planned if the machine woke the workers late.
     pub work_s: f64,

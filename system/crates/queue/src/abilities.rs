@@ -1,6 +1,7 @@
 //! What a backend can do with given settings, and its limits. All of it is known before a server runs.
 
 use std::fmt;
+use std::time::Duration;
 
 /// What [`Client::abilities`](crate::Client::abilities) states. The default is a plain work queue without retries.
 ///
@@ -18,6 +19,8 @@ pub struct Abilities {
     pub shares_messages: bool,
     /// Whether the promise holds while consumers join and leave.
     pub regroups: bool,
+    /// How long the messages on their way to a consumer wait if it leaves; `None` if the client returns them.
+    pub strands_on_leave: Option<Duration>,
     /// Whether a consumer may acknowledge a message before an earlier one.
     pub acknowledges_in_any_order: bool,
     /// The server gives up a message after so many deliveries.
@@ -48,6 +51,7 @@ impl Default for Abilities {
             retry: None,
             shares_messages: true,
             regroups: true,
+            strands_on_leave: None,
             acknowledges_in_any_order: true,
             delivery_limit: None,
             unacknowledged_limit: None,

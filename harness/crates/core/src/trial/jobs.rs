@@ -12,7 +12,7 @@ use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 use queuebench_queue::message::Message;
 use queuebench_queue::{Abilities, QueueError};
-use queuebench_reports::record::Trial;
+use queuebench_reports::record::{Latency, Trial};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -194,10 +194,19 @@ impl Jobs {
                 .unacknowledged_limit
                 .filter(|limit| counted.most_held >= u64::from(limit.most) * groups);
             figures.reached_limit = reached.map(|limit| limit.to_string());
+            let strands =
+                self.abilities.strands_on_leave.filter(|_| self.settings.has_event(EventKind::Leave));
+            figures.stranded_s = strands.and_then(|wait| stranded_s(wait, &figures.waiting_us));
             phase.set_consumers(&figures);
         }
         trial.set_consumer_periods(&tally.periods());
     }
+}
+
+/// `wait` in seconds, if a few messages waited so long. If many did, a backlog explains it as well.
+fn stranded_s(wait: Duration, waiting_us: &Latency) -> Option<f64> {
+    let wait_s = wait.as_secs_f64();
+    (waiting_us.p50 * 10.0..=waiting_us.max).contains(&(wait_s * 1e6)).then_some(wait_s)
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! The NATS `Client` implementation: default settings of a temporary stream, and credentials.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
 use super::{BACKEND, Nats, NatsAuth, NatsConfig, NatsStorage, Secret, schedule};
@@ -39,6 +41,9 @@ impl Client for Nats {
     fn abilities(config: &NatsConfig, _: &Options) -> Abilities {
         Abilities {
             delays: config.client == ClientKind::Tuned,
+            // The library's stream cannot cancel its pull request, and drops what arrives after its end.
+            strands_on_leave: (config.client == ClientKind::Stock)
+                .then(|| Duration::from_millis(config.ack_wait_ms)),
             delivery_limit: config.max_deliver.map(|most| Limit::new("max_deliver", most)),
             unacknowledged_limit: Some(Limit::new("max_ack_pending", config.max_ack_pending)),
             gains_by_resubscribing: true,

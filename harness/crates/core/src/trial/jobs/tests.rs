@@ -63,6 +63,13 @@ fn the_backlog_of_a_closed_phase_is_cleared_without_work() {
     assert_eq!(trial.phases[0].end_to_end_us.count, figures.done);
 }
 
+#[test]
+fn only_a_few_long_waits_show_stranded_messages() {
+    for (p50, max, wanted) in [(2e3, 30.1e6, Some(30.0)), (2e3, 5e6, None), (20e6, 40e6, None)] {
+        assert_eq!(stranded_s(Duration::from_secs(30), &Latency { p50, max, ..Latency::default() }), wanted);
+    }
+}
+
 fn attempt(sequence: u64, deliveries: u32, began: Nanos) -> Attempt {
     let message = Envelope { trial_id: 0, sequence, due: 0, key: 0, producer: 0, phase: 0 };
     Attempt { message, group: 0, consumer: 0, began, is_cleared: false, deliveries }
