@@ -136,6 +136,21 @@ async fn an_outage_longer_than_the_retries_settles_everything() {
     assert_eq!(statistics.accepted, statistics.unknown + statistics.rejected);
 }
 
+/// With the library's own pauses, these attempts take a minute.
+#[tokio::test]
+async fn a_long_outage_does_not_make_the_client_slow_to_return() {
+    let Some(mut server) = Server::start("") else { return };
+    let _queue = Nats::open(server.config("PERSISTENT")).await.unwrap();
+    server.kill();
+    let door = tokio::net::TcpListener::bind(server.url().trim_start_matches("nats://")).await.unwrap();
+    let attempts = async {
+        for _ in 0..25 {
+            drop(door.accept().await.unwrap());
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(40), attempts).await.expect("it tries too seldom");
+}
+
 /// Closing keeps its deadline when the server does not answer, and leaves no token without an outcome.
 #[tokio::test]
 async fn closing_keeps_its_deadline() {

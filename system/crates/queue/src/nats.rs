@@ -59,8 +59,8 @@ pub use stock::StockNats;
 pub use subscriber::NatsSubscriber;
 
 use super::{
-    Acknowledge, Completions, DeliveryPromise, Depth, Options, Promise, Queue, QueueError, Statistics,
-    SubscribeOptions, compiled_here,
+    Acknowledge, ClientKind, Completions, DeliveryPromise, Depth, Options, Promise, Queue, QueueError,
+    Statistics, SubscribeOptions, compiled_here,
 };
 use crate::connections::{Connections, boxed_task, every};
 use crate::error::{close_result, with_causes};
@@ -129,8 +129,14 @@ impl Nats {
             config.validate()?;
             let has_schedules = schedule::is_wanted(&config, &options)?;
             config.client.expect_tuned(BACKEND)?;
-            let client =
-                connect::connect(&config, "queuebench-control", 64, Arc::new(|_: &Event| ())).await?;
+            let client = connect::connect(
+                &config,
+                "queuebench-control",
+                ClientKind::Tuned,
+                64,
+                Arc::new(|_: &Event| ()),
+            )
+            .await?;
             config.durability = settings::durability(&config, &mut crate::guest::Findings::default()).await?;
             let js = jetstream::new(client);
             let stream_created = stream::ensure_stream(&js, &mut config, has_schedules).await?;
@@ -206,7 +212,9 @@ impl Inner {
             }
         });
         let connecting = async {
-            let client = connect::connect(&self.config, "queuebench-consume", 65_536, on_event).await?;
+            let client =
+                connect::connect(&self.config, "queuebench-consume", ClientKind::Tuned, 65_536, on_event)
+                    .await?;
             // The first connect also raises an event. Wait for it, so that it is not mistaken for a reconnect later.
             let connected =
                 tokio::time::timeout(self.config.request_timeout(), connects.wait_for(|n| *n > 0)).await;

@@ -2,7 +2,7 @@
 //!
 //! A publishing connection does not reconnect by itself. Data written to a broken socket is lost silently, so its owner
 //! (`publish_connection`) must decide what to resend before any newer message goes out. Other connections reconnect by themselves,
-//! without limit, at most four seconds apart, and to the next server each time.
+//! without limit, and to the next server each time.
 //!
 //! The futures are boxed. The client library's code then compiles once, with this crate, and not again in every program
 //! and test that uses a queue.
@@ -21,12 +21,16 @@ use tokio::time::{Instant, timeout_at};
 
 use super::config::setting;
 use super::{BACKEND, NatsAuth, NatsConfig};
-use crate::{QueueError, with_causes};
+use crate::{ClientKind, QueueError, with_causes};
 
 /// Pause between two attempts at one server while opening.
 const ROUND_PAUSE: Duration = Duration::from_millis(100);
 /// How long a server may take to answer before the next one is tried as well.
 const HEAD_START: Duration = Duration::from_millis(200);
+
+/// The longest pause between two attempts to reconnect. The library's own grows to four seconds, which a report would
+/// count as the server's outage.
+pub(super) const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
 /// No connection is ever made to port 0, so a client that knows only this address gives up at once.
 const NOWHERE: &str = "nats://127.0.0.1:0";
@@ -34,16 +38,30 @@ const NOWHERE: &str = "nats://127.0.0.1:0";
 /// The callback for a connection's events.
 pub(super) type OnEvent = Arc<dyn Fn(&Event) + Send + Sync>;
 
-/// A connection that reconnects by itself.
+/// A connection that reconnects by itself. That of a stock client keeps the library's pauses.
 pub(super) fn connect<'a>(
     config: &'a NatsConfig,
     name: &'a str,
+    kind: ClientKind,
     subscription_capacity: usize,
     on_event: OnEvent,
 ) -> BoxFuture<'a, Result<Client, QueueError>> {
     Box::pin(async move {
-        first_to_answer(config, 0, options(config, name, subscription_capacity, &on_event).await?).await
+        let mut options = options(config, name, subscription_capacity, &on_event).await?;
+        if kind == ClientKind::Tuned {
+            options = options.reconnect_delay_callback(reconnect_pause);
+        }
+        first_to_answer(config, 0, options).await
     })
+}
+
+/// The pause before an attempt, counted from 1. It doubles, as the library's does.
+fn reconnect_pause(attempt: usize) -> Duration {
+    if attempt <= 1 {
+        Duration::ZERO
+    } else {
+        Duration::from_millis(1 << (attempt - 1).min(16)).min(LONGEST_PAUSE)
+    }
 }
 
 /// A connection that does not reconnect. [`Event::Disconnected`] reports that it broke. Each `turn` prefers the next

@@ -59,7 +59,9 @@ impl Guest for Nats {
 }
 
 async fn context(config: &NatsConfig) -> Result<Context, QueueError> {
-    connect(config, "queuebench-control", 64, Arc::new(|_: &Event| ())).await.map(jetstream::new)
+    connect(config, "queuebench-control", ClientKind::Tuned, 64, Arc::new(|_: &Event| ()))
+        .await
+        .map(jetstream::new)
 }
 
 async fn stream(js: &Context, config: &NatsConfig) -> Result<Option<Value>, QueueError> {

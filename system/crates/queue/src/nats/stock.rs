@@ -35,9 +35,15 @@ impl StockNats {
     fn connect(&self) -> impl Future<Output = Result<Context, QueueError>> + Send {
         crate::compiled_here(async move {
             let ignore = Arc::new(|_: &Event| ());
-            connect::connect(&self.0.inner.config, "queuebench-stock", SUBSCRIPTION_CAPACITY, ignore)
-                .await
-                .map(jetstream::new)
+            connect::connect(
+                &self.0.inner.config,
+                "queuebench-stock",
+                ClientKind::Stock,
+                SUBSCRIPTION_CAPACITY,
+                ignore,
+            )
+            .await
+            .map(jetstream::new)
         })
     }
 }

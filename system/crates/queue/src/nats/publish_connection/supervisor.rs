@@ -11,6 +11,7 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 use super::session::Session;
 use super::stored::Stored;
 use super::{PublishConnection, State, final_outcome};
+use crate::nats::connect::LONGEST_PAUSE;
 use crate::nats::headers;
 use crate::nats::response::PublishResponse;
 use crate::{Outcome, QueueError, RejectReason, UnknownReason};
@@ -19,7 +20,6 @@ use crate::{Outcome, QueueError, RejectReason, UnknownReason};
 const ACK_BATCH: usize = 256;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
 /// Why a session is over.
 enum End {
