@@ -100,7 +100,9 @@ def jobs(scenario: Scenario, result: Result) -> Iterator[str]:
             yield f"the answer leaves out {duplicates} duplicates"
     if any(event["kind"] == "leave" for event in scenario.consumer.get("event", [])):
         waits = (wait for trial in result.trials(scenario.subject) for wait in _longest_waits_us(trial))
-        is_explained = "cannot return the messages" in json.dumps([point["answer"] for point in result.points])
+        answers = json.dumps([point["answer"] for point in result.points])
+        # Only a library that we do not control may do that.
+        is_explained = scenario.settings.get("client") == "stock" and "cannot return the messages" in answers
         if (longest := max(waits, default=0)) > _STRANDED_US and not is_explained:
             yield f"a message waited {longest / 1e6:.0f} s after a consumer left"
 
