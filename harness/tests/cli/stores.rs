@@ -189,6 +189,7 @@ fn holds_while_members_fail(via: &str) {
         // The leader's clients had to find the next one: they waited, or were refused until there was one.
         let phase = &trial["phases"][0];
         let refused = phase["errors"].as_u64().expect("a count") > 0;
+        assert_eq!(phase["extra"].to_string().contains("rejected: "), refused, "{phase}");
         assert!(refused || phase["response_us"]["max"].as_f64().expect("µs") > 100_000.0, "{phase}");
         assert_eq!(trial["delivery"]["lost"], 0);
     }

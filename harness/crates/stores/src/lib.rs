@@ -5,4 +5,5 @@
 
 pub mod cluster;
 pub mod consistency;
+mod rejections;
 pub mod store;

@@ -10,10 +10,12 @@ use md5::{Digest as _, Md5};
 use queuebench_harness::envelope;
 use queuebench_harness::operation::{Operate, Operation, OperationStatus, Worker};
 use queuebench_harness::plan::Plan;
+use queuebench_queue::ClientErrors;
 use serde::Deserialize;
 
 use super::client::{Call, Client, RequestError};
 use super::{ClusterConfig, ClusterOperation};
+use crate::rejections::quote;
 
 /// A mixed phase has one write in this many operations.
 const MIXED_EVERY: u64 = 10;
@@ -52,6 +54,7 @@ pub(super) struct WorkerResult {
     pub(super) written: Vec<Written>,
     /// Acknowledged writes that were not remembered because the list was full.
     pub(super) forgotten: u64,
+    pub(super) rejections: ClientErrors,
     /// Lookups that returned another partition than the key hashes to.
     pub(super) wrong: u64,
     /// A description of the first wrong lookup.
@@ -148,11 +151,12 @@ impl ClusterWorker {
                     });
                 } else if location.is_some_and(|location| location.primary.is_none()) {
                     // The primary was removed, and the partition has no new one yet.
-                    return OperationStatus::Refused;
+                    return self.refused("the partition has no primary");
                 }
                 OperationStatus::Done
             }
-            Ok(_) | Err(_) => OperationStatus::Refused,
+            Ok((status, body)) => self.refused(&quote(status, &body)),
+            Err(RequestError::Refused(reason) | RequestError::Unknown(reason)) => self.refused(&reason),
         }
     }
 
@@ -173,8 +177,14 @@ impl ClusterWorker {
                 OperationStatus::Done
             }
             Ok((StatusCode::GATEWAY_TIMEOUT, _)) | Err(RequestError::Unknown(_)) => OperationStatus::Unknown,
-            Ok(_) | Err(RequestError::Refused(_)) => OperationStatus::Refused,
+            Ok((status, body)) => self.refused(&quote(status, &body)),
+            Err(RequestError::Refused(reason)) => self.refused(&reason),
         }
+    }
+
+    fn refused(&self, reason: &str) -> OperationStatus {
+        self.left.borrow_mut().rejections.note(&reason);
+        OperationStatus::Refused
     }
 }
 

@@ -10,7 +10,7 @@ use queuebench_harness::event::Event;
 use queuebench_harness::plan::{Plan, Shard};
 use queuebench_harness::profile::{MessageIds, Profile};
 use queuebench_harness::trial::TrialSpec;
-use queuebench_reports::record::{Delivery, DeliveryVerdict};
+use queuebench_reports::record::{DeliveryVerdict, Trial};
 use queuebench_system::cluster::placement::partition_of;
 use tokio_util::sync::CancellationToken;
 
@@ -46,6 +46,8 @@ enum Lie {
     ChangedValue,
     /// The node closes connections instead of responding.
     Silent,
+    /// Every 40th write is refused.
+    RefusedWrite,
 }
 
 #[derive(Default)]
@@ -111,6 +113,9 @@ fn answer(lie: Lie, store: &Store, method: &str, path: &str, body: Vec<u8>) -> (
     let mut values = store.values.lock().expect("nobody panics");
     if method == "PUT" {
         let due = nth(&store.writes, 40);
+        if lie == Lie::RefusedWrite && due {
+            return ("503 Service Unavailable", b"no leader".to_vec());
+        }
         let value = if lie == Lie::ChangedValue && due { b"something else".to_vec() } else { body };
         if lie != Lie::DroppedWrite || !due {
             values.insert(path.to_owned(), value);
@@ -120,8 +125,8 @@ fn answer(lie: Lie, store: &Store, method: &str, path: &str, body: Vec<u8>) -> (
     values.get(path).map_or(("404 Not Found", Vec::new()), |value| ("200 OK", value.clone()))
 }
 
-/// Runs a trial over nodes with these faults; returns its delivery and warnings.
-fn trial(lies: &[Lie]) -> (Delivery, Vec<String>) {
+/// Runs a trial over nodes with these faults; returns its record and warnings.
+fn trial(lies: &[Lie]) -> (Trial, Vec<String>) {
     let store = Arc::new(Store::default());
     let config = ClusterConfig {
         endpoints: lies.iter().map(|lie| node(*lie, Arc::clone(&store))).collect(),
@@ -149,20 +154,26 @@ fn trial(lies: &[Lie]) -> (Delivery, Vec<String>) {
         }
     };
     let outcome = super::run(&config, &plan, &spec, &CancellationToken::new(), &mut hear);
-    (outcome.expect("a trial").trial.delivery, warnings)
+    (outcome.expect("a trial").trial, warnings)
 }
 
 #[test]
 fn a_correct_cluster_has_no_findings() {
-    let (delivery, warnings) = trial(&[Lie::None, Lie::None]);
+    let (Trial { delivery, .. }, warnings) = trial(&[Lie::None, Lie::None]);
     assert_eq!((delivery.attempted, delivery.acknowledged), (400, 400));
     assert_eq!((delivery.verdict, delivery.lost, delivery.corrupted), (DeliveryVerdict::Kept, 0, 0));
     assert!(warnings.is_empty(), "{warnings:?}");
 }
 
 #[test]
+fn rejections_have_the_words_of_the_node() {
+    let (trial, _) = trial(&[Lie::RefusedWrite]);
+    assert_eq!(Vec::from_iter(trial.rejections()), [("503 Service Unavailable: no leader", 5)]);
+}
+
+#[test]
 fn a_wrong_partition_is_found() {
-    let (delivery, _) = trial(&[Lie::WrongPartition]);
+    let (Trial { delivery, .. }, _) = trial(&[Lie::WrongPartition]);
     assert_eq!((delivery.verdict, delivery.corrupted, delivery.lost), (DeliveryVerdict::Violated, 4, 0));
     assert!(delivery.violations[0].contains("wrong partition"), "{:?}", delivery.violations);
 }
@@ -170,7 +181,7 @@ fn a_wrong_partition_is_found() {
 #[test]
 fn a_missing_or_changed_acknowledged_value_is_found() {
     for lie in [Lie::DroppedWrite, Lie::ChangedValue] {
-        let (delivery, _) = trial(&[lie, lie]);
+        let (Trial { delivery, .. }, _) = trial(&[lie, lie]);
         assert_eq!((delivery.verdict, delivery.lost), (DeliveryVerdict::Violated, 5), "{lie:?}");
         assert!(delivery.violations[0].contains("missing on some node"), "{:?}", delivery.violations);
     }
@@ -178,7 +189,7 @@ fn a_missing_or_changed_acknowledged_value_is_found() {
 
 #[test]
 fn a_node_that_does_not_answer_costs_no_lookup_and_proves_nothing() {
-    let (delivery, warnings) = trial(&[Lie::Silent, Lie::None]);
+    let (Trial { delivery, .. }, warnings) = trial(&[Lie::Silent, Lie::None]);
     assert_eq!((delivery.verdict, delivery.lost), (DeliveryVerdict::Kept, 0));
     // A write to the silent node may have been made; it is not repeated and not counted as lost.
     assert_eq!(delivery.attempted, delivery.acknowledged + delivery.unknown, "{delivery:?}");

@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use super::check::{KeysOnNode, held};
 use super::subject::{Cluster, Written};
 use super::{ClusterConfig, ClusterOperation};
+use crate::rejections;
 
 /// The most lost keys that a violation names.
 const NAMED_MAX: usize = 3;
@@ -38,6 +39,7 @@ pub fn run(
     let cluster = Arc::new(Cluster { config: config.clone(), plan: Arc::clone(plan), operations });
     let outcome = operation::run(&cluster, plan, spec, stop, events)?;
     let (mut trial, leaves) = (outcome.trial, outcome.leaves);
+    rejections::record(&mut trial.trial, leaves.iter().map(|left| &left.rejections));
 
     let written: Vec<Written> = leaves.iter().flat_map(|left| left.written.iter().cloned()).collect();
     let runtime = on_this_thread()?;

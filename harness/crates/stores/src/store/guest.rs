@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use super::client::{Client, Request};
 use super::etcd::EtcdClient;
 use super::http::HttpClient;
-use super::response::{StoreError, StoreResponse};
+use super::response::StoreResponse;
 use super::{Api, StoreConfig};
 
 /// Keys that are deleted at once.
@@ -48,7 +48,12 @@ async fn remove<C: Client>(config: &StoreConfig) -> Result<(), String> {
                 let deletes =
                     (0..LANES).zip(&keys).map(|(lane, key)| client.send(lane, key, Request::Delete));
                 // The next page shows what is left, so only a page without any success is a failure.
-                join_all(deletes).await.into_iter().reduce(Result::or).transpose().map_err(reason)?;
+                join_all(deletes)
+                    .await
+                    .into_iter()
+                    .reduce(Result::or)
+                    .transpose()
+                    .map_err(|error| error.to_string())?;
             }
             // A page of large values may not fit into one response.
             Err(_) if limit > 1 => limit /= 2,
@@ -58,15 +63,12 @@ async fn remove<C: Client>(config: &StoreConfig) -> Result<(), String> {
 }
 
 async fn first_keys(client: &impl Client, config: &StoreConfig, limit: u32) -> Result<Vec<String>, String> {
-    match client.send(0, &format!("{}/", config.prefix), Request::Range { limit }).await.map_err(reason)? {
+    match client
+        .send(0, &format!("{}/", config.prefix), Request::Range { limit })
+        .await
+        .map_err(|error| error.to_string())?
+    {
         StoreResponse::Ranged(pairs) => Ok(pairs.into_iter().map(|(key, _)| key).collect()),
         _ => Err("the store did not list its keys".to_owned()),
-    }
-}
-
-fn reason(error: StoreError) -> String {
-    match error {
-        StoreError::Elsewhere => "the leader has changed".to_owned(),
-        StoreError::Refused(text) | StoreError::Unknown(text) => text,
     }
 }

@@ -210,7 +210,7 @@ fn read(
     headers: &http::HeaderMap,
     body: &Bytes,
 ) -> Result<StoreResponse, StoreError> {
-    let describe = || format!("{status}: {}", String::from_utf8_lossy(&body[..body.len().min(200)]));
+    let describe = || crate::rejections::quote(status, body);
     match (status, request) {
         (StatusCode::OK, Request::Put { .. } | Request::Cas { .. }) => {
             let written: Written =

@@ -1,6 +1,7 @@
 //! Records each worker's operations, compactly enough to keep them all in memory until the load is over.
 
 use queuebench_harness::clock::Nanos;
+use queuebench_queue::ClientErrors;
 
 use super::response::{FOREIGN, ReadValue, StoreError, StoreResponse, ValueId};
 use super::subject::blank;
@@ -75,6 +76,7 @@ pub(super) struct Recorder {
     pub(super) records: Vec<Record>,
     /// Operations that were not recorded because the list was full.
     pub(super) dropped: u64,
+    pub(super) rejections: ClientErrors,
     /// Ranges so far.
     ranges: u64,
 }

@@ -26,13 +26,16 @@ pub(super) enum StoreResponse {
 }
 
 /// Why a request failed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum StoreError {
     /// Certainly not done: the member is not the leader.
+    #[error("the leader has changed")]
     Elsewhere,
     /// Certainly not done.
+    #[error("{0}")]
     Refused(String),
     /// May have been done.
+    #[error("{0}")]
     Unknown(String),
 }
 

@@ -92,7 +92,10 @@ impl<C: Client> Worker for StoreWorker<C> {
         };
         match answer {
             Ok(_) => OperationStatus::Done,
-            Err(StoreError::Refused(_) | StoreError::Elsewhere) => OperationStatus::Refused,
+            Err(reason @ (StoreError::Refused(_) | StoreError::Elsewhere)) => {
+                self.recorder.borrow_mut().rejections.note(&reason);
+                OperationStatus::Refused
+            }
             Err(StoreError::Unknown(_)) => OperationStatus::Unknown,
         }
     }

@@ -22,6 +22,7 @@ use super::subject::{Store, names};
 use super::{Api, HISTORY_FILE, StoreConfig, StoreOperation, StoreResult, check};
 use crate::consistency::history::{self, Entry};
 use crate::consistency::{self, STEPS_MAX, Verdict};
+use crate::rejections;
 
 /// The most keys that are filled before the load. With more, none are filled and reads may find nothing.
 const FILL_MAX: usize = 100_000;
@@ -77,6 +78,7 @@ fn with_client<C: Client>(
     });
     let outcome = operation::run(&store, plan, spec, stop, events)?;
     let (mut trial, leaves) = (outcome.trial, outcome.leaves);
+    rejections::record(&mut trial.trial, leaves.iter().map(|left| &left.rejections));
 
     let mut findings = Vec::new();
     let written: BTreeSet<u32> =

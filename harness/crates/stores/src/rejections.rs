@@ -1,0 +1,20 @@
+//! Why a store or a cluster rejected operations.
+
+use hyper::StatusCode;
+use queuebench_queue::ClientErrors;
+use queuebench_reports::record::Trial;
+
+/// How much of a response's body is quoted.
+const QUOTED_BYTES: usize = 200;
+
+/// Quotes an HTTP response.
+pub(crate) fn quote(status: StatusCode, body: &[u8]) -> String {
+    format!("{status}: {}", String::from_utf8_lossy(&body[..body.len().min(QUOTED_BYTES)]))
+}
+
+/// Records the trial's rejections under the reason that its workers noted most often.
+pub(crate) fn record<'a>(trial: &mut Trial, of_workers: impl Iterator<Item = &'a ClientErrors>) {
+    if let Some(reason) = of_workers.cloned().sum::<ClientErrors>().most_frequent() {
+        trial.set_rejections(&[(reason.to_owned(), trial.delivery.rejected)].into());
+    }
+}
