@@ -211,6 +211,18 @@ fn a_worker_that_exits_when_the_leader_of_its_queue_is_killed_starts_again() {
 }
 
 #[test]
+fn a_queue_that_is_gone_after_a_fault_has_lost_the_jobs_that_are_not_done() {
+    if !servers::nats_is_available() {
+        return;
+    }
+    let kill = "fault = [{ at = '300ms', kind = 'kill', duration = '100ms' }]";
+    let dir = profile(kill, &[("own", troubled("raise say gone", "server = 'nats'"))]);
+    assert_exit(&queuebench(dir.path(), &[&RUN[..], &["--via", "native"]].concat()), 4);
+    assert_eq!(trial(dir.path(), 0)["delivery"]["lost"], 1);
+    assert!(page(dir.path()).contains("own came back without its queue"));
+}
+
+#[test]
 fn a_worker_that_leaves_gets_sigterm_and_then_sigkill() {
     let keys = "consumer = { work = '300ms', concurrency = 100, \
                 event = [{ at = '1ms', kind = 'join' }, { at = '500ms', kind = 'leave' }] }";

@@ -12,6 +12,7 @@ use crate::process::{finish, signal, start};
 use crate::{assert_exit, assert_fails, page, queuebench, record, text, words};
 
 const RUN: &str = "run quick.toml --via native";
+const REMOVE_STREAMS: &str = "find \"${0%/*}\" -type d -name streams -prune -exec rm -r {} +";
 
 /// The first message in the evidence of the latest run.
 fn first_evidence(dir: &Path) -> serde_json::Value {
@@ -74,7 +75,7 @@ fn a_queue_that_is_gone_has_lost_its_messages() {
     if !nats_is_available() {
         return;
     }
-    let (tools, program) = nats_after("find \"${0%/*}\" -type d -name streams -prune -exec rm -r {} +");
+    let (tools, program) = nats_after(REMOVE_STREAMS);
     let rest = format!("consumers = 'absent'\n[subjects.nats]\nretry_for_ms = 1000\nprogram = {program:?}");
     let dir = profile("", "{ at = '1s', kind = 'kill', duration = '100ms' }", 2, &rest);
     let run = queuebench(dir.path(), &words(&format!("{RUN} --data-dir {}", tools.path().display())));
@@ -86,6 +87,20 @@ fn a_queue_that_is_gone_has_lost_its_messages() {
         assert!(page.contains(wanted), "{wanted}: {}", text(&run.stdout));
     }
     assert_eq!(first_evidence(dir.path())["fate"], "lost");
+}
+
+#[test]
+fn a_pipeline_passes_on_that_its_queue_is_gone() {
+    if !nats_is_available() {
+        return;
+    }
+    let (tools, program) = nats_after(REMOVE_STREAMS);
+    let subject = format!("[subjects.pipeline-nats]\nprogram = {program:?}");
+    let dir = profile("", "{ at = '1s', kind = 'kill', duration = '100ms' }", 2, &subject);
+    let run = queuebench(dir.path(), &words(&format!("{RUN} --data-dir {}", tools.path().display())));
+    let output = text(&run.stdout) + &text(&run.stderr);
+    assert!(output.contains("pipeline-nats came back without its queue"), "{output}");
+    assert!(!run.status.success(), "{output}");
 }
 
 #[test]

@@ -144,6 +144,7 @@ pub trait Driver: Sized + Send + Sync + 'static {
     }
 
     /// See [`Queue::depth`]. Without it, a trial with faults waits out its drain deadline, and can seldom prove a loss.
+    /// Return [`QueueError::gone`] if the server says that the queue does not exist.
     fn depth(&self) -> impl Future<Output = Result<Depth, QueueError>> + Send {
         async { Ok(Depth::default()) }
     }

@@ -124,14 +124,12 @@ const GONE: &str = "the queue is gone: ";
 
 impl QueueError {
     /// The error of [`Queue::depth`](crate::Queue::depth) when the server answers that the queue does not exist.
-    /// `answer` quotes the server.
-    #[doc(hidden)]
+    /// `answer` quotes the server. If a queue stays gone after a fault, the harness counts what nobody received as lost.
     pub fn gone(backend: &'static str, answer: &dyn std::fmt::Display) -> Self {
         Self::Failed { backend, reason: format!("{GONE}{answer}") }
     }
 
     /// The server's answer, if this error is from [`gone`](Self::gone).
-    #[doc(hidden)]
     pub fn as_gone(&self) -> Option<&str> {
         if let Self::Failed { reason, .. } = self { reason.strip_prefix(GONE) } else { None }
     }

@@ -214,6 +214,9 @@ impl Queue for Pipeline {
                 .map_err(|error| self.failed(format!("/stats of the processor at {address}: {error}")))?;
             let stats: serde_json::Value = serde_json::from_slice(&stats)
                 .map_err(|error| self.failed(format!("/stats of the processor at {address}: {error}")))?;
+            if let Some(answer) = stats["queue"]["gone"].as_str() {
+                return Err(QueueError::gone(self.config.name(), &answer));
+            }
             let size = stats["queue"]["CurrentSize"].as_u64();
             total = match (total, size) {
                 // In-memory queues are per processor, so sum them. A broker's queue is shared.

@@ -227,15 +227,20 @@ impl Queue for Program {
 
     async fn depth(&self) -> Result<Depth, QueueError> {
         let asked = clock::now();
-        let (waiting, held) = self.producers[0].depth().await.map_err(failed)?;
+        let answer = self.producers[0].depth().await;
         let mut activity = self.activity.lock();
+        let in_work = activity.jobs.in_work(asked.saturating_sub(clock::nanos(IDLE)));
+        let (waiting, held) = match answer {
+            // A worker can finish its job without the queue.
+            Err(error) if error.as_gone().is_some() && in_work > 0 => (0, Some(0)),
+            answer => answer?,
+        };
         let cannot_count_held = held.is_none() || self.launcher.config.hides_held_jobs();
         let (waiting, held) = (u64::from(waiting), u64::from(held.unwrap_or(0)));
         activity.depth = Some((waiting + held, asked));
         activity.figures.cannot_count_held = cannot_count_held;
         // The drain must wait for every job that may still come, and `ledger::held` then says where each one is. A queue
         // that acknowledges early no longer counts the jobs in work.
-        let in_work = activity.jobs.in_work(asked.saturating_sub(clock::nanos(IDLE)));
         let unseen = if cannot_count_held { activity.jobs.missing.saturating_sub(waiting) } else { 0 };
         Ok(Depth { ready: Some(waiting), unacknowledged: Some(unseen.max(held + in_work)) })
     }

@@ -15,7 +15,15 @@ const UNKNOWN: u64 = u64::MAX;
 /// A broker that does not answer must not hold up statistics.
 const LIMIT: Duration = Duration::from_secs(1);
 
-type DepthResult = Result<Option<u64>, String>;
+pub(super) type DepthResult = Result<Option<u64>, NoDepth>;
+
+/// Why the broker gave no depth.
+#[derive(Clone, Debug)]
+pub(super) struct NoDepth {
+    pub(super) reason: String,
+    /// The broker's answer, if it says that the queue does not exist.
+    pub(super) gone: Option<String>,
+}
 
 /// The last known depth.
 #[derive(Debug)]
@@ -43,8 +51,13 @@ impl DepthCache {
         }
         let depth = match tokio::time::timeout(LIMIT, queue.depth()).await {
             Ok(Ok(depth)) => Ok(depth.total()),
-            Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err(format!("{} did not report its depth within {LIMIT:?}", queue.backend())),
+            Ok(Err(error)) => {
+                Err(NoDepth { reason: error.to_string(), gone: error.as_gone().map(str::to_owned) })
+            }
+            Err(_) => Err(NoDepth {
+                reason: format!("{} did not report its depth within {LIMIT:?}", queue.backend()),
+                gone: None,
+            }),
         };
         let known = depth.as_ref().ok().copied().flatten();
         self.known.store(known.unwrap_or(UNKNOWN), Ordering::Relaxed);

@@ -9,7 +9,7 @@ use hyper::body::Incoming;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::depth::DepthCache;
+use super::depth::{DepthCache, NoDepth};
 use super::enqueuer::{Callback, EnqueueError, Enqueuer};
 use super::feed::{self, Feed};
 use super::pool::Pool;
@@ -220,12 +220,11 @@ impl<Q: Queue> Inner<Q> {
         if self.lifecycle.drain.is_cancelled() {
             return Err("draining".into());
         }
-        self.depth.refresh(&*self.queue).await.map(|_| ())
+        self.depth.refresh(&*self.queue).await.map(|_| ()).map_err(|error| error.reason)
     }
 
     async fn stats(&self) -> String {
-        // If the broker does not respond, omit the depth. The counters are local.
-        let depth = self.depth.refresh(&*self.queue).await.ok().flatten();
+        let depth = self.depth.refresh(&*self.queue).await;
         let (backend, counted) = (self.queue.backend(), self.queue.statistics());
         stats::body(backend, &counted, depth, &self.pool.counters, self.config.workers)
     }
@@ -266,7 +265,7 @@ async fn watch_depth<Q: Queue>(inner: Arc<Inner<Q>>) {
         loop {
             ticks.tick().await;
             match (inner.depth.refresh(&*inner.queue).await, lost) {
-                (Err(reason), None) => {
+                (Err(NoDepth { reason, .. }), None) => {
                     lost = Some(Instant::now());
                     tracing::warn!(queue, reason, "the queue is lost: it does not answer");
                 }

@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
+use super::depth::DepthResult;
 use super::pool::PoolCounters;
 use queuebench_queue::Statistics;
 
@@ -9,12 +10,17 @@ use queuebench_queue::Statistics;
 pub(super) fn body(
     backend: &str,
     statistics: &Statistics,
-    depth: Option<u64>,
+    depth: DepthResult,
     pool: &PoolCounters,
     workers: i64,
 ) -> String {
     let (processed, errors) = (pool.processed.get(), pool.errors.get());
+    let (depth, gone) = match depth {
+        Ok(depth) => (depth, None),
+        Err(error) => (None, error.gone),
+    };
     let mut queue = figures(statistics, depth, processed);
+    queue.extend(gone.map(|answer| ("gone".into(), answer.into())));
     queue.insert("backend".into(), backend.into());
     if let Some(depth) = depth {
         queue.insert("size".into(), depth.into());
@@ -77,11 +83,11 @@ mod tests {
             r#""composite_stats":{"nats":{"TotalEnqueued":39,"TotalDequeued":39}}},"#,
             r#""pool":{"ProcessedCount":39,"ErrorCount":0,"TotalDuration":41250,"processed":39,"errors":0,"workers":4}}"#,
         );
-        assert_eq!(body("composite", &composite, Some(0), &pool, 4), wanted);
+        assert_eq!(body("composite", &composite, Ok(Some(0)), &pool, 4), wanted);
         let after_a_restart = Statistics { delivered: 39, redelivered: 20, ..Statistics::default() };
-        let text = body("nats", &after_a_restart, None, &pool, 4);
+        let text = body("nats", &after_a_restart, Ok(None), &pool, 4);
         assert!(text.contains(r#""TotalDequeued":39"#), "{text}");
-        let unknown = body("nats", &Statistics::default(), None, &pool, 4);
+        let unknown = body("nats", &Statistics::default(), Ok(None), &pool, 4);
         assert!(!unknown.contains("CurrentSize") && !unknown.contains("capacity"), "{unknown}");
     }
 }

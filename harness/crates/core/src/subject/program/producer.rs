@@ -9,7 +9,7 @@ use bytes::BytesMut;
 use parking_lot::Mutex;
 use queuebench_queue::message::Message;
 use queuebench_queue::{
-    ClientErrors, Completions, Outcome, PublishError, Publisher, RejectReason, Submitted, Token,
+    ClientErrors, Completions, Outcome, PublishError, Publisher, QueueError, RejectReason, Submitted, Token,
     UnknownReason,
 };
 use tokio::io::AsyncWriteExt as _;
@@ -19,7 +19,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::protocol::{self, SendWriter, quoted};
-use super::{Activity, Failure, Heard, History, JobId, Launcher, Line, Process, Role};
+use super::{Activity, Failure, Heard, History, JobId, Launcher, Line, NAME, Process, Role, failed};
 use crate::clock::{self, Nanos};
 use crate::envelope::{self, Envelope, Received};
 use crate::trial::{TrialSpec, first_work};
@@ -35,7 +35,7 @@ const SILENCE_CHECK: Duration = Duration::from_millis(250);
 const FLUSH_CHECK: Duration = Duration::from_millis(1);
 
 /// The jobs that wait and those that are held, or why the program cannot tell.
-type DepthAnswer = Result<(u32, Option<u32>), String>;
+type DepthAnswer = Result<(u32, Option<u32>), QueueError>;
 
 enum Order {
     Send(Message, Token),
@@ -118,7 +118,7 @@ impl Producer {
     pub(super) async fn depth(&self) -> DepthAnswer {
         let (answer, answered) = oneshot::channel();
         let _ = self.publisher.orders.send(Order::Depth(answer));
-        answered.await.map_err(|_| "the producer has ended")?
+        answered.await.map_err(|_| failed("the producer has ended"))?
     }
 
     pub(super) fn errors(&self) -> ClientErrors {
@@ -277,7 +277,10 @@ impl Task {
             }
             Line::Unknown { id, .. } => self.settle(&id, Outcome::Unknown(UnknownReason::Disconnected)),
             Line::Depth { waiting, held } => self.answer_depth(Ok((waiting, held))),
-            Line::NoDepth { why } => self.answer_depth(Err(quoted(&why))),
+            Line::NoDepth { why, gone: true } => {
+                self.answer_depth(Err(QueueError::gone(NAME, &quoted(&why))))
+            }
+            Line::NoDepth { why, gone: false } => self.answer_depth(Err(failed(quoted(&why)))),
             Line::Ready { .. } => Err("wrote `ready` twice".to_owned()),
             Line::Started { .. } | Line::Done { .. } | Line::Failed { .. } => {
                 Err("wrote a line that is a worker's".to_owned())

@@ -49,6 +49,9 @@ pub(crate) enum Line {
     },
     NoDepth {
         why: String,
+        /// Whether the server said that the queue does not exist.
+        #[serde(default)]
+        gone: bool,
     },
     Started {
         id: JobId,
