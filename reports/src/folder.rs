@@ -14,6 +14,7 @@ use jiff::Timestamp;
 
 use crate::{
     histograms::{Histograms, HlogError},
+    hold::HOLD_FOLDER,
     record::{FORMAT, Run},
 };
 
@@ -290,11 +291,24 @@ impl RunFolder {
     /// Gives the line and column of a syntax error, or both versions if the format differs.
     pub fn record(&self) -> Result<Run, FolderError> {
         let mut run = read_record(&self.path.join(RECORD_FILE))?;
+        self.count_released_hold(&mut run);
         if self.partial {
             run.partial = true;
             crate::statistics::summarize(&mut run);
         }
         Ok(run)
+    }
+
+    /// Adds the hold's counts to a run of 0.1.2. A hold with a damaged record does not keep the run from opening.
+    fn count_released_hold(&self, run: &mut Run) {
+        let path = self.path.join(HOLD_FOLDER).join(RECORD_FILE);
+        let uncounted = Vec::from_iter(run.subjects.iter_mut().filter(|it| it.has_uncounted_hold()));
+        if !uncounted.is_empty() && path.is_file() {
+            let hold = read_record(&path).ok();
+            for subject in uncounted {
+                subject.count_released_hold(hold.as_ref().and_then(|hold| hold.subject(&subject.name)));
+            }
+        }
     }
 
     /// Reads `histograms.hlog`; empty when the run was killed before it was written.

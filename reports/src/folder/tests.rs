@@ -109,3 +109,21 @@ fn a_read_error_names_the_location_and_cause() {
     let lacking = error_of(&format!("{{\"format\":\"{FORMAT}\"}}"));
     assert!(lacking.ends_with("missing field `id`"), "{lacking}");
 }
+
+#[test]
+fn the_counts_of_a_run_of_0_1_2_include_its_hold() {
+    let root = TempDir::new().unwrap();
+    let (mut run, _) = sample::raw(1);
+    let mut hold = run.clone();
+    hold.subjects[0].trials[0].delivery.lost = 250;
+    crate::hold::attach(&mut run, &hold);
+    let folder = RunFolder::create(root.path(), &id()).unwrap().finish().unwrap();
+    folder.write_record(&run).unwrap();
+    let lost_with = |hold: &[u8]| {
+        folder.write("hold/result.json", hold).unwrap();
+        let subject = folder.record().unwrap().subjects.remove(0);
+        (subject.total(|it| it.lost), subject.lacks_trials())
+    };
+    assert_eq!(lost_with(&serde_json::to_vec(&hold).unwrap()), (250, false));
+    assert_eq!(lost_with(b"{"), (0, true));
+}

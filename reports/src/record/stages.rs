@@ -169,6 +169,23 @@ impl Subject {
         });
     }
 
+    /// Whether it has a hold of 0.1.2, which left the counts in the hold's own record.
+    pub(crate) fn has_uncounted_hold(&self) -> bool {
+        !self.settings.contains_key(STAGES) && self.hold().is_some()
+    }
+
+    /// Takes over those counts. Without `held`, the totals are only lower bounds.
+    pub(crate) fn count_released_hold(&mut self, held: Option<&Self>) {
+        let holds = self.holds();
+        self.change_stages(|stages| {
+            stages.holds = holds;
+            stages.failed_trials += usize::from(held.is_none());
+            for trial in held.iter().flat_map(|held| &held.trials) {
+                stages.add(StageLedger::of(Stage::Holds, false, trial));
+            }
+        });
+    }
+
     #[doc(hidden)]
     pub fn count_failed_trial(&mut self) {
         self.change_stages(|stages| stages.failed_trials += 1);
