@@ -299,6 +299,18 @@ fn harness_limited_subjects_are_not_beaten_and_lagging_ones_are_named() {
 }
 
 #[test]
+fn a_subject_without_its_queue_is_not_called_slow() {
+    let (mut run, _) = sample::raw(3);
+    let trial = &mut run.subjects[1].trials[0];
+    trial.phases[2].load_verdict = LoadVerdict::OfferedRateNotReached;
+    trial.set_queue_gone("stream not found");
+    summarize(&mut run);
+    let said = format!("{:?} {:?}", answer(&run), run.warnings);
+    assert!(said.contains("nats came back without its queue"), "{said}");
+    assert!(!said.contains("did not keep up") && !said.contains("fell behind"), "{said}");
+}
+
+#[test]
 fn runs_with_one_or_no_subject_have_a_headline() {
     let mut run = pair(3);
     run.subjects.truncate(1);

@@ -46,6 +46,14 @@ impl Subject {
             self.counted(phase).filter(|(_, it)| it.load_verdict == LoadVerdict::OfferedRateNotReached);
         behind.count() * 5 >= self.counted(phase).count().max(1)
     }
+
+    /// Whether it fell behind although it had its server and its queue. Without them, speed is not the cause.
+    pub(crate) fn was_too_slow(&self, phase: &str) -> bool {
+        let is_slow = |(trial, it): (&Trial, &Phase)| {
+            it.load_verdict == LoadVerdict::OfferedRateNotReached && !trial.lost_server_or_queue()
+        };
+        self.fell_behind(phase) && self.counted(phase).any(is_slow)
+    }
 }
 
 /// Reads one count of a ledger.
