@@ -8,8 +8,10 @@ use crate::{
     words::Counted,
 };
 
+mod capacity;
 mod program;
 
+pub(crate) use capacity::CapacityCell;
 pub(crate) use program::ProgramColumn;
 
 /// A metric in a phase.

@@ -102,6 +102,17 @@ impl Ending {
     }
 }
 
+impl Verdict {
+    pub(crate) fn label(self) -> &'static str {
+        match self {
+            Self::Met => "✓ met",
+            Self::Missed => "✗ missed",
+            Self::NotJudged => "? not judged",
+            Self::CutShort => "△ cut short",
+        }
+    }
+}
+
 /// `violated` if any promise was broken, `None` when nothing was measured or a subject is not verified.
 pub(crate) fn delivery_verdict(run: &Run) -> Option<DeliveryVerdict> {
     // Before 0.1.2, only the probe itself recorded its violation.

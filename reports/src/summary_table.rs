@@ -1,7 +1,7 @@
 //! The table of the answer in plain cells, for Markdown and terminals.
 
 use crate::{
-    columns::{ProgramColumn, is_leading, summary_columns},
+    columns::{CapacityCell, ProgramColumn, is_leading, summary_columns},
     figures::with_unit,
     groups::groups,
     hold,
@@ -81,18 +81,10 @@ impl SummaryTable {
 fn row(run: &Run, subject: &Subject, columns: &[(Metric, String)]) -> Vec<(String, String)> {
     let how = provisioner(subject.provisioner);
     let mut cells = vec![(subject.name.clone(), with_unit(how, &subject.version))];
-    if let Some(search) = &run.capacity {
-        let found = search.subjects.iter().find(|capacity| capacity.subject == subject.name);
-        let highest = found.and_then(|found| found.highest_per_s);
-        let flag = found.and_then(crate::words::capacity_flag);
-        cells.push((
-            highest.map_or_else(|| "none".to_owned(), crate::figures::rate),
-            // The column is narrow, so shorten the flag; the report has its full text.
-            flag.filter(|_| highest.is_some())
-                .map(|_| "at least".to_owned())
-                .or_else(|| found.and_then(crate::words::capacity_interval))
-                .unwrap_or_default(),
-        ));
+    if let Some(CapacityCell { value, interval, is_lower_bound, .. }) = CapacityCell::of(run, subject) {
+        // The column is too narrow for the flag. The page has it.
+        cells
+            .push((value, if is_lower_bound { "at least".to_owned() } else { interval.unwrap_or_default() }));
     }
     for (metric, phase) in columns {
         cells.push(subject.figure(phase, *metric).map_or_else(

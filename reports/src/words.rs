@@ -5,7 +5,7 @@ use std::borrow::Borrow;
 use indexmap::IndexSet;
 
 use crate::{
-    figures::{count, rate},
+    figures::count,
     record::{Capacity, CapacityLimit, Durability, Provisioner, Run, Subject},
 };
 
@@ -159,25 +159,4 @@ pub(crate) fn is_unfinished(capacity: &Capacity) -> bool {
 /// The highest rate at which a trial of the search held, confirmed or not.
 pub(crate) fn highest_held(capacity: &Capacity) -> Option<f64> {
     capacity.probes.iter().filter(|probe| probe.holds).map(|probe| probe.offered_per_s).reduce(f64::max)
-}
-
-/// The interval of the limit, if a rate was confirmed and the objective limited it.
-pub(crate) fn capacity_interval(capacity: &Capacity) -> Option<String> {
-    let known =
-        capacity.highest_per_s.and(capacity.limit_ci95).filter(|_| capacity.limited_by == CapacityLimit::Slo);
-    known.map(|[low, high]| format!("{}–{}", rate(low), rate(high)))
-}
-
-/// What limited the rate, if it was not the objective.
-pub(crate) fn capacity_flag(capacity: &Capacity) -> Option<&'static str> {
-    match (capacity.highest_per_s, capacity.limited_by) {
-        (None, CapacityLimit::Harness) => Some("no rate could be judged"),
-        (None, _) if is_unfinished(capacity) => Some("the search did not end"),
-        (None, _) if highest_held(capacity).is_some() => Some("no rate held repeatedly"),
-        (None, _) => Some("objective held at no rate"),
-        (_, CapacityLimit::Slo) => None,
-        (_, CapacityLimit::Harness) => Some("at least: harness was the limit"),
-        (_, CapacityLimit::UpperBound) => Some("at least: no higher rate allowed"),
-        (_, CapacityLimit::Time) => Some("at least: time was up"),
-    }
 }

@@ -77,7 +77,7 @@ impl Counts {
 }
 
 impl SubjectConclusion {
-    pub(super) fn of(run: &Run, subject: &Subject, objective: Option<&Objective>) -> Self {
+    pub(crate) fn of(run: &Run, subject: &Subject, objective: Option<&Objective>) -> Self {
         let ledgers = subject.ledgers();
         let stages = ledgers.iter().map(|it| StageCounts {
             stage: it.stage,

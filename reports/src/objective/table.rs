@@ -46,12 +46,7 @@ impl Objective {
 
     fn row(&self, run: &Run, judgement: &Judgement<'_>) -> Vec<Cell> {
         let (subject, plain) = (judgement.subject, |text: String| (text, String::new()));
-        let verdict = match judgement.verdict {
-            Verdict::Met => "✓ met",
-            Verdict::Missed => "✗ missed",
-            Verdict::NotJudged => "? not judged",
-            Verdict::CutShort => "△ cut short",
-        };
+        let verdict = judgement.verdict.label();
         let held = |metric: Metric| Some(Scale::alone(metric.unit(), subject.hold()?.figure(metric)?));
         let lasted = super::hold::held(subject).filter(|_| judgement.verdict == Verdict::Met);
         let lasted = lasted.map(|hold| format!("held {}", span(hold.length_s)));

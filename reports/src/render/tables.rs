@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use crate::{
-    columns::{ProgramColumn, is_leading, ranking_metrics, summary_columns},
+    columns::{CapacityCell, ProgramColumn, is_leading, ranking_metrics, summary_columns},
     figures::count,
     groups::groups,
     hold,
@@ -206,14 +206,11 @@ pub(super) fn objective(run: &Run, objective: &Objective, palette: &Palette) -> 
 }
 
 fn capacity_cell(run: &Run, index: usize) -> Option<Cell> {
-    let found =
-        run.capacity.as_ref()?.subjects.iter().find(|capacity| capacity.subject == run.subjects[index].name);
-    let value =
-        found.and_then(|found| found.highest_per_s).map_or_else(|| "none".to_owned(), crate::figures::rate);
+    let CapacityCell { value, interval, flag, .. } = CapacityCell::of(run, &run.subjects[index])?;
     Some(Cell {
-        figure: Some(Figure { value, interval: found.and_then(crate::words::capacity_interval) }),
+        figure: Some(Figure { value, interval }),
         href: row_id(run, index, &measured_phases(run).into_iter().next().unwrap_or_default()),
-        flag: found.and_then(crate::words::capacity_flag),
+        flag,
     })
 }
 

@@ -85,7 +85,9 @@ fn check_text(kind: &'static str, text: &str, run: &Run, conclusion: &Conclusion
         (Verdict::NotJudged, "? not judged"),
         (Verdict::CutShort, "△ cut short"),
     ] {
-        says(cell, run.capacity.is_none() && all.iter().any(|it| it.verdict == Some(verdict)));
+        // The table of a search has a rate or "none" in place of the first two.
+        let is_spelled = run.capacity.is_none() || verdict > Verdict::Missed;
+        says(cell, is_spelled && all.iter().any(|it| it.verdict == Some(verdict)));
     }
     for it in all {
         if it.counts.lost > 0 {
