@@ -29,6 +29,8 @@ FIGURES = [
 
 def trial(program: str, backend: str, phase: str) -> Any:
     """Runs one phase on a fresh server after a warm-up, and returns the trial's record."""
+    # Like the built-in profiles, it sends no ids to NATS.
+    settings = 'message_ids = "none"' if backend == "nats" else ""
     with tempfile.TemporaryDirectory() as folder:
         profile = Path(folder, "growth.toml")
         profile.write_text(
@@ -38,7 +40,7 @@ def trial(program: str, backend: str, phase: str) -> Any:
             warm_up = "20s"
             workload = {{ payload = "256B", consumers = 2 }}
             phase = [{{ name = "load", {phase} }}]
-            subjects.{backend} = {{}}
+            subjects.{backend} = {{ {settings} }}
             """
         )
         command = [program, "run", str(profile), "--require", "all", "--out", folder]
