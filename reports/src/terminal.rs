@@ -114,6 +114,9 @@ fn table(run: &Run, width: usize, lines: usize) -> String {
             let mut text = String::new();
             push_table(&mut text, &table, width);
             let wraps = widths(&table, width) != widths(&table, usize::MAX);
+            if has_intervals && !wraps && text.lines().count() <= lines {
+                return text;
+            }
             choices.push(((text.lines().count().max(lines), !has_intervals, wraps), text));
         }
     }

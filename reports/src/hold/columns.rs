@@ -16,17 +16,18 @@ fn holds(run: &Run) -> impl Iterator<Item = Hold> {
 }
 
 /// Like ` at 800/s`, if all subjects were held at one rate.
-fn shared_rate(run: &Run) -> Option<String> {
-    let first = holds(run).next()?.at_rate();
-    holds(run).all(|hold| hold.at_rate() == first).then_some(first)
+fn shared_rate(mut holds: impl Iterator<Item = Hold>) -> Option<String> {
+    let first = holds.next()?.at_rate();
+    holds.all(|hold| hold.at_rate() == first).then_some(first)
 }
 
 /// Like `held 120 s at 800/s`, or `held 30 s to 120 s`; `None` without a hold.
 pub(crate) fn held(run: &Run) -> Option<String> {
-    holds(run).next()?;
-    let (shortest, longest) = bounds(holds(run).map(|hold| hold.trend.length_s));
+    let holds = Vec::from_iter(holds(run));
+    holds.first()?;
+    let (shortest, longest) = bounds(holds.iter().map(|hold| hold.trend.length_s));
     let [shortest, longest] = [shortest, longest].map(span);
-    let rate = shared_rate(run).unwrap_or_default();
+    let rate = shared_rate(holds.into_iter()).unwrap_or_default();
     Some(if shortest == longest {
         format!("held {longest}{rate}")
     } else {
@@ -61,7 +62,7 @@ pub(crate) fn cell(
     let value = significant(hold.figure(metric)? / column_scale(run, phase, metric).factor, 3);
     let drift = drift.map(|drift| if drift.to < drift.from { "↘ falls" } else { "↗ rises" });
     let word = drift.or((hold.disturbed && quantity.is_speed()).then_some("△ disturbed"));
-    let rate = if shared_rate(run).is_some() { String::new() } else { hold.at_rate() };
+    let rate = if shared_rate(holds(run)).is_some() { String::new() } else { hold.at_rate() };
     Some((value + &rate, word))
 }
 

@@ -77,6 +77,6 @@ fn setting<'s>(subject: &'s Subject, key: &str) -> Option<&'s Value> {
         }
     }
     // A program's `settings` have meanings of their own.
-    let mut known = subject.settings.iter().filter(|(name, _)| *name != "settings");
+    let mut known = subject.listed_settings().filter(|(name, _)| *name != "settings");
     subject.settings.get(key).or_else(|| known.find_map(|(_, value)| within(value, key)))
 }
