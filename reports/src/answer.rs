@@ -251,7 +251,7 @@ fn broken_promises(run: &Run) -> Option<String> {
 }
 
 fn fell_behind(run: &Run, phase: &str) -> Option<String> {
-    let names = names_where(run, &|subject| subject.was_too_slow(phase))?;
+    let names = names_where(run, &|subject| subject.fell_behind(phase))?;
     Some(format!("{names} did not keep up {}.", load_of(run, phase)))
 }
 

@@ -308,6 +308,8 @@ fn a_subject_without_its_queue_is_not_called_slow() {
     let said = format!("{:?} {:?}", answer(&run), run.warnings);
     assert!(said.contains("nats came back without its queue"), "{said}");
     assert!(!said.contains("did not keep up") && !said.contains("fell behind"), "{said}");
+    let nats = &run.subjects[1];
+    assert!(!nats.fell_behind(&nats.trials[0].phases[2].name), "the page's table would flag it");
 }
 
 #[test]

@@ -40,19 +40,12 @@ impl Subject {
     }
 
     /// Whether the subject did not keep up with a phase's offered rate in at least one of five trials that count. Among
-    /// many short trials, some end during a pause of the server.
+    /// many short trials, some end during a pause of the server. A trial without its server or queue says nothing of speed.
     pub(crate) fn fell_behind(&self, phase: &str) -> bool {
-        let behind =
-            self.counted(phase).filter(|(_, it)| it.load_verdict == LoadVerdict::OfferedRateNotReached);
-        behind.count() * 5 >= self.counted(phase).count().max(1)
-    }
-
-    /// Whether it fell behind although it had its server and its queue. Without them, speed is not the cause.
-    pub(crate) fn was_too_slow(&self, phase: &str) -> bool {
-        let is_slow = |(trial, it): (&Trial, &Phase)| {
+        let behind = self.counted(phase).filter(|(trial, it)| {
             it.load_verdict == LoadVerdict::OfferedRateNotReached && !trial.lost_server_or_queue()
-        };
-        self.fell_behind(phase) && self.counted(phase).any(is_slow)
+        });
+        behind.count() * 5 >= self.counted(phase).count().max(1)
     }
 }
 

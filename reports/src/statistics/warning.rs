@@ -224,7 +224,7 @@ impl Warnings {
             self.push(WarningCode::GeneratorLimited, Some(subject), text);
         }
         let mut behind = phases_of(subject, LoadVerdict::OfferedRateNotReached);
-        behind.retain(|phase| subject.was_too_slow(phase));
+        behind.retain(|phase| subject.fell_behind(phase));
         if !behind.is_empty() {
             let text = format!(
                 "{} fell behind the offered rate in {}, so its response times grow with the length of the phase.",
