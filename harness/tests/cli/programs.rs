@@ -223,6 +223,14 @@ fn a_queue_that_is_gone_after_a_fault_has_lost_the_jobs_that_are_not_done() {
 }
 
 #[test]
+fn a_queue_that_is_gone_is_not_taken_for_empty_while_a_job_is_in_work() {
+    let dir = profile("drain_deadline = '3s'", &[("own", troubled("raise gone", ""))]);
+    assert_exit(&queuebench(dir.path(), &RUN), 1);
+    assert_eq!(trial(dir.path(), 0)["delivery"]["lost"], 0);
+    assert!(page(dir.path()).contains("it no longer exists"));
+}
+
+#[test]
 fn a_worker_that_leaves_gets_sigterm_and_then_sigkill() {
     let keys = "consumer = { work = '300ms', concurrency = 100, \
                 event = [{ at = '1ms', kind = 'join' }, { at = '500ms', kind = 'leave' }] }";

@@ -231,8 +231,10 @@ impl Queue for Program {
         let mut activity = self.activity.lock();
         let in_work = activity.jobs.in_work(asked.saturating_sub(clock::nanos(IDLE)));
         let (waiting, held) = match answer {
-            // A worker can finish its job without the queue.
-            Err(error) if error.as_gone().is_some() && in_work > 0 => (0, Some(0)),
+            // A worker can finish its job without the queue, so nothing is certain yet.
+            Err(error) if error.as_gone().is_some() && in_work > 0 => {
+                return Err(failed("it no longer exists, and workers have not ended all their jobs"));
+            }
             answer => answer?,
         };
         let cannot_count_held = held.is_none() || self.launcher.config.hides_held_jobs();
