@@ -19,6 +19,9 @@ use crate::{
 pub(super) mod leaders;
 mod lines;
 
+/// Medians that are more than so many times apart are no tie, even if the rounds prove no difference.
+const FAR_APART: f64 = 2.0;
+
 /// All subjects by one metric.
 pub(super) struct Ranking {
     pub(super) lines: Vec<Line>,
@@ -42,6 +45,11 @@ impl<'r> Entry<'r> {
     fn name(&self) -> &'r str {
         &self.subject.name
     }
+}
+
+fn are_far_apart(entries: &[&Entry<'_>]) -> bool {
+    let medians = || entries.iter().map(|entry| entry.interval.median);
+    medians().fold(0.0, f64::max) > FAR_APART * medians().fold(f64::INFINITY, f64::min)
 }
 
 /// Ranks a run's subjects by one metric in one phase.

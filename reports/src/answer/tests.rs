@@ -209,6 +209,13 @@ fn a_tie_is_called_a_tie() {
 }
 
 #[test]
+fn an_unproven_wide_gap_is_no_tie() {
+    let text =
+        answer_text(&with_p95(&[(1, [1_000.0, 1_000.0, 9_000.0]), (2, [5_000.0; 3]), (3, [20_000.0; 3])]));
+    assert!(text.contains(": not decided between nats 1.0 ms and kafka 5.00 ms (composite"), "{text}");
+}
+
+#[test]
 fn two_that_differ_are_not_in_one_tie() {
     let text =
         answer_text(&with_p95(&[(1, [1_000.0, 1_000.0, 3_000.0]), (2, [1_500.0; 3]), (3, [2_000.0; 3])]));

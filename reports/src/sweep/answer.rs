@@ -299,6 +299,7 @@ fn lead_words(lead: &Lead) -> String {
         Lead::Held(names) if names.len() == 1 => format!("{} leads", names[0]),
         Lead::Held(names) => format!("{} share the lead", and(names)),
         Lead::Tie => "there is a tie".to_owned(),
+        Lead::NotDecided => "the lead is not decided".to_owned(),
         Lead::TooFewTrials => "there are too few trials to tell".to_owned(),
         Lead::HarnessLimited => "the harness was the limit".to_owned(),
     }

@@ -69,6 +69,16 @@ fn lines_that_cross_within_the_noise_change_no_winner() {
 }
 
 #[test]
+fn an_unproven_wide_gap_is_no_tie() {
+    let mut sweep = sweep(&[("consumers", "1,2")], &[[500.0, 505.0], [500.0, 5_000.0]]);
+    let stalled = &mut sweep.points[1].run;
+    stalled.subjects[1].trials[0].phases[0].received_per_s = 100.0;
+    summarize(stalled);
+    let text = text(&sweep);
+    assert!(text.contains("a tie at consumers = 1; the lead is not decided at consumers = 2"), "{text}");
+}
+
+#[test]
 fn a_subject_that_promises_less_or_breaks_its_promise_never_leads() {
     let mut weaker = crossing();
     weaker.points.iter_mut().for_each(|point| point.run.subjects[1].durability = Durability::PowerLoss);

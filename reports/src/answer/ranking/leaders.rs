@@ -1,6 +1,6 @@
 //! Who leads a ranking, as values that can be followed from one point of a sweep to the next.
 
-use super::{Entry, Group, Ranker};
+use super::{Entry, Group, Ranker, are_far_apart};
 use crate::{record::Run, statistics::Metric};
 
 /// The result of one ranking.
@@ -9,6 +9,8 @@ pub(crate) enum Lead {
     /// Nobody beats these, and all others are beaten.
     Held(Vec<String>),
     Tie,
+    /// Nobody beats any of several subjects whose medians are far apart.
+    NotDecided,
     TooFewTrials,
     HarnessLimited,
 }
@@ -32,14 +34,17 @@ pub(crate) fn leads(run: &Run, phase: &str, metric: Metric) -> Vec<(&'static str
 
 impl Ranker<'_> {
     fn lead_among(&self, rivals: &[&Entry<'_>]) -> Lead {
-        let unbeaten = rivals.iter().filter(|one| !rivals.iter().any(|other| self.beats(other, one)));
-        let names: Vec<String> = unbeaten.map(|entry| entry.name().to_owned()).collect();
-        if (1..rivals.len()).contains(&names.len()) {
-            Lead::Held(names)
+        let is_unbeaten = |one: &&Entry<'_>| !rivals.iter().any(|other| self.beats(other, one));
+        let unbeaten: Vec<_> = rivals.iter().copied().filter(is_unbeaten).collect();
+        let is_wide = are_far_apart(&unbeaten);
+        if (1..rivals.len()).contains(&unbeaten.len()) && !is_wide {
+            Lead::Held(unbeaten.iter().map(|entry| entry.name().to_owned()).collect())
         } else if rivals.iter().any(|entry| entry.interval.ci95.is_none()) {
             Lead::TooFewTrials
         } else if rivals.iter().all(|entry| entry.is_limited) {
             Lead::HarnessLimited
+        } else if is_wide {
+            Lead::NotDecided
         } else {
             Lead::Tie
         }

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use super::{Entry, Group, Ranker};
+use super::{Entry, Group, Ranker, are_far_apart};
 use crate::{
     answer::{Line, phrases},
     figures::significant,
@@ -87,10 +87,13 @@ impl Ranker<'_> {
                 line("not known, as a part of the load was never sent", &all)
             }
             _ if best.iter().any(|it| it.is_limited) => line("not known, as the harness was the limit", &all),
-            [first, others @ ..] if others.iter().all(has_interval) => Line {
-                is_open: others.iter().any(|other| !self.is_decided(first, other)),
-                ..line(&format!("a tie of {}", and(&figures(&best))), &beaten)
-            },
+            [first, others @ ..] if others.iter().all(has_interval) => {
+                let result = if are_far_apart(&best) { "not decided between" } else { "a tie of" };
+                Line {
+                    is_open: others.iter().any(|other| !self.is_decided(first, other)),
+                    ..line(&format!("{result} {}", and(&figures(&best))), &beaten)
+                }
+            }
             _ => line("too few trials to tell", &all),
         }
     }
