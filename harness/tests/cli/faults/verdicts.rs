@@ -72,11 +72,21 @@ fn nats_after(script: &str) -> (tempfile::TempDir, PathBuf) {
 
 #[test]
 fn a_queue_that_is_gone_has_lost_its_messages() {
+    assert_gone_queue_lost_all("retry_for_ms = 1000");
+}
+
+/// The stock client is a `Driver`, like a user's own backend.
+#[test]
+fn a_driver_passes_on_that_its_queue_is_gone() {
+    assert_gone_queue_lost_all("client = 'stock'");
+}
+
+fn assert_gone_queue_lost_all(setting: &str) {
     if !nats_is_available() {
         return;
     }
     let (tools, program) = nats_after(REMOVE_STREAMS);
-    let rest = format!("consumers = 'absent'\n[subjects.nats]\nretry_for_ms = 1000\nprogram = {program:?}");
+    let rest = format!("consumers = 'absent'\n[subjects.nats]\n{setting}\nprogram = {program:?}");
     let dir = profile("", "{ at = '1s', kind = 'kill', duration = '100ms' }", 2, &rest);
     let run = queuebench(dir.path(), &words(&format!("{RUN} --data-dir {}", tools.path().display())));
     assert_exit(&run, 4);
@@ -158,12 +168,13 @@ fn a_stop_signal_undoes_the_fault_in_progress() {
 }
 
 #[test]
-fn paused_consumers_are_said_to_prefetch() {
+fn the_server_counts_what_paused_consumers_prefetched() {
     if !nats_is_available() {
         return;
     }
-    let (_, output) = run("", 1, "consumers = 'paused'\n[subjects.nats]");
-    assert!(output.contains("prefetched"), "{output}");
+    let pause = "name = 'pause'\nmodel = 'open'\nrate = '200/s'\nduration = '1s'\nconsumers = 'paused'";
+    let (_, output) = run("", 1, &format!("[[phase]]\n{pause}\n[subjects.nats]"));
+    assert!(output.contains("paused consumers had prefetched"), "{output}");
 }
 
 #[test]
