@@ -10,8 +10,8 @@ use queuebench::clock;
 use queuebench::subject::null::{Null, NullPublisher, NullSubscriber};
 use queuebench_system::message::Message;
 use queuebench_system::queue::{
-    AckError, ClientErrors, Completions, Delivery, DeliveryPromise, Depth, Durability, Outcome, Position,
-    Promise, PublishError, Publisher, Queue, QueueError, Statistics, Submitted, SubscribeError,
+    AckError, Assignment, ClientErrors, Completions, Delivery, DeliveryPromise, Depth, Durability, Outcome,
+    Position, Promise, PublishError, Publisher, Queue, QueueError, Statistics, Submitted, SubscribeError,
     SubscribeOptions, Subscriber, Token,
 };
 use tokio::sync::Mutex;
@@ -49,6 +49,8 @@ pub(crate) enum Lie {
     RewriteAfterFailover { last: u64 },
     /// Is still recovering when consumers subscribe, and refuses their first `attempts`.
     RefuseConsumers { attempts: u64 },
+    /// Has a partition without an owner for the first `looks` at its group, and rejects messages meanwhile.
+    Rebalance { looks: u64 },
     /// Reports that it is empty while it recovers, and delivers these messages only afterwards.
     HideWhileRecovering { every: u64 },
     /// Keeps these messages for a redelivery that comes after the trial, and counts them in its depth.
@@ -153,6 +155,12 @@ impl Queue for Liar {
         }
     }
 
+    fn assignments(&self) -> Vec<Assignment> {
+        let Lie::Rebalance { looks } = self.lie else { return Vec::new() };
+        let is_over = self.told.fetch_add(1, Ordering::SeqCst) >= looks;
+        vec![Assignment { partitions: 2, members: vec![1, usize::from(is_over)] }]
+    }
+
     fn client_errors(&self) -> ClientErrors {
         let mut errors = ClientErrors::default();
         if self.lie == Lie::Undecodable {
@@ -234,6 +242,9 @@ impl Publisher for LiarPublisher {
                 if self.lies(every) => {}
             Lie::LoseKey(key) if message.key == key && self.lies(1) => {}
             Lie::Undecodable => {}
+            Lie::Rebalance { looks } if self.told.load(Ordering::SeqCst) <= looks => {
+                return Err(PublishError::Full);
+            }
             Lie::Die { after } if self.seen.fetch_add(1, Ordering::SeqCst) >= after => {
                 return Err(PublishError::Full);
             }

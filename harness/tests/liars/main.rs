@@ -55,6 +55,11 @@ fn a_phase_ends_although_the_queue_frees_no_slot() {
 }
 
 #[test]
+fn the_load_begins_after_the_first_rebalance() {
+    assert_eq!(caught(Lie::Rebalance { looks: 3 }).0.acknowledged, 20_000);
+}
+
+#[test]
 fn one_lost_in_ten_thousand_is_found() {
     let (delivery, told) = caught(Lie::Lose { every: 10_000 });
     assert_eq!((told, counts(&delivery)), (2, [2, 0, 0, 0, 0, 0]));

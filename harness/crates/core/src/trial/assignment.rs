@@ -16,17 +16,19 @@ fn of_groups(queues: &[Arc<dyn Topic>], trial: &TrialSpec) -> Vec<Assignment> {
     queues.iter().take(trial.profile.workload.topics.into()).flat_map(|topic| topic.assignments()).collect()
 }
 
-/// Waits for the groups' first rebalance if the result depends on who has the partitions. False if it does not end.
+/// Whether every partition has an owner, and no member has two more than another.
+fn is_balanced(Assignment { partitions, members }: &Assignment) -> bool {
+    let fair = partitions / members.len()..=partitions.div_ceil(members.len());
+    members.iter().sum::<usize>() >= *partitions && members.iter().all(|own| fair.contains(own))
+}
+
+/// Waits for the groups' first rebalance. False if it does not end.
+///
+/// Between its two rounds, nobody reads the partitions that move. That wait would count as the server's latency.
 pub(super) async fn until_balanced(queues: &[Arc<dyn Topic>], trial: &TrialSpec) -> bool {
-    let is_awaited = |Assignment { partitions, members }: &Assignment| {
-        let matters = trial.profile.consumer().is_some() || members.len() > *partitions;
-        let fair = partitions / members.len()..=partitions.div_ceil(members.len());
-        matters
-            && (members.iter().sum::<usize>() < *partitions || !members.iter().all(|own| fair.contains(own)))
-    };
     let balanced = async {
         // A shard sees only its own members.
-        while trial.shard.of == 1 && of_groups(queues, trial).iter().any(is_awaited) {
+        while trial.shard.of == 1 && !of_groups(queues, trial).iter().all(is_balanced) {
             sleep(QUEUE_POLL_INTERVAL).await;
         }
     };
