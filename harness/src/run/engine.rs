@@ -191,6 +191,9 @@ impl<'s, S: AnySite> Engine<'s, S> {
     }
 
     async fn calibrate(&mut self, journal: &mut Journal) {
+        if !self.spec.compares_speed() {
+            return;
+        }
         match Box::pin(self.site.calibrate(journal.folder.path())).await {
             Ok(latest) => self.calibration = calibrate::least_disturbed(self.calibration, latest),
             Err(failure) => journal.failures.push(format!("calibration: {}", with_causes(&*failure))),

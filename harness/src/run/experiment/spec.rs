@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use queuebench_reports::statistics::TRIALS_MIN;
 use queuebench_testcontainers::{External, Via};
 
 use super::{CapacityTask, Gates};
@@ -42,4 +43,13 @@ pub struct RunSpec {
     pub out: PathBuf,
     /// The command line that repeats it.
     pub command: String,
+}
+
+impl RunSpec {
+    /// Whether the run compares speeds: of its subjects, of the rates in a search, or with a baseline.
+    pub(crate) fn compares_speed(&self) -> bool {
+        self.profile.trials as usize >= TRIALS_MIN
+            || matches!(self.task, Task::Capacity(_))
+            || self.gates.baseline.is_some()
+    }
 }

@@ -1,4 +1,4 @@
-//! The harness's own cost, measured in every run against the null subject.
+//! The harness's own cost, measured against the null subject in every run that compares speed.
 
 use std::path::Path;
 
