@@ -4,9 +4,6 @@
 //! It runs on NATS. `QUEUEBENCH_OUTAGES` names other backends, and then also limits how much later our client may be.
 #![expect(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
 
-#[path = "support/skip.rs"]
-mod skip;
-
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -26,6 +23,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const DETECTION: Duration = Duration::from_secs(10);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs NATS"]
 async fn our_client_works_again_if_a_fresh_one_does() {
     let named = std::env::var("QUEUEBENCH_OUTAGES").ok();
     let allowed = if named.is_some() { DETECTION } else { PATIENCE };
@@ -50,8 +48,7 @@ async fn each_member<C: Client>(allowed: Duration) -> Vec<String> {
         time_limit: PATIENCE * 5,
         ..Default::default()
     };
-    let started = start_cluster(C::NAME.parse().unwrap(), 3, &options).await;
-    let Some(cluster) = skip::unless_unavailable(&[C::NAME, "native"], started) else { return Vec::new() };
+    let cluster = start_cluster(C::NAME.parse().unwrap(), 3, &options).await.unwrap();
     let mut late = Vec::new();
     for (fault, victim) in
         ["pause", "kill"].into_iter().flat_map(|fault| (0..3).map(move |victim| (fault, victim)))

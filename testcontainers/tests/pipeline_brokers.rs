@@ -3,12 +3,8 @@
 //! The steps of the integration test that deployments run: ten posts through the gateway, ten answers 200, and
 //! the processed count rises by exactly ten. One more comes by gRPC. One that cannot be processed becomes a dead
 //! letter, whole. Then the processor restarts with messages in hand and in the queue, and every message that was
-//! acknowledged to a client is processed. Two processors on one NATS or Kafka share the work. Where a broker cannot be
-//! started the test prints why and is left out; with `QUEUEBENCH_REQUIRE` it fails.
+//! acknowledged to a client is processed. Two processors on one NATS or Kafka share the work.
 #![expect(clippy::unwrap_used, reason = "tests")]
-
-#[path = "support/skip.rs"]
-mod skip;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -30,21 +26,19 @@ use queuebench_testcontainers::{Running, Server, StartOptions, start};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
 
-use crate::skip::unless_unavailable;
-
 /// No single step takes this long unless it hangs: longer than a broker waits before it delivers again.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A broker of this test's own, since the pipeline's names are fixed.
-async fn broker(backend: Server) -> Option<Running> {
+async fn broker(backend: Server) -> Running {
     let options = StartOptions {
         external: None,
         // A busy machine gives a broker little time to start.
         time_limit: Duration::from_secs(240),
         ..StartOptions::from_env(backend)
     };
-    unless_unavailable(&[backend.name()], start(backend, options).await)
+    start(backend, options).await.unwrap()
 }
 
 /// A message that fails on every attempt.
@@ -247,9 +241,10 @@ async fn two_processors_share_the_work(environment: &[(&str, &str)]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs NATS and Kafka"]
 async fn the_pipeline_keeps_its_guarantees_over_every_durable_queue() {
-    let Some(nats) = broker(Server::Nats).await else { return };
-    let Some(kafka) = broker(Server::Kafka).await else { return };
+    let nats = broker(Server::Nats).await;
+    let kafka = broker(Server::Kafka).await;
     let url = format!("nats://{}", nats.address().trim_start_matches("nats://"));
     // One after the other on the same brokers, as when a deployment changes its QUEUE_TYPE.
     for (queue_type, strategy) in

@@ -1,10 +1,6 @@
 //! The NATS backend against the conformance suite, on servers started as a run starts them: natively and in
-//! a container. An unavailable provisioner is skipped, and the reason printed; with
-//! `QUEUEBENCH_REQUIRE` it is a failure.
+//! a container.
 #![expect(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
-
-#[path = "support/skip.rs"]
-mod skip;
 
 use std::time::Duration;
 
@@ -18,8 +14,6 @@ use queuebench_system::queue::{
     SubscribeOptions, Subscriber,
 };
 use queuebench_testcontainers::{Running, Server, StartOptions, Via, start};
-
-use crate::skip::unless_unavailable;
 
 struct Streams {
     server: Running,
@@ -63,12 +57,12 @@ impl Factory for Streams {
 }
 
 /// The server, or `None` if its provisioner is unavailable.
-async fn open(options: StartOptions) -> Option<Running> {
-    unless_unavailable(&["nats", &options.via.to_string()], start(Server::Nats, options).await)
+async fn open(options: StartOptions) -> Running {
+    start(Server::Nats, options).await.unwrap()
 }
 
 async fn conforms(via: Via) {
-    let Some(server) = open(StartOptions { via, ..StartOptions::default() }).await else { return };
+    let server = open(StartOptions { via, ..StartOptions::default() }).await;
     let streams = Streams { server };
     let restart = async || {
         streams.server.kill().await.map_err(|error| error.to_string())?;
@@ -81,21 +75,24 @@ async fn conforms(via: Via) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs NATS"]
 async fn nats_conforms_on_a_native_server() {
     conforms(Via::Native).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs a container engine"]
 async fn nats_conforms_in_a_container() {
     conforms(Via::Docker).await;
 }
 
 /// The durability class is a setting of the server, so the test reads it back from the server.
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn the_server_itself_says_which_durability_it_keeps() {
     for durability in [Durability::ProcessCrash, Durability::PowerLoss] {
         let options = StartOptions { via: Via::Native, durability, ..StartOptions::default() };
-        let Some(server) = open(options).await else { return };
+        let server = open(options).await;
         let streams = Streams { server };
         let config = streams.config("DURABLE");
         let wanted = NatsConfig { durability: Durability::PowerLoss, ..config.clone() };
@@ -115,10 +112,10 @@ async fn the_server_itself_says_which_durability_it_keeps() {
 }
 
 /// A server with streams of ours and of somebody else, and a client of the latter.
-async fn shared() -> Option<(Streams, jetstream::Context)> {
-    let server = open(StartOptions { via: Via::Native, ..StartOptions::default() }).await?;
+async fn shared() -> (Streams, jetstream::Context) {
+    let server = open(StartOptions { via: Via::Native, ..StartOptions::default() }).await;
     let client = async_nats::connect(server.address()).await.unwrap();
-    Some((Streams { server }, jetstream::new(client)))
+    (Streams { server }, jetstream::new(client))
 }
 
 fn options(prefetch: usize) -> SubscribeOptions {
@@ -144,8 +141,9 @@ async fn take(queue: &Nats, prefetch: usize, count: usize) {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn amending_a_stream_of_somebody_else_changes_only_what_was_named() {
-    let Some((streams, theirs)) = shared().await else { return };
+    let (streams, theirs) = shared().await;
     let subjects = |subject: &str| vec![subject.to_owned()];
     let source = stream::Config { name: "SOURCE".into(), subjects: subjects("source"), ..Default::default() };
     theirs.create_stream(source).await.unwrap();
@@ -182,8 +180,9 @@ async fn amending_a_stream_of_somebody_else_changes_only_what_was_named() {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn messages_are_asked_for_as_the_consumer_allows() {
-    let Some((streams, theirs)) = shared().await else { return };
+    let (streams, theirs) = shared().await;
     let queue = Nats::open(streams.config("LIMITED")).await.unwrap();
     let consumer = pull::Config {
         durable_name: Some("g".to_owned()),

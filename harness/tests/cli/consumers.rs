@@ -2,7 +2,6 @@
 
 use queuebench_reports::record::{ConsumerFigures, Run, Trial};
 
-use super::servers::is_available;
 use super::{assert_exit, assert_fails, page, queuebench, record, with_profile, words};
 
 fn profile(workload: &str, rate: &str, duration: &str, consumer: &str) -> String {
@@ -13,11 +12,11 @@ fn profile(workload: &str, rate: &str, duration: &str, consumer: &str) -> String
     )
 }
 
-/// Runs the profile on the memory queue and those of `servers` that are available. Returns the record and the page.
+/// Runs the profile on the memory queue and `servers`. Returns the record and the page.
 fn run(profile: &str, servers: &str) -> (Run, String) {
     let dir = with_profile(profile);
-    let servers: String = servers.split(',').filter(|it| is_available(it)).flat_map(|it| [",", it]).collect();
-    let line = format!("compare queues --via native --profile quick.toml --backends memory{servers}");
+    let line =
+        format!("compare queues --via native --profile quick.toml --backends memory,{servers} --require all");
     assert_exit(&queuebench(dir.path(), &words(&line)), 0);
     (serde_json::from_value(record(dir.path())).expect("a record"), page(dir.path()))
 }
@@ -30,10 +29,10 @@ fn trials(run: &Run) -> impl Iterator<Item = (&str, &Trial, ConsumerFigures)> {
 }
 
 #[test]
+#[ignore = "needs NATS and Kafka"]
 fn workers_and_partitions_cap_the_rate() {
     let (run, page) =
         run(&profile("consumers = 4, partitions = 2", "60/s", "2s", "work = '100ms'"), "nats,kafka");
-    assert!(run.skipped.is_empty(), "{:?}", run.skipped);
     for (name, trial, figures) in trials(&run) {
         let workers = figures.done_by_consumer.iter().filter(|done| **done > 0).count();
         assert_eq!(workers, if name == "kafka" { 2 } else { 4 }, "{name}: {figures:?}");
@@ -44,12 +43,12 @@ fn workers_and_partitions_cap_the_rate() {
 }
 
 #[test]
+#[ignore = "needs several brokers"]
 fn every_backend_retries_and_dead_letters_the_same_messages() {
     let consumer =
         "work = '1ms'; concurrency = 8; fail = '30%'; always_fail = '5%'; max_attempts = 4; backoff = '50ms'";
     let (run, page) =
         run(&profile("consumers = 2", "250/s", "2s", consumer), "postgres,redis,nats,rabbitmq,kafka");
-    assert!(run.skipped.is_empty(), "{:?}", run.skipped);
     let (.., of_memory) = trials(&run).next().unwrap();
     // 500 × (0.95 × (1 + 0.3 + 0.09 + 0.027) + 0.05 × 4) = 773
     assert!((670..880).contains(&of_memory.deliveries) && of_memory.dead_lettered > 0, "{of_memory:?}");
@@ -66,6 +65,7 @@ fn every_backend_retries_and_dead_letters_the_same_messages() {
 }
 
 #[test]
+#[ignore = "needs several brokers"]
 fn a_consumer_that_joins_takes_over_from_one_that_leaves() {
     let consumer = "work = '20ms'; event = [{ at = '500ms', kind = 'join' }, { at = '1s', kind = 'leave' }, \
                     { at = '2s', kind = 'slow', factor = 5, duration = '900ms' }]";
@@ -79,10 +79,8 @@ fn a_consumer_that_joins_takes_over_from_one_that_leaves() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn postgres_delays_messages_under_a_long_transaction_and_the_others_are_skipped() {
-    if !is_available("postgres") {
-        return;
-    }
     let consumer = "delay = '1s'; event = [{ at = '500ms', kind = 'long-transaction', duration = '1s' }]";
     let (run, page) = run(&profile("consumers = 2", "100/s", "2s", consumer), "postgres");
     let (name, trial, figures) = trials(&run).next().unwrap();
@@ -94,10 +92,8 @@ fn postgres_delays_messages_under_a_long_transaction_and_the_others_are_skipped(
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_consumer_to_kill_gets_a_message_although_the_others_poll_first() {
-    if !is_available("postgres") {
-        return;
-    }
     // All rows become due between two polls.
     let rest = "delay = '2s'; [[fault]]; at = '500ms'; kind = 'kill-consumer'; \
                 [subjects.postgres]; poll_interval_ms = 6000; ack_wait_ms = 1000";
@@ -106,10 +102,8 @@ fn a_consumer_to_kill_gets_a_message_although_the_others_poll_first() {
 }
 
 #[test]
+#[ignore = "needs Redis and RabbitMQ"]
 fn stock_clients_and_classic_queues_retry_beyond_twenty_attempts() {
-    if !is_available("rabbitmq") || !is_available("redis") {
-        return;
-    }
     let consumer = "always_fail = '10%'; max_attempts = 25; [subjects]; redis.client = 'stock'; \
                     rabbitmq.client = 'stock'; classic = { backend = 'rabbitmq', kind = 'classic' }";
     let dir = with_profile(&profile("consumers = 2", "100/s", "1s", consumer));
@@ -129,7 +123,8 @@ fn stock_clients_and_classic_queues_retry_beyond_twenty_attempts() {
 }
 
 #[test]
-fn busy_workers_finish_what_arithmetic_says() {
+#[ignore = "needs several brokers"]
+fn timed_busy_workers_finish_what_arithmetic_says() {
     let profile = profile("consumers = 4", "120/s", "3s", "work = '50ms'");
     for (name, trial, _) in trials(&run(&profile, "postgres,redis,nats,rabbitmq").0) {
         assert!(
@@ -141,10 +136,8 @@ fn busy_workers_finish_what_arithmetic_says() {
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn nats_delays_messages_with_its_schedules_and_they_can_fail() {
-    if !is_available("nats") {
-        return;
-    }
     // The delay outlasts the load: a queue that looked empty meanwhile would be charged with a loss.
     let consumer = "delay = '6s'; always_fail = '10%'; max_attempts = 2";
     let (run, _) = run(&profile("consumers = 2", "200/s", "1s", consumer), "nats");
@@ -155,6 +148,7 @@ fn nats_delays_messages_with_its_schedules_and_they_can_fail() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_prefetch_of_one_does_not_keep_the_backlog_of_a_closed_phase_past_the_deadline() {
     let profile = profile("consumers = 1", "", "2s", "prefetch = 1")
         .replace("'open', rate = ''", "'closed', in_flight = 100");

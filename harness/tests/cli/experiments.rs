@@ -82,10 +82,8 @@ fn a_run_outside_cargo_is_repeated_by_the_same_program() {
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn an_interrupted_trial_of_several_shards_is_kept() {
-    if !servers::nats_is_available() {
-        return;
-    }
     let dir = with_profile("");
     let flags =
         "compare queues --backends nats --via native --shards 3 --rate 300/s --duration 60s --trials 1";

@@ -2,11 +2,9 @@
 
 mod verdicts;
 
-use queuebench_testcontainers::{Disk, require};
 use serde_json::Value;
 
-use super::servers::nats_is_available;
-use super::{QUICK, assert_exit, busy_turn, queuebench, record, text, with_profile, words};
+use super::{QUICK, assert_exit, queuebench, record, text, with_profile, words};
 
 /// A folder with a profile of one trial at 200 messages/s; `rest` is appended to the phase's table.
 fn profile(top: &str, faults: &str, seconds: u32, rest: &str) -> tempfile::TempDir {
@@ -23,15 +21,9 @@ fn run(faults: &str, seconds: u32, rest: &str) -> (Value, String) {
     (record(dir.path()), words(&text(&run.stdout)).join(" "))
 }
 
-fn fuse_is_available() -> bool {
-    Disk::check().inspect_err(|error| require::skip(&["fuse"], error)).is_ok()
-}
-
 #[test]
+#[ignore = "needs NATS and FUSE"]
 fn a_power_cut_takes_what_nats_had_not_flushed_and_that_breaks_no_promise() {
-    if !nats_is_available() || !fuse_is_available() {
-        return;
-    }
     let subjects = "consumers = 'absent'\n[subjects.nats]\n[subjects.flush]\nbackend = 'nats'\ndurability = 'power-loss'";
     let (record, output) = run("{ at = '2s', kind = 'power-cut', duration = '200ms' }", 5, subjects);
     let lost =
@@ -43,11 +35,8 @@ fn a_power_cut_takes_what_nats_had_not_flushed_and_that_breaks_no_promise() {
 
 /// `QUEUEBENCH_POWER_CUTS` overrides the default of five power cuts.
 #[test]
+#[ignore = "needs FUSE"]
 fn our_store_loses_nothing_when_all_members_lose_power() {
-    if !fuse_is_available() {
-        return;
-    }
-    let _turn = busy_turn();
     let cuts: u32 = std::env::var("QUEUEBENCH_POWER_CUTS").map_or(5, |cuts| cuts.parse().unwrap());
     let kinds = ["power-cut", "torn-power-cut"].into_iter().cycle();
     let faults = (0..cuts)
@@ -62,10 +51,8 @@ fn our_store_loses_nothing_when_all_members_lose_power() {
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn a_slow_link_between_replicas_delays_every_message_that_is_sent_meanwhile() {
-    if !nats_is_available() {
-        return;
-    }
     let fault = "{ at = '1s', kind = 'slow-link', latency = '100ms', duration = '6s' }";
     let (record, _) = run(fault, 8, "[subjects.nats]\nreplicas = 3\nack_wait_ms = 3000");
     // Three quarters of the messages meet the fault. A busy machine only adds to their times, whenever they end.
@@ -74,10 +61,8 @@ fn a_slow_link_between_replicas_delays_every_message_that_is_sent_meanwhile() {
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn three_replicas_survive_losing_their_leader() {
-    if !nats_is_available() {
-        return;
-    }
     let fault = "{ at = '1s', kind = 'kill', target = 'leader', duration = '1s' }";
     let (record, _) = run(fault, 8, "[subjects.nats]\nreplicas = 3\nack_wait_ms = 3000");
     assert_eq!(record["subjects"][0]["durability"], "node-loss");
@@ -88,10 +73,8 @@ fn three_replicas_survive_losing_their_leader() {
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn messages_of_a_killed_consumer_are_redelivered_after_the_ack_wait() {
-    if !nats_is_available() {
-        return;
-    }
     let faults = "{ at = '500ms', kind = 'kill-consumer' }, { at = '1s', kind = 'kill-producer' }";
     let (record, output) = run(faults, 5, "[subjects.nats]\nack_wait_ms = 2000");
     let trial = &record["subjects"][0]["trials"][0];
@@ -102,10 +85,8 @@ fn messages_of_a_killed_consumer_are_redelivered_after_the_ack_wait() {
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn a_pipeline_over_three_replicas_outlives_their_leader() {
-    if !nats_is_available() {
-        return;
-    }
     let fault = "{ at = '1s', kind = 'restart', target = 'leader' }";
     let (record, _) = run(fault, 4, "[subjects.pipeline-nats]\nreplicas = 3");
     assert_eq!(record["subjects"][0]["durability"], "node-loss");
@@ -151,11 +132,9 @@ fn what_cannot_be_deployed_is_refused_by_name_and_shows_no_secret() {
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn a_subject_with_its_own_address_and_the_stock_client_stands_beside_ours() {
     use queuebench_testcontainers::{Server, StartOptions, Via, start};
-    if !nats_is_available() {
-        return;
-    }
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let theirs = runtime
         .block_on(start(Server::Nats, StartOptions { via: Via::Native, ..Default::default() }))

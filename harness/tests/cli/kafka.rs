@@ -2,7 +2,6 @@
 
 use queuebench_reports::record::{Durability, Run};
 
-use super::servers::is_available;
 use super::{assert_exit, page, queuebench, record, with_profile, words};
 
 /// Runs a light load, and returns the record and the page.
@@ -16,10 +15,8 @@ fn run(seconds: u32, rest: &str) -> (Run, String) {
 }
 
 #[test]
+#[ignore = "needs Kafka"]
 fn leader_only_acks_do_not_promise_what_the_replicas_would() {
-    if !is_available("kafka") {
-        return;
-    }
     let (run, page) = run(
         2,
         "workload = { payload = '128B' }
@@ -38,8 +35,8 @@ fn leader_only_acks_do_not_promise_what_the_replicas_would() {
 }
 
 #[test]
-#[ignore = "waits out two elections; `just test-production` runs it"]
-fn a_leader_that_is_cut_off_loses_only_what_it_acknowledged_alone() {
+#[ignore = "needs Kafka"]
+fn long_check_a_leader_that_is_cut_off_loses_only_what_it_acknowledged_alone() {
     let (run, page) = run(
         35,
         "workload = { payload = '128B' }
@@ -57,10 +54,8 @@ fn a_leader_that_is_cut_off_loses_only_what_it_acknowledged_alone() {
 }
 
 #[test]
+#[ignore = "needs Kafka"]
 fn a_share_group_has_more_workers_than_partitions_and_retries_by_release() {
-    if !is_available("kafka") {
-        return;
-    }
     let (run, page) = run(2, "workload = { payload = '128B', consumers = 4, partitions = 1 }
         consumer = { work = '100ms', prefetch = 2, fail = '30%', max_attempts = 3, backoff = '20ms' }
         [subjects]

@@ -1,8 +1,8 @@
 //! `--on kubernetes` against a real cluster of at least two nodes. `.ci/kubernetes` starts one and sets the variables:
 //!
-//! - `QUEUEBENCH_TEST_KUBECONFIG`: an administrator's configuration. Without it, the tests are skipped.
+//! - `QUEUEBENCH_TEST_KUBECONFIG`: an administrator's configuration.
 //! - `QUEUEBENCH_TEST_IMAGE`: an image with this build of `queuebench` and with `nats-server`.
-//! - `QUEUEBENCH_TEST_SERVERS`, optional: more servers for pods to load, as `kafka=ADDRESS postgres=ADDRESS`.
+//! - `QUEUEBENCH_TEST_SERVERS`: more servers for pods to load, as `kafka=ADDRESS postgres=ADDRESS`.
 
 use std::env::var;
 use std::process::{Child, Command, Output, Stdio};
@@ -28,15 +28,9 @@ struct Namespace {
 }
 
 impl Namespace {
-    fn create(duration: &str) -> Option<Self> {
-        let config = var("QUEUEBENCH_TEST_KUBECONFIG")
-            .inspect_err(|_| {
-                queuebench_testcontainers::require::skip_optional(
-                    &["kubernetes"],
-                    &"no cluster; see .ci/kubernetes",
-                )
-            })
-            .ok()?;
+    fn create(duration: &str) -> Self {
+        let config =
+            var("QUEUEBENCH_TEST_KUBECONFIG").expect("`.ci/kubernetes` sets QUEUEBENCH_TEST_KUBECONFIG");
         let (name, image) =
             (format!("qb-test-{:x}", rand::random::<u32>()), var("QUEUEBENCH_TEST_IMAGE").expect("set"));
         let this = Self { name, config, image, dir: with_profile(&light_load(duration)) };
@@ -60,7 +54,7 @@ impl Namespace {
         config["users"][0]["user"]["as"] = json!("tester");
         this.write("kubeconfig", &config.to_string());
         this.set_template("", "");
-        Some(this)
+        this
     }
 
     fn write(&self, file: &str, content: &str) {
@@ -132,8 +126,9 @@ fn poll(what: &str, condition: impl Fn() -> bool) {
 }
 
 #[test]
+#[ignore = "needs Kubernetes"]
 fn four_pods_lose_nothing_and_time_messages_as_pods_with_one_clock_do() {
-    let Some(namespace) = Namespace::create("5s") else { return };
+    let namespace = Namespace::create("5s");
     let measure = || {
         let run = finish(namespace.begin("--shards 4 --clock-tolerance 1s"), LIMIT);
         assert_exit(&run, 0);
@@ -156,8 +151,9 @@ fn four_pods_lose_nothing_and_time_messages_as_pods_with_one_clock_do() {
 }
 
 #[test]
+#[ignore = "needs Kubernetes"]
 fn a_deleted_pod_fails_its_trial_by_name_and_the_next_trial_runs_until_ctrl_c() {
-    let Some(namespace) = Namespace::create("10m") else { return };
+    let namespace = Namespace::create("10m");
     let run = namespace.begin("--shards 2 --trials 2");
     poll("the load begins", || namespace.streams().have_load());
     // The first shard owns the topic.
@@ -172,8 +168,9 @@ fn a_deleted_pod_fails_its_trial_by_name_and_the_next_trial_runs_until_ctrl_c() 
 }
 
 #[test]
+#[ignore = "needs Kubernetes"]
 fn a_killed_runner_leaves_no_load_no_topic_and_no_running_pod() {
-    let Some(namespace) = Namespace::create("10m") else { return };
+    let namespace = Namespace::create("10m");
     let run = namespace.begin("--shards 2");
     poll("the load begins", || namespace.streams().have_load());
     signal(run.id(), Signal::KILL);
@@ -183,8 +180,9 @@ fn a_killed_runner_leaves_no_load_no_topic_and_no_running_pod() {
 }
 
 #[test]
+#[ignore = "needs Kubernetes"]
 fn pods_that_cannot_start_or_are_throttled_are_named() {
-    let Some(mut namespace) = Namespace::create("2s") else { return };
+    let mut namespace = Namespace::create("2s");
     for (of_pod, wanted) in [
         ("nodeSelector: { no-such: label }", "is pending: Unschedulable"),
         ("securityContext: { runAsUser: 0 }", "violates PodSecurity"),
@@ -208,9 +206,12 @@ fn pods_that_cannot_start_or_are_throttled_are_named() {
 }
 
 #[test]
+#[ignore = "needs Kubernetes"]
 fn four_pods_lose_nothing_on_other_servers() {
-    for server in words(&var("QUEUEBENCH_TEST_SERVERS").unwrap_or_default()) {
-        let Some(namespace) = Namespace::create("3s") else { return };
+    let servers = var("QUEUEBENCH_TEST_SERVERS").unwrap_or_default();
+    assert!(servers.contains('='), "QUEUEBENCH_TEST_SERVERS names no server");
+    for server in words(&servers) {
+        let namespace = Namespace::create("3s");
         let backend = server.split('=').next().unwrap();
         assert_exit(
             &finish(namespace.begin_with(&format!("--shards 4 --backends {backend} --at {server}")), LIMIT),

@@ -3,9 +3,8 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-use queuebench_testcontainers::{Storage, require};
+use queuebench_testcontainers::Storage;
 
-use super::servers::is_available;
 use super::{
     PROGRAM, assert_exit, assert_fails, command, page, queuebench, record, text, with_profile, words,
 };
@@ -31,10 +30,8 @@ fn with_own_mounts(dir: &Path, script: &str) -> std::io::Result<Output> {
 }
 
 #[test]
+#[ignore = "needs several brokers"]
 fn servers_inherit_no_variables_and_are_sized_for_the_load() {
-    if !["nats", "redis", "postgres"].into_iter().all(is_available) {
-        return;
-    }
     let dir = with_profile(LOAD);
     // The build of a missing server would inherit the variables.
     assert_exit(&compare(dir.path(), "--backends nats").output().unwrap(), 0);
@@ -60,12 +57,14 @@ fn a_named_subject_that_did_not_start_is_in_the_headline_with_its_log() {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn data_goes_to_a_disk_and_in_memory_it_survives_no_power_loss() {
     let is_memory = |folder: &str| Storage::of(folder.as_ref()).is_some_and(|storage| storage.is_memory);
-    if !is_memory("/dev/shm") || is_memory("/var/tmp") {
-        return require::skip(&["tmpfs"], &"needs /dev/shm in memory and /var/tmp on a disk");
-    }
-    let Some(dir) = is_available("redis").then(|| with_profile(LOAD)) else { return };
+    assert!(
+        is_memory("/dev/shm") && !is_memory("/var/tmp"),
+        "/dev/shm must be in memory, and /var/tmp on a disk"
+    );
+    let dir = with_profile(LOAD);
     for (more, class) in [("", "power-loss"), ("--data-dir /dev/shm", "process-crash")] {
         let mut run = compare(dir.path(), &format!("--backends redis --durability power-loss {more}"));
         let run = run.env("TMPDIR", "/dev/shm").output().unwrap();
@@ -87,16 +86,12 @@ fn a_data_folder_that_servers_cannot_use_is_refused() {
 }
 
 #[test]
+#[ignore = "needs Redis and a mount"]
 fn the_limits_of_the_machine_are_named() {
-    let Some(dir) = is_available("redis").then(|| with_profile(&format!("drain_deadline = '2s'\n{LOAD}")))
-    else {
-        return;
-    };
+    let dir = with_profile(&format!("drain_deadline = '2s'\n{LOAD}"));
     let shell = |script: &str| with_own_mounts(dir.path(), script);
     let mount = "mkdir -p small; mount -t tmpfs -o size=2m small small";
-    if !shell(mount).is_ok_and(|run| run.status.success()) {
-        return require::skip(&["tmpfs"], &"this user may not mount a file system");
-    }
+    assert_exit(&shell(mount).unwrap(), 0);
     for (before, more, wanted) in [
         (mount, "--backends redis --payload 1MiB --data-dir small", "this machine's disk"),
         ("ulimit -n 128", "--backends memory --consumers 200", "this machine's limit of open files"),
@@ -108,15 +103,14 @@ fn the_limits_of_the_machine_are_named() {
 }
 
 #[test]
+#[ignore = "needs Redis and a mount"]
 fn a_load_ends_at_the_reserve_and_the_next_subject_has_the_disk_again() {
     let load = "name = 'quick'\ntrials = 1\nwarm_up = '0s'\nworkload.payload = '64KiB'\n\
         phase = [{ name = 'load', model = 'open', rate = '100/s', duration = '1m' }]\n\
         subjects = { a = { backend = 'redis' }, b = { backend = 'redis' } }";
-    let Some(dir) = is_available("redis").then(|| with_profile(load)) else { return };
+    let dir = with_profile(load);
     let mount = "mkdir -p small; mount -t tmpfs -o size=24m small small";
-    if !with_own_mounts(dir.path(), mount).is_ok_and(|run| run.status.success()) {
-        return require::skip(&["tmpfs"], &"this user may not mount a file system");
-    }
+    assert_exit(&with_own_mounts(dir.path(), mount).unwrap(), 0);
     let script = format!("{mount}; exec \"$0\" run quick.toml --via native --data-dir small");
     let run = with_own_mounts(dir.path(), &script).unwrap();
     assert_exit(&run, 1);
@@ -140,10 +134,11 @@ fn a_dry_run_warns_of_a_hold_that_cannot_fit() {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn subjects_on_one_server_are_said_to_share_its_memory() {
     let subjects =
         "subjects = { redis = {}, twin = { backend = 'redis' }, apart = { backend = 'redis', cores = 1 } }";
-    let Some(dir) = is_available("redis").then(|| with_profile(&format!("{LOAD}{subjects}"))) else { return };
+    let dir = with_profile(&format!("{LOAD}{subjects}"));
     assert_exit(&queuebench(dir.path(), &words("run quick.toml --via native --require all")), 0);
     let record = record(dir.path());
     let others =

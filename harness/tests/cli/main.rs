@@ -27,7 +27,6 @@ mod traces;
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use process::{finish, is_running, shards_of, signal, start, wait_until};
@@ -62,13 +61,6 @@ fn command(dir: &Path, arguments: &[&str]) -> Command {
 fn queuebench(dir: &Path, arguments: &[&str]) -> Output {
     // A deployment's setting, which trials must ignore.
     command(dir, arguments).env("API_BEARER_TOKEN", "secret").output().expect("the program starts")
-}
-
-/// For a test whose nodes keep a core busy. Two such tests at once starve each other's nodes until they miss their
-/// faults.
-fn busy_turn() -> MutexGuard<'static, ()> {
-    static BUSY: Mutex<()> = Mutex::new(());
-    BUSY.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A temporary directory with `profile` in `quick.toml`.

@@ -80,8 +80,9 @@ fn shards_of_an_edited_plan_are_refused() {
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn an_index_that_runs_twice_is_not_blamed_on_the_server() {
-    let Some(nats) = Nats::start() else { return };
+    let nats = Nats::start();
     let dir = planned(&format!("nats {}", nats.at()), "2m");
     let first = shard(dir.path(), 1, "first");
     wait_until("the first copy sends", || nats.streams().have_load());

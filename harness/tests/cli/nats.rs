@@ -14,13 +14,11 @@ pub(super) struct Nats {
 }
 
 impl Nats {
-    pub(super) fn start() -> Option<Self> {
-        super::servers::nats_is_available().then(|| {
-            let runtime = Runtime::new().expect("a runtime");
-            let options = StartOptions { via: Via::Native, ..StartOptions::default() };
-            let server = runtime.block_on(queuebench_testcontainers::start(Server::Nats, options));
-            Self { server: server.expect("the server starts"), _runtime: runtime }
-        })
+    pub(super) fn start() -> Self {
+        let runtime = Runtime::new().expect("a runtime");
+        let options = StartOptions { via: Via::Native, ..StartOptions::default() };
+        let server = runtime.block_on(queuebench_testcontainers::start(Server::Nats, options));
+        Self { server: server.expect("the server starts"), _runtime: runtime }
     }
 
     pub(super) fn at(&self) -> String {

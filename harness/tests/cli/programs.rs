@@ -193,10 +193,8 @@ fn a_job_that_raises_or_kills_its_process_is_lost_only_if_that_is_certain() {
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn a_worker_that_exits_when_the_leader_of_its_queue_is_killed_starts_again() {
-    if !servers::nats_is_available() {
-        return;
-    }
     let own = troubled("exit-with-server", "server = 'nats'\nreplicas = 3\ndurability = 'node-loss'");
     let dir = profile("", &[("own", own)]);
     let run = queuebench(
@@ -211,10 +209,8 @@ fn a_worker_that_exits_when_the_leader_of_its_queue_is_killed_starts_again() {
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn a_queue_that_is_gone_after_a_fault_has_lost_the_jobs_that_are_not_done() {
-    if !servers::nats_is_available() {
-        return;
-    }
     let kill = "fault = [{ at = '300ms', kind = 'kill', duration = '100ms' }]";
     let dir = profile(kill, &[("own", troubled("raise say gone", "server = 'nats'"))]);
     assert_exit(&queuebench(dir.path(), &[&RUN[..], &["--via", "native"]].concat()), 4);

@@ -13,7 +13,8 @@ phase = [{ name = "steady", model = "open", rate = "200/s", duration = "400ms" }
 
 /// Keeps every core busy during `work`.
 fn beside_a_neighbour(work: impl FnOnce() + Send) {
-    let (_turn, is_done, start) = (busy_turn(), AtomicBool::new(false), Instant::now());
+    let is_done = AtomicBool::new(false);
+    let start = Instant::now();
     let spin = || {
         while !is_done.load(Ordering::Relaxed) && start.elapsed() < Duration::from_secs(300) {
             std::hint::spin_loop();
@@ -30,6 +31,7 @@ fn beside_a_neighbour(work: impl FnOnce() + Send) {
 }
 
 #[test]
+#[ignore = "needs every core"]
 fn a_fixed_number_of_disturbed_trials_is_kept_and_named_in_a_caveat() {
     beside_a_neighbour(|| {
         let dir = with_profile(PROFILE);

@@ -1,6 +1,5 @@
 //! `server_settings`, `server_file`, and the consent that they need.
 
-use super::servers::nats_is_available;
 use super::{assert_exit, assert_fails, files_with, queuebench, record, text, with_profile, words};
 
 const LOAD: &str = "name = 'quick'\ntrials = 1\nworkload.payload = '128B'\n\
@@ -21,15 +20,13 @@ fn what_a_server_would_run_is_printed_and_text_needs_consent() {
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn a_file_and_a_swept_setting_reach_the_server_and_a_misspelt_key_is_an_error() {
     let dir = with_profile(&format!("{LOAD}subjects.nats.server_file = 'team.conf'"));
     std::fs::write(dir.path().join("team.conf"), "authorization { token: hunter2 }\nmax_connections: 1K")
         .unwrap();
     let run = |flags| queuebench(dir.path(), &words(&format!("run quick.toml --via native {flags}")));
     assert_fails(&run(""), 2, "add --allow-programs");
-    if !nats_is_available() {
-        return;
-    }
     assert_fails(&run("--allow-programs"), 0, "nats leaves out log-ins and encryption: authorization");
     assert_eq!(
         record(dir.path())["subjects"][0]["settings"]["deployment.applied"]["max_connections"],

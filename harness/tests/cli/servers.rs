@@ -1,5 +1,4 @@
-//! The program with real servers: faults under load, topics, shards, `up` and `backends`. If a native server
-//! is unavailable, each test prints what it skipped; with `QUEUEBENCH_REQUIRE` it fails instead.
+//! The program with real servers: faults under load, topics, shards, `up` and `backends`.
 
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::PermissionsExt as _;
@@ -20,40 +19,24 @@ mod jobs;
 mod postgres;
 mod stages;
 
-/// Whether a NATS server can be started as a child process, or built for it.
-pub(super) fn nats_is_available() -> bool {
-    is_available("nats")
-}
-
-pub(super) fn is_available(server: &str) -> bool {
-    native_way(server).is_some()
-}
-
-/// What `backends --json` says about starting this server as a child process, unless that way is closed.
-fn native_way(server: &str) -> Option<Value> {
+/// What `backends --json` says about starting this server as a child process.
+fn native_way(server: &str) -> Value {
     let survey = Command::new(PROGRAM).args(["backends", "--json"]).output().expect("the program starts");
     let ways: Value = serde_json::from_slice(&survey.stdout).expect("nothing but JSON");
     let native = |way: &&Value| way["backend"] == server && way["provisioner"] == "native";
-    let way = ways.as_array().expect("a list").iter().find(native).expect("every way is listed");
-    let closed = way["state"] == "closed";
-    if closed {
-        queuebench_testcontainers::require::skip(&[server, "native"], &way["reason"]);
-    }
-    (!closed).then(|| way.clone())
+    ways.as_array().expect("a list").iter().find(native).expect("every way is listed").clone()
 }
 
 const OVER_NATS: [&str; 8] =
     ["compare", "queues", "--backends", "nats", "--via", "native", "--profile", "quick.toml"];
 
 #[test]
+#[ignore = "needs NATS and Redis"]
 fn a_server_that_is_there_warms_up_while_another_is_installed() {
-    if !nats_is_available() {
-        return;
-    }
     let dir = with_profile(&format!("warm_up = '1s'{}", super::QUICK));
     // This run builds the server if the cache lacks it.
     assert_exit(&queuebench(dir.path(), &[&OVER_NATS[..], &["--trials", "1"]].concat()), 0);
-    let nats = native_way("nats").expect("it has run");
+    let nats = native_way("nats");
     std::os::unix::fs::symlink(nats["what"].as_str().expect("a path"), dir.path().join("nats-server"))
         .expect("the link is made");
     // An installer that fails, but not before NATS has carried load.
@@ -79,10 +62,8 @@ fn a_server_that_is_there_warms_up_while_another_is_installed() {
 }
 
 #[test]
+#[ignore = "needs NATS and Kafka"]
 fn a_server_killed_paused_and_restarted_under_load_loses_nothing() {
-    if !nats_is_available() {
-        return;
-    }
     let dir = with_profile(
         r#"
 name = "faults"
@@ -143,10 +124,8 @@ target = "kafka"
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn a_trial_that_fails_does_not_wait_for_the_faults_that_were_to_come() {
-    if !nats_is_available() {
-        return;
-    }
     let dir = with_profile(
         r#"
 name = "cut-short"
@@ -173,10 +152,8 @@ kind = "restart"
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn topics_are_streams_of_their_own_and_every_one_is_proven() {
-    if !nats_is_available() {
-        return;
-    }
     let dir = with_profile(
         r#"
 name = "topics"
@@ -259,14 +236,12 @@ fn missing_servers_are_built_side_by_side_and_a_failed_build_is_not_repeated() {
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn up_runs_a_server_until_a_signal_and_then_removes_it() {
     let dir = with_profile("");
     let alone = queuebench(dir.path(), &["up", "memory"]);
     assert_exit(&alone, 0);
     assert!(text(&alone.stdout).contains("needs no server"));
-    if !nats_is_available() {
-        return;
-    }
     let mut run = start(dir.path(), &["up", "nats", "--via", "native"]);
     let mut lines = BufReader::new(run.stdout.take().expect("piped")).lines();
     let line = lines.next().expect("an address").expect("text");
@@ -282,10 +257,8 @@ fn up_runs_a_server_until_a_signal_and_then_removes_it() {
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn two_shards_load_one_server_and_join_without_loss() {
-    if !nats_is_available() {
-        return;
-    }
     let dir = with_profile(super::QUICK);
     assert_exit(&queuebench(dir.path(), &[&OVER_NATS[..], &["--trials", "1", "--shards", "2"]].concat()), 0);
     let record = record(dir.path());
@@ -299,6 +272,7 @@ fn two_shards_load_one_server_and_join_without_loss() {
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn uncoordinated_shards_load_one_server_side_by_side() {
     let dir = with_profile(super::QUICK);
     let plan = |address: &[&str]| {
@@ -307,9 +281,6 @@ fn uncoordinated_shards_load_one_server_side_by_side() {
     };
     assert_fails(&plan(&[]), 2, "--at nats=ADDRESS");
     assert_eq!(plan(&["--at", "nats=127.0.0.1:1"]).status.code(), Some(5), "nobody listens there");
-    if !nats_is_available() {
-        return;
-    }
     let mut server = start(dir.path(), &["up", "nats", "--via", "native"]);
     let mut lines = BufReader::new(server.stdout.take().expect("piped")).lines();
     let line = lines.next().expect("an address").expect("text");
@@ -334,10 +305,8 @@ fn uncoordinated_shards_load_one_server_side_by_side() {
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn credentials_in_an_address_are_used_and_not_stored() {
-    if !nats_is_available() {
-        return;
-    }
     let dir = with_profile(super::QUICK);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let options = StartOptions { via: Via::Native, ..StartOptions::default() };
@@ -373,10 +342,8 @@ fn credentials_in_an_address_are_used_and_not_stored() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn processes_that_a_server_forks_for_its_connections_count_as_its_cpu() {
-    if !is_available("postgres") {
-        return;
-    }
     let dir = with_profile(
         "name = 'forks'\ntrials = 1\nwarm_up = '0s'\n[subjects.postgres]\n[workload]\npayload = '128B'\n\
          [[phase]]\nname = 'fill'\nmodel = 'closed'\nin_flight = 500\nduration = '2s'\nconsumers = 'absent'",

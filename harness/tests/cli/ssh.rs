@@ -3,7 +3,6 @@
 use std::fs;
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
 use std::process::{Child, Command, Output};
 use std::time::Duration;
 
@@ -27,11 +26,7 @@ struct Hosts {
 }
 
 impl Hosts {
-    fn start(profile: &str) -> Option<Self> {
-        if !Path::new(SSHD).exists() {
-            queuebench_testcontainers::require::skip(&["ssh"], &"sshd is not installed");
-            return None;
-        }
+    fn start(profile: &str) -> Self {
         let dir = with_profile(profile);
         let (home, file) = (dir.path().display(), |name| dir.path().join(name));
         let key = Command::new("ssh-keygen")
@@ -57,7 +52,7 @@ impl Hosts {
         let hosts = Self { dir, sshd };
         wait_until("sshd listens", || hosts.dir.path().join("pid").exists());
         hosts.set_program("echo Welcome; echo $$ >>$TMPDIR/agents; exec AGENT");
-        Some(hosts)
+        hosts
     }
 
     fn set_program(&self, script: &str) {
@@ -101,10 +96,12 @@ fn compare(nats: &Nats) -> String {
 }
 
 #[test]
+#[ignore = "needs NATS and sshd"]
 fn two_hosts_replay_a_trace_that_only_the_runner_has() {
     let profile =
         light_load("1s").replace("'128B'", "{ kind = 'trace', path = 'trace.csv' }") + "[subjects.nats]";
-    let (Some(hosts), Some(nats)) = (Hosts::start(&profile), Nats::start()) else { return };
+    let hosts = Hosts::start(&profile);
+    let nats = Nats::start();
     let rows = (0..9_000).map(|row| format!("{row},payload {row}\n")).collect::<String>();
     fs::write(hosts.dir.path().join("trace.csv"), format!("timestamp,payload\n{rows}")).unwrap();
     assert_exit(&hosts.run(&format!("run quick.toml {} --clock-tolerance 10s", nats.at())), 0);
@@ -118,10 +115,12 @@ fn two_hosts_replay_a_trace_that_only_the_runner_has() {
 }
 
 #[test]
+#[ignore = "needs NATS and sshd"]
 fn hosts_with_uncertain_clocks_time_only_their_own_messages() {
     // At an even rate the shards send in turns, and NATS may return all of a shard's messages to it, or none.
     let profile = light_load("1s").replace("'open', rate = '400/s'", "'closed', in_flight = 64");
-    let (Some(hosts), Some(nats)) = (Hosts::start(&profile), Nats::start()) else { return };
+    let hosts = Hosts::start(&profile);
+    let nats = Nats::start();
     assert_exit(&hosts.run(&format!("{} --clock-tolerance 1us", compare(&nats))), 0);
     let record = record(hosts.dir.path());
     assert!(page(hosts.dir.path()).contains("both sent and received"), "{}", record["warnings"]);
@@ -132,8 +131,10 @@ fn hosts_with_uncertain_clocks_time_only_their_own_messages() {
 }
 
 #[test]
+#[ignore = "needs NATS and sshd"]
 fn a_capacity_search_runs_on_hosts() {
-    let (Some(hosts), Some(nats)) = (Hosts::start(&light_load("1s")), Nats::start()) else { return };
+    let hosts = Hosts::start(&light_load("1s"));
+    let nats = Nats::start();
     let search = "capacity --slo response_p50_us<10s --from 20/s --to 20/s --step 1s --trials 1";
     let run = hosts.run(&compare(&nats).replace("compare queues", search));
     // On a busy machine the rate may not hold.
@@ -142,8 +143,10 @@ fn a_capacity_search_runs_on_hosts() {
 }
 
 #[test]
+#[ignore = "needs NATS and sshd"]
 fn load_and_topics_go_with_a_runner_that_is_interrupted_frozen_or_killed() {
-    let (Some(hosts), Some(nats)) = (Hosts::start(&light_load("10m")), Nats::start()) else { return };
+    let hosts = Hosts::start(&light_load("10m"));
+    let nats = Nats::start();
     for way in [Signal::INT, Signal::STOP, Signal::KILL] {
         let run = hosts.under_load(&nats);
         signal(run.id(), way);
@@ -165,8 +168,10 @@ fn load_and_topics_go_with_a_runner_that_is_interrupted_frozen_or_killed() {
 }
 
 #[test]
+#[ignore = "needs NATS and sshd"]
 fn a_host_that_goes_silent_fails_the_trial_and_not_the_server() {
-    let (Some(hosts), Some(nats)) = (Hosts::start(&light_load("10m")), Nats::start()) else { return };
+    let hosts = Hosts::start(&light_load("10m"));
+    let nats = Nats::start();
     let run = hosts.under_load(&nats);
     signal(hosts.agents()[1], Signal::STOP);
     let run = finish(run, LIMIT);
@@ -180,8 +185,10 @@ fn a_host_that_goes_silent_fails_the_trial_and_not_the_server() {
 }
 
 #[test]
+#[ignore = "needs NATS and sshd"]
 fn another_host_removes_the_topic_of_one_that_died() {
-    let (Some(hosts), Some(nats)) = (Hosts::start(&light_load("10m")), Nats::start()) else { return };
+    let hosts = Hosts::start(&light_load("10m"));
+    let nats = Nats::start();
     let run = hosts.under_load(&nats);
     let is_first =
         |shard: &u32| fs::read_to_string(format!("/proc/{shard}/cmdline")).unwrap().contains("results/0/");
@@ -192,8 +199,9 @@ fn another_host_removes_the_topic_of_one_that_died() {
 }
 
 #[test]
+#[ignore = "needs sshd"]
 fn another_version_a_missing_program_and_a_cut_stream_are_named() {
-    let Some(hosts) = Hosts::start(&light_load("100ms")) else { return };
+    let hosts = Hosts::start(&light_load("100ms"));
     for (program, wanted) in [
         ("echo 'queuebench agent 0.0.1 (protocol 1)'", "it has version 0.0.1"),
         ("no-such-program", "no-such-program: command not found"),

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use super::{QUICK, assert_exit, assert_fails, page, queuebench, record, text, with_profile};
+use super::{QUICK, assert_exit, assert_fails, page, queuebench, record, text, with_profile, words};
 
 /// Every operation once over three nodes of our own store.
 const STORE: &str = r#"
@@ -161,23 +161,15 @@ target = "follower"
 duration = "1s"
 "#;
 
-/// Both stores stay linearizable under those faults, and the record and the page show it.
-fn holds_while_members_fail(via: &str) {
+/// The stores stay linearizable under those faults, and the record and the page show it.
+fn holds_while_members_fail(stores: &str, via: &str) {
     let dir = with_profile(BROKEN);
-    let run = queuebench(dir.path(), &["compare", "kv", "--profile", "quick.toml", "--via", via]);
+    let line = format!("compare kv --profile quick.toml --backends {stores} --via {via} --require all");
+    assert_exit(&queuebench(dir.path(), &words(&line)), 0);
     let record = record(dir.path());
-    let skipped = record["skipped"].as_array().expect("a list");
-    for skipped in skipped {
-        let subject = skipped["subject"].as_str().expect("a name");
-        queuebench_testcontainers::require::skip(&[subject, via], &skipped["reason"]);
-    }
-    if skipped.len() == 2 {
-        return;
-    }
-    assert_exit(&run, 0);
     assert_eq!(record["verdicts"]["consistency"], "linearizable", "{}", record["warnings"]);
     let subjects = record["subjects"].as_array().expect("a list");
-    assert_eq!(subjects.len() + skipped.len(), 2);
+    assert_eq!(subjects.len(), stores.split(',').count());
     for subject in subjects {
         assert_eq!(subject["provisioner"], via);
         let trial = &subject["trials"][0];
@@ -194,7 +186,10 @@ fn holds_while_members_fail(via: &str) {
         assert_eq!(trial["delivery"]["lost"], 0);
     }
     let page = page(dir.path());
-    assert!(page.contains("cut of kv node-"), "the chart marks and names the fault");
+    assert!(
+        stores.split(',').all(|store| page.contains(&format!("cut of {store} node-"))),
+        "the chart marks and names the fault"
+    );
     // A slash is escaped.
     assert!(
         page.contains("operations&#x2f;s") && !page.contains("messages&#x2f;s"),
@@ -203,11 +198,18 @@ fn holds_while_members_fail(via: &str) {
 }
 
 #[test]
-fn stores_as_child_processes_stay_linearizable_while_members_fail() {
-    holds_while_members_fail("native");
+#[ignore = "needs etcd"]
+fn etcd_as_child_processes_stays_linearizable_while_members_fail() {
+    holds_while_members_fail("etcd", "native");
 }
 
 #[test]
+fn our_store_as_child_processes_stays_linearizable_while_members_fail() {
+    holds_while_members_fail("kv", "native");
+}
+
+#[test]
+#[ignore = "needs a container engine"]
 fn stores_in_containers_stay_linearizable_while_members_fail() {
-    holds_while_members_fail("docker");
+    holds_while_members_fail("kv,etcd", "docker");
 }

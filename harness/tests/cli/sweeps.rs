@@ -59,15 +59,15 @@ fn two_keys_are_swept_and_every_point_has_its_own_load_gates_and_rows() {
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn all_points_use_one_server() {
     let dir = with_profile(QUICK);
-    let run =
-        compare(dir.path(), "--backends memory,nats --profile quick.toml --trials 1 --sweep consumers=1,2");
+    let run = compare(
+        dir.path(),
+        "--backends memory,nats --profile quick.toml --trials 1 --sweep consumers=1,2 --require all",
+    );
     assert_exit(&run, 0);
     let log = read(dir.path(), "log.txt");
-    if let Some(reason) = log.lines().find(|line| line.contains("skipping nats")) {
-        return queuebench_testcontainers::require::skip(&["nats"], &reason);
-    }
     assert_eq!(read(dir.path(), "summary.csv").matches(",steady,throughput_per_s,").count(), 4, "{log}");
     let logs =
         |folder: &str| std::fs::read_dir(dir.path().join(LATEST).join(folder)).map_or(0, Iterator::count);

@@ -6,13 +6,11 @@ use procfs::process::{Process, all_processes};
 use rustix::process::Signal;
 use tokio_util::sync::CancellationToken;
 
-use super::{PAYLOAD, has_redis, short};
+use super::{PAYLOAD, short};
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_dropped_future_leaves_no_server_and_no_signal_handler() {
-    if !has_redis().await {
-        return;
-    }
     let ((test, _folder), is_loaded) = (short("dropped", PAYLOAD), CancellationToken::new());
     let first_job = is_loaded.clone();
     let test = test.backends(["redis"]).duration("10m").handler(move |_| {

@@ -9,14 +9,12 @@ use queuebench::profile::Profile;
 use queuebench::run::{Gates, RunSpec, Task};
 use queuebench::subject::SubjectRequest;
 use queuebench::ui::Ui;
-use queuebench_testcontainers::{StartOptions, Via};
+use queuebench_testcontainers::Via;
 use tempfile::TempDir;
 
 mod guest;
 mod handler;
 mod own_client;
-#[path = "../../../testcontainers/tests/support/skip.rs"]
-mod skip;
 
 /// 50 messages.
 const LOAD: &str = "name = 'short'\ntrials = 1\n\
@@ -29,12 +27,6 @@ fn short(name: &str, keys: &str) -> (LoadTest, TempDir) {
     let path = folder.path().join("short.toml");
     std::fs::write(&path, [LOAD, keys].concat()).unwrap();
     (LoadTest::new(name).backends(["memory"]).profile(path).flags(["--via", "native"]), folder)
-}
-
-async fn has_redis() -> bool {
-    let options = StartOptions { via: Via::Native, ..StartOptions::default() };
-    let prepared = queuebench_testcontainers::prepare("redis".parse().unwrap(), &options).await;
-    skip::unless_unavailable(&["redis"], prepared).is_some()
 }
 
 #[tokio::test]

@@ -10,7 +10,7 @@ use queuebench_reports::record::Provisioner;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 
-use super::{PAYLOAD, has_redis, short};
+use super::{PAYLOAD, short};
 
 /// A Redis list as a queue.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -115,10 +115,8 @@ impl Driver for List {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn it_meets_our_faults() {
-    if !has_redis().await {
-        return;
-    }
     let (test, _folder) = short("own client", PAYLOAD);
     let test = test.with::<Driven<List>>().backends(["list"]).duration("3s").fault("kill-leader");
     let report = test.run().await.unwrap();

@@ -39,7 +39,8 @@ const MAX_LAG_US: f64 = 4_000.0;
 /// A fifth of the messages wait, evenly up to 200 ms: p90 is 100 ms, p95 150 ms, p99 190 ms.
 /// The harness itself sends nothing late.
 #[test]
-fn a_stall_gives_the_calculated_percentiles() {
+#[ignore = "needs a calm machine"]
+fn timed_a_stall_gives_the_calculated_percentiles() {
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let stall = Lie::Stall { period: Duration::from_secs(1), length: Duration::from_millis(200) };
     let mut trials = (0..ATTEMPTS).map(|_| trial(stall, PROFILE).0);

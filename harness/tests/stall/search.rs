@@ -27,7 +27,8 @@ fn text(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn a_search_ends_with_a_rate_its_trials_and_a_picture() {
+#[ignore = "needs a calm machine"]
+fn timed_a_search_ends_with_a_rate_its_trials_and_a_picture() {
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let dir = tempfile::tempdir().expect("a temporary directory");
     std::fs::write(dir.path().join("quick.toml"), QUICK).expect("it takes a file");

@@ -33,9 +33,6 @@ pub(crate) struct Member {
     process: Option<ChildProcess>,
 }
 
-/// Clusters run one after the other: several at once would only measure how busy the machine is.
-pub(crate) static ONE: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
-
 /// How members and clients reach members.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Routing {
@@ -47,7 +44,6 @@ enum Routing {
 }
 
 pub(crate) struct Cluster {
-    _turn: tokio::sync::MutexGuard<'static, ()>,
     pub(crate) members: Vec<Member>,
     urls: Vec<String>,
     pub(crate) client: HttpClient,
@@ -89,7 +85,6 @@ impl Cluster {
             .flat_map(|tls| [("cert", &tls.certificates), ("key", &tls.key), ("authority", &tls.authority)]);
         let files = files.map(|(flag, file)| format!("--tls-{flag}={}", file.display()));
         let mut cluster = Self {
-            _turn: ONE.lock().await,
             members: Vec::new(),
             urls: Vec::new(),
             client: HttpClient::with_tls(own),

@@ -13,10 +13,7 @@ use queuebench_system::{
 };
 use tokio::task::JoinSet;
 
-use crate::{
-    cluster::ONE,
-    common::{listen, wait_for},
-};
+use crate::common::{listen, wait_for};
 
 const KEPT: i64 = 1000;
 /// The store leaves a smaller excess than this alone.
@@ -38,7 +35,6 @@ async fn start(dir: &Path, limits: Limits) -> KvServer {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn compaction_keeps_up_with_thousands_of_writers() {
-    let _turn = ONE.lock().await;
     let dir = tempfile::tempdir().unwrap();
     let server =
         start(dir.path(), Limits { history_revisions: KEPT.unsigned_abs(), ..Limits::default() }).await;
@@ -93,7 +89,6 @@ async fn takes_writes_again_below(server: KvServer, bytes: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deletes_make_room_once_the_quota_is_used_up() {
-    let _turn = ONE.lock().await;
     let dir = tempfile::tempdir().unwrap();
     let (server, _) = full_store(dir.path()).await;
     let all = Step::Delete(Delete { key: "k".into(), end: "l".into(), ..Delete::default() });
@@ -105,7 +100,6 @@ async fn deletes_make_room_once_the_quota_is_used_up() {
 /// Compactions run between these deletes. Below three quarters of the quota the store keeps history again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_deletes_free_a_quarter_of_the_quota() {
-    let _turn = ONE.lock().await;
     let dir = tempfile::tempdir().unwrap();
     let (server, written) = full_store(dir.path()).await;
     let (kv, three_quarters) = (server.kv(), QUOTA / 4 * 3);

@@ -31,7 +31,7 @@ use tempfile::TempDir;
 use tokio::{net::TcpListener, task::JoinSet};
 
 use crate::{
-    cluster::{HEAL, ONE, until},
+    cluster::{HEAL, until},
     common::listen,
     faults::WHOLE,
 };
@@ -43,7 +43,6 @@ struct Disks {
     dir: TempDir,
     /// Adjusts each member's settings.
     tune: fn(&mut NodeConfig),
-    _turn: tokio::sync::MutexGuard<'static, ()>,
 }
 
 impl Disks {
@@ -52,11 +51,10 @@ impl Disks {
     }
 
     async fn start_with(tune: fn(&mut NodeConfig)) -> Self {
-        let _turn = ONE.lock().await;
         let listeners = [listen().await, listen().await, listen().await];
         let urls = listeners.iter().map(|(_, url)| url.clone()).collect();
         let (disks, dir) = (std::array::from_fn(|_| MemoryDisk::new()), TempDir::new().unwrap());
-        let mut cluster = Self { servers: Default::default(), disks, urls, dir, tune, _turn };
+        let mut cluster = Self { servers: Default::default(), disks, urls, dir, tune };
         for (index, (listener, _)) in listeners.into_iter().enumerate() {
             cluster.serve(index, listener).await;
         }

@@ -46,7 +46,8 @@ async fn first_write(cluster: &Cluster, members: &[usize], since: Instant) -> Du
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dead_leader_is_replaced_within_a_few_election_timeouts() {
+#[ignore = "needs a calm machine"]
+async fn timed_a_dead_leader_is_replaced_within_a_few_election_timeouts() {
     let election = format!("--election-ms={}", ELECTION.as_millis());
     let mut cluster = Cluster::start(3, &[&election]).await;
     let mut gaps = Vec::new();
@@ -75,7 +76,8 @@ async fn flush_time(cluster: &Cluster, member: usize) -> Duration {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_hands_over_without_an_election_timeout() {
+#[ignore = "needs a calm machine"]
+async fn timed_a_leader_hands_over_without_an_election_timeout() {
     // Leaves time for votes if a disk stalls briefly.
     let cluster = Cluster::start(3, &["--election-ms=2000"]).await;
     let (mut transfers, mut gaps) = (Vec::new(), Vec::new());

@@ -9,13 +9,12 @@ use queuebench_system::{
 };
 
 use crate::{
-    cluster::{HEAL, ONE, until},
+    cluster::{HEAL, until},
     common::{listen, released_data},
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn data_of_the_first_release_opens_whole() {
-    let _turn = ONE.lock().await;
     let dir = released_data();
     let known: Vec<_> = (19311..=19313).map(|port| format!("http://127.0.0.1:{port}")).collect();
     let listeners = [listen().await, listen().await, listen().await];

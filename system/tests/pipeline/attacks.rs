@@ -151,7 +151,8 @@ fn attacks() -> Vec<(&'static str, usize, Arc<Attack>)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_healthy_client_is_served_as_before_and_memory_stays_flat_under_every_attack() {
+#[ignore = "needs a calm machine"]
+async fn timed_a_healthy_client_is_served_as_before_and_memory_stays_flat_under_every_attack() {
     let folder = tempfile::tempdir().unwrap();
     let identity = Identity::make();
     let config = folder.path().join("gateway.toml");

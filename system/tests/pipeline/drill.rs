@@ -189,8 +189,9 @@ async fn counted(http: &Http, gateway: SocketAddr) -> BTreeMap<u16, u32> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs NATS"]
 async fn drill_nothing_accepted_is_lost_whatever_happens_to_the_services() {
-    let Some(nats) = Server::start("") else { return };
+    let nats = Server::start("");
     let seconds = std::env::var("QUEUEBENCH_DRILL_S").ok().and_then(|text| text.parse().ok());
     let time = Duration::from_secs(seconds.unwrap_or(1));
     let rate = RATES[usize::from(seconds.is_none())];

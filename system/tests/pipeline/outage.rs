@@ -7,8 +7,9 @@ use crate::nats_server::Server;
 use crate::programs::Running;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs NATS"]
 async fn without_its_queue_a_processor_fails_fast_logs_once_and_exits_promptly() {
-    let Some(mut nats) = Server::start("") else { return };
+    let mut nats = Server::start("");
     let environment = [("PROCESSOR_PORT", "0"), ("QUEUE_TYPE", "nats"), ("NATS_URL", &nats.url())];
     let mut processor = Running::program("processor", &environment);
     let http = Http::new();

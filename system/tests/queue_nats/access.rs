@@ -24,8 +24,9 @@ async fn works(config: NatsConfig) {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_password_is_needed_and_a_wrong_one_is_named_without_being_shown() {
-    let Some(server) = Server::start("authorization { user: bench, password: right }") else { return };
+    let server = Server::start("authorization { user: bench, password: right }");
     let with = |password: &str| NatsConfig {
         auth: Some(NatsAuth::UserPassword { user: "bench".to_owned(), password: Secret::new(password) }),
         ..server.config("AUTH")
@@ -43,21 +44,21 @@ async fn a_password_is_needed_and_a_wrong_one_is_named_without_being_shown() {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_token_and_an_nkey_log_in() {
-    let Some(server) = Server::start("authorization { token: t0ken }") else { return };
+    let server = Server::start("authorization { token: t0ken }");
     let auth = Some(NatsAuth::Token(Secret::new("t0ken")));
     works(NatsConfig { auth, ..server.config("TOKEN") }).await;
 
-    let Some(server) = Server::start(&format!("authorization {{ users: [ {{ nkey: {NKEY} }} ] }}")) else {
-        return;
-    };
+    let server = Server::start(&format!("authorization {{ users: [ {{ nkey: {NKEY} }} ] }}"));
     let auth = Some(NatsAuth::NkeySeed(Secret::new(NKEY_SEED)));
     works(NatsConfig { auth, ..server.config("NKEY") }).await;
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_credentials_file_that_is_missing_is_named() {
-    let Some(server) = Server::start("") else { return };
+    let server = Server::start("");
     let auth = Some(NatsAuth::CredentialsFile(server.path("no.creds")));
     let error = Nats::open(NatsConfig { auth, ..server.config("CREDS") }).await.unwrap_err().to_string();
     assert!(error.contains("no.creds"), "{error}");
@@ -77,6 +78,7 @@ fn signed(issuer: &Nkey, name: &Nkey, facts: &serde_json::Value) -> String {
 
 /// The operator signs the account, and the account signs the user. The server trusts only the operator.
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_credentials_file_logs_in_and_a_strangers_does_not() {
     let operator = Nkey::new_operator();
     // JetStream needs the second one for itself, and may not be used there.
@@ -97,7 +99,7 @@ async fn a_credentials_file_logs_in_and_a_strangers_does_not() {
         of_account(&account, -1),
         of_account(&system, 0),
     );
-    let Some(server) = Server::start(&known) else { return };
+    let server = Server::start(&known);
     let with = |name: &str, account: &Nkey| {
         let user = Nkey::new_user();
         let facts = serde_json::json!({
@@ -118,6 +120,7 @@ async fn a_credentials_file_logs_in_and_a_strangers_does_not() {
 
 /// The server presents a certificate from the test's CA and requires a client certificate.
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn tls_in_both_directions() {
     let pki = tempfile::tempdir().unwrap();
     let file = |name: &str| pki.path().join(name);
@@ -143,7 +146,7 @@ async fn tls_in_both_directions() {
         file("server.key"),
         file("ca.pem")
     );
-    let Some(server) = Server::start(&block) else { return };
+    let server = Server::start(&block);
     let with = |ca: &str, own: bool| NatsConfig {
         servers: vec![format!("tls://127.0.0.1:{}", server.port)],
         tls: Some(NatsTls {

@@ -47,7 +47,7 @@ impl Factory for Streams {
 }
 
 async fn conforms(retention: NatsRetention) {
-    let Some(server) = Server::start(&format!("max_payload: {}", MIB + HEADER_BYTES)) else { return };
+    let server = Server::start(&format!("max_payload: {}", MIB + HEADER_BYTES));
     let streams = Streams { server: Mutex::new(server), retention };
     let restart = async || {
         let mut server = streams.server.lock().unwrap();
@@ -61,11 +61,13 @@ async fn conforms(retention: NatsRetention) {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_stream_with_limits_conforms() {
     conforms(NatsRetention::Limits).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs NATS"]
 async fn a_work_queue_conforms() {
     conforms(NatsRetention::WorkQueue).await;
 }

@@ -12,9 +12,10 @@ use crate::{options, publish, take};
 /// Three publishers on two connections, before and after the server's death: each has the outcomes of its own
 /// messages, and its messages keep their order.
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn publishers_share_connections_round_robin_and_get_their_own_outcomes() {
     const EACH: u64 = 400;
-    let Some(mut server) = Server::start("") else { return };
+    let mut server = Server::start("");
     let config = NatsConfig { connections: 2, max_in_flight: 32, ..server.config("SEVERAL") };
     let queue = Nats::open(config).await.unwrap();
     let mut publishers = Vec::new();

@@ -22,8 +22,9 @@ async fn filled(config: NatsConfig, count: u64) -> Nats {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn an_unacknowledged_message_is_redelivered_only_after_the_ack_wait() {
-    let Some(server) = Server::start("") else { return };
+    let server = Server::start("");
     let queue = filled(NatsConfig { ack_wait_ms: 1_000, ..server.config("WAIT") }, 3).await;
     let mut subscriber = queue.subscriber(options(10)).await.unwrap();
     let dropped = subscriber.recv().await.unwrap();
@@ -47,8 +48,9 @@ async fn an_unacknowledged_message_is_redelivered_only_after_the_ack_wait() {
 
 /// Messages in progress and prefetched messages are not redelivered, however long the consumer takes.
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_message_in_progress_is_not_redelivered_after_the_ack_wait() {
-    let Some(server) = Server::start("") else { return };
+    let server = Server::start("");
     let queue = filled(NatsConfig { ack_wait_ms: 2_000, ..server.config("LONG") }, 40).await;
     let mut slow = queue.subscriber(options(40)).await.unwrap();
     let in_work = slow.recv().await.unwrap();
@@ -65,8 +67,9 @@ async fn a_message_in_progress_is_not_redelivered_after_the_ack_wait() {
 
 /// A dropped subscriber releases its prefetched messages at once, not after the ack wait.
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn prefetched_messages_return_when_their_subscriber_goes() {
-    let Some(server) = Server::start("") else { return };
+    let server = Server::start("");
     let queue = filled(NatsConfig { ack_wait_ms: 600_000, ..server.config("RETURN") }, 1_000).await;
     let mut first = queue.subscriber(options(1_000)).await.unwrap();
     let one = first.recv().await.unwrap();
@@ -81,8 +84,9 @@ async fn prefetched_messages_return_when_their_subscriber_goes() {
 }
 
 #[tokio::test]
-async fn messages_on_their_way_to_a_subscriber_that_goes_return_too() {
-    let Some(server) = Server::start("") else { return };
+#[ignore = "needs NATS"]
+async fn timed_messages_on_their_way_to_a_subscriber_that_goes_return_too() {
+    let server = Server::start("");
     let queue = filled(NatsConfig { ack_wait_ms: 600_000, ..server.config("LEAVE") }, 1_000).await;
     for _ in 0..5 {
         // It goes after the first message, while the server still fills its request.
@@ -94,8 +98,9 @@ async fn messages_on_their_way_to_a_subscriber_that_goes_return_too() {
 
 /// Tokio's cooperative budget allows about a hundred receives at a time, which must not limit the batch.
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_batch_takes_all_buffered_messages() {
-    let Some(server) = Server::start("") else { return };
+    let server = Server::start("");
     let queue = filled(server.config("WHOLE"), 1_000).await;
     let mut subscriber = queue.subscriber(options(1_000)).await.unwrap();
     subscriber.recv().await.unwrap().ack().await.unwrap();
@@ -120,8 +125,9 @@ async fn all_arrived(queue: &impl Queue) {
 
 /// A cancelled or failed call leaves the messages that it has collected for the next call.
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_cancelled_batch_is_returned_by_the_next_call() {
-    let Some(server) = Server::start("") else { return };
+    let server = Server::start("");
     let _owner = filled(server.config("BATCH"), 2).await;
     let queue = SingleQueue::from(Nats::open(server.config("BATCH")).await.unwrap());
     let mut subscriber = queue.subscriber(options(10)).await.unwrap();
@@ -141,8 +147,9 @@ async fn a_cancelled_batch_is_returned_by_the_next_call() {
 
 /// Acknowledging on receipt takes a round trip here. If the call is cancelled, the next one returns the message.
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_message_is_not_lost_while_its_receipt_is_acknowledged() {
-    let Some(server) = Server::start("") else { return };
+    let server = Server::start("");
     let work_queue = NatsConfig { retention: NatsRetention::WorkQueue, ..server.config("GIVENUP") };
     let queue = filled(NatsConfig { confirm_acks: true, ..work_queue }, 20).await;
     let on_receipt = SubscribeOptions { acknowledge: Acknowledge::OnReceive, ..options(20) };
@@ -157,8 +164,9 @@ async fn a_message_is_not_lost_while_its_receipt_is_acknowledged() {
 
 /// A subscriber never has more than `prefetch` messages, buffered or delivered.
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn prefetch_bounds_what_the_server_hands_over() {
-    let Some(server) = Server::start("") else { return };
+    let server = Server::start("");
     let queue = filled(server.config("BOUND"), 100).await;
     let mut subscriber = queue.subscriber(options(10)).await.unwrap();
     let mut held = Vec::new();
@@ -177,8 +185,9 @@ async fn prefetch_bounds_what_the_server_hands_over() {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn an_acknowledgement_can_be_confirmed() {
-    let Some(server) = Server::start("") else { return };
+    let server = Server::start("");
     let queue = filled(NatsConfig { confirm_acks: true, ..server.config("CONFIRM") }, 20).await;
     let mut subscriber = queue.subscriber(options(20)).await.unwrap();
     for left in (0..20).rev() {
@@ -190,8 +199,9 @@ async fn an_acknowledgement_can_be_confirmed() {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn acknowledging_on_receipt_leaves_nothing_to_answer() {
-    let Some(server) = Server::start("") else { return };
+    let server = Server::start("");
     for (stream, retention) in [("RECEIPT", NatsRetention::Limits), ("RECEIPTWQ", NatsRetention::WorkQueue)] {
         let queue = filled(NatsConfig { retention, ack_wait_ms: 300, ..server.config(stream) }, 50).await;
         let on_receipt = SubscribeOptions { acknowledge: Acknowledge::OnReceive, ..options(10) };
@@ -209,8 +219,9 @@ async fn acknowledging_on_receipt_leaves_nothing_to_answer() {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_deleted_consumer_is_an_error_not_a_silence() {
-    let Some(server) = Server::start("") else { return };
+    let server = Server::start("");
     let queue = filled(server.config("GONE"), 1).await;
     let mut subscriber = queue.subscriber(options(10)).await.unwrap();
     assert_eq!(take(&mut subscriber, 1).await.len(), 1);
@@ -221,8 +232,9 @@ async fn a_deleted_consumer_is_an_error_not_a_silence() {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_carriage_return_in_another_clients_header_does_not_stop_the_subscriber() {
-    let Some(server) = Server::start("") else { return };
+    let server = Server::start("");
     let queue = Nats::open(server.config("FOREIGN")).await.unwrap();
     let mut subscriber = queue.subscriber(options(10)).await.unwrap();
     // Our own publishers refuse such a header, so this speaks the protocol itself.

@@ -29,9 +29,10 @@ fn quick(server: &Server, stream: &str) -> NatsConfig {
 /// The server is killed twice amid a stream of messages from a thread without a runtime. Each message is
 /// acknowledged, stored once, in order; the subscriber goes on by itself.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs NATS"]
 async fn killed_amid_publishing_each_message_is_stored_once_and_in_order() {
     const COUNT: u64 = 20_000;
-    let Some(mut server) = Server::start("") else { return };
+    let mut server = Server::start("");
     let (queue, sink, publisher) = open_publisher(quick(&server, "KILLED")).await;
     let mut subscriber = queue.subscriber(options(200)).await.unwrap();
     let consumer = tokio::spawn(async move {
@@ -71,8 +72,9 @@ async fn killed_amid_publishing_each_message_is_stored_once_and_in_order() {
 /// A server that stops answering without closing its connections is noticed; when it goes on, what was sent
 /// twice is stored once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs NATS"]
 async fn a_paused_server_is_noticed_and_nothing_is_stored_twice() {
-    let Some(server) = Server::start("") else { return };
+    let server = Server::start("");
     let (queue, sink, publisher) = open_publisher(quick(&server, "PAUSED")).await;
     publish(&publisher, 0..100).await;
     sink.wait(100);
@@ -89,8 +91,9 @@ async fn a_paused_server_is_noticed_and_nothing_is_stored_twice() {
 
 /// Without an id a second copy would be stored as a second message, so a disconnect leaves the outcome unknown.
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_message_without_an_id_is_never_sent_again() {
-    let Some(mut server) = Server::start("") else { return };
+    let mut server = Server::start("");
     let (queue, sink, publisher) = open_publisher(quick(&server, "NOID")).await;
     server.signal("-STOP");
     for n in 0..50 {
@@ -113,8 +116,9 @@ async fn a_message_without_an_id_is_never_sent_again() {
 
 /// During an outage messages wait in their slots; what cannot be sent in time is settled, not forgotten.
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn an_outage_longer_than_the_retries_settles_everything() {
-    let Some(mut server) = Server::start("") else { return };
+    let mut server = Server::start("");
     let config = NatsConfig { retry_for_ms: 1_500, max_in_flight: 8, ..quick(&server, "OUTAGE") };
     let (queue, sink, publisher) = open_publisher(config).await;
     server.signal("-STOP");
@@ -138,8 +142,9 @@ async fn an_outage_longer_than_the_retries_settles_everything() {
 
 /// With the library's own pauses, these attempts take a minute.
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_long_outage_does_not_make_the_client_slow_to_return() {
-    let Some(mut server) = Server::start("") else { return };
+    let mut server = Server::start("");
     let _queue = Nats::open(server.config("PERSISTENT")).await.unwrap();
     server.kill();
     let door = tokio::net::TcpListener::bind(server.url().trim_start_matches("nats://")).await.unwrap();
@@ -153,8 +158,9 @@ async fn a_long_outage_does_not_make_the_client_slow_to_return() {
 
 /// Closing keeps its deadline when the server does not answer, and leaves no token without an outcome.
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn closing_keeps_its_deadline() {
-    let Some(server) = Server::start("") else { return };
+    let server = Server::start("");
     let (queue, sink, publisher) = open_publisher(server.config("DEADLINE")).await;
     server.signal("-STOP");
     publish(&publisher, 0..10).await;
@@ -169,8 +175,9 @@ async fn closing_keeps_its_deadline() {
 
 /// Nor does closing wait for a connection that is being made.
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn closing_gives_up_what_is_still_connecting() {
-    let Some(server) = Server::start("") else { return };
+    let server = Server::start("");
     let queue = Nats::open(server.config("CONNECTING")).await.unwrap();
     server.signal("-STOP");
     let begin = std::time::Instant::now();
@@ -184,8 +191,9 @@ async fn closing_gives_up_what_is_still_connecting() {
 
 /// A subscriber that was asked for before closing, and would connect after it, is refused.
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn no_connection_is_made_after_closing() {
-    let Some(server) = Server::start("") else { return };
+    let server = Server::start("");
     let queue = Nats::open(server.config("LATE")).await.unwrap();
     let mut late = pin!(queue.subscriber(options(10)));
     assert!(late.as_mut().now_or_never().is_none());
@@ -195,8 +203,9 @@ async fn no_connection_is_made_after_closing() {
 
 /// The server comes back with a lower limit while a message that was measured by the old one waits for room.
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_message_that_has_become_too_large_gets_its_outcome() {
-    let Some(mut server) = Server::start("max_payload: 4000") else { return };
+    let mut server = Server::start("max_payload: 4000");
     let config = NatsConfig { max_in_flight: 1, ..quick(&server, "SHRUNK") };
     let (_queue, sink, publisher) = open_publisher(config).await;
     server.kill();
@@ -214,8 +223,9 @@ async fn a_message_that_has_become_too_large_gets_its_outcome() {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_resend_that_has_become_too_large_is_unknown() {
-    let Some(mut server) = Server::start("max_payload: 4000") else { return };
+    let mut server = Server::start("max_payload: 4000");
     let (_queue, sink, publisher) = open_publisher(quick(&server, "RESENT")).await;
     server.signal("-STOP");
     let _pending = publisher.publish(Message::new(vec![0; 3_000]).with_id("large"), Token(0)).await.unwrap();
@@ -229,8 +239,9 @@ async fn a_resend_that_has_become_too_large_is_unknown() {
 
 /// The runtime that owned the connection goes away: its messages are settled, and another one takes over.
 #[test]
+#[ignore = "needs NATS"]
 fn a_runtime_that_ends_settles_its_messages() {
-    let Some(server) = Server::start("") else { return };
+    let server = Server::start("");
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let main = runtime();
     let queue = main.block_on(Nats::open(server.config("RUNTIME"))).unwrap();

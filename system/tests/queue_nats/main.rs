@@ -1,6 +1,6 @@
 //! The NATS backend against a real nats-server with JetStream and file storage.
 #![cfg(feature = "nats")]
-#![expect(clippy::unwrap_used, clippy::print_stdout, reason = "tests, and what they skip has to be seen")]
+#![expect(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
 
 mod access;
 #[path = "../common/mod.rs"]
@@ -62,8 +62,9 @@ async fn take(subscriber: &mut NatsSubscriber, count: usize) -> Vec<String> {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn what_is_acknowledged_arrives_in_order_with_all_its_parts() {
-    let Some(server) = Server::start("") else { return };
+    let server = Server::start("");
     let (queue, sink, publisher) = open_publisher(server.config("ORDER")).await;
     let mut full = numbered(0).with_key("k-ü");
     full.headers = vec![("trace".into(), "a: b".into())];

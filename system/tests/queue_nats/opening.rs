@@ -12,8 +12,9 @@ use crate::server::Server;
 use crate::{numbered, open_publisher, options, publish, take};
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_stream_with_other_settings_is_a_clash_that_names_them_and_stays_as_it_is() {
-    let Some(server) = Server::start("") else { return };
+    let server = Server::start("");
     let config = NatsConfig { max_messages: Some(10), ..server.config("CLASH") };
     let first = Nats::open(config.clone()).await.unwrap();
     let other = NatsConfig {
@@ -42,8 +43,9 @@ async fn a_stream_with_other_settings_is_a_clash_that_names_them_and_stays_as_it
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn removing_takes_back_only_what_this_queue_created() {
-    let Some(server) = Server::start("") else { return };
+    let server = Server::start("");
     let owner = Nats::open(server.config("MINE")).await.unwrap();
     let _theirs = owner.subscriber(options(1)).await.unwrap();
     let guest = Nats::open(server.config("MINE")).await.unwrap();
@@ -58,8 +60,9 @@ async fn removing_takes_back_only_what_this_queue_created() {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn consumers_with_other_settings_clash() {
-    let Some(server) = Server::start("") else { return };
+    let server = Server::start("");
     let queue = Nats::open(server.config("CONSUMERS")).await.unwrap();
     let _first = queue.subscriber(options(1)).await.unwrap();
     let other = Nats::open(NatsConfig { ack_wait_ms: 7_000, ..server.config("CONSUMERS") }).await.unwrap();
@@ -68,8 +71,9 @@ async fn consumers_with_other_settings_clash() {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn settings_are_changed_where_that_is_asked_for_and_possible() {
-    let Some(server) = Server::start("") else { return };
+    let server = Server::start("");
     let first = Nats::open(NatsConfig { max_messages: Some(10), ..server.config("AMEND") }).await.unwrap();
     let _first = first.subscriber(options(1)).await.unwrap();
     let other = NatsConfig { max_messages: Some(11), ack_wait_ms: 7_000, ..server.config("AMEND") };
@@ -85,8 +89,9 @@ async fn settings_are_changed_where_that_is_asked_for_and_possible() {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_full_stream_rejects_and_the_client_says_so() {
-    let Some(server) = Server::start("") else { return };
+    let server = Server::start("");
     let (queue, sink, publisher) =
         open_publisher(NatsConfig { max_messages: Some(5), ..server.config("FULL") }).await;
     publish(&publisher, 0..8).await;
@@ -101,8 +106,9 @@ async fn a_full_stream_rejects_and_the_client_says_so() {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_stream_full_of_bytes_rejects_too() {
-    let Some(server) = Server::start("") else { return };
+    let server = Server::start("");
     let (_queue, sink, publisher) =
         open_publisher(NatsConfig { max_bytes: Some(10_000), ..server.config("BYTES") }).await;
     for n in 0..2 {
@@ -113,8 +119,9 @@ async fn a_stream_full_of_bytes_rejects_too() {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_second_copy_is_dropped_and_counted() {
-    let Some(server) = Server::start("") else { return };
+    let server = Server::start("");
     let (queue, sink, publisher) = open_publisher(server.config("DEDUP")).await;
     publish(&publisher, 0..10).await;
     for n in 0..10 {
@@ -127,8 +134,9 @@ async fn a_second_copy_is_dropped_and_counted() {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_message_over_the_servers_limit_is_refused_before_it_is_sent() {
-    let Some(server) = Server::start("max_payload: 2000") else { return };
+    let server = Server::start("max_payload: 2000");
     let (queue, sink, publisher) = open_publisher(server.config("LIMIT")).await;
     let too_large = publisher.publish(Message::new(vec![0; 2_001]), Token(0)).await;
     assert_eq!(too_large, Err(PublishError::TooLarge { size: 2_001, limit: 2_000 }));
@@ -143,14 +151,15 @@ async fn a_message_over_the_servers_limit_is_refused_before_it_is_sent() {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn power_loss_is_promised_only_if_the_server_syncs_first() {
-    let Some(lazy) = Server::start("") else { return };
+    let lazy = Server::start("");
     let wanted = |server: &Server| NatsConfig { durability: Durability::PowerLoss, ..server.config("POWER") };
     let error = Nats::open(wanted(&lazy)).await.unwrap_err();
     assert!(matches!(&error, QueueError::Setting { setting: "durability", .. }), "{error}");
     assert!(error.to_string().contains("sync_interval: always"), "{error}");
 
-    let strict = Server::start_with("", "sync_interval: always").unwrap();
+    let strict = Server::start_with("", "sync_interval: always");
     let queue = Nats::open(wanted(&strict)).await.unwrap();
     assert_eq!(queue.promise().durability, Durability::PowerLoss);
     let settings = queue.effective_settings().await.unwrap();

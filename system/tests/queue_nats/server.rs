@@ -4,32 +4,20 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use queuebench_system::queue::nats::NatsConfig;
 
 use crate::common::{ChildProcess, free_port};
 
-/// Finds the program. If it is missing, prints a note, or fails if it is required.
-pub(crate) fn program() -> Option<PathBuf> {
+fn program() -> PathBuf {
     let named = std::env::var_os("QUEUEBENCH_NATS_SERVER").map(PathBuf::from);
     let on_path = || {
         let path = std::env::var_os("PATH")?;
         std::env::split_paths(&path).map(|dir| dir.join("nats-server")).find(|file| file.is_file())
     };
     let found = named.filter(|file| file.is_file()).or_else(on_path).or_else(in_cache);
-    if found.is_none() {
-        let required = std::env::var("QUEUEBENCH_REQUIRE")
-            .is_ok_and(|list| list.split(',').any(|item| ["nats", "all"].contains(&item.trim())));
-        let reason = "no nats-server: neither QUEUEBENCH_NATS_SERVER nor PATH nor the cache has one";
-        assert!(!required, "nats is required, but there is {reason}");
-        static SKIPPED: AtomicUsize = AtomicUsize::new(0);
-        let count = SKIPPED.fetch_add(1, Ordering::Relaxed) + 1;
-        // Not `eprintln`, which the test harness shows of failed tests only.
-        let _ = writeln!(std::io::stderr(), "skipped: nats: {reason} ({count} so far)");
-    }
-    found
+    found.expect("QUEUEBENCH_NATS_SERVER, the PATH or the cache has a nats-server")
 }
 
 /// The program that a run or a test of the harness has built into the cache.
@@ -54,12 +42,12 @@ pub(crate) struct Server {
 
 impl Server {
     /// Starts a server with these lines added to its configuration.
-    pub(crate) fn start(extra: &str) -> Option<Self> {
+    pub(crate) fn start(extra: &str) -> Self {
         Self::start_with(extra, "")
     }
 
-    pub(crate) fn start_with(extra: &str, jetstream: &str) -> Option<Self> {
-        let program = program()?;
+    pub(crate) fn start_with(extra: &str, jetstream: &str) -> Self {
+        let program = program();
         let dir = tempfile::tempdir().unwrap();
         let (port, monitor_port) = (free_port(), free_port());
         let store = dir.path().join("js");
@@ -70,7 +58,7 @@ impl Server {
         std::fs::write(dir.path().join("server.conf"), config).unwrap();
         let mut server = Self { program, dir, port, monitor_port, child: None };
         server.run();
-        Some(server)
+        server
     }
 
     /// Starts the process on the data that is there, and waits for its port.

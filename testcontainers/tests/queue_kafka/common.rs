@@ -10,13 +10,13 @@ use queuebench_system::queue::kafka::{Kafka, KafkaConfig, KafkaDelivery, KafkaPu
 use queuebench_system::queue::{
     Acknowledge, Completions, Delivery, Outcome, Publisher, Queue, SubscribeOptions, Subscriber, Token,
 };
-use queuebench_testcontainers::{Running, Server, StartOptions, Via, require, start};
+use queuebench_testcontainers::{Running, Server, StartOptions, Via, start};
 
 /// No single step takes this long unless it hangs.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
-/// The address of the broker that the tests share; `None` (and a printed line) when none can be started.
-fn shared_broker() -> Option<&'static str> {
+/// The address of the broker that the tests share.
+fn shared_broker() -> &'static str {
     static BROKER: OnceLock<Result<String, String>> = OnceLock::new();
     let started = BROKER.get_or_init(|| {
         let (sender, receiver) = mpsc::channel();
@@ -35,32 +35,20 @@ fn shared_broker() -> Option<&'static str> {
         });
         receiver.recv().unwrap()
     });
-    match started {
-        Ok(address) => Some(address),
-        Err(reason) => {
-            require::skip(&["kafka"], reason);
-            None
-        }
-    }
+    started.as_ref().unwrap()
 }
 
 /// A dedicated server for fault injection. It is a native process where possible, because that is the quickest to
 /// restart.
-pub(crate) async fn own_server(backend: Server) -> Option<Running> {
+pub(crate) async fn own_server(backend: Server) -> Running {
     let options = StartOptions {
         external: None,
         time_limit: Duration::from_secs(240),
         ..StartOptions::from_env(backend)
     };
-    if let Ok(running) = start(backend, StartOptions { via: Via::Native, ..options.clone() }).await {
-        return Some(running);
-    }
-    match start(backend, options).await {
-        Ok(running) => Some(running),
-        Err(error) => {
-            require::skip(&[backend.name()], &error);
-            None
-        }
+    match start(backend, StartOptions { via: Via::Native, ..options.clone() }).await {
+        Err(error) if error.is_unavailable() => start(backend, options).await.unwrap(),
+        started => started.unwrap(),
     }
 }
 
@@ -71,9 +59,9 @@ pub(crate) fn fresh(brokers: &str, name: &str) -> KafkaConfig {
     KafkaConfig::new(brokers, format!("{name}-{}-{number}", std::process::id()))
 }
 
-/// Settings for a new topic on the shared broker; `None` when no broker can be started.
-pub(crate) fn shared_topic(name: &str) -> Option<KafkaConfig> {
-    Some(fresh(shared_broker()?, name))
+/// Settings for a new topic on the shared broker.
+pub(crate) fn shared_topic(name: &str) -> KafkaConfig {
+    fresh(shared_broker(), name)
 }
 
 pub(crate) async fn close_and_remove(queue: &Kafka) {

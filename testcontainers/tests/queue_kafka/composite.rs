@@ -60,9 +60,10 @@ impl Factory for Pairs {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs NATS and Kafka"]
 async fn a_composite_of_nats_and_kafka_conforms_across_a_restart_of_either() {
-    let Some(nats) = own_server(Server::Nats).await else { return };
-    let Some(kafka) = own_server(Server::Kafka).await else { return };
+    let nats = own_server(Server::Nats).await;
+    let kafka = own_server(Server::Kafka).await;
     let mut pairs = Pairs { nats, kafka, strategy: Strategy::FailFast };
     let restart_nats = async || Pairs::restart(&pairs.nats).await;
     Box::pin(conformance::run_all_disturbed(&pairs, restart_nats)).await.assert_passed();

@@ -39,8 +39,9 @@ impl Factory for Topics {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Kafka"]
 async fn kafka_conforms_across_a_restart_with_and_without_transactions() {
-    let Some(broker) = own_server(Server::Kafka).await else { return };
+    let broker = own_server(Server::Kafka).await;
     for transactional in [false, true] {
         let topics =
             Topics { brokers: broker.address().to_owned(), transactional, options: Options::default() };
@@ -53,16 +54,18 @@ async fn kafka_conforms_across_a_restart_with_and_without_transactions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Kafka"]
 async fn leader_only_acks_conform() {
-    let Some(config) = shared_topic("leader-only") else { return };
+    let config = shared_topic("leader-only");
     let topics =
         Topics { brokers: config.brokers, transactional: false, options: Options::default().with("acks", 1) };
     Box::pin(conformance::run_all(&topics)).await.assert_passed();
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Kafka"]
 async fn share_groups_conform_across_a_restart() {
-    let Some(broker) = own_server(Server::Kafka).await else { return };
+    let broker = own_server(Server::Kafka).await;
     let topics = Topics {
         brokers: broker.address().to_owned(),
         transactional: false,

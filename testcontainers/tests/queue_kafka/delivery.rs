@@ -16,8 +16,9 @@ use super::common::{
 };
 
 #[test]
+#[ignore = "needs Kafka"]
 fn everything_works_on_a_thread_without_a_runtime_and_at_the_bound() {
-    let Some(mut config) = shared_topic("plain-thread") else { return };
+    let mut config = shared_topic("plain-thread");
     config.max_in_flight = 8;
     let queue = block_on(open(config));
     let (publisher, outcomes) = block_on(open_publisher(&queue));
@@ -39,8 +40,9 @@ fn everything_works_on_a_thread_without_a_runtime_and_at_the_bound() {
 }
 
 #[tokio::test]
-async fn the_first_message_does_not_wait_for_the_producers_id() {
-    let Some(mut config) = shared_topic("first") else { return };
+#[ignore = "needs Kafka"]
+async fn timed_the_first_message_does_not_wait_for_the_producers_id() {
+    let mut config = shared_topic("first");
     config.linger_ms = 0;
     let queue = open(config).await;
     let (publisher, _) = open_publisher(&queue).await;
@@ -51,8 +53,9 @@ async fn the_first_message_does_not_wait_for_the_producers_id() {
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka"]
 async fn only_uncommitted_messages_are_redelivered_after_a_restart() {
-    let Some(mut config) = shared_topic("again") else { return };
+    let mut config = shared_topic("again");
     config.partitions = 1;
     let queue = open(config.clone()).await;
     publish_all(&queue, 0..10).await;
@@ -79,8 +82,9 @@ async fn only_uncommitted_messages_are_redelivered_after_a_restart() {
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka"]
 async fn a_nacked_or_dropped_delivery_is_redelivered_with_its_count_after_its_delay() {
-    let Some(config) = shared_topic("nack") else { return };
+    let config = shared_topic("nack");
     let queue = open(config).await;
     publish_all(&queue, 0..1).await;
     let mut subscriber = subscribe(&queue).await;
@@ -105,8 +109,9 @@ async fn a_nacked_or_dropped_delivery_is_redelivered_with_its_count_after_its_de
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka"]
 async fn no_more_than_the_prefetch_is_held_and_every_answer_makes_room() {
-    let Some(config) = shared_topic("prefetch") else { return };
+    let config = shared_topic("prefetch");
     let queue = open(config).await;
     publish_all(&queue, 0..50).await;
     let mut narrow = options(queue.config());
@@ -131,8 +136,9 @@ async fn no_more_than_the_prefetch_is_held_and_every_answer_makes_room() {
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka"]
 async fn a_partition_that_moves_takes_its_unanswered_messages_along() {
-    let Some(config) = shared_topic("rebalance") else { return };
+    let config = shared_topic("rebalance");
     let queue = open(config).await;
     publish_all(&queue, 0..64).await;
     let mut one = subscribe(&queue).await;
@@ -173,8 +179,9 @@ async fn a_partition_that_moves_takes_its_unanswered_messages_along() {
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka"]
 async fn acknowledged_on_receive_is_never_delivered_again() {
-    let Some(config) = shared_topic("once-at-most") else { return };
+    let config = shared_topic("once-at-most");
     let queue = open(config).await;
     publish_all(&queue, 0..20).await;
     let mut at_most_once = options(queue.config());
@@ -193,8 +200,9 @@ async fn acknowledged_on_receive_is_never_delivered_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka"]
 async fn a_publisher_dropped_with_messages_in_flight_still_sends_and_reports_them() {
-    let Some(mut config) = shared_topic("dropped") else { return };
+    let mut config = shared_topic("dropped");
     config.linger_ms = 200;
     let queue = open(config).await;
     let (publisher, outcomes) = open_publisher(&queue).await;
@@ -206,8 +214,9 @@ async fn a_publisher_dropped_with_messages_in_flight_still_sends_and_reports_the
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka"]
 async fn closing_gives_every_accepted_message_an_outcome_and_refuses_the_rest() {
-    let Some(config) = shared_topic("closing") else { return };
+    let config = shared_topic("closing");
     let queue = Arc::new(open(config).await);
     let (publisher, outcomes) = open_publisher(&queue).await;
     let publishing = tokio::spawn(async move {
@@ -231,8 +240,9 @@ async fn closing_gives_every_accepted_message_an_outcome_and_refuses_the_rest() 
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka"]
 async fn what_the_topic_refuses_is_rejected_and_the_others_go_on() {
-    let Some(mut config) = shared_topic("refused") else { return };
+    let mut config = shared_topic("refused");
     // The broker takes nothing without a key for a compacted topic.
     config.topic_settings.insert("cleanup.policy".to_owned(), "compact".to_owned());
     let queue = open(config).await;
@@ -248,8 +258,9 @@ async fn what_the_topic_refuses_is_rejected_and_the_others_go_on() {
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka"]
 async fn headers_that_kafka_cannot_carry_are_refused_by_name() {
-    let Some(config) = shared_topic("headers") else { return };
+    let config = shared_topic("headers");
     let queue = open(config).await;
     let (publisher, _) = open_publisher(&queue).await;
     let mut message = numbered(0);

@@ -12,8 +12,9 @@ use super::common::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Kafka"]
 async fn a_broker_that_restarts_or_freezes_loses_nothing_that_was_acknowledged() {
-    let Some(broker) = own_server(Server::Kafka).await else { return };
+    let broker = own_server(Server::Kafka).await;
     let mut config = fresh(broker.address(), "faults");
     config.delivery_timeout_ms = 60_000;
     // After a restart a consumer can get nothing until its former session has timed out.

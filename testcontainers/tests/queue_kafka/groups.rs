@@ -13,8 +13,9 @@ use super::common::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Kafka"]
 async fn a_subscriber_joins_a_group_that_uses_round_robin_assignment() {
-    let Some(config) = shared_topic("older-member") else { return };
+    let config = shared_topic("older-member");
     let queue = open(config.clone()).await;
     let older: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", &config.brokers)
@@ -50,8 +51,9 @@ async fn a_subscriber_joins_a_group_that_uses_round_robin_assignment() {
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka"]
 async fn a_subscriber_without_a_partition_tells_the_broker_that_it_leaves() {
-    let Some(mut config) = shared_topic("spare-member") else { return };
+    let mut config = shared_topic("spare-member");
     (config.partitions, config.session_timeout_ms) = (1, 120_000);
     let queue = open(config.clone()).await;
     let observer: BaseConsumer =
@@ -69,8 +71,9 @@ async fn a_subscriber_without_a_partition_tells_the_broker_that_it_leaves() {
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka"]
 async fn the_newer_group_protocol_serves_too() {
-    let Some(mut config) = shared_topic("newer-protocol") else { return };
+    let mut config = shared_topic("newer-protocol");
     config.properties.insert("group.protocol".to_owned(), "consumer".to_owned());
     let queue = open(config).await;
     publish_all(&queue, 0..100).await;

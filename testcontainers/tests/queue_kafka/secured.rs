@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use queuebench_system::queue::kafka::{Kafka, KafkaConfig, Sasl, SaslMechanism, Secret, Tls};
 use queuebench_testcontainers::{
-    Credentials, External, Needs, Port, Provisioner, Running, Server, StartOptions, Via, require, start,
-    start_with,
+    Credentials, External, Needs, Port, Provisioner, Running, Server, StartOptions, Via, start, start_with,
 };
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use tempfile::TempDir;
@@ -29,19 +28,13 @@ struct Secured {
 impl Secured {
     /// A broker as a run starts it, then started again with one more listener. It has to be a child process:
     /// a container's configuration is out of reach.
-    async fn start() -> Option<Self> {
+    async fn start() -> Self {
         let native = StartOptions {
             via: Via::Native,
             time_limit: Duration::from_secs(240),
             ..StartOptions::default()
         };
-        let broker = match start(Server::Kafka, native).await {
-            Ok(broker) => broker,
-            Err(error) => {
-                require::skip(&["kafka", "native"], &error);
-                return None;
-            }
-        };
+        let broker = start(Server::Kafka, native).await.unwrap();
         let port = Port::free().unwrap();
         let secured = Self {
             broker,
@@ -53,7 +46,7 @@ impl Secured {
         secured.broker.kill().await.unwrap();
         secured.broker.restart().await.unwrap();
         secured.add_scram_user().await;
-        Some(secured)
+        secured
     }
 
     fn file(&self, name: &str) -> PathBuf {
@@ -154,8 +147,9 @@ fn certificates() -> TempDir {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Kafka"]
 async fn messages_go_through_tls_after_a_login_and_what_is_wrong_is_named() {
-    let Some(secured) = Secured::start().await else { return };
+    let secured = Secured::start().await;
     for mechanism in [SaslMechanism::Plain, SaslMechanism::ScramSha512] {
         let config = secured.config(mechanism, PASSWORD, "authority.pem");
         // A user that was just added is known a moment later.

@@ -20,8 +20,9 @@ pub(crate) fn share_groups(lock_ms: u32, deliveries: u32) -> Options {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Kafka"]
 async fn two_members_hold_messages_of_one_partition_and_what_was_accepted_stays_so() {
-    let Some(mut config) = shared_topic("qb-one-partition") else { return };
+    let mut config = shared_topic("qb-one-partition");
     config.partitions = 1;
     let queue = Kafka::connect_with(config, share_groups(60_000, 10)).await.unwrap();
     publish_all(&queue, 0..1).await;
@@ -45,8 +46,9 @@ async fn two_members_hold_messages_of_one_partition_and_what_was_accepted_stays_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Kafka"]
 async fn a_paused_member_does_not_use_up_the_deliveries_of_a_message() {
-    let Some(config) = shared_topic("qb-paused") else { return };
+    let config = shared_topic("qb-paused");
     let queue = Kafka::connect_with(config, share_groups(1_000, 3)).await.unwrap();
     let mut member = subscribe(&queue).await;
     publish_all(&queue, 0..1).await;
@@ -58,8 +60,9 @@ async fn a_paused_member_does_not_use_up_the_deliveries_of_a_message() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Kafka"]
 async fn a_group_setting_that_the_broker_refuses_is_named() {
-    let Some(config) = shared_topic("qb-refused") else { return };
+    let config = shared_topic("qb-refused");
     let queue = Kafka::connect_with(config, share_groups(30_000, 999)).await.unwrap();
     let error = queue.subscriber(options(queue.config())).await.unwrap_err().to_string();
     assert!(error.contains("share.delivery.count.limit"), "{error}");

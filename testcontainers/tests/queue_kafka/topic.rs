@@ -9,8 +9,9 @@ use queuebench_system::queue::{Durability, Queue, QueueError};
 use super::common::{fresh, open, publish_all, shared_topic};
 
 #[tokio::test]
+#[ignore = "needs Kafka"]
 async fn every_setting_that_differs_is_named_and_the_topic_left_alone() {
-    let Some(mut config) = shared_topic("clash") else { return };
+    let mut config = shared_topic("clash");
     config.partitions = 3;
     let first = open(config.clone()).await;
     config.partitions = 5;
@@ -34,8 +35,9 @@ async fn every_setting_that_differs_is_named_and_the_topic_left_alone() {
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka"]
 async fn power_loss_is_a_setting_of_the_topic_that_the_server_confirms() {
-    let Some(mut config) = shared_topic("durable") else { return };
+    let mut config = shared_topic("durable");
     config.durability = Durability::PowerLoss;
     let queue = open(config).await;
     publish_all(&queue, 0..100).await;
@@ -49,8 +51,9 @@ async fn power_loss_is_a_setting_of_the_topic_that_the_server_confirms() {
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka"]
 async fn only_what_this_queue_created_is_removed() {
-    let Some(config) = shared_topic("removed") else { return };
+    let config = shared_topic("removed");
     let creator = open(config.clone()).await;
     let guest = open(config.clone()).await;
     publish_all(&guest, 0..10).await;
@@ -63,16 +66,18 @@ async fn only_what_this_queue_created_is_removed() {
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka"]
 async fn more_replicas_than_brokers_is_an_error_that_counts_them() {
-    let Some(mut config) = shared_topic("replicas") else { return };
+    let mut config = shared_topic("replicas");
     config.replication = 3;
     let error = Kafka::open(config).await.unwrap_err().to_string();
     assert!(error.contains("3 replicas wanted of 1 brokers"), "{error}");
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka"]
 async fn the_broker_decides_on_replicas_where_none_are_asked_for() {
-    let Some(mut config) = shared_topic("replicas") else { return };
+    let mut config = shared_topic("replicas");
     config.replication = 0;
     let queue = open(config.clone()).await;
     assert_eq!(queue.effective_settings().await.unwrap()["topic.replicas"], "1");
@@ -81,8 +86,9 @@ async fn the_broker_decides_on_replicas_where_none_are_asked_for() {
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka"]
 async fn batches_fit_into_a_topic_of_small_ones() {
-    let Some(mut config) = shared_topic("small") else { return };
+    let mut config = shared_topic("small");
     config.partitions = 1;
     config.linger_ms = 50;
     config.topic_settings.insert("max.message.bytes".to_owned(), "2000".to_owned());
@@ -105,8 +111,9 @@ async fn an_unreachable_broker_fails_in_time_with_the_last_error() {
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka"]
 async fn a_login_that_the_broker_does_not_know_is_an_error_within_the_limit() {
-    let Some(mut config) = shared_topic("login") else { return };
+    let mut config = shared_topic("login");
     config.connect_timeout_ms = 2_000;
     config.sasl = Some(Sasl {
         mechanism: SaslMechanism::Plain,

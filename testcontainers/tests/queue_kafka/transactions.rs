@@ -13,15 +13,16 @@ use super::common::{
     send_and_flush, shared_topic, stays_silent, subscribe, take,
 };
 
-fn transactional(name: &str) -> Option<KafkaConfig> {
-    let mut config = shared_topic(name)?;
+fn transactional(name: &str) -> KafkaConfig {
+    let mut config = shared_topic(name);
     config.transactions = Some(Transactions::new(config.topic.clone()));
-    Some(config)
+    config
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka"]
 async fn messages_become_visible_with_their_group_and_only_then_are_acknowledged() {
-    let Some(mut config) = transactional("visible") else { return };
+    let mut config = transactional("visible");
     config.transactions.as_mut().unwrap().interval_ms = 20_000;
     let queue = open(config.clone()).await;
     assert_eq!(queue.promise().delivery, DeliveryPromise::ExactlyOnce);
@@ -49,8 +50,9 @@ async fn messages_become_visible_with_their_group_and_only_then_are_acknowledged
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka"]
 async fn messages_behind_an_open_transaction_count_as_waiting() {
-    let Some(mut config) = transactional("behind") else { return };
+    let mut config = transactional("behind");
     config.partitions = 1;
     config.transactions.as_mut().unwrap().interval_ms = 20_000;
     let queue = open(config.clone()).await;
@@ -68,8 +70,9 @@ async fn messages_behind_an_open_transaction_count_as_waiting() {
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka"]
 async fn groups_end_by_number_and_by_age_and_many_follow_each_other() {
-    let Some(mut config) = transactional("groups") else { return };
+    let mut config = transactional("groups");
     config.transactions.as_mut().unwrap().max_messages = 100;
     let queue = open(config).await;
     let (publisher, outcomes) = open_publisher(&queue).await;
@@ -85,8 +88,9 @@ async fn groups_end_by_number_and_by_age_and_many_follow_each_other() {
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka"]
 async fn an_aborted_group_is_rejected_and_never_seen() {
-    let Some(mut config) = transactional("aborted") else { return };
+    let mut config = transactional("aborted");
     config.transactions.as_mut().unwrap().interval_ms = 20_000;
     // The broker takes nothing without a key for a compacted topic, so it refuses the whole transaction.
     config.topic_settings.insert("cleanup.policy".to_owned(), "compact".to_owned());
@@ -112,8 +116,9 @@ async fn an_aborted_group_is_rejected_and_never_seen() {
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka"]
 async fn a_second_producer_of_the_same_name_fences_the_first() {
-    let Some(config) = transactional("fenced") else { return };
+    let config = transactional("fenced");
     let old = open(config.clone()).await;
     let (old_publisher, old_outcomes) = open_publisher(&old).await;
     send_and_flush(&old_publisher, [0]).await;

@@ -13,13 +13,11 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::{TlsAcceptor, rustls};
 
-use crate::skip::unless_unavailable;
-
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
-pub(crate) async fn server(name: &str, durability: Durability) -> Option<Running> {
+pub(crate) async fn server(name: &str, durability: Durability) -> Running {
     let options = StartOptions { via: Via::Native, durability, ..StartOptions::default() };
-    unless_unavailable(&[name, "native"], start(name.parse().unwrap(), options).await)
+    start(name.parse().unwrap(), options).await.unwrap()
 }
 
 /// Opens a new queue with `settings` over the defaults.

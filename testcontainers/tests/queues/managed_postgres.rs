@@ -9,7 +9,6 @@ use queuebench_queue::message::Message;
 use queuebench_queue::postgres::{Postgres, PostgresConfig};
 use queuebench_queue::{Durability, Options, Outcome, Producer, Queue as _, QueueConfig, conformance};
 use queuebench_testcontainers::External;
-use queuebench_testcontainers::require::skip;
 use serde_json::json;
 
 use crate::common::{Queues, open, server};
@@ -34,8 +33,9 @@ async fn findings(url: &str) -> Findings {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn behind_a_pooler_it_conforms_and_leaves_nothing_in_the_session() {
-    let Some(server) = server("postgres", Durability::ProcessCrash).await else { return };
+    let server = server("postgres", Durability::ProcessCrash).await;
     let client = administrator(&server).await;
     client
         .batch_execute("ALTER ROLE postgres SET default_transaction_isolation = serializable")
@@ -59,9 +59,8 @@ async fn behind_a_pooler_it_conforms_and_leaves_nothing_in_the_session() {
             .kill_on_drop(true)
             .spawn()
     };
-    let Ok(_pooler) = spawn("pgbouncer").or_else(|_| spawn("/usr/sbin/pgbouncer")) else {
-        return skip(&["postgres", "native"], &"pgbouncer is not installed");
-    };
+    let _pooler =
+        spawn("pgbouncer").or_else(|_| spawn("/usr/sbin/pgbouncer")).expect("pgbouncer is installed");
     let pool = pool.to_string();
     let mut tables =
         Queues::<Postgres>::new(&pool, json!({ "ack_wait_ms": 2_000, "durability": "volatile" }));
@@ -99,15 +98,18 @@ async fn behind_a_pooler_it_conforms_and_leaves_nothing_in_the_session() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn an_address_means_what_it_means_to_psql() {
-    let Some(server) = server("postgres", Durability::ProcessCrash).await else { return };
+    let server = server("postgres", Durability::ProcessCrash).await;
     let files = tempfile::tempdir().unwrap();
     let dir = files.path().display();
     for name in ["own", "other"] {
         let request = format!("req -new -x509 -nodes -subj /CN=localhost -out {name}.crt -keyout {name}.key");
-        let Ok(made) = Command::new("openssl").args(request.split(' ')).current_dir(&files).output() else {
-            return skip(&["postgres", "native"], &"openssl is not installed");
-        };
+        let made = Command::new("openssl")
+            .args(request.split(' '))
+            .current_dir(&files)
+            .output()
+            .expect("openssl is installed");
         assert!(made.status.success(), "{made:?}");
     }
     std::fs::set_permissions(files.path().join("own.key"), std::fs::Permissions::from_mode(0o600)).unwrap();

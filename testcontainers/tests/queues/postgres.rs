@@ -16,8 +16,9 @@ mod claims;
 mod variants;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn postgres_conforms_and_keeps_what_it_acknowledged_when_it_is_killed() {
-    let Some(server) = server("postgres", Durability::ProcessCrash).await else { return };
+    let server = server("postgres", Durability::ProcessCrash).await;
     for (acknowledge, partitions) in [("delete", 1), ("mark", 4)] {
         let settings = json!({ "ack_wait_ms": 2_000, "acknowledge": acknowledge, "partitions": partitions });
         let storage = open::<Postgres>(server.address(), &settings).await.unwrap().storage().await;
@@ -33,9 +34,10 @@ async fn postgres_conforms_and_keeps_what_it_acknowledged_when_it_is_killed() {
 
 /// The durability class is a setting of the server, so the test reads it back from the server.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_server_itself_says_which_durability_it_keeps() {
     for durability in [Durability::ProcessCrash, Durability::PowerLoss] {
-        let Some(server) = server("postgres", durability).await else { return };
+        let server = server("postgres", durability).await;
 
         match open::<Postgres>(server.address(), &json!({ "durability": "power-loss" })).await {
             Ok(queue) => {
@@ -52,9 +54,10 @@ async fn the_server_itself_says_which_durability_it_keeps() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_consumer_that_began_on_an_empty_table_does_not_scan_all_of_it() {
     const COUNT: i64 = 100;
-    let Some(server) = server("postgres", Durability::ProcessCrash).await else { return };
+    let server = server("postgres", Durability::ProcessCrash).await;
     let queue = open::<Postgres>(server.address(), &json!({})).await.unwrap();
     let mut subscriber = queue.subscriber(options(500)).await.unwrap();
     let producer = Producer::open(&queue, 1).await.unwrap();
@@ -79,8 +82,9 @@ async fn a_consumer_that_began_on_an_empty_table_does_not_scan_all_of_it() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn every_kind_of_password_logs_in_and_a_wrong_one_does_not() {
-    let Some(server) = server("postgres", Durability::ProcessCrash).await else { return };
+    let server = server("postgres", Durability::ProcessCrash).await;
     let client = administrator(&server).await;
     let file: String = client.query_one("SHOW hba_file", &[]).await.unwrap().get(0);
     let users =
@@ -112,8 +116,9 @@ async fn every_kind_of_password_logs_in_and_a_wrong_one_does_not() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_refused_statement_and_a_closed_connection_cost_no_later_message() {
-    let Some(server) = server("postgres", Durability::ProcessCrash).await else { return };
+    let server = server("postgres", Durability::ProcessCrash).await;
     let queue = open::<Postgres>(server.address(), &json!({ "table": "t" })).await.unwrap();
     let producer = Producer::open(&queue, 1).await.unwrap();
     let publish = async |message| producer.publish(message).await.unwrap().await;

@@ -8,8 +8,9 @@ use serde_json::json;
 use crate::common::{Queues, open, server, speaks_tls};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn quorum_queues_and_streams_conform_and_keep_what_they_confirmed() {
-    let Some(server) = server("rabbitmq", Durability::ProcessCrash).await else { return };
+    let server = server("rabbitmq", Durability::ProcessCrash).await;
     for kind in ["quorum", "stream"] {
         let mut queues =
             Queues::<Rabbitmq>::new(server.address(), json!({ "kind": kind, "max_payload_bytes": 1 << 20 }));
@@ -33,8 +34,9 @@ async fn quorum_queues_and_streams_conform_and_keep_what_they_confirmed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn classic_queues_and_streams_conform_with_the_stock_client() {
-    let Some(server) = server("rabbitmq", Durability::ProcessCrash).await else { return };
+    let server = server("rabbitmq", Durability::ProcessCrash).await;
     for kind in ["classic", "stream"] {
         let settings = json!({ "kind": kind, "client": "stock", "max_payload_bytes": 1 << 20 });
         let mut queues = Queues::<Rabbitmq>::new(server.address(), settings);

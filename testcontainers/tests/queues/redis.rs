@@ -13,15 +13,17 @@ use tokio::time::timeout;
 use crate::common::{PATIENCE, Queues, open, options, server, speaks_tls};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis"]
 async fn redis_conforms_and_keeps_what_it_acknowledged_when_it_is_killed() {
-    let Some(server) = server("redis", Durability::ProcessCrash).await else { return };
+    let server = server("redis", Durability::ProcessCrash).await;
     Queues::<Redis>::new(server.address(), json!({ "ack_wait_ms": 2_000 })).conform(&server).await;
     speaks_tls::<Redis>(&server, false).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis"]
 async fn the_stock_client_conforms() {
-    let Some(server) = server("redis", Durability::ProcessCrash).await else { return };
+    let server = server("redis", Durability::ProcessCrash).await;
     let settings = json!({ "client": "stock", "ack_wait_ms": 2_000 });
     Queues::<Redis>::new(server.address(), settings).conform(&server).await;
 }
@@ -36,8 +38,9 @@ async fn command(address: &str, line: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis"]
 async fn clients_wait_while_a_restarted_server_loads_its_data() {
-    let Some(server) = server("redis", Durability::ProcessCrash).await else { return };
+    let server = server("redis", Durability::ProcessCrash).await;
     let queue = open::<Redis>(server.address(), &json!({ "answer_timeout_ms": 30_000 })).await.unwrap();
     let mut subscriber = queue.subscriber(options(1)).await.unwrap();
     let producer = Producer::open(&queue, 1).await.unwrap();
@@ -69,9 +72,10 @@ async fn clients_wait_while_a_restarted_server_loads_its_data() {
 
 /// The durability class is a setting of the server, so the test reads it back from the server.
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn the_server_itself_says_which_durability_it_keeps() {
     for durability in [Durability::ProcessCrash, Durability::PowerLoss] {
-        let Some(server) = server("redis", durability).await else { return };
+        let server = server("redis", durability).await;
 
         let promised = open::<Redis>(server.address(), &json!({ "durability": "power-loss" })).await;
         let settings = match durability {
@@ -89,9 +93,10 @@ async fn the_server_itself_says_which_durability_it_keeps() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn what_all_groups_have_processed_does_not_fill_the_server() {
     const COUNT: usize = 2_000;
-    let Some(server) = server("redis", Durability::ProcessCrash).await else { return };
+    let server = server("redis", Durability::ProcessCrash).await;
     let queue = open::<Redis>(server.address(), &json!({ "stream": "trimmed" })).await.unwrap();
     let mut subscriber = queue.subscriber(options(500)).await.unwrap();
     let producer = Producer::open(&queue, COUNT).await.unwrap();
@@ -120,8 +125,9 @@ async fn what_all_groups_have_processed_does_not_fill_the_server() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn trimming_removes_more_than_one_call_can() {
-    let Some(server) = server("redis", Durability::ProcessCrash).await else { return };
+    let server = server("redis", Durability::ProcessCrash).await;
     // A call now removes 100 entries, so one call a second would take over three minutes.
     for line in [
         "CONFIG SET stream-node-max-entries 1",
@@ -140,9 +146,10 @@ async fn trimming_removes_more_than_one_call_can() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis"]
 async fn both_clients_follow_a_failover() {
-    let Some(first) = server("redis", Durability::ProcessCrash).await else { return };
-    let Some(second) = server("redis", Durability::ProcessCrash).await else { return };
+    let first = server("redis", Durability::ProcessCrash).await;
+    let second = server("redis", Durability::ProcessCrash).await;
     let (first, second) = (first.address(), second.address());
     assert_eq!(command(first, "CONFIG SET repl-diskless-sync-delay 0").await, "+OK\r\n");
     assert_eq!(command(second, &format!("REPLICAOF {}", first.replace(':', " "))).await, "+OK\r\n");

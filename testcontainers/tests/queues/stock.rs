@@ -8,8 +8,9 @@ use serde_json::json;
 use crate::common::{Queues, server};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs NATS"]
 async fn a_driver_is_a_whole_backend() {
-    let Some(server) = server("nats", Durability::ProcessCrash).await else { return };
+    let server = server("nats", Durability::ProcessCrash).await;
     let streams = Queues::<Driven<StockNats>>::new(server.address(), json!({ "ack_wait_ms": 3_000 }));
     Box::pin(conformance::run_all(&streams)).await.assert_passed();
 }

@@ -28,6 +28,7 @@ fn leftovers(cache: &Path) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn concurrent_builds_run_the_tool_once() {
     const NAME: &str = "building::concurrent_builds_run_the_tool_once";
     let runtime = tokio::runtime::Runtime::new().unwrap();
@@ -47,7 +48,7 @@ fn concurrent_builds_run_the_tool_once() {
             assert!(steps.iter().any(|step| step.contains("waiting for another build")), "{steps:?}");
         });
     }
-    let Some(real) = runtime.block_on(common::nats_program()) else { return };
+    let real = runtime.block_on(common::nats_program());
     let directory = tempfile::tempdir().unwrap();
     let cache = directory.path().join("queuebench");
     std::fs::create_dir_all(cache.join(".build-of-a-killed-run")).unwrap();

@@ -7,11 +7,10 @@ use queuebench_testcontainers::{Cluster, Provisioner, Server, StartOptions, Via,
 
 use crate::common;
 use crate::death::{containers, networks};
-use crate::skip::unless_unavailable;
 
 /// The cluster, or `None` if its provisioner is unavailable.
-async fn open(backend: Server, options: &StartOptions) -> Option<Cluster> {
-    unless_unavailable(&[backend.name(), &options.via.to_string()], start_cluster(backend, 3, options).await)
+async fn open(backend: Server, options: &StartOptions) -> Cluster {
+    start_cluster(backend, 3, options).await.unwrap()
 }
 
 /// The answer to a request, if it is a success.
@@ -109,7 +108,7 @@ async fn keeps_its_data(backend: Server, via: Via) {
     };
     let options =
         StartOptions { cuttable: true, run_label: label.clone(), arguments, ..common::options(via) };
-    let Some(mut cluster) = open(backend, &options).await else { return };
+    let mut cluster = open(backend, &options).await;
     let provisioner = if via == Via::Docker { Provisioner::Docker } else { Provisioner::Native };
     assert!(cluster.members().iter().all(|member| member.provisioner() == provisioner));
     assert!(cluster.members().iter().all(|member| member.address().starts_with("127.0.0.1:")));
@@ -172,16 +171,19 @@ async fn our_store_as_child_processes_keeps_its_data_whatever_happens_to_a_membe
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a container engine"]
 async fn our_store_in_containers_keeps_its_data_whatever_happens_to_a_member() {
     keeps_its_data(Server::Kv, Via::Docker).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn etcd_as_child_processes_keeps_its_data_whatever_happens_to_a_member() {
     keeps_its_data(Server::Etcd, Via::Native).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a container engine"]
 async fn etcd_in_containers_keeps_its_data_whatever_happens_to_a_member() {
     keeps_its_data(Server::Etcd, Via::Docker).await;
 }
@@ -192,20 +194,23 @@ async fn our_coordination_library_as_child_processes_keeps_its_data_whatever_hap
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a container engine"]
 async fn our_coordination_library_in_containers_keeps_its_data_whatever_happens_to_a_member() {
     keeps_its_data(Server::Cluster, Via::Docker).await;
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_queue_has_replicas_too() {
-    let Some(cluster) = open(Server::Nats, &common::options(Via::Native)).await else { return };
+    let cluster = open(Server::Nats, &common::options(Via::Native)).await;
     assert_eq!(cluster.members().len(), 3);
     cluster.stop(common::STOP).await.unwrap();
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_server_that_is_alone_or_was_not_started_for_it_is_not_cut_off() {
-    let Some(cluster) = open(Server::Kv, &common::options(Via::Native)).await else { return };
+    let cluster = open(Server::Kv, &common::options(Via::Native)).await;
     let error = cluster.members()[0].cut().await.unwrap_err();
     assert!(error.to_string().contains("no links"), "{error}");
     cluster.stop(common::STOP).await.unwrap();

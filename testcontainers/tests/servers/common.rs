@@ -1,4 +1,4 @@
-//! Round trips with real clients, and helpers that skip a test when its server cannot be started.
+//! Round trips with real clients.
 
 use std::time::Duration;
 
@@ -12,14 +12,11 @@ use rdkafka::message::Message;
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
-use crate::skip::unless_unavailable;
-
 pub(crate) const STOP: Duration = Duration::from_secs(20);
 const ANSWER: Duration = Duration::from_secs(20);
 
-/// The server, or `None` if its provisioner is unavailable.
-pub(crate) async fn open(backend: Server, options: StartOptions) -> Option<Running> {
-    unless_unavailable(&[backend.name(), &options.via.to_string()], start(backend, options).await)
+pub(crate) async fn open(backend: Server, options: StartOptions) -> Running {
+    start(backend, options).await.unwrap()
 }
 
 pub(crate) fn options(via: Via) -> StartOptions {
@@ -163,11 +160,11 @@ pub(crate) async fn survives_its_faults(running: &Running) {
 }
 
 /// The program of a native nats-server here, obtained as usual; `None` if it is unavailable.
-pub(crate) async fn nats_program() -> Option<std::path::PathBuf> {
-    let nats = open(Server::Nats, options(Via::Native)).await?;
+pub(crate) async fn nats_program() -> std::path::PathBuf {
+    let nats = open(Server::Nats, options(Via::Native)).await;
     let program = nats.facts().command[0].clone().into();
     nats.stop(STOP).await.unwrap();
-    Some(program)
+    program
 }
 
 /// An executable shell script.
@@ -198,7 +195,7 @@ pub(crate) fn is_again(test: &str) -> bool {
 /// needs another environment, or has to die.
 pub(crate) fn again(test: &str) -> std::process::Command {
     let mut command = std::process::Command::new(std::env::current_exe().unwrap());
-    command.args(["--exact", test, "--nocapture"]).env(ROLE, test).env_remove("QUEUEBENCH_REQUIRE");
+    command.args(["--exact", test, "--include-ignored", "--nocapture"]).env(ROLE, test);
     command
 }
 

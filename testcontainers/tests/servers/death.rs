@@ -33,7 +33,7 @@ async fn orphaned(test: &str, cache: &Path) -> (Vec<i32>, PathBuf) {
 /// Runs in the subprocess: starts a server, reports it and waits to be killed.
 async fn hold(via: Via, label: &str) {
     let options = StartOptions { run_label: label.to_owned(), ..common::options(via) };
-    let server = common::open(Server::Nats, options).await.unwrap();
+    let server = common::open(Server::Nats, options).await;
     let report = PathBuf::from(std::env::var_os(REPORT).unwrap());
     let pids: Vec<String> = server.pids().iter().map(i32::to_string).collect();
     let directory = server.log_path().unwrap().parent().unwrap();
@@ -44,6 +44,7 @@ async fn hold(via: Via, label: &str) {
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn a_native_server_dies_with_a_killed_parent_and_its_files_are_swept() {
     const NAME: &str = "death::a_native_server_dies_with_a_killed_parent_and_its_files_are_swept";
     let runtime = tokio::runtime::Runtime::new().unwrap();
@@ -51,7 +52,7 @@ fn a_native_server_dies_with_a_killed_parent_and_its_files_are_swept() {
         return runtime.block_on(hold(Via::Native, "killed"));
     }
     runtime.block_on(async {
-        let Some(program) = common::nats_program().await else { return };
+        let program = common::nats_program().await;
         // A cache of its own, so that no other test's start sweeps what this one looks at.
         let cache = tempfile::tempdir().unwrap();
         std::fs::create_dir(cache.path().join("queuebench")).unwrap();
@@ -80,6 +81,7 @@ fn a_native_server_dies_with_a_killed_parent_and_its_files_are_swept() {
 }
 
 #[test]
+#[ignore = "needs a container engine"]
 fn a_container_of_a_killed_parent_is_swept() {
     const NAME: &str = "death::a_container_of_a_killed_parent_is_swept";
     let runtime = tokio::runtime::Runtime::new().unwrap();
@@ -87,7 +89,7 @@ fn a_container_of_a_killed_parent_is_swept() {
         return runtime.block_on(hold(Via::Docker, "killed-container"));
     }
     runtime.block_on(async {
-        let Some(first) = common::open(Server::Nats, common::options(Via::Docker)).await else { return };
+        let first = common::open(Server::Nats, common::options(Via::Docker)).await;
         first.stop(common::STOP).await.unwrap();
         let cache = tempfile::tempdir().unwrap();
         let (pids, _) = orphaned(NAME, cache.path()).await;

@@ -39,8 +39,9 @@ pub(crate) async fn is_used_and_left_running(owner: &Running, address: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn an_external_nats_is_used_and_left_running() {
-    let Some(nats) = common::open(Server::Nats, common::options(Via::Native)).await else { return };
+    let nats = common::open(Server::Nats, common::options(Via::Native)).await;
     let address = nats.address().to_owned();
     is_used_and_left_running(&nats, &address).await;
     is_used_and_left_running(&nats, &format!("nats://{address}")).await;
@@ -74,8 +75,8 @@ impl Drop for Foreign {
     }
 }
 
-async fn foreign(args: &[&str]) -> Option<Foreign> {
-    let program = common::nats_program().await?;
+async fn foreign(args: &[&str]) -> Foreign {
+    let program = common::nats_program().await;
     let data = tempfile::tempdir().unwrap();
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let child = Command::new(program)
@@ -86,20 +87,22 @@ async fn foreign(args: &[&str]) -> Option<Foreign> {
         .stderr(Stdio::null())
         .spawn()
         .unwrap();
-    Some(Foreign { child, address: format!("127.0.0.1:{port}"), _data: data })
+    Foreign { child, address: format!("127.0.0.1:{port}"), _data: data }
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_nats_without_jetstream_cannot_be_used() {
-    let Some(foreign) = foreign(&[]).await else { return };
+    let foreign = foreign(&[]).await;
     let error = start(Server::Nats, at(External::at(&foreign.address))).await.unwrap_err();
     assert!(matches!(error, StartError::Unsuitable { .. }), "{error}");
     assert!(error.to_string().contains("JetStream is not enabled"), "{error}");
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn an_external_server_needs_valid_credentials() {
-    let Some(foreign) = foreign(&["-js", "--user", "me", "--pass", "right"]).await else { return };
+    let foreign = foreign(&["-js", "--user", "me", "--pass", "right"]).await;
     let with = |password: &str| External {
         address: foreign.address.clone(),
         credentials: Credentials {
@@ -118,6 +121,7 @@ async fn an_external_server_needs_valid_credentials() {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_nats_behind_tls_needs_a_client_that_trusts_its_ca() {
     let files = tempfile::tempdir().unwrap();
     let write = |name: &str, text: String| {
@@ -131,15 +135,16 @@ async fn a_nats_behind_tls_needs_a_client_that_trusts_its_ca() {
     let (certificate, key) =
         (write("server.pem", certificate.pem()), write("server.key", key.serialize_pem()));
     let tls = ["-js", "--tls", "--tlscert", certificate.to_str().unwrap(), "--tlskey", key.to_str().unwrap()];
-    let Some(foreign) = foreign(&tls).await else { return };
+    let foreign = foreign(&tls).await;
     let credentials = Credentials { tls_ca: Some(certificate), ..Credentials::default() };
     let external = start(Server::Nats, at(External { address: foreign.address.clone(), credentials })).await;
     assert_eq!(external.unwrap().provisioner(), Provisioner::External);
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_log_in_may_come_with_the_address() {
-    let Some(foreign) = foreign(&["-js", "--user", "me", "--pass", "r@ght"]).await else { return };
+    let foreign = foreign(&["-js", "--user", "me", "--pass", "r@ght"]).await;
     let url = format!("nats://me:r%40ght@{}", foreign.address);
     let external = External::at_for(Server::Nats, &url).unwrap();
     let external = start(Server::Nats, at(external)).await.unwrap();

@@ -14,8 +14,9 @@ fn with_program(program: &Path) -> StartOptions {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_port_that_is_taken_is_named() {
-    let Some(program) = common::nats_program().await else { return };
+    let program = common::nats_program().await;
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port();
     let options = StartOptions { port: Some(port), ..with_program(&program) };
@@ -25,8 +26,9 @@ async fn a_port_that_is_taken_is_named() {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_port_that_is_taken_meanwhile_is_replaced_unless_it_was_asked_for() {
-    let Some(real) = common::nats_program().await else { return };
+    let real = common::nats_program().await;
     let directory = tempfile::tempdir().unwrap();
     let (program, once) = (directory.path().join("clash"), directory.path().join("once"));
     // The first start finds its port taken, as nats-server says it.
@@ -80,8 +82,9 @@ async fn a_program_that_ends_is_quoted_with_its_last_lines() {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_broken_nats_configuration_is_quoted() {
-    let Some(real) = common::nats_program().await else { return };
+    let real = common::nats_program().await;
     let directory = tempfile::tempdir().unwrap();
     let (program, config) = (directory.path().join("broken"), directory.path().join("broken.conf"));
     std::fs::write(&config, "jetstream { store_dir: \n").unwrap();
@@ -92,6 +95,7 @@ async fn a_broken_nats_configuration_is_quoted() {
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka"]
 async fn a_kafka_directory_that_cannot_be_formatted_is_quoted() {
     let data = tempfile::tempdir().unwrap();
     std::fs::write(data.path().join("meta.properties"), "version=nonsense\n").unwrap();
@@ -99,9 +103,6 @@ async fn a_kafka_directory_that_cannot_be_formatted_is_quoted() {
     match start(Server::Kafka, options).await.unwrap_err() {
         StartError::Exited { backend: Server::Kafka, tail, .. } => {
             assert!(!tail.lines.is_empty());
-        }
-        error @ StartError::MissingToolchain { .. } => {
-            queuebench_testcontainers::require::skip(&["kafka", "native"], &error);
         }
         error => panic!("{error}"),
     }
@@ -205,6 +206,7 @@ fn an_engine_that_cannot_ask_a_registry_pulls_all_the_same() {
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn a_container_that_fails_is_replaced_by_a_child_process() {
     const NAME: &str = "failures::a_container_that_fails_is_replaced_by_a_child_process";
     let runtime = tokio::runtime::Runtime::new().unwrap();
@@ -214,10 +216,9 @@ fn a_container_that_fails_is_replaced_by_a_child_process() {
         assert!(nats.container_failure().unwrap().contains("no room"), "{:?}", nats.container_failure());
         return;
     }
-    if runtime.block_on(common::nats_program()).is_some() {
-        passes_with_engine(NAME, |request| match request.starts_with("GET") {
-            true => ("200 OK", "{}"),
-            false => ("500 Internal Server Error", r#"{"message":"no room"}"#),
-        });
-    }
+    runtime.block_on(common::nats_program());
+    passes_with_engine(NAME, |request| match request.starts_with("GET") {
+        true => ("200 OK", "{}"),
+        false => ("500 Internal Server Error", r#"{"message":"no room"}"#),
+    });
 }

@@ -7,7 +7,6 @@ use queuebench_testcontainers::{Needs, Running, Server, StartError, Via, start_w
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::common;
-use crate::skip::unless_unavailable;
 
 async fn redis(via: Via, cores: u16) -> Result<Running, StartError> {
     let mut needs = Needs::default();
@@ -16,6 +15,7 @@ async fn redis(via: Via, cores: u16) -> Result<Running, StartError> {
 }
 
 #[tokio::test]
+#[ignore = "needs a container engine"]
 async fn the_limits_outlast_a_restart_and_a_kill_at_the_limit_is_named() {
     for via in [Via::Native, Via::Docker] {
         let started = redis(via, 1).await;
@@ -24,7 +24,7 @@ async fn the_limits_outlast_a_restart_and_a_kill_at_the_limit_is_named() {
             assert!(reason.contains("--via"), "{reason}");
             continue;
         }
-        let Some(redis) = unless_unavailable(&["redis", &via.to_string()], started) else { continue };
+        let redis = started.unwrap();
         redis.kill().await.unwrap();
         redis.restart().await.unwrap();
         for pid in redis.pids() {
@@ -52,7 +52,8 @@ async fn the_limits_outlast_a_restart_and_a_kill_at_the_limit_is_named() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn more_cores_than_the_machine_has_are_refused() {
     let error = redis(Via::Native, u16::MAX).await.unwrap_err();
-    assert!(error.is_unavailable() || error.to_string().contains("`cores`: 65535 were asked for"), "{error}");
+    assert!(error.to_string().contains("`cores`: 65535 were asked for"), "{error}");
 }

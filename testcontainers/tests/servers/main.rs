@@ -1,8 +1,5 @@
 //! Real servers, started, broken, restarted and stopped, with real clients; and every way in which a start
 //! can fail, made to fail for real.
-//!
-//! A test whose provisioner is unavailable prints that it was skipped and why; with
-//! `QUEUEBENCH_REQUIRE` it fails instead.
 
 #![expect(clippy::unwrap_used, reason = "a test fails where it finds what it did not expect")]
 
@@ -16,5 +13,3 @@ mod failures;
 mod limits;
 mod native;
 mod settings;
-#[path = "../support/skip.rs"]
-mod skip;

@@ -12,25 +12,28 @@ use rdkafka::client::DefaultClientContext;
 use crate::common;
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn native_nats_survives_its_faults_with_its_data() {
-    let Some(nats) = common::open(Server::Nats, common::options(Via::Native)).await else { return };
+    let nats = common::open(Server::Nats, common::options(Via::Native)).await;
     assert_eq!(nats.provisioner(), Provisioner::Native);
     assert!(nats.version().starts_with("2."), "{}", nats.version());
     common::survives_its_faults(&nats).await;
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka"]
 async fn native_kafka_survives_its_faults_with_its_data() {
-    let Some(kafka) = common::open(Server::Kafka, common::options(Via::Native)).await else { return };
+    let kafka = common::open(Server::Kafka, common::options(Via::Native)).await;
     assert!(kafka.version().starts_with("4."), "{}", kafka.version());
     common::survives_its_faults(&kafka).await;
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn power_loss_and_a_mebibyte_reach_the_nats_server() {
     for (durability, always) in [(Durability::ProcessCrash, false), (Durability::PowerLoss, true)] {
         let options = StartOptions { durability, ..common::options(Via::Native) };
-        let Some(nats) = common::open(Server::Nats, options).await else { return };
+        let nats = common::open(Server::Nats, options).await;
         let varz: serde_json::Value =
             serde_json::from_str(&get(&nats.monitoring_url().unwrap(), "/varz")).unwrap();
         let config = &varz["jetstream"]["config"];
@@ -41,6 +44,7 @@ async fn power_loss_and_a_mebibyte_reach_the_nats_server() {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_data_directory_that_was_given_is_kept_and_used_again() {
     let data = tempfile::tempdir().unwrap();
     let logs = tempfile::tempdir().unwrap();
@@ -50,10 +54,10 @@ async fn a_data_directory_that_was_given_is_kept_and_used_again() {
         name: Some("kept-one".to_owned()),
         ..common::options(Via::Native)
     };
-    let Some(nats) = common::open(Server::Nats, options.clone()).await else { return };
+    let nats = common::open(Server::Nats, options.clone()).await;
     common::write(&nats, "before").await;
     nats.stop(common::STOP).await.unwrap();
-    let nats = common::open(Server::Nats, options).await.unwrap();
+    let nats = common::open(Server::Nats, options).await;
     assert_eq!(common::read(&nats).await, ["before"]);
     nats.stop(common::STOP).await.unwrap();
     let log = std::fs::read_to_string(logs.path().join("kept-one.log")).unwrap();
@@ -61,8 +65,9 @@ async fn a_data_directory_that_was_given_is_kept_and_used_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn dropping_a_server_ends_it_and_removes_its_files() {
-    let Some(nats) = common::open(Server::Nats, common::options(Via::Native)).await else { return };
+    let nats = common::open(Server::Nats, common::options(Via::Native)).await;
     let (pids, log) = (nats.pids(), nats.log_path().unwrap().to_owned());
     assert!(log.exists());
     drop(nats);
@@ -71,8 +76,9 @@ async fn dropping_a_server_ends_it_and_removes_its_files() {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_survey_says_what_is_here_without_starting_it() {
-    let Some(program) = common::nats_program().await else { return };
+    let program = common::nats_program().await;
     let ways = survey(Server::Nats, &common::options(Via::Auto)).await;
     let native = ways.iter().find(|way| way.provisioner == Provisioner::Native).unwrap();
     match &native.availability {
@@ -88,9 +94,10 @@ async fn a_survey_says_what_is_here_without_starting_it() {
 
 /// These checks share one Kafka broker, because it takes seconds to start.
 #[tokio::test]
+#[ignore = "needs Kafka"]
 async fn power_loss_a_mebibyte_and_an_external_client_reach_the_kafka_broker() {
     let options = StartOptions { durability: Durability::PowerLoss, ..common::options(Via::Native) };
-    let Some(kafka) = common::open(Server::Kafka, options).await else { return };
+    let kafka = common::open(Server::Kafka, options).await;
     let admin: AdminClient<DefaultClientContext> =
         ClientConfig::new().set("bootstrap.servers", kafka.address()).create().unwrap();
     let described =

@@ -7,11 +7,10 @@ use std::net::TcpListener;
 use queuebench_testcontainers::{Needs, Server, Via, start_with};
 
 use crate::common::{STOP, options};
-use crate::skip::unless_unavailable;
 
 /// Starts a server with its file from `tests/production`, in which a listener and a folder stand for production.
-/// Returns the settings as they were read back, or `None` if the server is not available.
-async fn applied(name: &str, via: Via, more: &[&str]) -> Option<Result<BTreeMap<String, String>, String>> {
+/// Returns the settings as they were read back.
+async fn applied(name: &str, via: Via, more: &[&str]) -> Result<BTreeMap<String, String>, String> {
     let (listener, folder) = (TcpListener::bind("127.0.0.1:0").unwrap(), tempfile::tempdir().unwrap());
     let text = fs::read_to_string(format!("{}/tests/production/{name}.conf", env!("CARGO_MANIFEST_DIR")))
         .unwrap()
@@ -25,24 +24,21 @@ async fn applied(name: &str, via: Via, more: &[&str]) -> Option<Result<BTreeMap<
     needs.setup.settings.extend(more.iter().map(|&key| (key.to_owned(), "1".to_owned())));
     let settings = needs.setup.settings_for(kind).unwrap().unwrap();
 
-    let server = match start_with(kind, options(via), needs).await {
-        Err(error) if !error.is_unavailable() => return Some(Err(error.to_string())),
-        started => unless_unavailable(&[name, &via.to_string()], started)?,
-    };
+    let server = start_with(kind, options(via), needs).await.map_err(|error| error.to_string())?;
     let applied = settings.read_back(&server).await;
     server.stop(STOP).await.unwrap();
 
     listener.set_nonblocking(true).unwrap();
     assert!(listener.accept().is_err(), "{name} connected to production");
     assert_eq!(fs::read_dir(&folder).unwrap().count(), 0, "{name} wrote into production's folder");
-    Some(applied)
+    applied
 }
 
 /// A server, a key of its file with the value, and a misspelt key.
 async fn check(via: Via, [name, key, value, misspelt]: [&str; 4]) {
-    let Some(settings) = applied(name, via, &[]).await else { return };
+    let settings = applied(name, via, &[]).await;
     assert_eq!(settings.unwrap()[key], value);
-    let error = applied(name, via, &[misspelt]).await.unwrap().expect_err(misspelt);
+    let error = applied(name, via, &[misspelt]).await.expect_err(misspelt);
     assert!(error.contains(misspelt) && error.lines().count() <= 8, "{error}");
 }
 
@@ -56,6 +52,7 @@ const HEAVY: [[&str; 4]; 2] =
     [["kafka", "num.io.threads", "3", "num.io.thraeds"], ["rabbitmq", "channel_max", "128", "chanel_max"]];
 
 #[tokio::test]
+#[ignore = "needs several brokers"]
 async fn a_production_file_tunes_a_server_and_a_misspelt_key_is_named() {
     for case in LIGHT {
         check(Via::Native, case).await;
@@ -63,16 +60,16 @@ async fn a_production_file_tunes_a_server_and_a_misspelt_key_is_named() {
 }
 
 #[tokio::test]
-#[ignore = "starts Kafka and RabbitMQ twice"]
-async fn the_same_holds_for_the_servers_that_start_slowly() {
+#[ignore = "needs Kafka and RabbitMQ"]
+async fn long_check_the_same_holds_for_the_servers_that_start_slowly() {
     for case in HEAVY {
         check(Via::Native, case).await;
     }
 }
 
 #[tokio::test]
-#[ignore = "starts every server twice"]
-async fn the_same_holds_in_containers() {
+#[ignore = "needs a container engine"]
+async fn long_check_the_same_holds_in_containers() {
     for case in LIGHT.into_iter().chain(HEAVY) {
         check(Via::Docker, case).await;
     }

@@ -146,12 +146,10 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs a kernel with sock_diag"]
     fn traffic_is_counted_at_both_ends_and_stays_counted() {
         const BYTES: usize = 100_000;
-        if let Err(error) = connections() {
-            queuebench_testcontainers::require::skip(&["sock_diag"], &error);
-            return;
-        }
+        connections().expect("the kernel has sock_diag");
         let own = [i32::try_from(std::process::id()).unwrap()];
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut sender = TcpStream::connect(listener.local_addr().unwrap()).unwrap();

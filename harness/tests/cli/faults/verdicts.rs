@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use queuebench_testcontainers::{Server, StartOptions, Via};
 
-use super::{fuse_is_available, nats_is_available, profile, run};
+use super::{profile, run};
 use crate::process::{finish, signal, start};
 use crate::{assert_exit, assert_fails, page, queuebench, record, text, words};
 
@@ -22,10 +22,8 @@ fn first_evidence(dir: &Path) -> serde_json::Value {
 }
 
 #[test]
+#[ignore = "needs NATS and FUSE"]
 fn a_power_cut_is_judged_by_the_disk_while_consumers_run() {
-    if !nats_is_available() || !fuse_is_available() {
-        return;
-    }
     let subjects = "[subjects.nats]\nack_wait_ms = 2000\n\
                     [subjects.flush]\nbackend = 'nats'\ndurability = 'power-loss'\nack_wait_ms = 2000";
     let (record, output) = run("{ at = '2s', kind = 'power-cut', duration = '200ms' }", 4, subjects);
@@ -36,10 +34,8 @@ fn a_power_cut_is_judged_by_the_disk_while_consumers_run() {
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn a_pending_ack_wait_is_no_loss_in_one_shard_or_two() {
-    if !nats_is_available() {
-        return;
-    }
     let kill = "{ at = '200ms', kind = 'kill-consumer' }";
     let dir = profile("drain_deadline = '1s'", kill, 5, "[subjects.nats]\nack_wait_ms = 600000");
     for shards in [1, 2] {
@@ -71,20 +67,19 @@ fn nats_after(script: &str) -> (tempfile::TempDir, PathBuf) {
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn a_queue_that_is_gone_has_lost_its_messages() {
     assert_gone_queue_lost_all("retry_for_ms = 1000");
 }
 
 /// The stock client is a `Driver`, like a user's own backend.
 #[test]
+#[ignore = "needs NATS"]
 fn a_driver_passes_on_that_its_queue_is_gone() {
     assert_gone_queue_lost_all("client = 'stock'");
 }
 
 fn assert_gone_queue_lost_all(setting: &str) {
-    if !nats_is_available() {
-        return;
-    }
     let (tools, program) = nats_after(REMOVE_STREAMS);
     let rest = format!("consumers = 'absent'\n[subjects.nats]\n{setting}\nprogram = {program:?}");
     let dir = profile("", "{ at = '1s', kind = 'kill', duration = '100ms' }", 2, &rest);
@@ -100,10 +95,8 @@ fn assert_gone_queue_lost_all(setting: &str) {
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn a_pipeline_passes_on_that_its_queue_is_gone() {
-    if !nats_is_available() {
-        return;
-    }
     let (tools, program) = nats_after(REMOVE_STREAMS);
     let subject = format!("[subjects.pipeline-nats]\nprogram = {program:?}");
     let dir = profile("", "{ at = '1s', kind = 'kill', duration = '100ms' }", 2, &subject);
@@ -114,10 +107,8 @@ fn a_pipeline_passes_on_that_its_queue_is_gone() {
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn a_server_that_ends_by_itself_is_named() {
-    if !nats_is_available() {
-        return;
-    }
     let (_tools, program) = nats_after("echo $$ >$0.pid");
     // The second fault finds the server dead, which ends the trial without a drain.
     let faults =
@@ -137,10 +128,8 @@ fn a_server_that_ends_by_itself_is_named() {
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn a_server_that_does_not_come_back_is_named_and_replaced() {
-    if !nats_is_available() {
-        return;
-    }
     // It refuses to start again on its first data, and only on that.
     let (_tools, program) = nats_after(
         "grep -sqxF -- \"$*\" $0.first && exit 1\n[ $# -lt 2 -o -e $0.first ] || echo \"$*\" > $0.first",
@@ -154,10 +143,8 @@ fn a_server_that_does_not_come_back_is_named_and_replaced() {
 }
 
 #[test]
+#[ignore = "needs NATS and FUSE"]
 fn a_stop_signal_undoes_the_fault_in_progress() {
-    if !nats_is_available() || !fuse_is_available() {
-        return;
-    }
     let dir = profile("", "{ at = '1s', kind = 'stalled-disk', duration = '500s' }", 600, "[subjects.nats]");
     let mut run = start(dir.path(), &words(RUN));
     let mut lines = BufReader::new(run.stderr.take().unwrap()).lines().map(Result::unwrap);
@@ -168,10 +155,8 @@ fn a_stop_signal_undoes_the_fault_in_progress() {
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn the_server_counts_what_paused_consumers_prefetched() {
-    if !nats_is_available() {
-        return;
-    }
     let pause = "name = 'pause'\nmodel = 'open'\nrate = '200/s'\nduration = '1s'\nconsumers = 'paused'";
     let (_, output) = run("", 1, &format!("[[phase]]\n{pause}\n[subjects.nats]"));
     assert!(output.contains("paused consumers had prefetched"), "{output}");

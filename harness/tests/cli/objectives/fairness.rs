@@ -1,6 +1,5 @@
 //! What a real run records about each subject's settings and cost.
 
-use crate::servers::nats_is_available;
 use crate::{assert_exit, assert_fails, page, queuebench, record, with_profile, words};
 
 fn profile(subjects: &str) -> tempfile::TempDir {
@@ -11,13 +10,11 @@ fn profile(subjects: &str) -> tempfile::TempDir {
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn each_subject_has_its_own_ids_changed_defaults_and_cost() {
     let run = words("run quick.toml --via native --require all");
     assert_fails(&queuebench(profile("nats.message_ids = 'some'").path(), &run), 2, "\"unique\" or \"none\"");
     assert_fails(&queuebench(profile("composite.message_ids = 'none'").path(), &run), 2, "has no effect");
-    if !nats_is_available() {
-        return;
-    }
     let dir =
         profile("nats = {}\nplain = { backend = 'nats', message_ids = 'none', durability = 'power-loss' }");
     assert_exit(&queuebench(dir.path(), &run), 0);

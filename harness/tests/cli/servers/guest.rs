@@ -6,23 +6,22 @@ use queuebench_queue::Durability::{PowerLoss, ProcessCrash};
 use serde_json::json;
 
 use super::host::{Host, exchange, free_port};
-use crate::{assert_exit, assert_fails, busy_turn, files_with, text, wait_until};
+use crate::{assert_exit, assert_fails, files_with, text, wait_until};
 
 /// A phase whose messages wait for their consumers.
 const BACKLOG: &str = "duration = '2s'\nconsumers = 'absent'";
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_guest_of_postgres_does_no_harm() {
-    let Some(host) = Host::start("postgres", PowerLoss, "") else { return };
+    let host = Host::start("postgres", PowerLoss, "");
     host.conforms("power-loss", "before-ack", "table = 'orders'", false);
     assert_fails(&host.run("", "--replicas 3"), 1, "node-loss needs `synchronous_standby_names`");
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn our_own_postgres_flushes_unless_a_class_is_asked_for() {
-    if !super::is_available("postgres") {
-        return;
-    }
     let dir = crate::with_profile(&format!(
         "warm_up = '0s'{}[subjects.postgres]\n[subjects.lax]\nbackend = 'postgres'\ndurability = 'process-crash'",
         crate::QUICK
@@ -35,8 +34,9 @@ fn our_own_postgres_flushes_unless_a_class_is_asked_for() {
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn a_guest_of_nats_does_no_harm() {
-    let Some(host) = Host::start("nats", ProcessCrash, "") else { return };
+    let host = Host::start("nats", ProcessCrash, "");
     host.conforms("process-crash", "unknown", "stream = 'orders'\nsubject = 'orders.messages'", true);
     assert_fails(&host.run("client = 'stock'\nconnections = 2", ""), 0, "`connections` has no effect");
     assert_eq!(host.subject()["settings"].get("connections"), None);
@@ -48,9 +48,9 @@ fn a_guest_of_nats_does_no_harm() {
 }
 
 #[test]
+#[ignore = "needs Kafka"]
 fn a_guest_of_kafka_does_no_harm_and_uses_a_topic_made_beforehand() {
-    let _turn = busy_turn();
-    let Some(host) = Host::start("kafka", ProcessCrash, "") else { return };
+    let host = Host::start("kafka", ProcessCrash, "");
     host.conforms("process-crash", "after-ack", "topic = 'orders'", true);
     let settings =
         json!({ "max.message.bytes": "1048588", "compression.type": "zstd", "flush.messages": "1" });
@@ -69,13 +69,14 @@ fn a_guest_of_kafka_does_no_harm_and_uses_a_topic_made_beforehand() {
 }
 
 #[test]
+#[ignore = "needs RabbitMQ"]
 fn a_guest_of_rabbitmq_does_no_harm_and_counts_its_nodes() {
-    let (_turn, port) = (busy_turn(), free_port());
+    let port = free_port();
     let script = format!(
         "echo '[rabbitmq_management].' > \"$RABBITMQ_ENABLED_PLUGINS_FILE\"\n\
          printf 'management.tcp.ip = 127.0.0.1\\nmanagement.tcp.port = {port}\\n' >> \"$RABBITMQ_CONFIG_FILE\""
     );
-    let Some(mut host) = Host::start("rabbitmq", ProcessCrash, &script) else { return };
+    let mut host = Host::start("rabbitmq", ProcessCrash, &script);
     host.listing
         .push_str(&format!("?heartbeat=30&auth_mechanism=amqplain&management=http://127.0.0.1:{port}"));
     host.conforms("power-loss", "before-ack", "exchange = 'orders'", true);
@@ -97,17 +98,18 @@ fn a_guest_of_rabbitmq_does_no_harm_and_counts_its_nodes() {
 }
 
 #[test]
+#[ignore = "needs RabbitMQ"]
 fn a_rabbitmq_with_an_alarm_gets_no_load() {
-    let _turn = busy_turn();
     let script = r#"echo 'vm_memory_high_watermark.absolute = 1MB' >> "$RABBITMQ_CONFIG_FILE""#;
-    let Some(host) = Host::start("rabbitmq", ProcessCrash, script) else { return };
+    let host = Host::start("rabbitmq", ProcessCrash, script);
     assert_fails(&host.run("", "--allow-harm"), 1, "an alarm blocks all publishers: low on memory");
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn a_guest_of_redis_does_no_harm() {
     let script = r#"set -- "$@" --unixsocket "${0%/*}/socket""#;
-    let Some(mut host) = Host::start("redis", PowerLoss, script) else { return };
+    let mut host = Host::start("redis", PowerLoss, script);
     host.conforms("power-loss", "before-ack", "stream = 'orders'\ntrim = false", true);
     let groups = host.tell("XINFO GROUPS orders");
     assert!(groups.contains("shop") && !groups.contains("qb-"), "{groups}");
@@ -131,6 +133,7 @@ fn a_guest_of_redis_does_no_harm() {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn a_redis_cluster_is_followed_to_the_stream_also_when_that_moves() {
     let buses = [free_port(), free_port()];
     let nodes = buses.map(|bus| {
@@ -138,7 +141,7 @@ fn a_redis_cluster_is_followed_to_the_stream_also_when_that_moves() {
             format!("--cluster-enabled yes --cluster-port {bus} --cluster-allow-replica-migration no");
         Host::start("redis", ProcessCrash, &format!("set -- \"$@\" {options}"))
     });
-    let [Some(given), Some(owner)] = &nodes else { return };
+    let [given, owner] = &nodes;
     owner.tell("CLUSTER ADDSLOTSRANGE 0 16383");
     given.tell(&format!("CLUSTER MEET {} {}", owner.address.replace(':', " "), buses[1]));
     for node in [given, owner] {
@@ -167,8 +170,9 @@ fn a_redis_cluster_is_followed_to_the_stream_also_when_that_moves() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_guest_of_a_store_overwrites_no_key_and_leaves_none() {
-    let Some(host) = Host::start("etcd", PowerLoss, "") else { return };
+    let host = Host::start("etcd", PowerLoss, "");
     let call = |method: &str, body: &str| {
         exchange(
             &host.address,

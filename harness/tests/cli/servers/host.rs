@@ -36,15 +36,14 @@ pub(super) struct Host {
 
 impl Host {
     /// Starts a server. Unless `script` is empty it runs first, and may change the arguments.
-    pub(super) fn start(name: &str, durability: Durability, script: &str) -> Option<Self> {
-        super::native_way(name)?;
+    pub(super) fn start(name: &str, durability: Durability, script: &str) -> Self {
         let (kind, runtime, dir): (Server, _, _) =
             (name.parse().expect("a server"), Runtime::new().expect("a runtime"), crate::with_profile(""));
         let mut options =
             StartOptions { via: Via::Native, durability, time_limit: PATIENCE, ..StartOptions::default() };
         if !script.is_empty() {
             runtime.block_on(prepare(kind, &options)).expect("it is installed");
-            let (program, wrapper) = (super::native_way(name)?["what"].take(), dir.path().join("server"));
+            let (program, wrapper) = (super::native_way(name)["what"].take(), dir.path().join("server"));
             let script =
                 format!("#!/bin/sh\n{script}\nPATH=$(dirname {program}):$PATH exec {program} \"$@\"\n");
             std::fs::write(&wrapper, script).expect("the file is written");
@@ -53,13 +52,13 @@ impl Host {
             options.program = Some(wrapper);
         }
         let server = runtime.block_on(queuebench_testcontainers::start(kind, options)).expect("it starts");
-        Some(Self {
+        Self {
             address: server.address().to_owned(),
             listing: server.address().to_owned(),
             server,
             dir,
             runtime,
-        })
+        }
     }
 
     /// Starts one trial with these settings of the subject, and these keys of its phase.

@@ -10,7 +10,6 @@ use queuebench_reports::record::Run;
 use queuebench_reports::statistics::Metric;
 
 use super::host::Host;
-use super::is_available;
 use crate::{assert_exit, page, queuebench, record, text, with_profile, words};
 
 /// Returns the record, the page, and the terminal's summary on one line.
@@ -27,10 +26,8 @@ fn run(rate: &str, seconds: u32, lines: &str, flags: &str, exit: i32) -> (Run, S
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn a_full_max_ack_pending_is_named() {
-    if !is_available("nats") {
-        return;
-    }
     let lines = "consumer = { work = '50ms', concurrency = 8 }
         subjects.nats.max_ack_pending = 1";
     let (_, page, _) = run("50/s", 1, lines, "--via native", 0);
@@ -38,10 +35,8 @@ fn a_full_max_ack_pending_is_named() {
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn a_killed_consumer_uses_up_a_delivery_and_the_server_is_not_blamed() {
-    if !is_available("nats") {
-        return;
-    }
     let lines = "consumer = { always_fail = '100%', max_attempts = 2, backoff = '4s' }
         fault = [{ at = '100ms', kind = 'kill-consumer' }]
         subjects.nats = { client = 'stock', ack_wait_ms = 1000, max_deliver = 2 }";
@@ -52,8 +47,9 @@ fn a_killed_consumer_uses_up_a_delivery_and_the_server_is_not_blamed() {
 }
 
 #[test]
+#[ignore = "needs Kafka"]
 fn kafka_takes_its_settings_in_every_client_and_a_queue_that_never_empties_is_not_kept() {
-    let Some(host) = Host::start("kafka", Durability::ProcessCrash, "") else { return };
+    let host = Host::start("kafka", Durability::ProcessCrash, "");
     let at = format!("--at kafka={}", host.address);
     let transactions = "shards = 2
         workload.topics = 2
@@ -84,10 +80,11 @@ fn copy(mut from: &TcpStream, mut to: &TcpStream, is_cut: impl Fn(&[u8]) -> bool
 }
 
 #[test]
+#[ignore = "needs RabbitMQ"]
 fn a_rejection_that_never_reached_rabbitmq_is_repeated() {
     const BASIC_NACK: [u8; 8] = [0, 0, 0, 13, 0, 60, 0, 120];
     static WAS_CUT: AtomicBool = AtomicBool::new(false);
-    let Some(host) = Host::start("rabbitmq", Durability::ProcessCrash, "") else { return };
+    let host = Host::start("rabbitmq", Durability::ProcessCrash, "");
     let (relay, server) = (TcpListener::bind("127.0.0.1:0").unwrap(), host.address.clone());
     let at = format!("--at rabbitmq={}", relay.local_addr().unwrap());
     let is_first_nack =

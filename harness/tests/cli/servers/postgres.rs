@@ -4,7 +4,6 @@ use queuebench_queue::Durability;
 use queuebench_reports::record::Run;
 
 use super::host::Host;
-use super::is_available;
 use crate::{assert_exit, assert_fails, command, page, queuebench, record, with_profile, words};
 
 const LOAD: &str = "name = 'quick'\ntrials = 1\nwarm_up = '0s'\nworkload.payload = '128B'\n\
@@ -13,15 +12,16 @@ const VARIANTS: &str = "[subjects]\npgmq = {}\nstock = { backend = 'postgres', c
     polling = { backend = 'postgres', poll_interval_ms = 20 }\n";
 
 /// Runs the variants, and returns the record and the page.
-fn run(more: &str) -> Option<(Run, String)> {
-    let dir = is_available("postgres").then(|| with_profile(&format!("{LOAD}{more}\n{VARIANTS}")))?;
+fn run(more: &str) -> (Run, String) {
+    let dir = with_profile(&format!("{LOAD}{more}\n{VARIANTS}"));
     assert_exit(&queuebench(dir.path(), &words("run quick.toml --via native --require all")), 0);
-    Some((serde_json::from_value(record(dir.path())).expect("a record"), page(dir.path())))
+    (serde_json::from_value(record(dir.path())).expect("a record"), page(dir.path()))
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn each_group_gets_every_message_across_shards() {
-    let Some((run, page)) = run("workload.groups = 3\nshards = 2") else { return };
+    let (run, page) = run("workload.groups = 3\nshards = 2");
     for subject in &run.subjects {
         let delivery = &subject.trials[0].delivery;
         assert_eq!(
@@ -40,9 +40,10 @@ fn each_group_gets_every_message_across_shards() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn every_variant_delays_retries_and_dead_letters() {
     let consumer = "consumer = { delay = '300ms', fail = '50%', max_attempts = 2, backoff = '400ms' }";
-    let Some((run, _)) = run(consumer) else { return };
+    let (run, _) = run(consumer);
     for subject in &run.subjects {
         let (name, phase) = (&subject.name, &subject.trials[0].phases[0]);
         let figures = phase.consumers().unwrap();
@@ -52,15 +53,17 @@ fn every_variant_delays_retries_and_dead_letters() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn pgmq_is_not_installed_into_a_given_server() {
-    let Some(host) = Host::start("postgres", Durability::PowerLoss, "") else { return };
+    let host = Host::start("postgres", Durability::PowerLoss, "");
     assert_fails(&host.run("kind = 'pgmq'", ""), 1, "CREATE EXTENSION pgmq");
     assert_fails(&host.run("groups = 2", ""), 2, "`workload.groups`");
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn pgmq_is_a_subject_by_name_and_takes_a_local_script() {
-    let Some(dir) = is_available("postgres").then(|| with_profile(LOAD)) else { return };
+    let dir = with_profile(LOAD);
     std::fs::write(dir.path().join("other.sql"), "SELECT 1").unwrap();
     let line = words("compare queues --backends pgmq --require pgmq --profile quick.toml --via native");
     let run = command(dir.path(), &line).env("QUEUEBENCH_PGMQ_SQL", "other.sql").output().unwrap();
@@ -68,8 +71,9 @@ fn pgmq_is_a_subject_by_name_and_takes_a_local_script() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_baseline_that_did_not_flush_keeps_its_class() {
-    let Some(dir) = is_available("postgres").then(|| with_profile(LOAD)) else { return };
+    let dir = with_profile(LOAD);
     let line = words("compare queues --backends postgres --profile quick.toml --via native");
     let run = |more: &[&str]| queuebench(dir.path(), &[&line, more].concat());
     assert_exit(&run(&["--durability", "process-crash"]), 0);

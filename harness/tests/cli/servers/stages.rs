@@ -2,14 +2,11 @@
 
 use serde_json::Value;
 
-use super::nats_is_available;
 use crate::{assert_exit, queuebench, with_profile, words};
 
 #[test]
+#[ignore = "needs NATS"]
 fn a_hold_gets_a_fresh_server_and_its_messages_count() {
-    if !nats_is_available() {
-        return;
-    }
     let line =
         "compare queues --backends nats --via native --rate 20/s --duration 1s --trials 1 --hold 1s --json";
     let dir = with_profile("");

@@ -41,10 +41,11 @@ async fn number(client: &Client, query: &str) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_new_row_wakes_one_consumer() {
     const CONSUMERS: u64 = 16;
     const MESSAGES: u64 = 100;
-    let Some(server) = server("postgres", Durability::ProcessCrash).await else { return };
+    let server = server("postgres", Durability::ProcessCrash).await;
     let queue = open::<Postgres>(server.address(), &json!({ "table": "t" })).await.unwrap();
     let client = administrator(&server).await;
     client.batch_execute(LOG_CLAIMS).await.unwrap();
@@ -75,8 +76,9 @@ async fn a_new_row_wakes_one_consumer() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn claims_skip_dead_rows_but_no_row_that_commits_late() {
-    let Some(server) = server("postgres", Durability::ProcessCrash).await else { return };
+    let server = server("postgres", Durability::ProcessCrash).await;
     let queue = open::<Postgres>(server.address(), &json!({ "table": "t" })).await.unwrap();
     let (client, slow) = (administrator(&server).await, administrator(&server).await);
     client.batch_execute(LOG_CLAIMS).await.unwrap();
@@ -121,8 +123,9 @@ async fn claims_skip_dead_rows_but_no_row_that_commits_late() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn claims_skip_no_number_that_a_session_has_cached() {
-    let Some(server) = server("postgres", Durability::ProcessCrash).await else { return };
+    let server = server("postgres", Durability::ProcessCrash).await;
     let queue = open::<Postgres>(server.address(), &json!({ "table": "t" })).await.unwrap();
     let (low, high) = (administrator(&server).await, administrator(&server).await);
     low.batch_execute("ALTER TABLE t ALTER seq SET CACHE 1000000").await.unwrap();

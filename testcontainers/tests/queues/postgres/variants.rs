@@ -15,12 +15,11 @@ use tokio::time::timeout;
 
 use super::administrator;
 use crate::common::{PATIENCE, options, server};
-use crate::skip::unless_unavailable;
 
-async fn server_with_pgmq() -> Option<Running> {
-    let server = server("postgres", Durability::ProcessCrash).await?;
-    unless_unavailable(&["postgres", "native"], install_pgmq(&server, &StartOptions::default()).await)?;
-    Some(server)
+async fn server_with_pgmq() -> Running {
+    let server = server("postgres", Durability::ProcessCrash).await;
+    install_pgmq(&server, &StartOptions::default()).await.unwrap();
+    server
 }
 
 fn config(server: &Running, mut settings: Value) -> QueueConfig {
@@ -60,8 +59,9 @@ impl Factory for Variant<'_> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn every_variant_conforms_and_leaves_no_table() {
-    let Some(server) = server_with_pgmq().await else { return };
+    let server = server_with_pgmq().await;
     for settings in [
         json!({ "poll_interval_ms": 20, "partitions": 2 }),
         json!({ "client": "stock" }),
@@ -78,8 +78,9 @@ async fn every_variant_conforms_and_leaves_no_table() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn clients_agree_on_the_table_of_a_group() {
-    let Some(server) = server_with_pgmq().await else { return };
+    let server = server_with_pgmq().await;
     for kind in ["table", "pgmq"] {
         let config = config(&server, json!({ "kind": kind, "groups": 2, "table": "qb--A\\b" }));
         let (one, other) = (config.clone().open().await.unwrap(), config.clone().open().await.unwrap());
@@ -105,8 +106,9 @@ async fn clients_agree_on_the_table_of_a_group() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_busy_consumer_leaves_new_rows_to_others_and_prefetches_from_a_backlog() {
-    let Some(server) = server("postgres", Durability::ProcessCrash).await else { return };
+    let server = server("postgres", Durability::ProcessCrash).await;
     for client in ["tuned", "stock"] {
         let queue = config(&server, json!({ "client": client, "table": client })).open().await.unwrap();
         queue.set_concurrency(1);
@@ -133,8 +135,9 @@ async fn a_busy_consumer_leaves_new_rows_to_others_and_prefetches_from_a_backlog
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn publishers_notify_unless_consumers_poll() {
-    let Some(server) = server("postgres", Durability::ProcessCrash).await else { return };
+    let server = server("postgres", Durability::ProcessCrash).await;
     let url = format!("postgres://postgres@{}/postgres", server.address());
     for client in ["tuned", "stock"] {
         let (listener, mut connection) = tokio_postgres::connect(&url, tokio_postgres::NoTls).await.unwrap();
@@ -153,8 +156,9 @@ async fn publishers_notify_unless_consumers_poll() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_stock_client_commits_each_row_by_itself_and_renews_its_leases() {
-    let Some(server) = server("postgres", Durability::ProcessCrash).await else { return };
+    let server = server("postgres", Durability::ProcessCrash).await;
     let settings = json!({ "client": "stock", "table": "t", "acknowledge": "mark", "pool_size": 3 });
     let queue = config(&server, settings).open().await.unwrap();
     let client = administrator(&server).await;
@@ -183,8 +187,9 @@ async fn the_stock_client_commits_each_row_by_itself_and_renews_its_leases() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn pgmq_deletes_or_archives_on_receipt() {
-    let Some(server) = server_with_pgmq().await else { return };
+    let server = server_with_pgmq().await;
     for (acknowledge, archived) in [("delete", 0), ("mark", 1)] {
         let queue =
             config(&server, json!({ "kind": "pgmq", "acknowledge": acknowledge })).open().await.unwrap();
@@ -200,8 +205,9 @@ async fn pgmq_deletes_or_archives_on_receipt() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn pgmq_is_vacuumed_as_our_table_is() {
-    let Some(server) = server_with_pgmq().await else { return };
+    let server = server_with_pgmq().await;
     for kind in ["table", "pgmq"] {
         config(&server, json!({ "kind": kind, "table": "t" })).open().await.unwrap();
     }

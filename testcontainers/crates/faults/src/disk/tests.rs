@@ -16,11 +16,10 @@ struct Fixture {
     _backing: TempDir,
 }
 
-fn fixture() -> Option<Fixture> {
+fn fixture() -> Fixture {
     let (backing, at) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let mount = Mount::new(backing.path(), at.path())
-        .inspect_err(|error| queuebench_testcontainers::require::skip(&["fuse"], error));
-    Some(Fixture { mount: mount.ok()?, at, _backing: backing })
+    let mount = Mount::new(backing.path(), at.path()).unwrap();
+    Fixture { mount, at, _backing: backing }
 }
 
 fn open(path: &Path) -> File {
@@ -58,8 +57,9 @@ struct Model {
 }
 
 #[test]
+#[ignore = "needs FUSE"]
 fn a_power_cut_leaves_exactly_what_was_flushed() {
-    let Some(Fixture { mount, at, .. }) = &fixture() else { return };
+    let Fixture { mount, at, .. } = &fixture();
     let mut runner = TestRunner::new(Config {
         cases: 64,
         rng_seed: RngSeed::Fixed(1),
@@ -120,8 +120,9 @@ fn a_power_cut_leaves_exactly_what_was_flushed() {
 }
 
 #[test]
+#[ignore = "needs FUSE"]
 fn a_torn_cut_keeps_what_was_flushed_and_whole_sectors_of_the_rest() {
-    let Some(Fixture { mount, at, .. }) = &fixture() else { return };
+    let Fixture { mount, at, .. } = &fixture();
     let path = at.path().join("log");
     fs::write(&path, [1; 700]).unwrap();
     mount.disk.sync();
@@ -133,8 +134,9 @@ fn a_torn_cut_keeps_what_was_flushed_and_whole_sectors_of_the_rest() {
 }
 
 #[test]
+#[ignore = "needs FUSE"]
 fn a_torn_cut_never_puts_truncated_bytes_among_later_appends() {
-    let Some(Fixture { mount, at, .. }) = &fixture() else { return };
+    let Fixture { mount, at, .. } = &fixture();
     let path = at.path().join("log");
     let appended = [vec![1; 700], vec![2; 9_000]].concat();
     let was_undone = |seed: &u64| {
@@ -151,8 +153,9 @@ fn a_torn_cut_never_puts_truncated_bytes_among_later_appends() {
 }
 
 #[test]
+#[ignore = "needs FUSE"]
 fn each_fault_reaches_the_writer_and_ends() {
-    let Some(Fixture { mount: Mount { disk, .. }, at, .. }) = &fixture() else { return };
+    let Fixture { mount: Mount { disk, .. }, at, .. } = &fixture();
     let file = open(&at.path().join("log"));
     file.write_all_at(b"a", 0).unwrap();
 
