@@ -12,6 +12,14 @@ compare-queues *ARGS:
 test *ARGS:
     cargo test --workspace "$@"
 
+# Every test, also with brokers, containers, mounts and Kubernetes; needs root and cargo-nextest.
+test-all:
+    cargo test --workspace
+    .ci/test-servers --long
+    .ci/test-servers --timed
+    cargo test --workspace --test orders
+    .ci/kubernetes --long
+
 # Run COUNT generated scenarios from SEED on, with real servers; see docs/scenarios.md.
 scenarios SEED COUNT *ARGS:
     cargo build -p queuebench
@@ -23,50 +31,58 @@ growth *ARGS:
     benches/growth.py "$@"
 
 # The long kill test of key-value nodes: 200 kills.
+[group('longer checks')]
 test-faults *ARGS:
     QUEUEBENCH_KV_KILLS=200 cargo test -p queuebench-system --test kv_cluster "$@" -- --nocapture
 
 # Every named fault on three replicas of each broker, Kafka with acks = 1, then 50 power cuts of our store; about an hour.
+[group('longer checks')]
 test-production *ARGS:
     for fault in kill-leader kill-follower pause-leader cut-leader slow-link slow-disk full-disk power-cut rolling-restart; do cargo compare-queues --backends nats,kafka,rabbitmq,postgres --replicas 3 --profile failover --trials 1 --require all --faults $fault "$@" || exit; done
     cargo test -p queuebench --test cli kafka:: -- --ignored
     cargo test -p queuebench-testcontainers --test servers settings:: -- --ignored
-    QUEUEBENCH_POWER_CUTS=50 cargo test -p queuebench --test cli all_members_lose_power
+    QUEUEBENCH_POWER_CUTS=50 cargo test -p queuebench --test cli all_members_lose_power -- --ignored
 
 # Pauses and kills each of three replicas, and holds our client's outage against a fresh client's; ten minutes.
+[group('longer checks')]
 test-outages BACKENDS="nats,kafka,rabbitmq,postgres":
-    QUEUEBENCH_OUTAGES={{quote(BACKENDS)}} cargo test -p queuebench-testcontainers --test outages -- --nocapture
+    QUEUEBENCH_OUTAGES={{quote(BACKENDS)}} cargo test -p queuebench-testcontainers --test outages -- --ignored --nocapture
 
 # Overhead of the link proxies and the FUSE disk without faults; three minutes.
+[group('measurements')]
 fault-costs ROUNDS="3":
     cargo build --release
     benches/fault_costs.sh {{quote(ROUNDS)}}
 
 # Short rounds on real servers: `calm`, beside a bursty `neighbour`, with cores kept `awake`, or both `lengths`.
+[group('measurements')]
 rounds CASE *ARGS:
     cargo build --release
     benches/rounds.py {{quote(CASE)}} "${@:2}"
 
 # 50 fail-overs of the key-value store and 20 leadership transfers, checked against the targets; needs an idle machine.
+[group('longer checks')]
 test-failover *ARGS:
-    QUEUEBENCH_KV_FAILOVERS=50 cargo test --release -p queuebench-system --test kv_cluster failover "$@" -- --nocapture
+    QUEUEBENCH_KV_FAILOVERS=50 cargo test --release -p queuebench-system --test kv_cluster failover "$@" -- --include-ignored --nocapture --test-threads 1
 
-# Memory of three nodes, idle and with the given number of 256 B keys, and recovery time after a stop and a kill,
-# checked against the targets.
+# Memory of three nodes with KEYS keys of 256 B, and their recovery after a stop and a kill, against the targets.
+[group('longer checks')]
 test-restart KEYS="1000000" *ARGS:
     QUEUEBENCH_KV_KEYS={{quote(KEYS)}} cargo test --release -p queuebench-system --test kv_cluster members_serve "${@:2}" -- --nocapture
 
-# The long form of the membership storms: 10,000 simulated ones, then five minutes of kills and pauses of real
-# processes, and 24 timed failovers.
+# 10,000 simulated membership storms, five minutes of kills and pauses of real nodes, and 24 timed failovers.
+[group('longer checks')]
 test-storms SEEDS="10000" SECONDS="300" *ARGS:
     QUEUEBENCH_SIM_SEEDS={{quote(SEEDS)}} cargo test --release -p queuebench-system --no-default-features --features cluster --test cluster_simulation "${@:3}" -- --nocapture
     QUEUEBENCH_STORM_SECONDS={{quote(SECONDS)}} cargo test --release -p queuebench-system --no-default-features --features cluster --test cluster_nodes storm "${@:3}" -- --nocapture --test-threads 1
 
 # Messages per second and time to agree against the number of nodes, up to a hundred, simulated.
+[group('measurements')]
 cluster-scale:
     cargo test --release -p queuebench-system --no-default-features --features cluster --test cluster_simulation agree -- --nocapture --test-threads 1
 
 # Run the cluster example: kill one of three nodes under load, and check that no acknowledged write is lost.
+[group('longer checks')]
 cluster-examples:
     for mode in server-side sync-replication async-replication custom-data; do system/examples/cluster/run-$mode.sh; done
 
@@ -74,24 +90,25 @@ cluster-examples:
 bench *ARGS:
     cargo bench "$@"
 
-# Compare our Raft log and key-value state with the crates that could replace them: `just engines logs`, `just engines
-# states`.
+# Compare our Raft log (`logs`) or key-value state (`states`) with the crates that could replace them.
+[group('measurements')]
 engines *ARGS:
     cargo run --release --manifest-path benches/engines/Cargo.toml -- "$@"
 
 # Fuzz one parser; `ls harness/fuzz/targets` lists them (needs cargo-fuzz). A panic, a hang or 256 MB is a finding.
+[group('longer checks')]
 fuzz TARGET SECONDS="3600":
     cp Cargo.lock harness/fuzz && mkdir -p harness/fuzz/corpus/{{quote(TARGET)}}
     cd harness && cargo fuzz run --dev --sanitizer none {{quote(TARGET)}} fuzz/corpus/{{quote(TARGET)}} fuzz/seeds/{{quote(TARGET)}} -- -max_total_time={{quote(SECONDS)}} -rss_limit_mb=256 -timeout=30
 
-# Everything a push must pass, without writing to the tree.
+# Format, lints, documentation and the plain tests, without writing to the tree.
 verify:
     cargo fmt --all --check
     cargo clippy --workspace --all-targets --locked -- -D warnings
     RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
     INSTA_UPDATE=no PROPTEST_DISABLE_FAILURE_PERSISTENCE=true cargo test --workspace --locked
 
-# All of `.ci/run`, then `cargo semver-checks` against the last release, the image from source, and the longer checks.
+# All of `.ci/run`, and the checks of what seldom breaks.
 verify-long:
     .ci/run --long
 
@@ -113,6 +130,7 @@ up SUBJECT *ARGS:
     cargo queuebench up {{quote(SUBJECT)}} "${@:2}"
 
 # Licences, sources and advisories of the dependencies (needs cargo-deny).
+[group('upkeep')]
 deny:
     cargo deny check
 
