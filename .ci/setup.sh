@@ -9,7 +9,7 @@ export FEATURES=queuebench/journeys,queuebench/kafka-tls
 tools=${XDG_CACHE_HOME:-$HOME/.cache}/queuebench-ci
 export PATH=$PATH:$tools/bin QUEUEBENCH_NATS_SERVER=${QUEUEBENCH_NATS_SERVER:-$tools/nats-server}
 
-# A server that cannot start fails its test instead of skipping it.
+# A server that cannot start fails its run instead of being skipped.
 export QUEUEBENCH_REQUIRE=all
 # Kills of nodes of the key-value store under load.
 export QUEUEBENCH_KV_KILLS=20
@@ -18,9 +18,26 @@ export QUEUEBENCH_KV_KILLS=20
 export QUEUEBENCH_KAFKA_JAVA_OPTIONS="-XX:TieredStopAtLevel=1 -XX:-UseG1GC -XX:+UseSerialGC \
     -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote"
 
+step_times=''
+failed=false
+
+# Runs a step and notes its time. A failed step does not hide what the later ones would find.
 step() { # TITLE COMMAND...
-    printf '\n== %s (%d s)\n' "$1" $SECONDS
-    "${@:2}"
+    local start=$SECONDS outcome=''
+    printf '\n== %s (%d s)\n' "$1" $start
+    "${@:2}" || { outcome=' FAILED'; failed=true; }
+    step_times+=$(printf '%6d s  %s%s' $((SECONDS - start)) "$1" "$outcome")$'\n'
+}
+
+# A step that the later ones build on.
+needed_step() { # TITLE COMMAND...
+    step "$@"
+    ! $failed || finish
+}
+
+finish() {
+    printf '\n== the time of each step\n%s%6d s  in all\n' "$step_times" $SECONDS
+    ! $failed || exit 1
 }
 
 # Starts a container engine unless one answers. An engine that we start stops with us.

@@ -19,8 +19,6 @@ jobs:
     env:
       # Not the runner's engine, whose containers would see neither our files nor our loopback.
       DOCKER_HOST: unix:///run/queuebench-docker.sock
-      # The test cluster needs cgroup v1, which hosted runners lack.
-      CI_WITHOUT_KUBERNETES: "1"
     steps:
       - uses: actions/checkout@v6
       # The runner's user owns the clone, and git runs as root in the container.
