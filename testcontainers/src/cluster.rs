@@ -25,6 +25,7 @@ use crate::start::{PORT_ATTEMPTS, connect, free_port, sweep_for, swept_engine, w
 
 mod changes;
 mod faults;
+mod upgrade;
 
 /// Maximum number of members.
 const MEMBERS_MAX: usize = 9;

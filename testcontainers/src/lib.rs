@@ -41,6 +41,7 @@ mod error;
 mod extension;
 mod external;
 mod http;
+mod limit;
 mod log;
 mod native;
 mod needs;
@@ -59,6 +60,7 @@ mod start;
 mod storage;
 mod survey;
 mod tuning;
+mod upgrade;
 mod workspace;
 
 #[doc(hidden)]
@@ -72,6 +74,8 @@ pub use error::{FaultError, LogTail, StartError};
 #[doc(hidden)]
 pub use extension::{Extension, install_pgmq};
 pub use external::{Credentials, External};
+#[doc(hidden)]
+pub use limit::ReachedLimit;
 pub use needs::Needs;
 pub use options::{ContainerNetwork, Progress, StartOptions};
 pub use ports::Port;
@@ -88,6 +92,8 @@ pub use setup::{ServerSettings, ServerSetup, SetupError};
 pub use start::{prepare, prepare_with, start, start_with, sweep};
 pub use storage::Storage;
 pub use survey::{Availability, ProvisionerStatus, survey};
+#[doc(hidden)]
+pub use upgrade::Release;
 
 /// Deprecated name of [`Server`].
 #[deprecated(note = "a backend is what is compared; this is its `Server`")]

@@ -42,7 +42,7 @@ impl Releases {
 }
 
 /// The numbers of a version like `2.11.3` or `2.12.0-RC.1`.
-fn numbers(version: &str) -> Option<Vec<u32>> {
+pub(crate) fn numbers(version: &str) -> Option<Vec<u32>> {
     let is_plain =
         version.len() <= 32 && version.chars().all(|c| c.is_ascii_alphanumeric() || ".-".contains(c));
     version.split('-').next().filter(|_| is_plain)?.split('.').map(|part| part.parse().ok()).collect()

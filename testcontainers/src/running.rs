@@ -7,11 +7,13 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 
 use crate::docker::DockerServer;
-use crate::error::FaultError;
+use crate::error::{FaultError, StartError};
 use crate::external::External;
 use crate::native::NativeServer;
+use crate::options::{Progress, Request};
 use crate::provisioner::Provisioner;
 use crate::server::Server;
+use crate::upgrade::Release;
 
 /// What a server was started with, as evidence for a report.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -174,6 +176,14 @@ impl Running {
         }
     }
 
+    /// The end of its log, without control characters.
+    #[doc(hidden)]
+    pub fn last_lines(&self, count: usize) -> Vec<String> {
+        let lines = self.log_path().map(|log| crate::log::tail(log, true).lines).unwrap_or_default();
+        let last = &lines[lines.len().saturating_sub(count)..];
+        last.iter().map(|line| line.replace(char::is_control, " ")).collect()
+    }
+
     /// Each time since the last call that it ended without [`kill`](Self::kill), [`restart`](Self::restart) or
     /// [`stop`](Self::stop).
     #[doc(hidden)]
@@ -292,6 +302,40 @@ impl Running {
                 Inner::Native(server) => server.restart().await,
                 Inner::Docker(server) => server.restart().await,
                 Inner::External(_) => Err(self.external_error("restarted")),
+            }
+        })
+    }
+
+    /// Pulls or installs a release for [`upgrade`](Self::upgrade), in the way in which this server was started.
+    #[doc(hidden)]
+    pub fn obtain<'a>(
+        &'a self,
+        release: &Release,
+        progress: Progress,
+    ) -> LocalBoxFuture<'a, Result<(), StartError>> {
+        let (request, via) = match &self.inner {
+            Inner::Native(server) => (&server.request, crate::Via::Native),
+            Inner::Docker(server) => (&server.request, crate::Via::Docker),
+            Inner::External(_) => return Box::pin(std::future::ready(Ok(()))),
+        };
+        let Request { options, needs } = request.with_release(Some(release));
+        let prepared =
+            crate::prepare_with(self.backend, crate::StartOptions { via, progress, ..options }, needs);
+        Box::pin(async move { prepared.await.map(drop) })
+    }
+
+    /// Stops the server as its makers advise, and starts `release` at the same address on the same data. `None` is the
+    /// release that it was started with. Returns the version that it then reports; [`version`](Self::version) stays.
+    #[doc(hidden)]
+    pub fn upgrade<'a>(
+        &'a self,
+        release: Option<&'a Release>,
+    ) -> LocalBoxFuture<'a, Result<String, FaultError>> {
+        Box::pin(async move {
+            match &self.inner {
+                Inner::Native(server) => server.upgrade(release, &self.facts.configuration).await,
+                Inner::Docker(server) => server.upgrade(release, &self.facts.configuration).await,
+                Inner::External(_) => Err(self.external_error("upgraded")),
             }
         })
     }

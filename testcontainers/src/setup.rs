@@ -19,7 +19,7 @@ mod settings;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use dialect::complaints;
+pub(crate) use dialect::{complaints, settings_in};
 pub use settings::{Settings as ServerSettings, SetupError};
 
 /// The default is our usual server. Every replica gets the same setup.

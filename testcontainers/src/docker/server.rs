@@ -29,6 +29,7 @@ use crate::ports::Ports;
 use crate::provisioner::Provisioner;
 use crate::running::{Running, ServerInfo};
 use crate::server::{Layout, Membership, Server};
+use crate::upgrade::{HAND_OVER_LIMIT, Release};
 use crate::workspace::Workspace;
 
 /// Timeout for one engine request, on top of any wait that the request itself specifies.
@@ -44,6 +45,7 @@ pub(crate) struct DockerServer {
     backend: Server,
     engine: Engine,
     pub(crate) layout: Layout,
+    pub(crate) request: Request,
     pub(crate) cores: Option<Cores>,
     time_limit: Duration,
     pub(crate) log: PathBuf,
@@ -91,35 +93,13 @@ impl DockerServer {
         let configuration = workspace.configure(&layout)?;
         let cores = Cores::of(&layout)?;
         let started = Instant::now();
-        let mut contained = backend.recipe().contained(&layout, image.program.as_ref());
-        contained
-            .environment
-            .extend(backend.recipe().environment(&layout, Path::new(container::CONFIG_DIR))?);
-        layout.needs.setup.fit_arguments(backend, &configuration, &mut contained.arguments);
-        let command = contained.entrypoint.map(str::to_owned).into_iter();
-        let command = command.chain(contained.arguments.iter().cloned()).collect();
-        let request =
-            container::request(engine, &workspace, &layout, &image, contained, endpoint.as_ref(), options)
-                .await?;
-        let container = match request.start().await {
-            Ok(container) => container,
-            Err(error) => {
-                // The testcontainers crate leaks a container that it created but could not start.
-                sweep::remove_server(&engine.docker, &workspace.unique_name).await;
-                let reason = with_causes(&error);
-                workspace.note(&reason);
-                return Err(match error {
-                    TestcontainersError::WaitContainer(WaitContainerError::StartupTimeout) => {
-                        workspace.not_ready(layout.address(), options.time_limit, &reason)
-                    }
-                    _ => workspace.exited(reason),
-                });
-            }
-        };
+        let (container, command) =
+            create(engine, &workspace, &layout, &image, &configuration, endpoint.as_ref(), options).await?;
         let server = Self {
             backend,
             engine: engine.clone(),
             layout,
+            request: options.clone(),
             cores,
             time_limit: options.time_limit,
             log: workspace.log.clone(),
@@ -322,6 +302,58 @@ impl DockerServer {
             .map_err(|error| FaultError::Restart(Box::new(error)))
     }
 
+    /// See [`Running::upgrade`]. A container of the other image takes this one's name, ports and folders.
+    pub(crate) async fn upgrade(
+        &self,
+        release: Option<&Release>,
+        configuration: &[(String, String)],
+    ) -> Result<String, FaultError> {
+        let failed = |error| FaultError::Restart(Box::new(error));
+        let request = self.request.with_release(release);
+        let image = image::obtain(&self.engine, self.backend, &request).await.map_err(failed)?;
+        let mut state = self.state.lock().await;
+        self.note_ending(&mut state).await;
+        state.endings.is_known = true;
+        self.pid.store(0, Ordering::Relaxed);
+        if let Some(old) = &state.container {
+            self.hand_over(old.id()).await;
+            self.end(old, HAND_OVER_LIMIT).await?;
+        }
+        self.finish_log(&mut state).await;
+        if let Some(old) = state.container.take() {
+            ownership::restore(&self.engine.docker, old.id()).await;
+            self.within("removed", ENGINE_LIMIT, old.rm()).await?;
+        }
+        state.printed = 0;
+
+        let workspace =
+            state.workspace.as_ref().ok_or_else(|| self.not_running("it was stopped permanently"))?;
+        // A fork has another entry point.
+        let layout = Layout { needs: request.needs.clone(), ..self.layout.clone() };
+        let endpoint = self.endpoint.as_ref();
+        let created =
+            create(&self.engine, workspace, &layout, &image, configuration, endpoint, &request).await;
+        state.container = Some(created.map_err(failed)?.0);
+        if let Some(endpoint) = endpoint {
+            self.within("published", ENGINE_LIMIT, endpoint.publish()).await?;
+        }
+        let version = self.serve(&mut state, self.time_limit).await.map_err(failed)?;
+        request.needs.setup.check_reported(self.backend, &version).map_err(failed)?;
+        Ok(version)
+    }
+
+    /// Lets a member hand over its work and end. The engine refuses the signal if it has ended already.
+    async fn hand_over(&self, id: &str) {
+        let Some(signal) = self.layout.hand_over_signal(self.backend) else { return };
+        let options = KillContainerOptions { signal: signal.as_raw().to_string() };
+        let ended = async {
+            if self.engine.docker.kill_container(id, Some(options)).await.is_ok() {
+                self.ended(id).await;
+            }
+        };
+        let _ = timeout(HAND_OVER_LIMIT, ended).await;
+    }
+
     /// Stops the server gracefully within `deadline`, else kills it. Removes the container and temporary files.
     pub(crate) async fn stop(&self, deadline: Duration) -> Result<(), FaultError> {
         let mut state = self.state.lock().await;
@@ -383,6 +415,41 @@ impl DockerServer {
     fn not_running(&self, state: &str) -> FaultError {
         FaultError::NotRunning { backend: self.backend, state: state.to_owned() }
     }
+}
+
+/// Creates and starts a container. Returns it with its command.
+async fn create(
+    engine: &Engine,
+    workspace: &Workspace,
+    layout: &Layout,
+    image: &image::Image,
+    configuration: &[(String, String)],
+    endpoint: Option<&NetworkEndpoint>,
+    options: &Request,
+) -> Result<(ContainerAsync<GenericImage>, Vec<String>), StartError> {
+    let backend = workspace.backend;
+    let mut contained = backend.recipe().contained(layout, image.program.as_ref());
+    contained.environment.extend(backend.recipe().environment(layout, Path::new(container::CONFIG_DIR))?);
+    layout.needs.setup.fit_arguments(backend, configuration, &mut contained.arguments);
+    let command = contained.entrypoint.map(str::to_owned).into_iter();
+    let command = command.chain(contained.arguments.iter().cloned()).collect();
+    let request = container::request(engine, workspace, layout, image, contained, endpoint, options).await?;
+    let container = match request.start().await {
+        Ok(container) => container,
+        Err(error) => {
+            // The testcontainers crate leaks a container that it created but could not start.
+            sweep::remove_server(&engine.docker, &workspace.unique_name).await;
+            let reason = with_causes(&error);
+            workspace.note(&reason);
+            return Err(match error {
+                TestcontainersError::WaitContainer(WaitContainerError::StartupTimeout) => {
+                    workspace.not_ready(layout.address(), options.time_limit, &reason)
+                }
+                _ => workspace.exited(reason),
+            });
+        }
+    };
+    Ok((container, command))
 }
 
 impl Drop for DockerServer {

@@ -20,6 +20,7 @@ use crate::ports::Ports;
 use crate::provisioner::Provisioner;
 use crate::running::{Running, ServerInfo};
 use crate::server::{Layout, Membership, Server};
+use crate::upgrade::{HAND_OVER_LIMIT, Release};
 use crate::workspace::Workspace;
 
 /// Timeout for a killed process to exit, and for a paused one to stop.
@@ -34,7 +35,9 @@ const RESTART_STOP_LIMIT: Duration = Duration::from_secs(20);
 pub(crate) struct NativeServer {
     server: Server,
     pub(crate) layout: Layout,
-    invocation: Invocation,
+    pub(crate) request: Request,
+    /// An upgrade replaces it.
+    invocation: parking_lot::Mutex<Invocation>,
     pub(crate) cores: Option<Cores>,
     time_limit: Duration,
     pub(crate) log: PathBuf,
@@ -83,12 +86,10 @@ impl NativeServer {
         let environment = server.recipe().environment(&layout, &workspace.config_dir)?;
         let environment = environment.into_iter().map(|(name, value)| (name.to_owned(), value));
         if let Some(mut invocation) = server.recipe().prepare(program, &workspace.config_dir, &layout) {
-            invocation.env.extend(environment.clone());
+            invocation.env.extend(environment);
             prepare(&workspace, &invocation, &layout, options.time_limit).await?;
         }
-        let mut invocation = server.recipe().serve(program, &workspace.config_dir);
-        invocation.env.extend(environment);
-        layout.needs.setup.fit_arguments(server, &configuration, &mut invocation.args);
+        let mut invocation = serving(program, &workspace, &layout, &configuration)?;
         let command = invocation.command_line();
         if let Some(memory) = &memory {
             invocation = memory.enclose(invocation);
@@ -96,7 +97,8 @@ impl NativeServer {
         let mut started = Self {
             server,
             layout,
-            invocation,
+            request: options.clone(),
+            invocation: invocation.into(),
             cores,
             time_limit: options.time_limit,
             log: workspace.log.clone(),
@@ -121,9 +123,10 @@ impl NativeServer {
         limit: Duration,
     ) -> Result<(Process, String), StartError> {
         let log_start = workspace.log_length();
-        let process = Process::spawn_server(&self.invocation, &self.log, self.cores.as_ref())
+        let invocation = self.invocation.lock().clone();
+        let process = Process::spawn_server(&invocation, &self.log, self.cores.as_ref())
             .await
-            .map_err(spawn_error(&self.invocation))?;
+            .map_err(spawn_error(&invocation))?;
         if let Some(link) = &self.link {
             link.runs_as(process.pid());
         }
@@ -208,27 +211,61 @@ impl NativeServer {
     /// Stops the server gracefully if it is running, then starts it on the same ports with the same data.
     pub(crate) async fn restart(&self) -> Result<(), FaultError> {
         let mut state = self.state.lock().await;
-        self.note_ending(&mut state);
+        let signal = self.server.recipe().stop_signal();
+        self.start_again(&mut state, signal, RESTART_STOP_LIMIT).await.map(drop)
+    }
+
+    /// See [`Running::upgrade`]. `configuration` has the files that the server was started with.
+    pub(crate) async fn upgrade(
+        &self,
+        release: Option<&Release>,
+        configuration: &[(String, String)],
+    ) -> Result<String, FaultError> {
+        let failed = |error| FaultError::Restart(Box::new(error));
+        let request = self.request.with_release(release);
+        let program = Program::obtain(self.server, &request).await.map_err(failed)?;
+        let mut state = self.state.lock().await;
+        let workspace =
+            state.workspace.as_ref().ok_or_else(|| self.not_running("it was stopped permanently"))?;
+        let mut invocation = serving(&program, workspace, &self.layout, configuration).map_err(failed)?;
+        if let Some(memory) = &state.memory {
+            invocation = memory.enclose(invocation);
+        }
+        *self.invocation.lock() = invocation;
+        let signal = self.layout.hand_over_signal(self.server).unwrap_or(self.server.recipe().stop_signal());
+        let version = self.start_again(&mut state, signal, HAND_OVER_LIMIT).await?;
+        request.needs.setup.check_reported(self.server, &version).map_err(failed)?;
+        Ok(version)
+    }
+
+    /// Ends the process with `signal` if it runs, and starts another. Returns the version of that one.
+    async fn start_again(
+        &self,
+        state: &mut State,
+        signal: Signal,
+        limit: Duration,
+    ) -> Result<String, FaultError> {
+        self.note_ending(state);
         if state.workspace.is_some()
             && let Some(process) = state.process.take()
         {
-            self.end(&process, RESTART_STOP_LIMIT).await?;
+            self.end(&process, signal, limit).await?;
         }
         let State { workspace: Some(workspace), endings, .. } = &mut *state else {
             return Err(self.not_running("it was stopped permanently"));
         };
         let served = self.serve(workspace, endings, self.time_limit).await;
-        let (process, _) = served.map_err(|error| FaultError::Restart(Box::new(error)))?;
+        let (process, version) = served.map_err(|error| FaultError::Restart(Box::new(error)))?;
         state.process = Some(process);
         state.endings.is_known = false;
-        Ok(())
+        Ok(version)
     }
 
     /// Stops the server gracefully within `deadline`, else kills it, and removes its temporary files.
     pub(crate) async fn stop(&self, deadline: Duration) -> Result<(), FaultError> {
         let mut state = self.state.lock().await;
         let ended = match state.process.take() {
-            Some(process) => self.end(&process, deadline).await,
+            Some(process) => self.end(&process, self.server.recipe().stop_signal(), deadline).await,
             None => Ok(()),
         };
         state.memory = None;
@@ -238,12 +275,12 @@ impl NativeServer {
         ended
     }
 
-    async fn end(&self, process: &Process, deadline: Duration) -> Result<(), FaultError> {
+    async fn end(&self, process: &Process, signal: Signal, deadline: Duration) -> Result<(), FaultError> {
         // A process that waits for a stalled disk cannot end.
         if let Some(disk) = &self.disk {
             disk.heal();
         }
-        self.signal(process, self.server.recipe().stop_signal(), "stopped")?;
+        self.signal(process, signal, "stopped")?;
         // A paused process cannot handle the stop signal.
         self.signal(process, Signal::CONT, "stopped")?;
         if timeout(deadline, process.exited()).await.is_ok() {
@@ -277,6 +314,21 @@ impl NativeServer {
     fn not_running(&self, state: &str) -> FaultError {
         FaultError::NotRunning { backend: self.server, state: state.to_owned() }
     }
+}
+
+/// The call that runs `program` as the server.
+fn serving(
+    program: &Program,
+    workspace: &Workspace,
+    layout: &Layout,
+    configuration: &[(String, String)],
+) -> Result<Invocation, StartError> {
+    let server = workspace.backend;
+    let environment = server.recipe().environment(layout, &workspace.config_dir)?;
+    let mut invocation = server.recipe().serve(program, &workspace.config_dir);
+    invocation.env.extend(environment.into_iter().map(|(name, value)| (name.to_owned(), value)));
+    layout.needs.setup.fit_arguments(server, configuration, &mut invocation.args);
+    Ok(invocation)
 }
 
 /// Runs the preparation step before the first start.

@@ -13,11 +13,13 @@ use super::{
 use crate::docker::CONFIG_DIR;
 use crate::error::StartError;
 use crate::http::ask;
+use crate::limit::{Effect, Limit};
 use crate::native::build::{CondaPackage, GoPackage, Installer};
 use crate::native::{Invocation, Program};
 use crate::options::StartOptions;
 use crate::probe::{NotReady, Ready, Target, host, repeat};
 use crate::release::Releases;
+use crate::upgrade::{Change, UpgradeRules, line};
 
 /// What is built where no server is installed.
 const PACKAGE: GoPackage = GoPackage { program: "etcd", version: VERSION, arguments: go_arguments };
@@ -73,6 +75,19 @@ impl Recipe for Etcd {
         Box::pin(async move {
             Ok(Program::installed(PACKAGE.program, OLDEST, &PACKAGE.cache_path(options)).await)
         })
+    }
+
+    fn upgrade_rules(&self) -> UpgradeRules {
+        UpgradeRules { check: check_change, ..UpgradeRules::ANY }
+    }
+
+    fn limits(&self) -> &'static [Limit] {
+        &[Limit {
+            what: "its storage quota",
+            signs: &["database space exceeded", "\"alarm\":\"nospace\""],
+            keys: &["quota-backend-bytes"],
+            effect: Effect::Refuses,
+        }]
     }
 
     fn releases(&self) -> &'static [Releases] {
@@ -142,8 +157,47 @@ impl Members for Etcd {
         })
     }
 
+    /// Members of an older minor version only join a cluster that has agreed to the downgrade, and has converted its data.
+    fn prepare_change<'a>(
+        &'a self,
+        hosts: &'a [String],
+        change: &'a Change<'a>,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            if line(change.to) >= line(change.from) {
+                return Ok(());
+            }
+            let (major, minor) = line(change.to);
+            // It refuses if it has agreed already, which the versions then show.
+            let request = json!({ "action": "ENABLE", "version": format!("{major}.{minor}") });
+            let refusal = ask(&hosts[0], "POST", "/v3/maintenance/downgrade", &request).await.err();
+            for host in hosts {
+                let versions = ask(host, "GET", "/version", &Value::Null).await?;
+                if versions["storage"] != format!("{major}.{minor}.0") {
+                    return Err(
+                        refusal.unwrap_or_else(|| format!("{host} has not converted its data: {versions}"))
+                    );
+                }
+            }
+            Ok(())
+        })
+    }
+
     fn must_be_added_first(&self) -> bool {
         true
+    }
+}
+
+fn check_change(change: &Change<'_>) -> Result<(), String> {
+    let (from, to) = (line(change.from), line(change.to));
+    if from.0 != to.0 || from.1.abs_diff(to.1) > 1 {
+        Err("etcd changes by one minor version at a time".to_owned())
+    } else if to == (3, 6) && change.from < &[3, 5, 26][..] {
+        Err("etcd must be at 3.5.26 or later before an upgrade to 3.6".to_owned())
+    } else if from == (3, 5) && to == (3, 4) {
+        Err("a downgrade of etcd to 3.4 needs steps by hand".to_owned())
+    } else {
+        Ok(())
     }
 }
 

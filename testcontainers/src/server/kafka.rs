@@ -13,12 +13,14 @@ use super::{ContainerSpec, Layout, Lookup, ProcessorQueue, Readiness, Recipe, Re
 use crate::docker::{CONFIG_DIR, DATA_DIR};
 use crate::error::StartError;
 use crate::external::{Credentials, External};
+use crate::limit::{Effect, Limit};
 use crate::native::build::{self, Installer};
 use crate::native::{Invocation, Program, is_executable, on_path};
 use crate::options::StartOptions;
 use crate::probe::Target;
 use crate::release::Releases;
 use crate::running::Running;
+use crate::upgrade::{Change, UpgradeRules, line};
 
 mod jvm;
 mod ready;
@@ -184,6 +186,36 @@ impl Recipe for Kafka {
         let there = Some(cached(VERSION, options)).filter(|jars| jars.is_dir());
         let jars = distribution_on_path().or(there);
         Box::pin(async move { jars.map(|jars| Ok(Program::with_files(java(options)?, jars))).transpose() })
+    }
+
+    /// An upgrade does not raise `metadata.version`, so it can be rolled back as far as the first release.
+    fn upgrade_rules(&self) -> UpgradeRules {
+        let check = |change: &Change<'_>| match line(change.to) < line(change.first) {
+            true => Err(
+                "Kafka does not read metadata that a newer minor version has formatted; start on the older \
+                         release, and upgrade before the rollback"
+                    .to_owned(),
+            ),
+            false => Ok(()),
+        };
+        UpgradeRules { check, ..UpgradeRules::ANY }
+    }
+
+    fn limits(&self) -> &'static [Limit] {
+        &[
+            Limit {
+                what: "its retention by size",
+                signs: &["due to log retention size", "due to retention size"],
+                keys: &["retention.bytes", "log.retention.bytes"],
+                effect: Effect::Drops,
+            },
+            Limit {
+                what: "its retention by age",
+                signs: &["due to log retention time", "due to retention time"],
+                keys: &["retention.ms", "log.retention.ms", "log.retention.minutes", "log.retention.hours"],
+                effect: Effect::Drops,
+            },
+        ]
     }
 
     fn releases(&self) -> &'static [Releases] {

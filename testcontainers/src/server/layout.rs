@@ -88,6 +88,11 @@ impl Layout {
         format!("127.0.0.1:{}", self.port)
     }
 
+    /// The signal that makes a member hand over its work before an upgrade. A single server has nobody to take it.
+    pub(crate) fn hand_over_signal(&self, server: super::Server) -> Option<rustix::process::Signal> {
+        server.recipe().upgrade_rules().hand_over_signal.filter(|_| !self.membership.others.is_empty())
+    }
+
     /// The name that only this server has.
     pub(crate) fn identity(&self) -> &str {
         &self.membership.own.name

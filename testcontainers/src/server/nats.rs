@@ -14,12 +14,14 @@ use super::{ContainerSpec, Layout, Lookup, ProcessorQueue, Readiness, Recipe, Re
 use crate::docker::CONFIG_DIR;
 use crate::error::StartError;
 use crate::external::{Credentials, External};
+use crate::limit::{Effect, Limit};
 use crate::native::build::{GoPackage, Installer};
 use crate::native::{Invocation, Program};
 use crate::options::StartOptions;
 use crate::probe::{ATTEMPT, LOGIN_REFUSED, NotReady, Ready, Target, repeat};
 use crate::release::Releases;
 use crate::running::Running;
+use crate::upgrade::UpgradeRules;
 
 /// What is built where no server is installed.
 const PACKAGE: GoPackage = GoPackage { program: "nats-server", version: VERSION, arguments: go_arguments };
@@ -74,6 +76,25 @@ impl Replicas for Nats {
                 let mut streams =
                     accounts.filter_map(|account| account["stream_detail"].as_array()).flatten();
                 if streams.any(|stream| stream["name"] == queue && stream["cluster"]["leader"].is_string()) {
+                    return Some(index);
+                }
+            }
+            None
+        })
+    }
+
+    /// The leader of the cluster's own metadata, which alone lists the other replicas.
+    fn last_to_upgrade<'a>(
+        &'a self,
+        replicas: &'a [Running],
+        _: &'a str,
+    ) -> LocalBoxFuture<'a, Option<usize>> {
+        Box::pin(async move {
+            for (index, replica) in replicas.iter().enumerate() {
+                if monitor(replica, "/jsz")
+                    .await
+                    .is_ok_and(|info| info["meta_cluster"]["replicas"].is_array())
+                {
                     return Some(index);
                 }
             }
@@ -150,6 +171,34 @@ impl Recipe for Nats {
         Box::pin(async move {
             Ok(Program::installed(PACKAGE.program, OLDEST, &PACKAGE.cache_path(options)).await)
         })
+    }
+
+    /// A member leaves in lame duck mode, in which it gives up what it leads and lets its clients go one by one.
+    fn upgrade_rules(&self) -> UpgradeRules {
+        UpgradeRules { hand_over_signal: Some(rustix::process::Signal::USR2), ..UpgradeRules::ANY }
+    }
+
+    fn limits(&self) -> &'static [Limit] {
+        &[
+            Limit {
+                what: "its limit on stored bytes",
+                signs: &["jetstream file resource limits exceeded for server"],
+                keys: &["jetstream.max_file_store", "jetstream.max_file"],
+                effect: Effect::GuardsDisk,
+            },
+            Limit {
+                what: "its limit on bytes in memory",
+                signs: &["jetstream memory resource limits exceeded for server"],
+                keys: &["jetstream.max_memory_store", "jetstream.max_mem"],
+                effect: Effect::Refuses,
+            },
+            Limit {
+                what: "its limit on connections",
+                signs: &["maximum connections exceeded"],
+                keys: &["max_connections", "max_conn"],
+                effect: Effect::Refuses,
+            },
+        ]
     }
 
     fn releases(&self) -> &'static [Releases] {

@@ -14,12 +14,14 @@ use super::{ContainerSpec, Layout, Lookup, Readiness, Recipe, Replicas};
 use crate::docker::{CONFIG_DIR, DATA_DIR};
 use crate::error::StartError;
 use crate::external::{External, of_url};
+use crate::limit::{Effect, Limit};
 use crate::native::build::{CondaPackage, Installer};
 use crate::native::{Invocation, Program};
 use crate::options::StartOptions;
 use crate::probe::{NotReady, Ready, Target, repeat};
 use crate::release::Releases;
 use crate::running::Running;
+use crate::upgrade::{Change, UpgradeRules};
 
 /// What is installed if no server is found.
 const PACKAGE: CondaPackage =
@@ -128,6 +130,35 @@ impl Recipe for Postgres {
             let cached = PACKAGE.cached(options).unwrap_or_default();
             Ok(Program::installed(PROGRAM, OLDEST, &cached).await)
         })
+    }
+
+    fn upgrade_rules(&self) -> UpgradeRules {
+        let check = |change: &Change<'_>| match change.from.first() == change.to.first() {
+            true => Ok(()),
+            false => Err(
+                "another major version of PostgreSQL does not read the data without pg_upgrade or a dump; \
+                          want a minor version"
+                    .to_owned(),
+            ),
+        };
+        UpgradeRules { check, ..UpgradeRules::ANY }
+    }
+
+    fn limits(&self) -> &'static [Limit] {
+        &[
+            Limit {
+                what: "its limit on connections",
+                signs: &["too many clients already", "remaining connection slots are reserved"],
+                keys: &["max_connections"],
+                effect: Effect::Refuses,
+            },
+            Limit {
+                what: "its limit on the time of a statement",
+                signs: &["due to statement timeout"],
+                keys: &["statement_timeout"],
+                effect: Effect::Refuses,
+            },
+        ]
     }
 
     fn releases(&self) -> &'static [Releases] {

@@ -17,12 +17,14 @@ use queuebench_queue::{Outcome, Producer, Queue as _};
 use super::{ContainerSpec, Layout, Lookup, Peer, Readiness, Recipe, Replicas};
 use crate::error::StartError;
 use crate::external::{External, of_url};
+use crate::limit::{Effect, Limit};
 use crate::native::build::{CondaPackage, Installer};
 use crate::native::{Invocation, Program, is_executable, on_path};
 use crate::options::StartOptions;
 use crate::probe::{Ready, Target, repeat};
 use crate::release::Releases;
 use crate::running::Running;
+use crate::upgrade::{Change, UpgradeRules, line};
 
 /// What is installed if no server is found. Its start scripts do not quote their own paths.
 const PACKAGE: CondaPackage =
@@ -149,6 +151,28 @@ impl Recipe for Rabbitmq {
         Box::pin(std::future::ready(Ok(found.map(Program::at))))
     }
 
+    /// Its makers wait until the queues have a member to spare. AMQP does not tell that.
+    fn upgrade_rules(&self) -> UpgradeRules {
+        UpgradeRules { check: check_change, catch_up: Duration::from_secs(5), ..UpgradeRules::ANY }
+    }
+
+    fn limits(&self) -> &'static [Limit] {
+        &[
+            Limit {
+                what: "its memory alarm",
+                signs: &["memory resource limit alarm set"],
+                keys: &["vm_memory_high_watermark"],
+                effect: Effect::Refuses,
+            },
+            Limit {
+                what: "its disk alarm",
+                signs: &["disk resource limit alarm set"],
+                keys: &["disk_free_limit"],
+                effect: Effect::GuardsDisk,
+            },
+        ]
+    }
+
     fn releases(&self) -> &'static [Releases] {
         &[Releases { name: "RabbitMQ", oldest: "3.9", image: "rabbitmq:", installer: &PACKAGE }]
     }
@@ -207,6 +231,21 @@ impl Replicas for Rabbitmq {
             Some((last_term_led(&String::from_utf8_lossy(&log), queue)?, index))
         });
         Box::pin(std::future::ready(terms.max().map(|(_, index)| index)))
+    }
+}
+
+/// An upgrade goes to the next release series. Only 4.0 and 4.1 may be left out.
+fn check_change(change: &Change<'_>) -> Result<(), String> {
+    let (major, minor) = match line(change.from) {
+        (3, 13) | (4, 0 | 1) => (4, 2),
+        (major, minor) => (major, minor + 1),
+    };
+    if line(change.to) < line(change.from) {
+        Err("RabbitMQ supports no downgrade to an earlier release series".to_owned())
+    } else if line(change.to) > (major, minor) {
+        Err(format!("RabbitMQ supports no upgrade that goes so far; want {major}.{minor} first"))
+    } else {
+        Ok(())
     }
 }
 

@@ -10,12 +10,14 @@ use rustix::process::Signal;
 use super::{Layout, Peer};
 use crate::error::StartError;
 use crate::external::External;
+use crate::limit::Limit;
 use crate::native::build::Installer;
 use crate::native::{Invocation, Program};
 use crate::options::StartOptions;
 use crate::probe::{NotReady, Ready, Target};
 use crate::release::Releases;
 use crate::running::Running;
+use crate::upgrade::{Change, UpgradeRules};
 
 /// The result of probing a server until it is ready.
 pub(super) type Readiness<'a> = LocalBoxFuture<'a, Result<Ready, NotReady>>;
@@ -140,6 +142,20 @@ pub(crate) trait Recipe: Sync {
         &[]
     }
 
+    fn upgrade_rules(&self) -> UpgradeRules {
+        UpgradeRules::ANY
+    }
+
+    /// Its own limits, alarms, evictions and retention.
+    fn limits(&self) -> &'static [Limit] {
+        &[]
+    }
+
+    /// Asks for the counters that show a limit; `None` if its log and its errors show them all.
+    fn limit_counters<'a>(&self, _address: &'a str) -> Option<LocalBoxFuture<'a, Vec<(String, u64)>>> {
+        None
+    }
+
     /// Whether releases before the oldest start well, and then fail every trial of our client.
     fn old_releases_fail_our_client(&self) -> bool {
         false
@@ -187,6 +203,15 @@ pub(crate) trait Members: Sync {
     /// Asks the member at `host` to remove the named member.
     fn remove_member<'a>(&'a self, host: &'a str, name: &'a str) -> BoxFuture<'a, Result<(), String>>;
 
+    /// Checks once whether the members at `hosts` are ready for this change of release, and asks them to get ready.
+    fn prepare_change<'a>(
+        &'a self,
+        _hosts: &'a [String],
+        _change: &'a Change<'a>,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
     /// Whether a new member exits at once unless it was added before it starts.
     fn must_be_added_first(&self) -> bool {
         false
@@ -211,6 +236,15 @@ pub(crate) trait Replicas: Sync {
 
     /// The index of the replica that leads the named queue, or its first partition.
     fn leader<'a>(&'a self, replicas: &'a [Running], queue: &'a str) -> LocalBoxFuture<'a, Option<usize>>;
+
+    /// The index of the replica that an upgrade leaves to the end.
+    fn last_to_upgrade<'a>(
+        &'a self,
+        replicas: &'a [Running],
+        queue: &'a str,
+    ) -> LocalBoxFuture<'a, Option<usize>> {
+        self.leader(replicas, queue)
+    }
 }
 
 /// The queue that the pipeline's processors share. Not `Debug`, because an external address may carry a password.

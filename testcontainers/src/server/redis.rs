@@ -3,13 +3,16 @@
 use std::path::Path;
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use queuebench_queue::Durability;
-use queuebench_queue::redis::{Redis as Queue, RedisConfig, inspect, read_address};
+use queuebench_queue::client::{Client as _, QueueSpec};
+use queuebench_queue::redis::{Redis as Queue, RedisConfig, inspect, read_address, read_info};
 
 use super::{ContainerSpec, Layout, Lookup, Readiness, Recipe};
 use crate::docker::CONFIG_DIR;
 use crate::error::StartError;
 use crate::external::{External, of_url};
+use crate::limit::{Effect, Limit};
 use crate::native::build::{CondaPackage, Installer};
 use crate::native::{Invocation, Program};
 use crate::options::StartOptions;
@@ -82,6 +85,38 @@ impl Recipe for Redis {
                 None => Program::installed(VALKEY_PACKAGE.program, OLDEST, Path::new("")).await,
             })
         })
+    }
+
+    fn limit_counters<'a>(&self, address: &'a str) -> Option<LocalBoxFuture<'a, Vec<(String, u64)>>> {
+        Some(Box::pin(async move {
+            let info =
+                read_info(Queue::fresh(&QueueSpec::new("queuebench", address))).await.unwrap_or_default();
+            let count = |name: &str| Some((name.to_owned(), info.get(name)?.parse().ok()?));
+            ["evicted_keys", "rejected_connections"].into_iter().filter_map(count).collect()
+        }))
+    }
+
+    fn limits(&self) -> &'static [Limit] {
+        &[
+            Limit {
+                what: "its limit on memory",
+                signs: &["oom command not allowed"],
+                keys: &["maxmemory"],
+                effect: Effect::Refuses,
+            },
+            Limit {
+                what: "its limit on memory, and evicted keys",
+                signs: &["evicted_keys grew"],
+                keys: &["maxmemory"],
+                effect: Effect::Drops,
+            },
+            Limit {
+                what: "its limit on connections",
+                signs: &["rejected_connections grew", "max number of clients reached"],
+                keys: &["maxclients"],
+                effect: Effect::Refuses,
+            },
+        ]
     }
 
     fn releases(&self) -> &'static [Releases] {

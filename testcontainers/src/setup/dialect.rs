@@ -132,6 +132,16 @@ pub(crate) fn complaints(server: Server, log: &str) -> String {
     log.split_inclusive('\n').filter(|line| words.iter().any(|it| line.contains(it))).collect()
 }
 
+/// The keys and values in a configuration file that we wrote.
+pub(crate) fn settings_in(server: Server, text: &str) -> Vec<(String, String)> {
+    let items = of(server).and_then(|dialect| dialect.parse(text).ok()).unwrap_or_default();
+    let pair = |item| match item {
+        Item::Setting(setting) => Some((setting.key, setting.value)),
+        Item::Include { .. } => None,
+    };
+    items.into_iter().filter_map(pair).collect()
+}
+
 /// Parses each line that is neither blank nor a comment.
 pub(super) fn parse_lines(text: &str, parse: impl Fn(&str) -> Option<Item>) -> Result<Vec<Item>, usize> {
     let lines =

@@ -172,6 +172,11 @@ impl Settings {
         self.left_out.iter().map(line).collect()
     }
 
+    /// The settings that the server gets, as a file in its own language.
+    pub fn to_file(&self) -> String {
+        self.dialect.write(&Vec::from_iter(self.taken.values().cloned()))
+    }
+
     /// What an acknowledgement of one server survives, if these settings decide that.
     pub fn durability(&self) -> Option<Durability> {
         self.dialect.durability(self)

@@ -35,6 +35,12 @@ pub async fn read_settings(
     Control::open(Arc::new(config)).await?.settings(names).await
 }
 
+/// The fields of the server's `INFO`.
+#[doc(hidden)]
+pub async fn read_info(config: RedisConfig) -> Result<BTreeMap<String, String>, QueueError> {
+    Control::open(Arc::new(config)).await?.info().await
+}
+
 /// The connection for administrative commands. It reconnects after a failure.
 #[derive(Debug)]
 pub(super) struct Control {
