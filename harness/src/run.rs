@@ -36,9 +36,10 @@ use engine::{AnySite, Engine, Part, follow_up};
 use experiment::compare::given_servers;
 use experiment::record::{empty_record, short_id};
 pub use experiment::{CapacityTask, Gates, RunSpec, Task};
-use experiment::{Experiment, Point, Resolved, Venue, programs, remote_servers, secrets};
+use experiment::{Experiment, Point, Resolved, Venue, folder_profile, programs, remote_servers, secrets};
 use site::Site;
 use site::servers::Servers;
+use site::servers::log_names::LogNames;
 use trial::remote::Machines;
 pub use trial::shards::ShardFailure;
 pub use trial::timeline::TimelineError;
@@ -109,7 +110,7 @@ pub(crate) async fn run_resolved(
 
 /// As [`run`], with the shards on `machines` if there are any.
 async fn run_on(
-    Experiment { spec, axes, points, flags_beside_profile, data_dir, venue, notes }: Experiment,
+    Experiment { spec, axes, points, repeat, data_dir, venue, notes, .. }: Experiment,
     machines: Option<Rc<Machines>>,
     ui: &Ui,
     stop: &CancellationToken,
@@ -126,20 +127,17 @@ async fn run_on(
     ui.log_to(folder.log_file()?);
     let mut servers = Servers::new(&spec, &short_id, folder.path(), ui, stop);
     servers.keep_data_in(data_dir);
+    servers.log_names = LogNames::of_sweep(&axes, &points);
     points.iter().for_each(|point| servers.size_for(&point.profile, &point.subjects));
     let (compared, command) = (spec.compared.clone(), spec.command.clone());
     let record = Run { compared, command, seed: spec.seed, profile, environment, ..empty_record(id) };
     let whole = Journal::begin(record, folder, short_id)?;
     let (sweep, mut parts) = begin_parts(whole, &axes, points)?;
-    if let Some(flags) = &flags_beside_profile {
-        let loads = parts.iter().map(|Part { point, journal }| (journal, &point.profile, &point.subjects));
-        for (journal, profile, subjects) in
-            loads.chain(sweep.iter().map(|it| (it, &spec.profile, &spec.subjects)))
-        {
-            journal
-                .folder
-                .write("profile.toml", experiment::profile_text(profile, subjects, flags)?.as_bytes())?;
-        }
+    for Part { point, journal } in &parts {
+        folder_profile::write(&journal.folder, &point.profile, &point.subjects, &repeat.point)?;
+    }
+    if let Some(whole) = &sweep {
+        folder_profile::write(&whole.folder, &spec.profile, &spec.subjects, &repeat.sweep)?;
     }
     share_traces(&mut parts)?;
     parts.iter_mut().for_each(|part| part.journal.warn(notes.clone()));

@@ -23,7 +23,7 @@ use crate::envelope::Envelope;
 use crate::event::{Event, Order};
 use crate::ledger::Ledger;
 use crate::plan::{Plan, Shard};
-use crate::profile::{MessageIds, Profile};
+use crate::profile::{EndOrder, MessageIds, Profile};
 use crate::subject::program::ProgramConfig;
 use crate::subject::{QueueTrial, SubjectRequest, custom};
 use crate::trial::{ShardClocks, TrialSpec};
@@ -94,7 +94,7 @@ pub const HISTOGRAMS_FILE: &str = "histograms.hlog";
 /// With shards on several machines: the end-to-end latencies of the messages that this one sent and received.
 pub(crate) const OWN_LATENCIES_FILE: &str = "own.hlog";
 
-/// A line on a coordinated shard's standard input.
+/// A line on the standard input of a shard that is coordinated, or whose load has overtime.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(untagged)]
 pub(crate) enum Input {
@@ -103,6 +103,7 @@ pub(crate) enum Input {
     Clocks {
         offsets_ns: Vec<i64>,
     },
+    EndLoad(EndOrder),
 }
 
 /// How a shard is tied to the others.

@@ -30,12 +30,13 @@ mod shared_server;
 mod stages;
 mod subject;
 mod tuning;
+mod upgrade;
 mod work;
 
 #[doc(hidden)]
 pub use bottleneck::Bottleneck;
 pub use capacity::{Capacity, CapacityLimit, CapacitySearch, Probe, ProbeKind};
-pub use causes::EndedServer;
+pub use causes::{EndedServer, ServerLimit};
 pub use consumers::{ConsumerFigures, ConsumerPeriod};
 pub use delivery::{Delivery, DeliveryVerdict, Promise};
 #[doc(hidden)]
@@ -62,6 +63,8 @@ pub use subject::{
     Backlog, Calibration, Durability, Fault, Interval, PhaseSummary, Provisioner, Resources, Skipped,
     Subject, Trial, Usage,
 };
+#[doc(hidden)]
+pub use upgrade::{Upgrade, UpgradeLatency, UpgradeStep};
 pub(crate) use work::WorkTime;
 
 /// The `format` of records that this version writes.

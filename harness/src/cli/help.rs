@@ -9,7 +9,10 @@ const OTHER_MACHINES: &str =
 
 /// The headings of the less common flags, in order. Lists of flags are separated by spaces.
 const TOPICS: [(&str, &str); 8] = [
-    ("Load", "rate payload work consumers concurrency prefetch partitions duration faults sweep shards seed"),
+    (
+        "Load",
+        "rate payload work consumers concurrency prefetch partitions duration faults upgrade-to sweep shards seed",
+    ),
     ("Search", "headroom from to growth precision step limit"),
     ("Trials", "trials budget hold"),
     ("Servers", "at via durability replicas require data-dir allow-harm allow-programs"),
@@ -37,7 +40,7 @@ fn unused(command: &str) -> &'static [&'static str] {
         "compare pipeline" | "compare kv" => {
             &[OTHER_MACHINES, "work consumers concurrency prefetch partitions shards"]
         }
-        "capacity" => &["faults sweep budget"],
+        "capacity" => &["faults upgrade-to sweep budget"],
         "plan" => &["data-dir"],
         _ => &[],
     }

@@ -15,7 +15,7 @@ use crate::ui::{Ui, say};
 pub(super) fn run(command: Command) -> anyhow::Result<Exit> {
     let resolved = command.resolve()?;
     let Resolved { experiment, placement, options } = &resolved;
-    if experiment.flags_beside_profile.is_some() && experiment.spec.profile.trials != Profile::AUTO_TRIALS {
+    if experiment.has_load_of_flags && experiment.spec.profile.trials != Profile::AUTO_TRIALS {
         say(&preview::estimate(experiment));
     }
     if placement.is_none() {

@@ -13,6 +13,7 @@ use crate::event::Order;
 use crate::exit::Exit;
 use crate::merge::Merged;
 use crate::plan;
+use crate::profile::LoadEnd;
 use crate::program::runtime;
 use crate::run::experiment::{Usage, quoted};
 use crate::shard::{self, Coordination, Input, ShardSpec};
@@ -71,7 +72,11 @@ impl Shard {
         }
         let shard = plan::Shard { index: self.index, of: self.of };
         let clocks = self.own_clock.then(|| Arc::new(ShardClocks::new(shard)));
-        let orders = self.conducted.then(|| orders(clocks.clone(), stop.clone()));
+        let load_end = spec.profile.load_end().clone();
+        let orders = self.conducted.then(|| orders(clocks.clone(), load_end.clone(), stop.clone()));
+        if !self.conducted && self.with_parent && spec.profile.has_rolling_fault() {
+            await_end_of_load(load_end);
+        }
         let coordination = Coordination { orders, clocks, has_runner: self.with_parent };
         shard::run_with(spec, shard, &self.out, coordination, &stop, &shard::print_event)?;
         Ok(if stop.is_cancelled() && !self.with_parent { Exit::Interrupted } else { Exit::Done })
@@ -85,7 +90,11 @@ pub(super) fn victim() -> anyhow::Result<Exit> {
 
 /// Reads orders from standard input on a thread, up to the order to end. If the input ends before that, the runner is
 /// gone, and the load stops.
-fn orders(clocks: Option<Arc<ShardClocks>>, stop: CancellationToken) -> mpsc::Receiver<Order> {
+fn orders(
+    clocks: Option<Arc<ShardClocks>>,
+    load_end: LoadEnd,
+    stop: CancellationToken,
+) -> mpsc::Receiver<Order> {
     let (sender, orders) = mpsc::channel(16);
     std::thread::spawn(move || {
         for line in std::io::stdin().lines().map_while(Result::ok) {
@@ -97,6 +106,7 @@ fn orders(clocks: Option<Arc<ShardClocks>>, stop: CancellationToken) -> mpsc::Re
                     }
                 }
                 (Ok(Input::Clocks { offsets_ns }), Some(clocks)) => clocks.set(&offsets_ns),
+                (Ok(Input::EndLoad(order)), _) => load_end.announce(order),
                 _ => {}
             }
         }
@@ -104,6 +114,16 @@ fn orders(clocks: Option<Arc<ShardClocks>>, stop: CancellationToken) -> mpsc::Re
         stop.cancel();
     });
     orders
+}
+
+/// Reads the one order that an only shard gets, on a thread.
+fn await_end_of_load(load_end: LoadEnd) {
+    std::thread::spawn(move || {
+        let line = std::io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
+        if let Ok(Input::EndLoad(order)) = serde_json::from_str(&line) {
+            load_end.announce(order);
+        }
+    });
 }
 
 /// Merges the shards of a trial.

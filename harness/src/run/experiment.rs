@@ -9,14 +9,15 @@ use queuebench_reports::record::Warning;
 use queuebench_reports::sweep::Axis;
 
 use crate::profile::Profile;
-use crate::subject::{Deployment, SubjectRequest};
+use crate::subject::SubjectRequest;
 
 mod baseline;
 mod capacity;
 pub(crate) mod checks;
 mod command;
 pub(crate) mod compare;
-mod faults;
+pub(crate) mod faults;
+pub(crate) mod folder_profile;
 pub(crate) mod forecast;
 pub(crate) mod gate_options;
 mod gates;
@@ -58,8 +59,10 @@ pub(crate) struct Experiment {
     pub(crate) axes: Vec<Axis>,
     /// In the order of [`combinations`](queuebench_reports::sweep::combinations). A plain run has one.
     pub(crate) points: Vec<Point>,
-    /// The flags that `queuebench run` needs beside `profile.toml`. `None` if the user has a file of the load already.
-    pub(crate) flags_beside_profile: Option<String>,
+    /// The commands that repeat the run from its folder.
+    pub(crate) repeat: folder_profile::Repeat,
+    /// Whether flags shape the load, so that the user has no file of it.
+    pub(crate) has_load_of_flags: bool,
     /// Where the servers keep their data, unless it is the default.
     pub(crate) data_dir: Option<PathBuf>,
     pub(crate) venue: Venue,
@@ -92,10 +95,11 @@ impl From<RunSpec> for Experiment {
             ..Point::new(spec.profile.clone(), spec.subjects.clone())
         };
         Self {
+            repeat: folder_profile::Repeat::of(&spec),
             spec,
             axes: Vec::new(),
             points: vec![point],
-            flags_beside_profile: None,
+            has_load_of_flags: false,
             data_dir: None,
             venue: Venue::Processes,
             notes: Vec::new(),
@@ -123,33 +127,6 @@ impl Point {
         let subjects = self.subjects.iter().filter(|it| names.contains(&it.name.as_str())).cloned().collect();
         Self { command: self.command.clone(), ..Self::new(profile, subjects) }
     }
-}
-
-/// The text of `profile.toml`: with the subjects and without secrets.
-pub(crate) fn profile_text(
-    profile: &Profile,
-    subjects: &[SubjectRequest],
-    flags: &str,
-) -> anyhow::Result<String> {
-    let mut profile = profile.clone().with_absolute_paths();
-    profile.subjects.clear();
-    for subject in subjects {
-        let mut settings = serde_json::to_value(&subject.overrides)?;
-        secrets::hide(&mut settings);
-        let mut table: toml::Table = serde_json::from_value(settings)?;
-        // The consent was given for this run only.
-        table.remove(Deployment::ALLOW_HARM);
-        Deployment::resolve_server_file(&mut table, &std::env::current_dir().unwrap_or_default());
-        if subject.name != subject.backend.name() {
-            table.insert("backend".to_owned(), subject.backend.name().into());
-        }
-        profile.subjects.insert(subject.name.clone(), table);
-    }
-    Ok(format!(
-        "# The run had these flags too:\n#     queuebench run profile.toml{}\n{}",
-        flags.replace(char::is_control, " "),
-        toml::to_string(&profile)?
-    ))
 }
 
 /// Time allowed beyond the planned duration, for connecting, overrun, catching up, draining and closing.

@@ -112,6 +112,9 @@ impl Site {
         if !self.started.iter().any(|known| is_same(known, request)) {
             self.started.push(request.clone());
         }
+        if let Err(skip) = self.servers.obtain_upgrades(cell).await {
+            return Ok((Err(skip), Vec::new()));
+        }
         let deployment = match deployment::read_back(&self.servers, request).await {
             Ok(deployment) => deployment,
             Err(reason) => return Ok((Err(Skip::Refused(reason)), Vec::new())),
@@ -174,8 +177,9 @@ impl Site {
         if let Err(reason) = self.renew(cell, bar).await {
             return TrialResult::Failed(reason);
         }
-        let limits = self.servers.watch_limits(request);
-        let finished = limits.explain(Box::pin(trial_process::pass(self, cell, params, bar)).await);
+        let limits = self.servers.watch_limits(request).with_counters().await;
+        let finished = Box::pin(trial_process::pass(self, cell, params, bar)).await;
+        let finished = limits.explain(finished).await;
         let is_interrupted = self.stop.is_cancelled();
         let is_full = self.servers.reserves.take_reached().is_some();
         if is_full
@@ -239,7 +243,9 @@ impl Site {
         let has_ended =
             |server: &Running| server.provisioner() == Provisioner::Native && server.pids().is_empty();
         let lost_member = self.servers.breakable(request).iter().flat_map(|set| set.members()).any(has_ended);
-        went_well && !damages_files && !lost_member
+        // Each trial begins on the old release, with data that no other has touched.
+        let was_upgraded = !trial.upgrades().is_empty();
+        went_well && !damages_files && !lost_member && !was_upgraded
     }
 
     /// Stops all servers.

@@ -3,6 +3,7 @@
 mod backends;
 mod cluster;
 mod consumers;
+mod evidence;
 mod experiments;
 mod faults;
 mod journeys;
@@ -24,6 +25,7 @@ mod stores;
 mod sweeps;
 mod systems;
 mod traces;
+mod upgrades;
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};

@@ -82,3 +82,25 @@ impl Trial {
         }
     }
 }
+
+/// A limit of its own that a server reached.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ServerLimit {
+    /// What the server reached, like `its limit on stored bytes`.
+    pub what: String,
+    /// Like `max_file_store = 1MB`, if the server tells it.
+    pub setting: Option<String>,
+    /// A few whole lines of its log that show it.
+    pub log_lines: Vec<String>,
+}
+
+impl Trial {
+    #[doc(hidden)]
+    pub fn add_server_limit(&mut self, limit: ServerLimit) {
+        let mut limits: Vec<ServerLimit> = self.note("server_limits").unwrap_or_default();
+        limits.push(limit);
+        self.set_note("server_limits", limits);
+    }
+}

@@ -81,6 +81,12 @@ pub struct DeliveryLimit {
 pub struct Witness {
     pub delivery: Delivery,
     pub not_verified: Option<String>,
+    /// Whether its counts stay out of the trial's. After a power cut they are in them.
+    #[serde(default)]
+    pub is_apart: bool,
+    /// The messages that were acknowledged before the fault.
+    #[serde(default)]
+    pub before_fault: u64,
 }
 
 impl Trial {

@@ -22,9 +22,11 @@ mod k6;
 mod keys;
 mod message_ids;
 mod omb;
+mod overtime;
 mod payload;
 mod phase;
 mod rate;
+mod table;
 mod text;
 mod trace;
 mod trials;
@@ -36,9 +38,11 @@ pub use consumer::{Consumer, Share, Work};
 pub(crate) use consumer::{EventKind, Member};
 pub use error::ProfileError;
 pub(crate) use error::{did_you_mean, with_suggestion};
-pub use fault::{Fault, FaultKind, FaultTarget};
+pub use fault::{Fault, FaultAction, FaultKind, FaultTarget, ScheduledFault};
 pub use keys::Keys;
 pub use message_ids::MessageIds;
+#[doc(hidden)]
+pub use overtime::{EndOrder, LoadEnd};
 pub use payload::Payload;
 pub(crate) use payload::fitted;
 pub use phase::{Arrivals, Consumers, Model, Phase};
@@ -50,65 +54,53 @@ pub use workload::Workload;
 
 /// A load that can be run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(from = "table::ProfileTable", into = "table::ProfileTable")]
 pub struct Profile {
     /// Part of the run's folder name: letters, digits, `-`, `_`, `.`.
     pub name: String,
     /// One line for `queuebench profiles`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
     /// Trials per subject. Intervals and comparisons need at least three. [`Self::AUTO_TRIALS`], written `"auto"`,
     /// continues until the main comparisons are decided.
-    #[serde(default = "default_trials", with = "trials")]
     pub trials: u32,
     /// The time limit of a run with `"auto"` trials, counted from when its servers are built.
-    #[serde(default = "default_budget")]
     pub budget: Span,
     /// The longest warm-up of a subject before it is measured. Warm-up ends earlier when it stops getting faster.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warm_up: Option<Span>,
     /// Processes that load a subject at once, each with all of the workload's producers and consumers and its
     /// share of the rate and of the messages in flight.
-    #[serde(default = "one_shard")]
     pub shards: u16,
     /// How producers wait for a due time.
-    #[serde(default, deserialize_with = "any_case::word")]
     pub pacing: Pacing,
     /// Length of a window of the time series; longer where a trial would have more than 20,000 of them.
-    #[serde(default = "default_window")]
     pub window: Span,
     /// How long consumers may take, after the last phase, to receive what was acknowledged.
-    #[serde(default = "default_drain_deadline")]
     pub drain_deadline: Span,
     /// The messages, producers and consumers.
     pub workload: Workload,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     consumer: Option<Consumer>,
     /// The phases, in time order.
-    #[serde(rename = "phase")]
     pub phases: Vec<Phase>,
     /// Whether the run fails its gate if the subject's memory, open files or tasks grow under constant load. Applies to
     /// subjects whose processes can be monitored.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub judge_growth: bool,
     /// Conditions like `*.steady.response_p95_us < 100ms` that every run of this profile must meet, in addition to
     /// those on the command line.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gates: Vec<String>,
     /// Kinds of simulated users with think times, who generate the load instead of the plan's slots. For pipelines
     /// only.
-    #[serde(default, rename = "user", skip_serializing_if = "Vec::is_empty")]
     pub users: Vec<User>,
-    /// Faults to inject during the load, in any order.
-    #[serde(default, rename = "fault", skip_serializing_if = "Vec::is_empty")]
+    /// Faults to inject during the load, in any order. An upgrade appears here as a rolling restart;
+    /// [`timeline`](Self::timeline) has each fault in full.
     pub faults: Vec<Fault>,
+    /// The full form of those `faults` that [`Fault`] cannot express.
+    full_faults: Vec<ScheduledFault>,
     /// Settings of subjects, by name, where they differ from the subject's own defaults. `queuebench run`
     /// takes its subjects from here.
-    #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
     pub subjects: IndexMap<String, toml::Table>,
     /// The text that the profile was parsed from.
-    #[serde(skip)]
     pub(crate) source: error::Source,
+    pub(crate) load_end: LoadEnd,
 }
 
 /// The most windows per trial, so that the record of a load that lasts days can still be read and rendered.

@@ -16,7 +16,7 @@ mod windows;
 pub use windows::{WindowClock, WindowCounts, WindowSeries, Windows};
 
 /// An empty histogram of a window.
-fn window_histogram() -> Histogram<u64> {
+pub(crate) fn window_histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(1, HIGHEST_NS, 2).expect("the bounds are constants that fit")
 }
 

@@ -39,6 +39,7 @@ mod producer;
 mod resubscribe;
 mod sender;
 mod topic;
+mod upgrade;
 mod usage;
 mod users;
 pub(crate) mod witness;

@@ -83,7 +83,7 @@ impl AnySite for Site {
     }
 
     fn lacks_version(&self, cell: &Cell) -> bool {
-        self.servers.lacks_version(&cell.request)
+        self.servers.lacks_version(&cell.request) || self.servers.lacks_upgrade(&cell.request)
     }
 
     async fn admit(&mut self, cell: &Cell) -> anyhow::Result<(Result<Subject, Skip>, Vec<Warning>)> {

@@ -122,9 +122,10 @@ impl Capacity {
             step: self.step.0,
             time_limit: self.limit.0,
         };
-        let command = self.command();
+        let command = self.command(self.profile.as_deref());
+        let folder_command = self.command(Some(super::folder_profile::FILE));
         let (compared, task) = ("capacity".to_owned(), Task::Capacity(task));
-        Ok((Request { compared, subjects, profile, command, gates, task }, self.options))
+        Ok((Request { compared, subjects, profile, command, folder_command, gates, task }, self.options))
     }
 
     fn check(&self) -> Result<(), String> {
@@ -132,6 +133,10 @@ impl Capacity {
             (
                 self.options.faults.is_none(),
                 "--faults: a capacity search injects no faults; see `compare queues`",
+            ),
+            (
+                self.options.upgrade_to.is_none(),
+                "--upgrade-to: a capacity search injects no faults; see `compare queues`",
             ),
             (self.from <= self.to, "--from must not be over --to"),
             (self.growth >= 1.1 && self.growth <= 100.0, "--growth must be 1.1 to 100"),
@@ -146,7 +151,7 @@ impl Capacity {
     }
 
     /// The command that repeats the search, without the options that all runs share.
-    fn command(&self) -> String {
+    fn command(&self, profile: Option<&str>) -> String {
         let names: Vec<_> = self.backends.iter().map(|b| b.name).collect();
         let mut command = "capacity".to_owned();
         for slo in &self.slo {
@@ -157,7 +162,7 @@ impl Capacity {
             " --from {} --to {} --growth {} --precision {} --limit {}",
             self.from, self.to, self.growth, self.precision, self.limit
         ));
-        command.extend(self.profile.as_ref().map(|name| format!(" --profile {}", quoted(name))));
+        command.extend(profile.map(|name| format!(" --profile {}", quoted(name))));
         command.extend(self.shape.duration.is_none().then(|| format!(" --step {}", self.step)));
         if let Some(trials) = self.options.trials {
             command.push_str(&format!(" --trials {}", trials_word(trials)));

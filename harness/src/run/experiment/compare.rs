@@ -105,8 +105,17 @@ pub(super) fn rounds(
 ) -> anyhow::Result<(Request, RunOptions)> {
     let gates = options.gates.read(&profile.gates)?;
     check_gates(&gates, &profile, &subjects)?;
+    let folder_command = format!("run {}", super::folder_profile::FILE);
     Ok((
-        Request { compared: compared.to_owned(), subjects, profile, command, gates, task: Task::Rounds },
+        Request {
+            compared: compared.to_owned(),
+            subjects,
+            profile,
+            command,
+            folder_command,
+            gates,
+            task: Task::Rounds,
+        },
         options,
     ))
 }

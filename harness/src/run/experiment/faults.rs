@@ -1,11 +1,12 @@
-//! Checks that this machine can inject a profile's faults.
+//! Checks that this machine can inject a profile's faults, and that a subject can get each of them.
 
-use queuebench_testcontainers::Disk;
+use queuebench_testcontainers::{Disk, Release, Server};
 
-use super::Usage;
 use super::options::ViaArg;
-use crate::profile::Profile;
-use crate::subject::{Backend, SubjectRequest};
+use super::{Point, Usage};
+use crate::profile::{FaultTarget, Profile, ScheduledFault};
+use crate::subject::{Backend, Deployment, SubjectRequest};
+use crate::victim::Victim;
 
 pub(super) fn check(profile: &Profile, subjects: &[SubjectRequest], via: ViaArg) -> Result<(), Usage> {
     let has_members =
@@ -19,4 +20,133 @@ pub(super) fn check(profile: &Profile, subjects: &[SubjectRequest], via: ViaArg)
         Disk::check().map_err(|error| Usage(format!("disks cannot be broken on this machine: {error}")))?;
     }
     Ok(())
+}
+
+/// A subject's servers of one kind, before they are started.
+pub(crate) struct Target {
+    /// Their name, if they belong to a child of a composite.
+    child: Option<String>,
+    pub(crate) server: Server,
+    pub(crate) deployment: Deployment,
+}
+
+pub(crate) fn targets(subject: &SubjectRequest) -> Vec<Target> {
+    let target = |&server| Target { child: None, server, deployment: Deployment::of(subject) };
+    subject.backend.servers().iter().map(target).collect()
+}
+
+impl Target {
+    fn is_hit_by(&self, fault: &ScheduledFault) -> bool {
+        fault.victims(self.server, self.deployment.replicas.into(), self.child.as_deref()) > 0
+    }
+
+    /// `is_given` tells whether a flag or a variable has the address of such a server.
+    fn is_started(&self, is_given: &dyn Fn(Server) -> bool) -> bool {
+        let Deployment { at, image, program, .. } = &self.deployment;
+        at.is_none() && (image.is_some() || program.is_some() || !is_given(self.server))
+    }
+
+    /// The releases that these servers go through.
+    pub(crate) fn upgrade_path(&self, timeline: &[ScheduledFault]) -> Result<Vec<Release>, String> {
+        let first = Release::asked(self.server, &self.deployment.setup);
+        upgrade_path(&first, timeline.iter().filter(|fault| self.is_hit_by(fault)))
+    }
+}
+
+/// The releases that the upgrades among `faults` lead to from `first`, in order of time.
+pub(crate) fn upgrade_path<'a>(
+    first: &Release,
+    faults: impl Iterator<Item = &'a ScheduledFault>,
+) -> Result<Vec<Release>, String> {
+    let mut faults: Vec<_> = faults.collect();
+    faults.sort_by_key(|fault| fault.at.0);
+    first.path(faults.into_iter().filter_map(ScheduledFault::release))
+}
+
+/// Whether it hits a client or a node that each trial of the subject starts.
+pub(crate) fn hits_own_processes(fault: &ScheduledFault, subject: &SubjectRequest) -> bool {
+    if fault.basic().kind.hits_client() {
+        return Victim::is_possible(subject.backend) || subject.backend.is_program();
+    }
+    let is_plain = fault.release().is_none() && fault.child.is_none();
+    subject.backend == Backend::Cluster && is_plain && fault.basic().member().is_some()
+}
+
+/// Refuses a run that would pass without a fault that it asks for, and an upgrade that cannot be done.
+pub(super) fn check_targets(points: &[Point], is_given: &dyn Fn(Server) -> bool) -> Result<(), Usage> {
+    let mut asked: Vec<(ScheduledFault, bool)> = Vec::new();
+    for Point { profile, subjects, .. } in points {
+        let timeline = profile.timeline();
+        let mut started: Vec<_> = subjects.iter().flat_map(targets).collect();
+        started.retain(|target| target.is_started(is_given));
+        check_upgrades(&timeline, &started)?;
+        // A sweep may change a fault or a subject, so one point that gets it is enough.
+        for (index, fault) in timeline.into_iter().enumerate() {
+            let hits = started.iter().any(|target| target.is_hit_by(&fault))
+                || subjects.iter().any(|subject| hits_own_processes(&fault, subject));
+            match asked.get_mut(index) {
+                Some((_, has_hit)) => *has_hit |= hits,
+                None => asked.push((fault, hits)),
+            }
+        }
+    }
+    let Some(Point { subjects, .. }) = points.first() else { return Ok(()) };
+    // A profile may have a fault for each of several servers, of which `--backends` chose some.
+    let is_for_others = |fault: &ScheduledFault| match fault.target {
+        Some(FaultTarget::Server(server)) => {
+            subjects.iter().flat_map(targets).all(|target| target.server != server)
+        }
+        _ => false,
+    };
+    let any_hits = asked.iter().any(|(_, hits)| *hits);
+    match asked.iter().find(|(fault, hits)| !(*hits || any_hits && is_for_others(fault))) {
+        Some((fault, _)) => {
+            let reasons: Vec<_> =
+                subjects.iter().map(|subject| why_spared(fault, subject, is_given)).collect();
+            Err(Usage(format!("no subject can get the fault `{fault}`: {}", reasons.join("; "))))
+        }
+        None => Ok(()),
+    }
+}
+
+fn check_upgrades(timeline: &[ScheduledFault], started: &[Target]) -> Result<(), Usage> {
+    for fault in timeline {
+        let Some(release) = fault.release() else { continue };
+        let mut hit = started.iter().filter(|target| target.is_hit_by(fault)).map(|target| target.server);
+        if let Some(one) = hit.next()
+            && let Some(other) = hit.find(|server| *server != one)
+        {
+            return Err(Usage(format!(
+                "the upgrade to {release} would change both {one} and {other}; name one, as in {one}@{release}"
+            )));
+        }
+    }
+    for target in started {
+        target.upgrade_path(timeline).map_err(|reason| Usage(format!("upgrade: {reason}")))?;
+    }
+    Ok(())
+}
+
+fn why_spared(fault: &ScheduledFault, subject: &SubjectRequest, is_given: &dyn Fn(Server) -> bool) -> String {
+    let name = &subject.name;
+    let targets = targets(subject);
+    let children: Vec<_> = targets.iter().filter_map(|target| target.child.as_deref()).collect();
+    let is_unknown_child = fault.child.as_deref().is_some_and(|child| !children.contains(&child));
+    if fault.basic().kind.hits_client() {
+        format!("{name} has no client that can run in a process of its own")
+    } else if targets.is_empty() {
+        format!("{name} has no server that this fault can hit")
+    } else if is_unknown_child && children.is_empty() {
+        format!("{name} has no children")
+    } else if is_unknown_child {
+        format!("the children of {name} are {}", children.join(" and "))
+    } else if targets.iter().any(|target| target.is_hit_by(fault) && !target.is_started(is_given)) {
+        format!("the server of {name} runs already, and the run breaks only those that it starts")
+    } else if targets.iter().all(|target| fault.victims(target.server, 3, target.child.as_deref()) == 0) {
+        format!("it is not meant for the server of {name}")
+    } else if subject.backend.takes_replicas() {
+        format!("{name} has too few servers, so add --replicas 3")
+    } else {
+        format!("{name} has a single server, so want a fault like kill-leader")
+    }
 }

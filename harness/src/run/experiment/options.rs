@@ -33,6 +33,10 @@ pub(crate) struct RunOptions {
     /// Inject this fault during the longest measured phase, instead of the profile's faults
     #[arg(long, value_enum, value_name = "NAME")]
     pub(crate) faults: Option<scenario::Scenario>,
+    /// Upgrade the servers to this release under load, one member after the other, instead of the profile's faults. Like
+    /// `2.12.1` or `valkey@9.1`; an older one is a rollback
+    #[arg(long, value_name = "VERSION", conflicts_with = "faults")]
+    pub(crate) upgrade_to: Option<String>,
     /// Vary a key, like `consumers=1..8`; it may be a subject's, like `kafka.linger_ms=0,5`. May be given twice
     #[arg(long, value_name = "KEY=VALUES")]
     pub(crate) sweep: Vec<String>,

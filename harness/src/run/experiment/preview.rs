@@ -65,7 +65,7 @@ fn timeline(profile: &Profile, subjects: &[&SubjectRequest]) -> String {
         events.push((at, format!("phase {}: {}", phase.name, remote_servers::load(phase))));
         at += phase.duration.0;
     }
-    events.extend(profile.faults.iter().map(|fault| (fault.at.0, format!("fault: {fault}"))));
+    events.extend(profile.timeline().iter().map(|fault| (fault.at.0, format!("fault: {fault}"))));
     events.extend(profile.consumer_events().into_iter().map(|(at, what)| (at, format!("consumers: {what}"))));
     events.push((at, format!("drain, for at most {}", profile.drain_deadline)));
     events.sort_by_key(|(at, _)| *at);

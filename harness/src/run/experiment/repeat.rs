@@ -4,6 +4,7 @@ use clap::ValueEnum;
 use queuebench_testcontainers::{External, Server};
 
 use super::compare::given_servers;
+use super::folder_profile::Repeat;
 use super::options::{RunOptions, ViaArg, trials_word};
 use super::resolve::Request;
 use super::{Task, quoted};
@@ -21,23 +22,37 @@ pub(super) fn command(request: &Request, options: &RunOptions) -> String {
             with_program(request)
         },
         options.load.words(),
-        flag("faults", options.faults.and_then(|it| word(&it))),
+        fault_flags(options),
         flag("replicas", options.place.replicas),
         flag("shards", options.shards),
         flag("trials", trials.filter(|_| is_rounds).map(trials_word)),
         flag("budget", options.budget.filter(|_| is_rounds)),
         flag("hold", options.hold),
+        flag("data-dir", options.place.data_dir.as_ref().map(|folder| folder.display())),
         outside_the_profile(options, &request.subjects),
     ]
     .concat()
 }
 
-/// What `queuebench run` needs beside a point's profile.
-pub(super) fn flags_beside_profile(options: &RunOptions, subjects: &[SubjectRequest]) -> String {
+/// The commands that repeat the run from the profiles in its folder. `swept` has the flags of a sweep.
+pub(super) fn in_folder(request: &Request, options: &RunOptions, swept: &str) -> Repeat {
     // The profile has these two, but only as flags do they turn off the hold.
     let has_own_length = options.trials.is_some() || options.load.shape.duration.is_some();
     let none = (has_own_length && !options.load.slo.is_empty()).then(|| "0s".to_owned());
-    flag("hold", options.hold.map(|span| span.to_string()).or(none)) + &outside_the_profile(options, subjects)
+    let mut command = request.folder_command.clone();
+    if let Task::Capacity(_) = request.task {
+        // It sets the length of a step.
+        command += &flag("duration", options.load.shape.duration);
+    }
+    command += &flag("hold", options.hold.map(|span| span.to_string()).or(none));
+    command += &outside_the_profile(options, &request.subjects);
+    // A named fault moves with a swept duration.
+    Repeat { sweep: format!("{command}{}{swept}", fault_flags(options)), point: command }
+}
+
+fn fault_flags(options: &RunOptions) -> String {
+    flag("faults", options.faults.and_then(|scenario| word(&scenario)))
+        + &flag("upgrade-to", &options.upgrade_to)
 }
 
 fn outside_the_profile(options: &RunOptions, subjects: &[SubjectRequest]) -> String {
@@ -55,7 +70,6 @@ fn outside_the_profile(options: &RunOptions, subjects: &[SubjectRequest]) -> Str
         flag("seed", [options.seed]),
         flag("durability", options.place.durability.and_then(|it| word(&it))),
         flag("via", word(&options.via).filter(|_| !matches!(options.via, ViaArg::Auto))),
-        flag("data-dir", options.place.data_dir.as_ref().map(|it| it.display())),
         flag("at", own.chain(shared)),
         options.placement.words(),
         options.gates.words(),

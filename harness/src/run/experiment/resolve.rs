@@ -7,8 +7,8 @@ use super::key::{Key, Place};
 use super::options::RunOptions;
 use super::placement::{self, Placement};
 use super::{
-    Experiment, Gates, Point, RunSpec, Task, Usage, Venue, baseline, capacity, compare, question, repeat,
-    standard, sweep, systems,
+    Experiment, Gates, Point, RunSpec, Task, Usage, Venue, baseline, capacity, compare, faults, question,
+    repeat, scenario, standard, sweep, systems,
 };
 use crate::profile::{Profile, RateShape};
 use crate::subject::SubjectRequest;
@@ -21,6 +21,8 @@ pub(super) struct Request {
     pub(super) profile: Profile,
     /// The command line that repeats it, without the program and those flags.
     pub(super) command: String,
+    /// The same with the profile in the run's folder.
+    pub(super) folder_command: String,
     pub(super) gates: Gates,
     pub(super) task: Task,
 }
@@ -47,7 +49,10 @@ impl Request {
             key.set(value, &mut profile, &mut subjects).map_err(Usage)?;
         }
         if let Some(scenario) = options.faults {
-            profile.faults = vec![scenario.in_profile(&profile)];
+            profile.set_timeline(vec![scenario.in_profile(&profile).into()]);
+        }
+        if let Some(release) = &options.upgrade_to {
+            profile.set_timeline(vec![scenario::upgrade(release, &profile)]);
         }
         for (key, value) in of_faults {
             key.set(value, &mut profile, &mut subjects).map_err(Usage)?;
@@ -82,7 +87,8 @@ impl Request {
             baseline::keep_durability(&mut self.subjects, baseline, options);
         }
         let brokers = self.subjects.iter().filter(|subject| !subject.backend.is_embedded()).count();
-        let reason = standard::reason_for_long_trials(&self.gates, options.faults.is_some());
+        let has_faults = options.faults.is_some() || options.upgrade_to.is_some();
+        let reason = standard::reason_for_long_trials(&self.gates, has_faults);
         // A capacity search has phases of its own.
         let reason = reason.filter(|_| matches!(self.task, Task::Rounds));
         if let Some(remark) = standard::fit(&mut self.profile, brokers, options.budget, reason)? {
@@ -108,6 +114,9 @@ impl Request {
             true => (Vec::new(), vec![base]),
             false => sweep::plan(options, &self, &base)?,
         };
+        if matches!(self.task, Task::Rounds) {
+            faults::check_targets(&points, &|server| compare::external_server(options, server).is_some())?;
+        }
         let varies =
             |it: &Profile| it.phases.iter().any(|it| !matches!(it.rate, None | Some(RateShape::Constant(_))));
         if varies(&self.profile) && !varies(&points[0].profile) {
@@ -124,8 +133,9 @@ impl Request {
         }
         let is_shaped =
             options.load.given().next().is_some() || !options.load.slo.is_empty() || !axes.is_empty();
-        let leaves_profile = is_shaped && matches!(self.task, Task::Rounds);
-        let flags_beside_profile = leaves_profile.then(|| repeat::flags_beside_profile(options, &subjects));
+        let has_load_of_flags = is_shaped && matches!(self.task, Task::Rounds);
+        let swept = sweep::words(&axes, &Vec::from_iter(axes.iter().map(|axis| axis.values.join(","))));
+        let repeat = repeat::in_folder(&self, options, &swept);
         let spec = RunSpec {
             task: self.task,
             gates: self.gates,
@@ -137,15 +147,15 @@ impl Request {
             servers: options.place.servers.clone(),
             require,
             out: options.out.clone(),
-            command: command
-                + &sweep::words(&axes, &Vec::from_iter(axes.iter().map(|axis| axis.values.join(",")))),
+            command: command + &swept,
         };
         let data_dir = options.place.data_dir.clone();
         let experiment = Experiment {
             spec,
             axes,
             points,
-            flags_beside_profile,
+            repeat,
+            has_load_of_flags,
             data_dir,
             venue: Venue::Processes,
             notes: Vec::new(),

@@ -1,10 +1,10 @@
-//! The named faults of `--faults`, which apply to any profile.
+//! The named faults of `--faults` and the upgrade of `--upgrade-to`, which apply to any profile.
 
 use std::time::Duration;
 
 use queuebench_testcontainers::Degradation;
 
-use crate::profile::{Fault, FaultKind, FaultTarget, Model, Profile};
+use crate::profile::{Fault, FaultAction, FaultKind, FaultTarget, Model, Profile, ScheduledFault};
 use crate::units::Span;
 
 /// What a slow link adds to each packet, and a slow disk to each flush.
@@ -56,17 +56,26 @@ impl Scenario {
             Self::KillConsumer => (FaultKind::KillConsumer, FaultTarget::All),
             Self::KillProducer => (FaultKind::KillProducer, FaultTarget::All),
         };
-        let phases = profile.phases.iter().enumerate().rev();
-        let best =
-            phases.max_by_key(|(_, phase)| (phase.measured, phase.model == Model::Open, phase.duration.0));
-        let (index, quarter) =
-            best.map_or_else(Default::default, |(index, phase)| (index, phase.duration.0 / 4));
-        let start: Duration = profile.phases[..index].iter().map(|phase| phase.duration.0).sum();
+        let (at, quarter) = second_quarter(profile);
         Fault {
-            at: Span(start + quarter),
+            at,
             kind,
             target: (!kind.hits_client()).then_some(target),
-            duration: kind.has_duration().then_some(Span(quarter)),
+            duration: kind.has_duration().then_some(quarter),
         }
     }
+}
+
+/// An upgrade that begins where a named fault would.
+pub(crate) fn upgrade(release: &str, profile: &Profile) -> ScheduledFault {
+    ScheduledFault::new(second_quarter(profile).0, FaultAction::Upgrade(release.to_owned()))
+}
+
+/// Its start and its length.
+fn second_quarter(profile: &Profile) -> (Span, Span) {
+    let phases = profile.phases.iter().enumerate().rev();
+    let best = phases.max_by_key(|(_, phase)| (phase.measured, phase.model == Model::Open, phase.duration.0));
+    let (index, quarter) = best.map_or_else(Default::default, |(index, phase)| (index, phase.duration.0 / 4));
+    let start: Duration = profile.phases[..index].iter().map(|phase| phase.duration.0).sum();
+    (Span(start + quarter), Span(quarter))
 }

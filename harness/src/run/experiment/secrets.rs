@@ -6,7 +6,7 @@ use serde_json::Value;
 use crate::profile::Profile;
 use crate::subject::Deployment;
 
-const HIDDEN: &str = "***";
+pub(super) const HIDDEN: &str = "***";
 
 /// Words that mark a setting as secret, as in `sasl.password`, `ssl.key.pem` or `nkey-seed`. The list is generous:
 /// hiding too much costs a line of the report, hiding too little leaks a password.
@@ -78,6 +78,10 @@ fn hide_in(value: &mut Value, is_secret: bool) {
         Value::Object(entries) => {
             for (key, value) in entries {
                 let key = key.to_lowercase();
+                // The `@` in `nats@2.11.3` and before an image's digest ends no log-in.
+                if ["backend", "image"].contains(&key.as_str()) && value.is_string() {
+                    continue;
+                }
                 if key == Deployment::SERVER_SETTINGS {
                     mask_in(value);
                 }

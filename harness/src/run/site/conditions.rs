@@ -6,10 +6,9 @@ use queuebench_testcontainers::Cores;
 
 use super::cell::Cell;
 use super::servers::Servers;
-use crate::profile::Fault;
+use crate::profile::ScheduledFault;
+use crate::run::experiment::faults;
 use crate::run::experiment::record::warning;
-use crate::subject::Backend;
-use crate::victim::Victim;
 
 /// A trial was disturbed if other processes used more than this share of all cores.
 const OTHERS_SHARE_MAX: f64 = 0.2;
@@ -89,14 +88,12 @@ fn one_shard(Cell { request, profile, .. }: &Cell) -> Option<Warning> {
 
 /// A fault can only hit a server that we started.
 fn faults_left_out(servers: &Servers, Cell { request, profile, .. }: &Cell) -> Option<Warning> {
-    let breakable = servers.breakable(request);
-    let hits = |fault: &&Fault| {
-        breakable.iter().any(|set| set.victims(fault) > 0)
-            || request.backend == Backend::Cluster && fault.member().is_some()
-            || fault.kind.hits_client()
-                && (Victim::is_possible(request.backend) || request.backend.is_program())
+    let breakable = servers.breakable_children(request);
+    let hits = |fault: &&ScheduledFault| {
+        breakable.iter().any(|(child, set)| set.is_hit_by(fault, child.as_deref()))
+            || faults::hits_own_processes(fault, request)
     };
-    let left_out = profile.faults.iter().filter(|fault| !hits(fault)).count();
+    let left_out = profile.timeline().iter().filter(|fault| !hits(fault)).count();
     (left_out > 0).then(|| {
         let (name, all) = (&request.name, profile.faults.len());
         let text = format!(

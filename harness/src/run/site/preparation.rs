@@ -22,6 +22,7 @@ pub(crate) async fn prepare(site: &mut Site, cells: &[Cell], starts_early: bool)
     }
     let subjects: Vec<_> = cells.iter().map(|cell| cell.request.clone()).collect();
     site.servers.choose_store_via(&subjects).await;
+    Box::pin(site.servers.choose_upgrade_via(cells)).await;
     if !Box::pin(site.servers.obtain_releases(&subjects)).await {
         return;
     }

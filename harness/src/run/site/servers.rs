@@ -19,7 +19,9 @@ use crate::subject::{Backend, Deployment, Endpoints, SubjectRequest};
 use crate::ui::{self, Ui};
 
 mod facts;
+pub(crate) mod log_names;
 mod releases;
+mod upgrades;
 
 /// All servers of a run.
 pub(crate) struct Servers {
@@ -40,6 +42,9 @@ pub(crate) struct Servers {
     pub(super) reserves: Reserves,
     facts: facts::Facts,
     releases: releases::Releases,
+    /// The subjects for which the release of an upgrade cannot be had.
+    without_upgrade: Vec<String>,
+    pub(crate) log_names: log_names::LogNames,
     running: Vec<Entry>,
     /// Every kind of server started so far. The first server of a kind gets its plain name, also for its log.
     named: Vec<containers::Server>,
@@ -117,6 +122,8 @@ impl Servers {
             reserves: Reserves::new(&spec.out),
             facts: facts::Facts::default(),
             releases: releases::Releases::default(),
+            without_upgrade: Vec::new(),
+            log_names: log_names::LogNames::default(),
             running: Vec::new(),
             named: Vec::new(),
         }
@@ -162,10 +169,10 @@ impl Servers {
     }
 
     /// Begins to watch for the machine's limits, before a trial of `request`.
-    pub(crate) fn watch_limits(&self, request: &SubjectRequest) -> LimitWatch {
+    pub(crate) fn watch_limits(&self, request: &SubjectRequest) -> LimitWatch<'_> {
         let data = (self.facts.with_data.contains(&request.name) && !self.breakable_disks)
             .then(|| self.data_folder());
-        LimitWatch::start(self.of(request).filter_map(containers::Running::log_path), data)
+        LimitWatch::start(self.of(request), data)
     }
 
     /// Removes the leftovers of killed runs, so that they do not disturb this one.
@@ -381,10 +388,11 @@ impl Servers {
         request: &SubjectRequest,
     ) -> Result<Started, Failure> {
         let step = self.ui.step(&format!("starting {}", deployment.setup.fork.unwrap_or(backend.name())));
-        let options = containers::StartOptions {
+        let mut options = containers::StartOptions {
             progress: step.progress(),
             ..self.options_for(backend, deployment, &request.plain_name())
         };
+        options.name = options.name.map(|usual| self.log_names.take(usual, backend, request));
         let nodes = match options.external {
             Some(_) => 1,
             None => deployment.replicas.into(),
@@ -472,6 +480,14 @@ impl Servers {
         self.sets(request)
             .filter(|set| set.members().iter().any(|member| member.external_access().is_none()))
             .collect()
+    }
+
+    /// As [`breakable`](Self::breakable), each with its name if it is the child of a composite.
+    pub(crate) fn breakable_children(
+        &self,
+        request: &SubjectRequest,
+    ) -> Vec<(Option<String>, ServerSet<'_>)> {
+        self.breakable(request).into_iter().map(|set| (None, set)).collect()
     }
 
     /// The version that the servers report; our own for an embedded subject.

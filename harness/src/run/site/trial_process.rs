@@ -15,6 +15,7 @@ use crate::plan::mix;
 use crate::profile::Profile;
 use crate::run::trial::meter::Meter;
 use crate::run::trial::nodes::Nodes;
+use crate::run::trial::overtime::Overtime;
 use crate::run::trial::services::{Services, TaskWatch};
 use crate::run::trial::shards::{Finished, TrialContext, run_shards};
 use crate::run::trial::timeline::Timeline;
@@ -78,16 +79,19 @@ async fn run(
     let queue = of_program.as_ref().unwrap_or(&name);
     let scratch = home.folder.join("shards").join(&folder);
     let shards = if request.backend.takes_one_shard() { 1 } else { pass.profile.shards };
-    let sets = servers.breakable(request);
+    let sets = servers.breakable_children(request);
     // The last trial's faults may have left a replica behind.
-    for set in &sets {
+    for (_, set) in &sets {
         stop.run_until_cancelled(set.until_in_sync()).await.transpose()?;
     }
     let seed = mix(site.seed, pass.index.into());
-    let mut timeline =
-        Timeline::new(&pass.profile.faults, sets, nodes.as_ref(), queue, seed).stopped_by(stop);
-    // A subject that keeps its power needs no witness queue.
-    spec.profile.faults.retain(|fault| !fault.kind.cuts_power() || timeline.cuts_power());
+    let mut faults = pass.profile.timeline();
+    let timeline = Timeline::new(&faults, sets, nodes.as_ref(), queue, seed).stopped_by(stop);
+    // A subject that is spared needs no witness queue and no overtime.
+    faults.retain(|fault| !fault.basic().kind.can_wipe() || timeline.has(fault));
+    spec.profile.set_timeline(faults);
+    let overtime = Overtime::add_to(&mut spec.profile);
+    let mut timeline = timeline.with_calm(overtime.map(|overtime| overtime.calm).unwrap_or_default());
     if Victim::is_possible(request.backend) {
         timeline
             .kill_clients(&pass.profile.faults, &Victim::new(spec.config.clone(), trial_id, pass.profile));
@@ -110,6 +114,7 @@ async fn run(
         pids: &pids,
         tasks,
         timeline: &timeline,
+        overtime,
         stop,
         remote: remote.as_ref(),
         venue: site.venue,
@@ -117,7 +122,7 @@ async fn run(
     };
     // This machine's disturbance says nothing about shards on others.
     let start_meter =
-        || Meter::start(own_servers(site, request, pass.profile, pids()), pass.profile.window_ns());
+        || Meter::start(own_servers(site, request, pass.profile, pids()), spec.profile.window_ns());
     let meter = site.machines.is_none().then(start_meter).transpose().context("starting the meter")?;
     let mut finished = run_shards(&spec, shards, &scratch, &trial_context).await;
     if finished.is_err() {

@@ -141,6 +141,7 @@ async fn measure(
         remote: remote.as_ref(),
         venue,
         timeline: &Timeline::default(),
+        overtime: None,
         stop,
     };
     let meter =

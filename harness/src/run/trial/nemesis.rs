@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use queuebench_testcontainers::{Cluster, FaultError, Running, Server};
+use queuebench_testcontainers::{Cluster, FaultError, Release, Running, Server};
 use tokio::time::{sleep, timeout};
 
 use super::timeline::Cause;
 use crate::plan::mix;
-use crate::profile::{Fault, FaultKind, FaultTarget};
+use crate::profile::{Fault, FaultKind, FaultTarget, ScheduledFault};
 
 /// How long a cluster may take to report a leader.
 pub(crate) const LEADER_LIMIT: Duration = Duration::from_secs(30);
@@ -37,6 +37,16 @@ impl<'a> ServerSet<'a> {
     /// How many of them `fault` hits.
     pub(crate) fn victims(self, fault: &Fault) -> usize {
         fault.victims(self.server(), self.members().len())
+    }
+
+    /// `child` is their name, if they belong to a child of a composite.
+    pub(crate) fn is_hit_by(self, fault: &ScheduledFault, child: Option<&str>) -> bool {
+        fault.victims(self.server(), self.members().len(), child) > 0
+    }
+
+    /// The release that they were started with.
+    pub(crate) fn first_release(self) -> Release {
+        Release::reported(self.server(), self.members()[0].version())
     }
 
     pub(crate) async fn until_in_sync(self) -> Result<(), Cause> {

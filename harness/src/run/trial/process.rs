@@ -68,6 +68,8 @@ impl ShardProcess {
                 .arg("--conducted")
                 .args((clock == Clock::Own).then_some("--own-clock"))
                 .stdin(Stdio::piped());
+        } else if spec.profile.has_rolling_fault() {
+            command.stdin(Stdio::piped());
         } else {
             command.stdin(Stdio::null());
         }

@@ -6,6 +6,7 @@ use super::process::ShardProcess;
 use super::remote::RemoteShard;
 use super::thread::ShardThread;
 use crate::event::Order;
+use crate::profile::EndOrder;
 use crate::shard::Input;
 
 /// Dropping it ends the shard.
@@ -38,6 +39,16 @@ impl ShardHandle<'_> {
             // An only shard has no coordinator.
             Self::Thread(_) => {}
             Self::Remote(shard) => shard.order(order),
+        }
+    }
+
+    /// Tells a shard whose load has overtime that the faults are over.
+    pub(super) async fn end_load(&mut self, order: &EndOrder) {
+        match self {
+            Self::Local(process) => process.send(&Input::EndLoad(order.clone())).await,
+            Self::Thread(thread) => thread.load_end.announce(order.clone()),
+            // Loads from other machines get no faults.
+            Self::Remote(_) => {}
         }
     }
 

@@ -13,6 +13,7 @@ use queuebench_testcontainers::Cores;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
+use super::overtime::Overtime;
 use super::process::{Clock, ShardEvent, ShardProcess};
 use super::remote::RemoteTrial;
 use super::sampler::{Sampler, TrialUsage};
@@ -23,6 +24,7 @@ use super::timeline::Timeline;
 use crate::clock;
 use crate::event::{Event, Order};
 use crate::plan::Shard;
+use crate::profile::EndOrder;
 use crate::run::experiment::{Venue, time_limit};
 use crate::shard::{self, ShardResult, ShardSpec};
 use crate::subject::program::ProgramConfig;
@@ -50,6 +52,8 @@ pub(crate) struct TrialContext<'a> {
     /// Tasks of the subject's services, if they are watched.
     pub(crate) tasks: Option<Arc<AtomicU64>>,
     pub(crate) timeline: &'a Timeline<'a>,
+    /// Present if the load goes on until the faults are over.
+    pub(crate) overtime: Option<Overtime>,
     pub(crate) stop: &'a CancellationToken,
     /// Present if the shards run on other machines.
     pub(crate) remote: Option<&'a RemoteTrial>,
@@ -83,7 +87,8 @@ pub(crate) async fn run_shards(
     out: &Path,
     trial_context: &TrialContext<'_>,
 ) -> anyhow::Result<Finished> {
-    let &TrialContext { bar, pids, ref tasks, timeline, stop, remote, venue, ref cores } = trial_context;
+    let &TrialContext { bar, pids, ref tasks, timeline, overtime, stop, remote, venue, ref cores } =
+        trial_context;
     let (event_sender, mut events) = mpsc::channel::<ShardEvent>(EVENTS_MAX);
     let shard = |index| {
         let (shard, events) = (Shard { index, of }, event_sender.clone());
@@ -122,7 +127,7 @@ pub(crate) async fn run_shards(
     tokio::pin!(play);
     let mut played = timeline.is_empty();
     let of_program = ProgramConfig::of(&spec.config).map(|program| program.longest_wait());
-    let time_limit = time_limit(&spec.profile) + of_program.unwrap_or_default();
+    let mut time_limit = time_limit(&spec.profile) + of_program.unwrap_or_default();
     let deadline = tokio::time::sleep(time_limit);
     tokio::pin!(deadline);
     let mut stopping = false;
@@ -218,6 +223,14 @@ pub(crate) async fn run_shards(
             result = &mut play, if !played => {
                 played = true;
                 result?;
+                if let Some(overtime) = overtime.filter(|_| !stopping) {
+                    let order = EndOrder { last_phase: overtime.last_phase, upgrades: timeline.upgrades() };
+                    for shard in &mut shards {
+                        shard.end_load(&order).await;
+                    }
+                    time_limit = overtime.time_limit + of_program.unwrap_or_default();
+                    deadline.as_mut().reset(tokio::time::Instant::now() + time_limit);
+                }
             }
             () = stop.cancelled(), if !stopping => {}
             () = &mut deadline => {
@@ -251,12 +264,11 @@ pub(crate) async fn run_shards(
             crate::merge::merge(folders)?
         }
     };
-    let (trial, (faults, deaths)) = (&mut result.record.trial, timeline.take());
-    // The shard has recorded the kills of a program's workers.
-    trial.faults.extend(faults);
-    trial.faults.sort_by(|a, b| a.start_s.total_cmp(&b.start_s));
-    trial.deaths = deaths;
+    timeline.describe(&mut result.record.trial);
     let mut finished = Finished { result, histograms, usage: sampler.finish(), warnings };
+    if let Some(overtime) = overtime {
+        overtime.describe(&mut finished);
+    }
     if let Some(remote) = remote {
         // This machine's samples say nothing of the shards, and their clocks nothing of the run.
         (finished.usage, finished.result.record.started_ns) = (TrialUsage::default(), started_ns);

@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::process::ShardEvent;
 use crate::event::Event;
 use crate::plan::Shard;
+use crate::profile::LoadEnd;
 use crate::program::spawn_main_thread;
 use crate::shard::{self, Coordination, ShardSpec};
 
@@ -17,6 +18,7 @@ pub(super) struct ShardThread {
     out: PathBuf,
     ended: oneshot::Receiver<anyhow::Result<()>>,
     stop: CancellationToken,
+    pub(super) load_end: LoadEnd,
 }
 
 impl ShardThread {
@@ -27,7 +29,8 @@ impl ShardThread {
     ) -> anyhow::Result<Self> {
         std::fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
         let (end, ended) = oneshot::channel();
-        let this = Self { out: out.to_owned(), ended, stop: CancellationToken::new() };
+        let load_end = spec.profile.load_end().clone();
+        let this = Self { out: out.to_owned(), ended, stop: CancellationToken::new(), load_end };
         // A trial must not wait for its runner. It has a few events a second, and a time limit.
         let (sender, mut emitted) = mpsc::unbounded_channel();
         let (spec, out, stop) = (spec.clone(), this.out.clone(), this.stop.clone());

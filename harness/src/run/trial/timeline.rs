@@ -3,42 +3,54 @@
 //! The load continues meanwhile. Every fault is undone, also when the trial ends early, so that the next trial finds a
 //! working server. The trial fails if a server does not come back, or if a fault was not yet due when the load ended.
 
-use std::collections::HashMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use queuebench_reports::record::{self, Durability};
-use queuebench_testcontainers::{Disk, FaultError, Running, Server, StartError};
+use queuebench_reports::record::{self, Durability, Trial};
+use queuebench_testcontainers::{Disk, FaultError, Running, StartError};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::failover::kill_and_restart;
 use super::nemesis::{LEADER_LIMIT, ServerSet};
 use super::nodes::Nodes;
+use super::upgrade::{Progress, Upgrading};
 use crate::clock::{self, Nanos};
 use crate::plan::mix;
-use crate::profile::{Fault, FaultKind, FaultTarget};
+use crate::profile::{Fault, FaultAction, FaultKind, FaultTarget, ScheduledFault};
 use crate::ui::TrialBar;
 use crate::victim::Victim;
 
 /// The faults of one trial.
 #[derive(Default)]
 pub(crate) struct Timeline<'a> {
-    server_faults: Vec<(Fault, ServerSet<'a>)>,
+    targets: Vec<Target<'a>>,
     client_kills: Vec<(Fault, Victim)>,
     /// The nodes of a coordination cluster, whose reaction to a node failure is observed.
     nodes: Option<&'a Nodes>,
     /// The name of the trial's queue, whose leader a fault may be meant for.
     queue: &'a str,
     seed: u64,
-    /// One lock for each kind of server: a fault waits until those servers have recovered from the previous one.
-    locks: HashMap<Server, tokio::sync::Mutex<()>>,
+    /// How long the load runs undisturbed after an upgrade, before another begins.
+    calm: Duration,
     done: Mutex<Vec<record::Fault>>,
     deaths: Mutex<Vec<record::Failover>>,
+    upgrades: Mutex<Vec<record::Upgrade>>,
     over: CancellationToken,
     /// The run's stop signal. It undoes the faults in progress at once, and no other one begins.
     stop: CancellationToken,
+}
+
+/// A subject's servers of one kind, with the faults that hit them.
+struct Target<'a> {
+    /// The name of their child in a composite, or else that of the server.
+    name: String,
+    set: ServerSet<'a>,
+    /// In order of time.
+    faults: Vec<ScheduledFault>,
+    /// A fault holds it, so that the next waits until the servers have recovered.
+    turn: tokio::sync::Mutex<Progress>,
 }
 
 /// A fault that could not be done or undone.
@@ -56,6 +68,8 @@ pub(crate) enum Cause {
     Server(#[from] FaultError),
     #[error("the replicas did not get in sync again: {0}")]
     OutOfSync(#[from] Box<StartError>),
+    #[error("{0}")]
+    Upgrade(String),
     #[error("the power cut failed: {0}")]
     Disk(#[from] std::io::Error),
     #[error("the client that was to be killed did not start working: {0:#}")]
@@ -69,27 +83,44 @@ pub(crate) enum Cause {
 }
 
 impl<'a> Timeline<'a> {
-    /// A timeline of those `faults` that hit one of `sets` or `nodes`.
+    /// A timeline of those `faults` that hit one of `sets` or `nodes`. A set may have the name of a composite's child.
     pub(crate) fn new(
-        faults: &[Fault],
-        mut sets: Vec<ServerSet<'a>>,
+        faults: &[ScheduledFault],
+        mut sets: Vec<(Option<String>, ServerSet<'a>)>,
         nodes: Option<&'a Nodes>,
         queue: &'a str,
         seed: u64,
     ) -> Self {
-        sets.extend(nodes.map(|nodes| ServerSet::Cluster(nodes.cluster())));
-        let pairs = faults.iter().flat_map(|fault| sets.iter().map(|set| (*fault, *set)));
-        let server_faults = pairs.filter(|(fault, set)| set.victims(fault) > 0).collect();
-        let locks = sets.iter().map(|set| (set.server(), Default::default())).collect();
-        Self { server_faults, nodes, queue, seed, locks, ..Self::default() }
+        sets.extend(nodes.map(|nodes| (None, ServerSet::Cluster(nodes.cluster()))));
+        let mut targets = Vec::new();
+        for (child, set) in sets {
+            let mut faults = faults.to_vec();
+            faults.retain(|fault| set.is_hit_by(fault, child.as_deref()));
+            faults.sort_by_key(|fault| fault.at.0);
+            if !faults.is_empty() {
+                let name = child.unwrap_or_else(|| set.server().name().to_owned());
+                targets.push(Target { name, set, faults, turn: Default::default() });
+            }
+        }
+        Self { targets, nodes, queue, seed, ..Self::default() }
     }
 
     pub(crate) fn stopped_by(self, stop: &CancellationToken) -> Self {
         Self { over: stop.child_token(), stop: stop.clone(), ..self }
     }
 
-    pub(crate) fn cuts_power(&self) -> bool {
-        self.server_faults.iter().any(|(fault, _)| fault.kind.cuts_power())
+    /// Has the load run undisturbed for `calm` after an upgrade, and at the end of the timeline.
+    pub(crate) fn with_calm(self, calm: Duration) -> Self {
+        Self { calm, ..self }
+    }
+
+    fn server_faults(&self) -> impl Iterator<Item = (&ScheduledFault, &Target<'a>)> {
+        self.targets.iter().flat_map(|target| target.faults.iter().map(move |fault| (fault, target)))
+    }
+
+    /// Whether this fault hits one of the servers.
+    pub(crate) fn has(&self, fault: &ScheduledFault) -> bool {
+        self.server_faults().any(|(own, _)| own == fault)
     }
 
     /// Adds those of `faults` that hit a client.
@@ -99,43 +130,47 @@ impl<'a> Timeline<'a> {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.server_faults.is_empty() && self.client_kills.is_empty()
+        self.targets.is_empty() && self.client_kills.is_empty()
     }
 
-    /// Whether a power cut takes more than a subject of this class promises to survive.
+    /// Whether a fault takes more than a subject of this class promises to survive.
     pub(crate) fn exceeds(&self, durability: Durability) -> bool {
-        let mut cuts = self.server_faults.iter().filter(|(fault, _)| fault.kind.cuts_power());
-        cuts.any(|(fault, set)| match durability {
-            Durability::Volatile | Durability::ProcessCrash => true,
-            Durability::NodeLoss => set.victims(fault) > 1,
-            Durability::PowerLoss => false,
+        self.server_faults().any(|(fault, target)| {
+            let fault = fault.basic();
+            match durability {
+                Durability::Volatile => fault.kind.can_wipe(),
+                Durability::ProcessCrash => fault.kind.cuts_power(),
+                Durability::NodeLoss => fault.kind.cuts_power() && target.set.victims(&fault) > 1,
+                Durability::PowerLoss => false,
+            }
         })
     }
 
     /// Whether a fault can make another replica the leader.
     pub(crate) fn hits_replicas(&self) -> bool {
-        self.server_faults.iter().any(|(_, set)| set.members().len() > 1)
+        self.targets.iter().any(|target| target.set.members().len() > 1)
     }
 
     /// Injects each fault at its time, counted from `origin`.
     pub(crate) async fn play(&self, origin: Nanos, bar: &TrialBar) -> Result<(), TimelineError> {
         // As in production, the server and its queue are on the disk long before the power fails.
-        self.server_faults
-            .iter()
-            .flat_map(|(_, set)| set.members())
-            .filter_map(Running::disk)
-            .for_each(Disk::sync);
-        let failed = |fault: Fault| move |cause| TimelineError { at_s: fault.at.0.as_secs_f64(), cause };
-        let servers = self
-            .server_faults
-            .iter()
-            .map(async |(fault, set)| self.inject(*fault, *set, origin, bar).await.map_err(failed(*fault)));
+        let servers = self.targets.iter().flat_map(|target| target.set.members());
+        servers.filter_map(Running::disk).for_each(Disk::sync);
+        let failed = |at: Duration| move |cause| TimelineError { at_s: at.as_secs_f64(), cause };
+        let servers = self.server_faults().map(async |(fault, target)| {
+            self.inject(fault, target, origin, bar).await.map_err(failed(fault.at.0))
+        });
         let clients = self.client_kills.iter().map(async |(fault, victim)| {
-            self.kill_client(*fault, victim, origin, bar).await.map_err(failed(*fault))
+            self.kill_client(*fault, victim, origin, bar).await.map_err(failed(fault.at.0))
         });
         // Wait for all faults before reporting the first failure, so that none is left half done.
         let (servers, clients) = tokio::join!(join_all(servers), join_all(clients));
-        if self.stop.is_cancelled() { Ok(()) } else { servers.into_iter().chain(clients).collect() }
+        if self.stop.is_cancelled() {
+            return Ok(());
+        }
+        servers.into_iter().chain(clients).collect::<Result<(), _>>()?;
+        self.over.run_until_cancelled(tokio::time::sleep(self.calm)).await;
+        Ok(())
     }
 
     /// Marks the trial as over. Faults in progress are undone on schedule, and those not yet begun fail.
@@ -143,58 +178,102 @@ impl<'a> Timeline<'a> {
         self.over.cancel();
     }
 
-    /// Takes the faults and node failures recorded so far, in order of time.
-    pub(crate) fn take(&self) -> (Vec<record::Fault>, Vec<record::Failover>) {
-        let mut done = std::mem::take(&mut *self.done.lock());
-        done.sort_by(|a, b| a.start_s.total_cmp(&b.start_s));
-        let mut deaths = std::mem::take(&mut *self.deaths.lock());
-        deaths.sort_by(|a, b| a.at_s.total_cmp(&b.at_s));
-        (done, deaths)
+    /// The upgrades so far, in order of time.
+    pub(crate) fn upgrades(&self) -> Vec<record::Upgrade> {
+        let mut upgrades = self.upgrades.lock().clone();
+        upgrades.sort_by(|a, b| a.start_s().total_cmp(&b.start_s()));
+        upgrades
+    }
+
+    /// Moves what has happened into the trial's record.
+    pub(crate) fn describe(&self, trial: &mut Trial) {
+        // The shard has recorded the kills of a program's workers.
+        trial.faults.append(&mut self.done.lock());
+        trial.faults.sort_by(|a, b| a.start_s.total_cmp(&b.start_s));
+        trial.deaths = std::mem::take(&mut *self.deaths.lock());
+        trial.deaths.sort_by(|a, b| a.at_s.total_cmp(&b.at_s));
+        // The shard has recorded them with their latencies, unless its load ended first.
+        if trial.upgrades().is_empty() {
+            trial.set_upgrades(&self.upgrades());
+        }
+        if let Some(cause) = trial.upgrades().iter().find_map(record::Upgrade::failure) {
+            trial.set_not_verified(cause);
+        }
     }
 
     async fn inject(
         &self,
-        fault: Fault,
-        set: ServerSet<'_>,
+        fault: &ScheduledFault,
+        target: &Target<'_>,
         origin: Nanos,
         bar: &TrialBar,
     ) -> Result<(), Cause> {
-        let (at, server) = (clock::nanos(fault.at.0), set.server().name());
+        let at = clock::nanos(fault.at.0);
         let seed = mix(self.seed, at);
         // The queue is deleted when the trial is over, and then has no leader to find.
         let due = async {
             sleep_until(origin + at).await;
-            (self.locks[&set.server()].lock().await, set.choose(&fault, self.queue, seed).await)
+            let progress = target.turn.lock().await;
+            sleep_until(progress.calm_until).await;
+            (progress, target.set.choose(&fault.basic(), self.queue, seed).await)
         };
-        let too_late = Cause::TooLate { kind: fault.kind.name(), target: server };
-        let (_turn, victims) = self.over.run_until_cancelled(due).await.ok_or(too_late)?;
-        let victims = victims?;
+        let too_late = Cause::TooLate { kind: fault.action.name(), target: target.set.server().name() };
+        let (mut progress, victims) = self.over.run_until_cancelled(due).await.ok_or(too_late)?;
+        match fault.action {
+            FaultAction::Upgrade(_) => self.upgrade(fault, target, &mut progress, origin, bar).await,
+            _ => self.break_servers(fault.basic(), target, &victims?, origin, bar).await,
+        }
+    }
+
+    async fn upgrade(
+        &self,
+        fault: &ScheduledFault,
+        target: &Target<'_>,
+        progress: &mut Progress,
+        origin: Nanos,
+        bar: &TrialBar,
+    ) -> Result<(), Cause> {
+        let upgrading = Upgrading { name: &target.name, set: target.set, queue: self.queue, origin, bar };
+        let Some(release) = upgrading.release_of(fault, &target.faults, progress)? else { return Ok(()) };
+        let kind = if upgrading.is_rollback(&release, progress) { "rollback" } else { "upgrade" };
+        let place = self.begin(kind, &target.name, origin, bar);
+        let changing = upgrading.change_to(release, progress);
+        let Some(upgrade) = self.stop.run_until_cancelled(changing).await else { return Ok(()) };
+        self.upgrades.lock().push(upgrade?);
+        progress.calm_until = clock::now() + clock::nanos(self.calm);
+        self.end(place, &target.name, origin, bar);
+        Ok(())
+    }
+
+    async fn break_servers(
+        &self,
+        fault: Fault,
+        Target { name: server, set, .. }: &Target<'_>,
+        victims: &[usize],
+        origin: Nanos,
+        bar: &TrialBar,
+    ) -> Result<(), Cause> {
         let names =
             victims.iter().map(|victim| format!("node-{}", victim + 1)).collect::<Vec<_>>().join(", ");
         let name = match fault.member().filter(|_| victims.len() < set.members().len()) {
-            None => server.to_owned(),
+            None => server.clone(),
             Some(role) if self.nodes.is_some() => format!("{names} ({})", role.name()),
             Some(role) => format!("{server} {names} ({})", role.name()),
         };
-        let place = self.begin(fault, &name, origin, bar);
+        let place = self.begin(fault.kind.name(), &name, origin, bar);
         let wait = fault.duration.map(|span| span.0).unwrap_or_default();
         match (self.nodes, fault.kind, fault.target) {
             (Some(nodes), FaultKind::Kill, Some(role @ (FaultTarget::Leader | FaultTarget::Follower))) => {
-                let died = kill_and_restart(
-                    nodes,
-                    victims[0],
-                    names,
-                    role == FaultTarget::Leader,
-                    wait,
-                    since_s(origin),
-                )
-                .await?;
+                let is_leader = role == FaultTarget::Leader;
+                let died =
+                    kill_and_restart(nodes, victims[0], names, is_leader, wait, since_s(origin)).await?;
                 self.deaths.lock().push(died);
             }
             _ => {
                 // In a block, so that the time counts from when the servers are broken.
                 let wait = async { timeout(wait, self.stop.cancelled()).await };
-                match set.apply_fault(fault.kind, &victims, wait, seed).await {
+                let seed = mix(self.seed, clock::nanos(fault.at.0));
+                match set.apply_fault(fault.kind, victims, wait, seed).await {
                     Err(Cause::NoEffect(_)) if self.stop.is_cancelled() => {}
                     applied => applied?,
                 }
@@ -217,23 +296,18 @@ impl<'a> Timeline<'a> {
         };
         let too_late = Cause::Victim(anyhow::anyhow!("the load ended first"));
         let process = self.over.run_until_cancelled(at_work).await.ok_or(too_late)??;
-        let place = self.begin(fault, "client", origin, bar);
+        let place = self.begin(fault.kind.name(), "client", origin, bar);
         drop(process);
         self.done.lock()[place].end_s = Some(since_s(origin));
         Ok(())
     }
 
     /// Records that a fault begins now; returns its index in the list of recorded faults.
-    fn begin(&self, fault: Fault, target: &str, origin: Nanos, bar: &TrialBar) -> usize {
+    fn begin(&self, kind: &str, target: &str, origin: Nanos, bar: &TrialBar) -> usize {
         let start_s = since_s(origin);
-        bar.announce(&format!("{} {target} at {start_s:.1} s", fault.kind.name()));
+        bar.announce(&format!("{kind} {target} at {start_s:.1} s"));
         let mut done = self.done.lock();
-        done.push(record::Fault {
-            kind: fault.kind.name().to_owned(),
-            target: target.to_owned(),
-            start_s,
-            end_s: None,
-        });
+        done.push(record::Fault { kind: kind.to_owned(), target: target.to_owned(), start_s, end_s: None });
         done.len() - 1
     }
 
@@ -248,6 +322,6 @@ async fn sleep_until(at: Nanos) {
     tokio::time::sleep(Duration::from_nanos(at.saturating_sub(clock::now()))).await;
 }
 
-fn since_s(origin: Nanos) -> f64 {
+pub(super) fn since_s(origin: Nanos) -> f64 {
     clock::seconds(clock::now().saturating_sub(origin))
 }

@@ -43,11 +43,8 @@ impl Ledger {
             _ => {}
         }
         super::held::separate(trial, promise);
-        if let Some(Witness { delivery, not_verified }) = trial.witness() {
-            add_witness(&mut trial.delivery, delivery);
-            if let Some(cause) = not_verified {
-                trial.set_not_verified(format!("in the witness queue, {cause}"));
-            }
+        if let Some(witness) = trial.witness() {
+            take_witness(trial, witness);
         }
     }
 
@@ -91,8 +88,23 @@ impl Ledger {
     }
 }
 
-/// The servers acknowledged the witness's messages like any others, so they count for the trial.
-fn add_witness(delivery: &mut Delivery, witness: Delivery) {
+/// The servers acknowledged the witness's messages like any others, so what happened to them decides the trial's verdict
+/// too.
+fn take_witness(trial: &mut Trial, witness: Witness) {
+    if !witness.is_apart {
+        add_counts(&mut trial.delivery, &witness.delivery);
+    }
+    for violation in witness.delivery.violations {
+        trial.delivery.violations.push(format!("in the witness queue, {violation}"));
+        trial.delivery.verdict = DeliveryVerdict::Violated;
+    }
+    // The load's own cause says more.
+    if let Some(cause) = witness.not_verified.filter(|_| trial.outcome().cause().is_none()) {
+        trial.set_not_verified(format!("in the witness queue, {cause}"));
+    }
+}
+
+fn add_counts(delivery: &mut Delivery, witness: &Delivery) {
     delivery.attempted += witness.attempted;
     delivery.acknowledged += witness.acknowledged;
     delivery.rejected += witness.rejected;
@@ -102,8 +114,4 @@ fn add_witness(delivery: &mut Delivery, witness: Delivery) {
     delivery.duplicated += witness.duplicated;
     delivery.corrupted += witness.corrupted;
     delivery.resurrected += witness.resurrected;
-    for violation in witness.violations {
-        delivery.violations.push(format!("in the witness queue, {violation}"));
-        delivery.verdict = DeliveryVerdict::Violated;
-    }
 }

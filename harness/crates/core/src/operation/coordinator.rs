@@ -66,7 +66,7 @@ pub(super) async fn run_phases<O: Operate>(
     let mut marks = Vec::new();
     let mut failure = None;
     for index in 0..profile.phases.len() {
-        if stop.is_cancelled() {
+        if stop.is_cancelled() || profile.skips_phase(index) {
             break;
         }
         match phase(&pool, index, origin, plan, spec, stop, events).await {

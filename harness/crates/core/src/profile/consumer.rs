@@ -120,7 +120,7 @@ impl Profile {
     /// Removes the faults and the consumers' events, for a load with other phases.
     #[doc(hidden)]
     pub fn clear_timeline(&mut self) {
-        self.faults.clear();
+        self.set_timeline(Vec::new());
         if let Some(consumer) = &mut self.consumer {
             consumer.events.clear();
         }

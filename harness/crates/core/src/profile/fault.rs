@@ -8,7 +8,10 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use crate::units::Span;
 
+mod scheduled;
 mod table;
+
+pub use scheduled::{FaultAction, ScheduledFault};
 
 /// A fault on the timeline of every trial whose subject has such a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -107,6 +110,14 @@ impl FaultKind {
     #[doc(hidden)]
     pub fn cuts_power(self) -> bool {
         matches!(self, Self::PowerCut | Self::TornPowerCut)
+    }
+
+    /// Whether a server ends and starts again, and so may come back without its data.
+    #[doc(hidden)]
+    pub fn can_wipe(self) -> bool {
+        self.cuts_power()
+            || matches!(self, Self::Kill | Self::Restart | Self::RollingRestart)
+            || matches!(self, Self::StalledDisk | Self::FullDisk | Self::FailingDisk)
     }
 
     #[doc(hidden)]
@@ -222,7 +233,7 @@ impl Fault {
     }
 
     /// Whether both faults could be active on the same server at the same time.
-    pub(super) fn overlaps(&self, other: &Self) -> bool {
+    fn overlaps(&self, other: &Self) -> bool {
         let end = |fault: &Self| fault.at.0 + fault.duration.map(|d| d.0).unwrap_or_default();
         // Faults on members may never overlap: the leader after the first fault is unknown, and each fault is measured
         // separately.

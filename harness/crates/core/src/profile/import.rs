@@ -46,8 +46,10 @@ pub(super) fn profile(name: &str, description: String, workload: Workload) -> Pr
         gates: Vec::new(),
         users: Vec::new(),
         faults: Vec::new(),
+        full_faults: Vec::new(),
         subjects: IndexMap::new(),
         source: super::error::Source::default(),
+        load_end: super::LoadEnd::default(),
     }
 }
 

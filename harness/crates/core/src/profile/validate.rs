@@ -195,6 +195,7 @@ pub(super) fn first_problem(profile: &Profile) -> Option<Problem> {
     let plain_names = profile.subjects.keys().all(|name| !name.contains(char::is_control));
     check(plain_names, &["subjects"], "must have names without control characters");
     check(profile.faults.len() <= 64, &["fault"], "may occur at most 64 times");
+    let timeline = profile.timeline();
     for (index, fault) in profile.faults.iter().enumerate() {
         let place = index.to_string();
         let at = |key: &'static str| ["fault", place.as_str(), key];
@@ -222,7 +223,7 @@ pub(super) fn first_problem(profile: &Profile) -> Option<Problem> {
             &format!("and duration must end before the load does ({})", Span(profile.planned_duration())),
         );
         check(
-            profile.faults[..index].iter().all(|earlier| !earlier.overlaps(fault)),
+            timeline[..index].iter().all(|earlier| !earlier.overlaps(&timeline[index])),
             &at("at"),
             "must not overlap another fault on the same server",
         );

@@ -61,6 +61,17 @@ impl Task for QueueTrial<'_> {
     }
 }
 
+/// A task that only hands over the opened queues.
+struct Erase;
+
+impl Task for Erase {
+    type Output = Vec<Arc<dyn Topic>>;
+
+    fn run<Q: Queue>(self, topics: Vec<Arc<Q>>) -> Self::Output {
+        trial::erase(&topics)
+    }
+}
+
 impl QueueTrial<'_> {
     /// Starts a runtime for the field `runtime`.
     pub fn runtime() -> std::io::Result<Runtime> {
@@ -90,10 +101,16 @@ impl QueueTrial<'_> {
     /// Starts a user's program and runs the trial.
     pub fn over_program(self, config: &ProgramConfig) -> anyhow::Result<PassResult> {
         let failure = Failure::new(self.stop);
-        let opening = Program::open_all(config, &self.spec, self.needs_witness(), &failure);
+        // Only a power cut depends on how the program stores its jobs. Otherwise its workers need not see the witness's.
+        let has_own_witness = self.needs_witness() && witness::is_part_of_load(&self.spec.profile);
+        let opening = Program::open_all(config, &self.spec, has_own_witness, &failure);
         let opened = crate::runtime::block_on(self.runtime, self.stop.run_until_cancelled(opening));
         let queues = opened.unwrap_or_else(|| Err("interrupted before the program was ready".to_owned()));
-        let result = QueueTrial { stop: &failure.stop, ..self }.run(queues.map_err(anyhow::Error::msg)?);
+        let mut topics = trial::erase(&queues.map_err(anyhow::Error::msg)?);
+        if let Some(queue) = config.witness_queue().filter(|_| self.needs_witness() && !has_own_witness) {
+            topics.extend(with_queues(&self.spec.subject, &queue.into(), 0..1, self.runtime, Erase)?);
+        }
+        let result = QueueTrial { stop: &failure.stop, ..self }.over(&topics);
         failure.reason().map_or(Ok(result), |reason| Err(anyhow::anyhow!("{reason}")))
     }
 
@@ -124,7 +141,9 @@ impl QueueTrial<'_> {
             )
         };
         let outcome = match spare.first() {
-            Some(queue) => witness::run_beside(queue, &self.spec, self.stop, &mut on_event, load),
+            Some(queue) => {
+                witness::run_beside(queue, topics[0].promise(), &self.spec, self.stop, &mut on_event, load)
+            }
             None => load(&mut on_event),
         };
         let settings = crate::runtime::block_on(self.runtime, async {

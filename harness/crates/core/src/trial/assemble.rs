@@ -111,7 +111,7 @@ pub(crate) fn assemble(
     }
     let delivery = judge(&ledger, &phases);
     let harness = collected.after.since(&collected.before, delivery.acknowledged);
-    let trial = Trial {
+    let mut trial = Trial {
         index: spec.index,
         position: spec.position,
         phases,
@@ -122,6 +122,9 @@ pub(crate) fn assemble(
         backlog: collected.backlog,
         deaths: Vec::new(),
     };
+    if let Some(order) = spec.profile.load_end.order() {
+        super::upgrade::add(&mut trial, &order.upgrades, &acknowledged, &received);
+    }
     Ok(TrialOutcome { trial, histograms, ledger, started_ns: collected.origin, partial: collected.partial })
 }
 

@@ -128,7 +128,7 @@ impl Coordinator<'_> {
                     ordered_start.unwrap_or_else(|| clock::now() + LEAD_NS)
                 }
             };
-            if self.stop.is_cancelled() {
+            if self.stop.is_cancelled() || profile.skips_phase(index) {
                 break;
             }
             match self.phase(&pool, index, (origin, start), &mut backlog, events).await {

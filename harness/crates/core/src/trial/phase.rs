@@ -11,6 +11,7 @@ use super::{TrialError, TrialSpec};
 use crate::clock::{self, Nanos, Pacing, SLICE_NS};
 use crate::event::{Event, Snapshot};
 use crate::plan::Plan;
+use crate::profile::LoadEnd;
 
 /// How often progress is reported to the runner.
 const TICK: Duration = Duration::from_millis(200);
@@ -42,6 +43,8 @@ pub(crate) struct PhaseOrder {
     pub(crate) pacing: Pacing,
     /// Triggered when the trial must end early.
     pub(crate) halt: Halt,
+    /// Present in the last phase, whose overtime it ends.
+    load_end: Option<LoadEnd>,
 }
 
 impl PhaseOrder {
@@ -65,6 +68,7 @@ impl PhaseOrder {
             in_flight: part.in_flight_each(of),
             pacing: spec.profile.pacing,
             halt: halt.clone(),
+            load_end: (index + 1 == plan.phases.len()).then(|| spec.profile.load_end.clone()),
         }
     }
 
@@ -83,6 +87,23 @@ impl PhaseOrder {
     /// Waits until all sending threads are done and the phase has lasted its planned duration: later phases and the
     /// fault timeline rely on that length. A halt or an error ends the wait.
     pub(crate) async fn until_done(&self, answers: Vec<ReplyReceiver>, who: &str) -> Result<(), TrialError> {
+        tokio::select! {
+            done = self.until_sent(answers, who) => done,
+            never = self.end_overtime() => never,
+        }
+    }
+
+    async fn end_overtime(&self) -> ! {
+        if let Some(load_end) = &self.load_end {
+            let at_least = load_end.last_phase().await;
+            let elapsed = Duration::from_nanos(clock::now().saturating_sub(self.start));
+            tokio::time::sleep(at_least.saturating_sub(elapsed)).await;
+            self.halt.trigger();
+        }
+        std::future::pending().await
+    }
+
+    async fn until_sent(&self, answers: Vec<ReplyReceiver>, who: &str) -> Result<(), TrialError> {
         all_answered(answers, who).await?;
         while !self.halt.is_triggered() {
             let left = self.planned_end.saturating_sub(clock::now());

@@ -1,12 +1,13 @@
-//! The witness queue shows what a disk kept in a power cut.
+//! The witness queue shows what a server kept through a fault that made it start again.
 //!
-//! Consumers that keep up receive each message before the disk can lose it. So a second queue on the same servers gets
+//! Consumers that keep up receive each message before the server can lose it. So a second queue on the same servers gets
 //! a light load of its own, and is read only afterwards.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use queuebench_reports::record::Witness;
+use queuebench_queue::Promise;
+use queuebench_reports::record::{Trial, Witness};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
@@ -14,37 +15,54 @@ use super::{Topic, TrialError, TrialOutcome, TrialSpec, run_erased};
 use crate::event::{Event, Order};
 use crate::ledger::Ledger;
 use crate::plan::{Plan, Shard};
-use crate::profile::{Consumers, Profile};
+use crate::profile::{Consumers, EndOrder, Fault, Profile};
 use crate::units::Span;
 
 /// One message every 5 ms finds a server that flushes even a little late.
-const RATE_PER_S: u64 = 200;
+const POWER_CUT_RATE_PER_S: u64 = 200;
+/// Other faults take all of the data or none. A light load finds that, and hardly shows in the figures.
+const RATE_PER_S: u64 = 20;
 /// A long trial lowers the rate, so that the queue can be read within the drain deadline.
 const MESSAGES_MAX: u64 = 50_000;
 
-/// Whether the power is cut after consumers have subscribed.
+/// Whether a server starts again after consumers have subscribed. An upgrade may last until they do.
 pub(crate) fn is_needed(profile: &Profile) -> bool {
-    let absent = profile.phases.iter().take_while(|phase| phase.consumers == Consumers::Absent);
-    let unread: Duration = absent.map(|phase| phase.duration.0).sum();
-    profile.faults.iter().any(|fault| fault.kind.cuts_power() && fault.at.0 >= unread)
+    let has_upgrade = profile.timeline().iter().any(|fault| fault.release().is_some());
+    has_upgrade || faults_while_read(profile).any(|fault| fault.kind.can_wipe())
 }
 
-/// Runs `load` with a witness in `queue` beside it, and judges both as one trial.
+/// Whether the witness's messages count as the trial's own, as they always have in a power cut. After other faults they
+/// are kept apart.
+pub(crate) fn is_part_of_load(profile: &Profile) -> bool {
+    faults_while_read(profile).any(|fault| fault.kind.cuts_power())
+}
+
+fn faults_while_read(profile: &Profile) -> impl Iterator<Item = &Fault> {
+    let absent = profile.phases.iter().take_while(|phase| phase.consumers == Consumers::Absent);
+    let unread: Duration = absent.map(|phase| phase.duration.0).sum();
+    profile.faults.iter().filter(move |fault| fault.at.0 >= unread)
+}
+
+/// Runs `load` with a witness in `queue` beside it, and judges both as one trial. `promise` is that of the load's queue.
 pub(crate) fn run_beside(
     queue: &Arc<dyn Topic>,
+    promise: Promise,
     spec: &TrialSpec,
     stop: &CancellationToken,
     events: &mut dyn FnMut(Event),
     load: impl FnOnce(&mut dyn FnMut(Event)) -> Result<TrialOutcome, TrialError>,
 ) -> Result<TrialOutcome, TrialError> {
     let workload = &spec.profile.workload;
-    let rate = (MESSAGES_MAX / spec.profile.planned_duration().as_secs().max(1)).clamp(1, RATE_PER_S);
+    let is_apart = !is_part_of_load(&spec.profile);
+    let highest_rate = if is_apart { RATE_PER_S } else { POWER_CUT_RATE_PER_S };
+    let rate = (MESSAGES_MAX / spec.profile.planned_duration().as_secs().max(1)).clamp(1, highest_rate);
     let own = TrialSpec {
         profile: Arc::new(profile(&spec.profile, rate)),
         shard: Shard::WHOLE,
         first_topic: spec.first_topic + spec.profile.queues(),
         ..spec.clone()
     };
+    let load_end = own.profile.load_end.clone();
     let stop = stop.child_token();
     let (begin, orders) = mpsc::channel(1);
     let (ready, is_ready) = oneshot::channel();
@@ -66,26 +84,60 @@ pub(crate) fn run_beside(
                 // Without further orders, it ends by its own counts.
                 let _ = begin.try_send(Order::Begin { phase: 0, at_ns });
             }
+            if let Event::Draining { .. } = event
+                && spec.profile.has_rolling_fault()
+            {
+                // Its overtime ends with that of the load.
+                load_end.announce(EndOrder { last_phase: Duration::ZERO, upgrades: Vec::new() });
+            }
             events(event);
         });
         let outcome = outcome.inspect_err(|_| stop.cancel())?;
-        let witness = thread.join().map_err(|_| TrialError::Panicked("witness".to_owned()))??;
-        Ok::<_, TrialError>((outcome, witness.trial))
+        let witness = thread.join().map_err(|_| TrialError::Panicked("witness".to_owned()))?;
+        Ok::<_, TrialError>((outcome, witness))
     })?;
-    let text = format!(
-        "a witness queue on the same servers got {rate} messages/s and was read after the power cut, to show what \
-         the disks kept; the delivery counts include its messages"
-    );
-    events(Event::Warning { text });
+    let witness = match witness {
+        Ok(witness) => witness.trial,
+        Err(error) if is_apart => {
+            // The load has its own result, which may well explain this.
+            if outcome.trial.outcome().cause().is_none() {
+                outcome.trial.set_not_verified(format!("in the witness queue, {error}"));
+            }
+            return Ok(outcome);
+        }
+        Err(error) => return Err(error),
+    };
+    if !is_apart {
+        let text = format!(
+            "a witness queue on the same servers got {rate} messages/s and was read after the power cut, to show what \
+             the disks kept; the delivery counts include its messages"
+        );
+        events(Event::Warning { text });
+    }
     if let Some(mut evidence) = witness.evidence() {
         evidence.messages.iter_mut().for_each(|message| message.witness = true);
         outcome.trial.add_evidence(evidence);
     }
     let not_verified = witness.outcome().cause().map(str::to_owned);
-    outcome.trial.set_witness(&Witness { delivery: witness.delivery, not_verified });
-    let promise = Ledger::promise_to(workload.has_keys(), queue.promise());
-    outcome.ledger.judge_trial(&mut outcome.trial, promise, workload.groups);
+    let before_fault = acknowledged_before_fault(&witness, &spec.profile);
+    outcome.trial.set_witness(&Witness { delivery: witness.delivery, not_verified, is_apart, before_fault });
+    outcome.ledger.judge_trial(
+        &mut outcome.trial,
+        Ledger::promise_to(workload.has_keys(), promise),
+        workload.groups,
+    );
     Ok(outcome)
+}
+
+/// A lower bound: it counts whole windows, and a fault may come later than planned.
+fn acknowledged_before_fault(witness: &Trial, load: &Profile) -> u64 {
+    let first = load.faults.iter().filter(|fault| fault.kind.can_wipe()).map(|fault| fault.at.0).min();
+    let first_s = first.unwrap_or_default().as_secs_f64();
+    let windows = witness.series.windows.iter();
+    windows
+        .filter(|window| window.start_s + witness.series.window_s <= first_s)
+        .map(|window| window.acknowledged)
+        .sum()
 }
 
 pub(crate) fn profile(load: &Profile, rate: u64) -> Profile {

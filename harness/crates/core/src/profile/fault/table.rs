@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use queuebench_reports::spelling;
 use queuebench_testcontainers::Degradation;
-use serde::{Deserialize, Serialize};
+use serde::de::{Error as _, IntoDeserializer as _};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{Fault, FaultKind, FaultTarget};
+use super::{Fault, FaultAction, FaultKind, FaultTarget, ScheduledFault};
 use crate::profile::any_case;
 use crate::units::{Size, Span};
 
@@ -18,8 +19,8 @@ const PPM_PER_PERCENT: f64 = 10_000.0;
 #[serde(deny_unknown_fields)]
 pub(super) struct FaultTable {
     at: Span,
-    #[serde(deserialize_with = "any_case::word")]
-    kind: FaultKind,
+    #[serde(deserialize_with = "read_kind", serialize_with = "write_kind")]
+    kind: FaultAction,
     #[serde(default, deserialize_with = "any_case::given", skip_serializing_if = "Option::is_none")]
     target: Option<FaultTarget>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -32,13 +33,49 @@ pub(super) struct FaultTable {
     loss: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     bandwidth: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    child: Option<String>,
+}
+
+/// Reads the word alone. The other keys then fill in the action's parameters.
+fn read_kind<'de, D: Deserializer<'de>>(deserializer: D) -> Result<FaultAction, D::Error> {
+    let word = String::deserialize(deserializer)?.to_ascii_lowercase();
+    if word == FaultAction::UPGRADE {
+        return Ok(FaultAction::Upgrade(String::new()));
+    }
+    let kind: Result<_, serde::de::value::Error> = FaultKind::deserialize(word.into_deserializer());
+    kind.map(FaultAction::Basic)
+        .map_err(|unknown| D::Error::custom(format!("{unknown}, `{}`", FaultAction::UPGRADE)))
+}
+
+fn write_kind<S: Serializer>(action: &FaultAction, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(action.name())
 }
 
 impl TryFrom<FaultTable> for Fault {
     type Error = String;
 
     fn try_from(table: FaultTable) -> Result<Self, String> {
-        let FaultTable { at, kind, target, duration, latency, jitter, loss, bandwidth } = table;
+        let full = ScheduledFault::try_from(table)?;
+        if full != full.basic().into() {
+            return Err("an upgrade and a `child` need the type `ScheduledFault`".to_owned());
+        }
+        Ok(full.basic())
+    }
+}
+
+impl TryFrom<FaultTable> for ScheduledFault {
+    type Error = String;
+
+    fn try_from(table: FaultTable) -> Result<Self, String> {
+        let FaultTable { at, kind: word, target, duration, latency, jitter, loss, bandwidth, version, child } =
+            table;
+        let kind = word.nearest_kind();
+        if kind.hits_client() && child.is_some() {
+            return Err(format!("a {} hits a client, so it takes no `child`", kind.name()));
+        }
         let [latency, jitter] = [latency, jitter].map(|span| span.map_or(Duration::ZERO, |span| span.0));
         if latency.max(jitter) > LONGEST_DELAY {
             return Err(format!("`latency` and `jitter` may be at most {}", Span(LONGEST_DELAY)));
@@ -68,7 +105,22 @@ impl TryFrom<FaultTable> for Fault {
                 "`latency`, `jitter`, `loss` and `bandwidth` go with slow-link, `latency` also with slow-disk",
             ),
         }?;
-        Ok(Self { at, kind, target, duration })
+        let action = match (word, version) {
+            (FaultAction::Basic(_), None) => FaultAction::Basic(kind),
+            (FaultAction::Basic(_), Some(_)) => return Err("`version` goes with upgrade".to_owned()),
+            (FaultAction::Upgrade(_), None) => {
+                return Err("an upgrade needs a `version`, for instance \"2.12.1\"".to_owned());
+            }
+            (FaultAction::Upgrade(_), Some(release)) => {
+                if !matches!(target, None | Some(FaultTarget::All | FaultTarget::Server(_))) {
+                    return Err(
+                        "an upgrade changes all members, so its `target` can only name a server".to_owned()
+                    );
+                }
+                FaultAction::Upgrade(release)
+            }
+        };
+        Ok(Self { at, action, target, duration, child })
     }
 }
 
@@ -91,8 +143,16 @@ fn bytes_per_s(text: &str) -> Result<u64, String> {
 }
 
 impl From<Fault> for FaultTable {
-    fn from(Fault { at, kind, target, duration }: Fault) -> Self {
-        let link = match kind {
+    fn from(fault: Fault) -> Self {
+        ScheduledFault::from(fault).into()
+    }
+}
+
+impl From<ScheduledFault> for FaultTable {
+    fn from(fault: ScheduledFault) -> Self {
+        let version = fault.release().map(str::to_owned);
+        let ScheduledFault { at, action, target, duration, child } = fault;
+        let link = match action.nearest_kind() {
             FaultKind::SlowLink(link) => link,
             FaultKind::SlowDisk(latency) => Degradation { latency, ..Degradation::default() },
             _ => Degradation::default(),
@@ -101,7 +161,7 @@ impl From<Fault> for FaultTable {
             [link.latency, link.jitter].map(|time| (!time.is_zero()).then_some(Span(time)));
         let loss = (link.loss_ppm > 0).then(|| format!("{}%", f64::from(link.loss_ppm) / PPM_PER_PERCENT));
         let bandwidth = link.bandwidth.map(|bytes| format!("{}/s", Size(bytes)));
-        Self { at, kind, target, duration, latency, jitter, loss, bandwidth }
+        Self { at, kind: action, target, duration, latency, jitter, loss, bandwidth, version, child }
     }
 }
 

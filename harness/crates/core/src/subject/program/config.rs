@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use queuebench_queue::{DeliveryPromise, Durability};
+use queuebench_queue::client::QueueSpec;
+use queuebench_queue::{DeliveryPromise, Durability, QueueConfig};
 use queuebench_testcontainers::Server;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -61,6 +62,17 @@ impl ProgramConfig {
 
     pub(crate) fn server(&self) -> Option<Server> {
         self.server.as_deref()?.parse().ok()
+    }
+
+    /// A queue of our own client on the program's servers, if this build has that client.
+    pub(crate) fn witness_queue(&self) -> Option<QueueConfig> {
+        let name = format!("{}-witness", self.queue.replace('_', "-"));
+        let spec = QueueSpec {
+            durability: self.durability.min(Durability::ProcessCrash),
+            replicas: self.address.split(',').count().try_into().ok()?,
+            ..QueueSpec::new(&name, &self.address)
+        };
+        QueueConfig::fresh(self.server()?.name(), &spec)
     }
 
     /// Whether no client can count the jobs that workers hold, whatever `held` says. AMQP counts only those that are

@@ -1,0 +1,138 @@
+//! Lets the load last until a rolling restart or an upgrade is over, however long the servers take.
+//!
+//! A plan is fixed before its trial starts. So the runner plans for the longest overtime, and then tells the trial when
+//! to end.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use queuebench_reports::record::Upgrade;
+use serde::{Deserialize, Serialize};
+use tokio_util::sync::CancellationToken;
+
+use super::{Arrivals, FaultKind, Phase, Profile, RateShape};
+use crate::units::Span;
+
+/// Five replicas of Kafka restart within this time on a busy machine.
+const OVERTIME_MAX: Duration = Duration::from_secs(20 * 60);
+/// The phase that goes on with the last rate of one whose rate changes.
+const OVERTIME_PHASE: &str = "overtime";
+
+/// Tells a trial that its faults are over.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct EndOrder {
+    /// How long the last phase lasts at least. If that is zero and the phase has not begun, it is left out.
+    pub last_phase: Duration,
+    /// The trial adds its latencies to them.
+    pub upgrades: Vec<Upgrade>,
+}
+
+/// Carries the [`EndOrder`] to all threads of a trial. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub struct LoadEnd {
+    order: Arc<OnceLock<EndOrder>>,
+    has_come: CancellationToken,
+}
+
+impl PartialEq for LoadEnd {
+    /// It is no part of what a profile says.
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl LoadEnd {
+    /// Only the first order counts.
+    pub fn announce(&self, order: EndOrder) {
+        let _ = self.order.set(order);
+        self.has_come.cancel();
+    }
+
+    pub(crate) fn order(&self) -> Option<&EndOrder> {
+        self.order.get()
+    }
+
+    /// Waits for the order, and returns how long the last phase lasts at least.
+    pub(crate) async fn last_phase(&self) -> Duration {
+        self.has_come.cancelled().await;
+        self.order().map_or(Duration::ZERO, |order| order.last_phase)
+    }
+}
+
+impl Profile {
+    /// Whether a fault takes as long as several servers need, one after the other.
+    #[doc(hidden)]
+    pub fn has_rolling_fault(&self) -> bool {
+        self.faults.iter().any(|fault| fault.kind == FaultKind::RollingRestart)
+    }
+
+    #[doc(hidden)]
+    pub fn load_end(&self) -> &LoadEnd {
+        &self.load_end
+    }
+
+    /// Makes the load go on until an [`EndOrder`] comes, and returns the `last_phase` for that order. A trace and
+    /// simulated users cannot go on, and end as planned.
+    #[doc(hidden)]
+    pub fn add_overtime(&mut self) -> Duration {
+        self.load_end = LoadEnd::default();
+        let Some(last) = self.phases.last_mut().filter(|_| self.users.is_empty()) else {
+            return Duration::MAX;
+        };
+        let planned = last.duration.0;
+        let last_rate = match &last.rate {
+            // Poisson arrivals are drawn in advance, and so many would fill the memory.
+            Some(RateShape::Constant(rate)) if last.arrivals == Arrivals::Poisson => Some(*rate),
+            None | Some(RateShape::Constant(_)) => {
+                last.duration = Span(planned + OVERTIME_MAX);
+                return planned;
+            }
+            Some(RateShape::Ramp { to: rate, .. } | RateShape::Spike { base: rate, .. }) => Some(*rate),
+            Some(RateShape::Steps(steps)) => steps.last().copied(),
+            Some(RateShape::Trace(_)) => None,
+        };
+        let Some(rate) = last_rate else { return Duration::MAX };
+        let overtime = Phase {
+            name: OVERTIME_PHASE.to_owned(),
+            rate: Some(RateShape::Constant(rate)),
+            arrivals: Arrivals::default(),
+            duration: Span(OVERTIME_MAX),
+            measured: false,
+            ..last.clone()
+        };
+        if self.phases.iter().any(|phase| phase.name == overtime.name) {
+            return Duration::MAX;
+        }
+        self.phases.push(overtime);
+        Duration::ZERO
+    }
+
+    /// Whether this phase was added as overtime, and the faults ended without it.
+    pub(crate) fn skips_phase(&self, index: usize) -> bool {
+        index + 1 == self.phases.len()
+            && self.load_end.order().is_some_and(|order| order.last_phase.is_zero())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_constant_rate_goes_on_and_a_ramp_keeps_its_shape() {
+        let mut steady = Profile::load("failover", |_| ()).unwrap();
+        assert_eq!(steady.add_overtime(), Duration::from_secs(50));
+        assert_eq!(steady.phases.len(), 2);
+        assert!(steady.phases[1].duration.0 > OVERTIME_MAX);
+
+        let planned = Profile::load("ramp", |_| ()).unwrap();
+        let mut ramp = planned.clone();
+        let last_phase = ramp.add_overtime();
+        let added = planned.phases.len();
+        assert_eq!(ramp.phases[..added], planned.phases);
+        assert!(!ramp.phases[added].measured && !ramp.skips_phase(added));
+        ramp.load_end().announce(EndOrder { last_phase, upgrades: Vec::new() });
+        assert!(ramp.skips_phase(added) && !ramp.skips_phase(added - 1));
+        assert!(planned.load_end().order().is_none(), "the next trial gets no order from this one");
+    }
+}

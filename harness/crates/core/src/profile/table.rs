@@ -1,0 +1,100 @@
+//! The TOML form of a profile. It is a type of its own because the key `fault` fills two fields of [`Profile`].
+
+use indexmap::IndexMap;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Consumer, LoadEnd, Phase, Profile, ScheduledFault, User, Workload, any_case, default_budget,
+    default_drain_deadline, default_trials, default_window, error, one_shard, trials,
+};
+use crate::clock::Pacing;
+use crate::units::Span;
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename = "Profile", expecting = "struct Profile", deny_unknown_fields)]
+pub(super) struct ProfileTable {
+    name: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    description: Option<String>,
+    #[serde(default = "default_trials", with = "trials")]
+    trials: u32,
+    #[serde(default = "default_budget")]
+    budget: Span,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    warm_up: Option<Span>,
+    #[serde(default = "one_shard")]
+    shards: u16,
+    #[serde(default, deserialize_with = "any_case::word")]
+    pacing: Pacing,
+    #[serde(default = "default_window")]
+    window: Span,
+    #[serde(default = "default_drain_deadline")]
+    drain_deadline: Span,
+    workload: Workload,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    consumer: Option<Consumer>,
+    phase: Vec<Phase>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    judge_growth: bool,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    gates: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    user: Vec<User>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    fault: Vec<ScheduledFault>,
+    #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
+    subjects: IndexMap<String, toml::Table>,
+}
+
+impl From<ProfileTable> for Profile {
+    fn from(table: ProfileTable) -> Self {
+        let mut profile = Self {
+            name: table.name,
+            description: table.description,
+            trials: table.trials,
+            budget: table.budget,
+            warm_up: table.warm_up,
+            shards: table.shards,
+            pacing: table.pacing,
+            window: table.window,
+            drain_deadline: table.drain_deadline,
+            workload: table.workload,
+            consumer: table.consumer,
+            phases: table.phase,
+            judge_growth: table.judge_growth,
+            gates: table.gates,
+            users: table.user,
+            faults: Vec::new(),
+            full_faults: Vec::new(),
+            subjects: table.subjects,
+            source: error::Source::default(),
+            load_end: LoadEnd::default(),
+        };
+        profile.set_timeline(table.fault);
+        profile
+    }
+}
+
+impl From<Profile> for ProfileTable {
+    fn from(profile: Profile) -> Self {
+        Self {
+            fault: profile.timeline(),
+            name: profile.name,
+            description: profile.description,
+            trials: profile.trials,
+            budget: profile.budget,
+            warm_up: profile.warm_up,
+            shards: profile.shards,
+            pacing: profile.pacing,
+            window: profile.window,
+            drain_deadline: profile.drain_deadline,
+            workload: profile.workload,
+            consumer: profile.consumer,
+            phase: profile.phases,
+            judge_growth: profile.judge_growth,
+            gates: profile.gates,
+            user: profile.users,
+            subjects: profile.subjects,
+        }
+    }
+}

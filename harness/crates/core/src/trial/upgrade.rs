@@ -1,0 +1,81 @@
+//! The p95 before, during and after each upgrade. Only the trial's own process has the windows' histograms.
+
+use std::ops::Range;
+
+use queuebench_reports::record::{Phase, Trial, Upgrade, UpgradeLatency};
+
+use crate::recorder::{WindowSeries, window_histogram};
+
+/// Clients find the last member a little after the run does.
+const RECONNECT_S: f64 = 1.0;
+
+/// Records the upgrades in `trial`, with their latencies.
+pub(super) fn add(
+    trial: &mut Trial,
+    upgrades: &[Upgrade],
+    responses: &WindowSeries,
+    deliveries: &WindowSeries,
+) {
+    let mut measured = upgrades.to_vec();
+    for (index, upgrade) in measured.iter_mut().enumerate() {
+        let periods = periods(upgrades, index, &trial.phases, trial.series.window_s);
+        upgrade.response_p95_us = latency(responses, &periods);
+        upgrade.end_to_end_p95_us = latency(deliveries, &periods);
+    }
+    trial.set_upgrades(&measured);
+}
+
+/// The windows before, during and after an upgrade. The first and the last stay within a phase, since another phase
+/// has another load.
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a trial has few windows")]
+fn periods(upgrades: &[Upgrade], index: usize, phases: &[Phase], window_s: f64) -> [Range<u64>; 3] {
+    let floor = |at_s: f64| (at_s / window_s).floor() as u64;
+    let ceil = |at_s: f64| (at_s / window_s).ceil() as u64;
+    let phase_at = |at_s: f64| phases.iter().rfind(|phase| phase.start_s <= at_s);
+    let start_s = upgrades[index].start_s();
+    let end_s = upgrades[index].end_s() + RECONNECT_S;
+
+    let earlier_ends = upgrades[..index].iter().map(|earlier| earlier.end_s() + RECONNECT_S);
+    let calm_from_s = earlier_ends.fold(phase_at(start_s).map_or(0.0, |phase| phase.start_s), f64::max);
+    let later_starts = upgrades[index + 1..].iter().map(Upgrade::start_s);
+    let calm_until_s = later_starts.fold(phase_at(end_s).map_or(0.0, |phase| phase.end_s), f64::min);
+    [ceil(calm_from_s)..floor(start_s), floor(start_s)..ceil(end_s), ceil(end_s)..floor(calm_until_s)]
+}
+
+fn latency(series: &WindowSeries, [before, during, after]: &[Range<u64>; 3]) -> UpgradeLatency {
+    UpgradeLatency {
+        before: p95_us(series, before),
+        during: p95_us(series, during),
+        after: p95_us(series, after),
+    }
+}
+
+#[expect(clippy::cast_precision_loss, reason = "latencies are far below 2^53 ns")]
+fn p95_us(series: &WindowSeries, windows: &Range<u64>) -> Option<f64> {
+    let mut merged = window_histogram();
+    for (_, window) in series.iter().filter(|(index, _)| windows.contains(index)) {
+        merged.add(&window.latency).ok()?;
+    }
+    (!merged.is_empty()).then(|| merged.value_at_quantile(0.95) as f64 / 1e3)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::recorder::{WindowClock, Windows};
+
+    #[test]
+    fn the_p95_of_a_period_weighs_each_window_by_its_messages() {
+        let mut windows = Windows::new(WindowClock::new(100));
+        for _ in 0..99 {
+            windows.count(50, 1_000_000);
+        }
+        windows.count(150, 900_000_000);
+        let mut series = WindowSeries::new();
+        windows.merge_into(&mut series);
+        let found = latency(&series, &[0..2, 1..2, 2..9]);
+        assert!(found.before.is_some_and(|us| (1e3..1.02e3).contains(&us)), "{found:?}");
+        assert!(found.during.is_some_and(|us| (9e5..9.2e5).contains(&us)), "{found:?}");
+        assert_eq!(found.after, None);
+    }
+}

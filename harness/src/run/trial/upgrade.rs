@@ -1,0 +1,159 @@
+//! Changes the release of a subject's servers under load, one member after the other.
+//!
+//! A member that does not serve on the new release is a result and no failure of the run. It gets its old release back,
+//! as an operator would do, so that the trial can still tell what became of the messages.
+
+use queuebench_reports::record::{EndedServer, Upgrade, UpgradeStep};
+use queuebench_testcontainers::{FaultError, Release, Running, StartError};
+
+use super::nemesis::ServerSet;
+use super::timeline::{Cause, since_s};
+use crate::clock::Nanos;
+use crate::profile::ScheduledFault;
+use crate::run::experiment::faults::upgrade_path;
+use crate::ui::TrialBar;
+
+/// A server names what it cannot read some lines before it ends.
+const QUOTED_LINES: usize = 4;
+
+/// How far the upgrades of one trial have brought a set of servers.
+#[derive(Default)]
+pub(super) struct Progress {
+    /// The release, and the version that the servers report. `None` before the first upgrade.
+    current: Option<(Release, String)>,
+    has_failed: bool,
+    /// No fault begins before this time, so that the load shows how the new release performs.
+    pub(super) calm_until: Nanos,
+}
+
+pub(super) struct Upgrading<'a> {
+    /// What the record calls the servers.
+    pub(super) name: &'a str,
+    pub(super) set: ServerSet<'a>,
+    pub(super) queue: &'a str,
+    pub(super) origin: Nanos,
+    pub(super) bar: &'a TrialBar,
+}
+
+impl Upgrading<'_> {
+    /// The release that `fault` leads to, as one of `all` faults of these servers. `None` after an upgrade that failed:
+    /// the members then have no common release to go on from.
+    pub(super) fn release_of(
+        &self,
+        fault: &ScheduledFault,
+        all: &[ScheduledFault],
+        progress: &Progress,
+    ) -> Result<Option<Release>, Cause> {
+        if progress.has_failed {
+            return Ok(None);
+        }
+        let so_far = all.iter().filter(|other| other.at.0 <= fault.at.0);
+        Ok(upgrade_path(&self.set.first_release(), so_far).map_err(Cause::Upgrade)?.pop())
+    }
+
+    pub(super) fn is_rollback(&self, release: &Release, progress: &Progress) -> bool {
+        release.is_older_than(&Release::reported(self.set.server(), self.version(progress)))
+    }
+
+    fn version<'p>(&'p self, progress: &'p Progress) -> &'p str {
+        progress.current.as_ref().map_or(self.set.members()[0].version(), |(_, version)| version)
+    }
+
+    pub(super) async fn change_to(
+        &self,
+        release: Release,
+        progress: &mut Progress,
+    ) -> Result<Upgrade, Cause> {
+        let members = self.set.members();
+        let mut upgrade = Upgrade {
+            server: self.name.to_owned(),
+            from: self.version(progress).to_owned(),
+            to: release.version(),
+            is_rollback: self.is_rollback(&release, progress),
+            members: members.len(),
+            ..Upgrade::default()
+        };
+        if let ServerSet::Cluster(cluster) = self.set {
+            cluster.until_in_sync().await.map_err(Box::new)?;
+            cluster.prepare_upgrade(&Release::reported(self.set.server(), &upgrade.from), &release).await?;
+        }
+        let mut waiting: Vec<usize> = (0..members.len()).collect();
+        while let Some(index) = self.take_next(&mut waiting).await {
+            let name = if members.len() > 1 { format!("node-{}", index + 1) } else { self.name.to_owned() };
+            let start_s = since_s(self.origin);
+            match self.change_member(&members[index], Some(&release)).await {
+                Ok(version) => {
+                    self.bar.announce(&format!("{name} runs {version} at {:.1} s", since_s(self.origin)));
+                    upgrade.to = version;
+                }
+                Err(failure) => {
+                    let former = progress.current.as_ref().map(|(release, _)| release);
+                    upgrade.refusal = Some(self.undo(&members[index], failure, former).await?);
+                    progress.has_failed = true;
+                    waiting.clear();
+                }
+            }
+            upgrade.steps.push(UpgradeStep { member: name, start_s, end_s: since_s(self.origin) });
+        }
+        if !progress.has_failed {
+            progress.current = Some((release, upgrade.to.clone()));
+        }
+        Ok(upgrade)
+    }
+
+    /// The leader goes last. It is looked up before each step, since a step may move it.
+    async fn take_next(&self, waiting: &mut Vec<usize>) -> Option<usize> {
+        let last = match self.set {
+            ServerSet::Cluster(cluster) if waiting.len() > 1 => cluster.last_to_upgrade(self.queue).await,
+            _ => None,
+        };
+        let place = waiting.iter().position(|member| Some(*member) != last)?;
+        Some(waiting.remove(place))
+    }
+
+    /// Returns the member's version, once the cluster can do without the next one.
+    async fn change_member(&self, member: &Running, release: Option<&Release>) -> Result<String, Cause> {
+        let version = member.upgrade(release).await?;
+        if let ServerSet::Cluster(cluster) = self.set {
+            cluster.until_caught_up().await.map_err(Box::new)?;
+        }
+        Ok(version)
+    }
+
+    /// Describes why a member does not serve, and gives it the `former` release back. A failure that is not the
+    /// member's own fails the trial.
+    async fn undo(
+        &self,
+        member: &Running,
+        failure: Cause,
+        former: Option<&Release>,
+    ) -> Result<EndedServer, Cause> {
+        let how = match &failure {
+            Cause::Server(FaultError::Restart(error)) => match &**error {
+                StartError::Exited { status, .. } => format!("it ended with {status}"),
+                StartError::NotReady { waited, last, .. } => {
+                    format!("it was not ready within {waited:.0?}: {last}")
+                }
+                _ => return Err(failure),
+            },
+            Cause::OutOfSync(_) => failure.to_string(),
+            _ => return Err(failure),
+        };
+        let log = member.log_path().and_then(|path| path.file_stem()).unwrap_or_default();
+        let refusal = EndedServer {
+            name: log.to_string_lossy().into_owned(),
+            how,
+            last_lines: member.last_lines(QUOTED_LINES),
+        };
+        self.bar.warn(&format!("{} gets its old release back, because {}", refusal.name, refusal.how));
+        match self.change_member(member, former).await {
+            Ok(_) => Ok(refusal),
+            Err(second) => Err(Cause::Upgrade(format!(
+                "{} does not serve on the new release: {} ({}). Nor does it on the old one: {second}",
+                refusal.name,
+                refusal.how,
+                refusal.last_words()
+            ))),
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! What a run proves and leaves behind: a fault that happened, the data that a server kept, its limits, and a folder
+//! that repeats the run.
+
+use std::fs;
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::{assert_exit, assert_fails, queuebench, record, text, with_profile, words};
+
+const RUN: &str = "run quick.toml --via native --require all --allow-programs";
+const LATEST: &str = "reports/runs/latest";
+
+/// `rest` follows the keys of the only phase.
+pub(super) fn load(faults: &str, rate: u32, seconds: u32, rest: &str) -> TempDir {
+    with_profile(&format!(
+        "name = 'evidence'\ntrials = 1\nfault = [{faults}]\nworkload.payload = '8KiB'\n\
+         [[phase]]\nname = 'steady'\nmodel = 'open'\nrate = '{rate}/s'\nduration = '{seconds}s'\n{rest}"
+    ))
+}
+
+/// The first trial of the latest run, and what its last phase notes.
+pub(super) fn first_trial(dir: &TempDir) -> (Value, Value) {
+    let trial = record(dir.path())["subjects"][0]["trials"][0].take();
+    let notes =
+        trial["phases"].as_array().and_then(|phases| phases.last()).expect("a phase")["extra"].clone();
+    (trial, notes)
+}
+
+#[test]
+fn a_fault_that_no_subject_can_get_is_refused() {
+    let dir = load("", 50, 4, "");
+    let plan = |flags: &str| queuebench(dir.path(), &words(&format!("compare queues --dry-run {flags}")));
+    for (flags, wanted) in [
+        ("--backends redis --faults kill-follower", "redis has a single server"),
+        ("--backends nats --faults cut-leader", "add --replicas 3"),
+        ("--backends memory --profile failover", "memory has no server"),
+        ("--backends memory --faults kill-consumer", "memory has no client"),
+        ("--backends nats --at nats=127.0.0.1:1 --faults kill-leader", "runs already"),
+    ] {
+        assert_fails(&plan(flags), 2, wanted);
+    }
+    assert_exit(&plan("--backends memory,nats --faults kill-leader"), 0);
+    assert_exit(&plan("--backends nats --faults kill-follower --sweep replicas=1,3"), 0);
+}
+
+#[test]
+#[ignore = "needs Redis"]
+fn a_server_that_comes_back_empty_is_found_although_consumers_kept_up() {
+    let kill = "{ at = '1250ms', kind = 'kill', duration = '100ms' }";
+    let dir = load(kill, 2, 2, "[subjects.redis]\nserver_settings.appendonly = 'no'");
+    let run = queuebench(dir.path(), &words(RUN));
+    let (trial, notes) = first_trial(&dir);
+    assert!(notes["witness"]["delivery"]["lost"].as_u64() > Some(0), "{notes}");
+    assert_eq!(trial["delivery"]["attempted"], 4, "the witness's messages are not the user's");
+    assert_eq!(
+        trial["delivery"]["verdict"],
+        "kept",
+        "the class volatile allows the loss: {}",
+        text(&run.stdout)
+    );
+}
+
+#[test]
+#[ignore = "needs NATS"]
+fn a_limit_of_the_server_is_not_a_full_disk() {
+    let dir = load("", 200, 2, "[subjects.nats]\nserver_settings.'jetstream.max_file_store' = '1MB'");
+    let run = queuebench(dir.path(), &words(RUN));
+    let (trial, notes) = first_trial(&dir);
+    assert_eq!(notes["server_limits"][0]["setting"], "jetstream.max_file_store = 1MB", "{trial}");
+    assert!(notes["cut_short"].is_null() && !text(&run.stdout).contains("disk was full"), "{notes}");
+}
+
+#[test]
+#[ignore = "needs Redis"]
+fn each_server_of_a_sweep_has_its_log_and_names_its_limit() {
+    let dir = load("", 800, 1, "consumers = 'absent'\n[subjects.redis]");
+    queuebench(dir.path(), &words(&format!("{RUN} --sweep redis.server_settings.maxmemory=4mb,400mb")));
+    let latest = dir.path().join(LATEST);
+    for log in ["redis.maxmemory-4mb.log", "redis.maxmemory-400mb.log"] {
+        assert!(latest.join("logs").join(log).is_file(), "{log}");
+    }
+    let [small, large] =
+        [1, 2].map(|point| fs::read_to_string(latest.join(format!("points/{point}/result.json"))).unwrap());
+    assert!(small.contains("\"setting\": \"maxmemory") && !large.contains("server_limits"));
+}
+
+#[test]
+#[ignore = "needs Redis"]
+fn the_folder_alone_repeats_the_run_and_has_no_secret() {
+    let dir = load("", 20, 1, "[subjects.redis]\nserver_file = 'team.conf'");
+    fs::write(dir.path().join("team.conf"), "requirepass hunter2\ninclude more.conf\n").unwrap();
+    fs::write(dir.path().join("more.conf"), "appendonly yes\nappendfsync always\n").unwrap();
+    assert_exit(&queuebench(dir.path(), &words(&format!("{RUN} --seed 7 --sweep consumers=1,2"))), 0);
+
+    let elsewhere = tempfile::tempdir().unwrap();
+    let folder = elsewhere.path().join("run");
+    fs::rename(dir.path().join(LATEST).canonicalize().unwrap(), &folder).unwrap();
+    drop(dir);
+    let profile = fs::read_to_string(folder.join("profile.toml")).unwrap();
+    let settings = fs::read_to_string(folder.join("servers/1-redis.conf")).unwrap();
+    assert!(!profile.contains("hunter2") && !settings.contains("hunter2"));
+    let command = profile.lines().find_map(|line| line.strip_prefix("#     queuebench ")).unwrap();
+    assert_exit(&queuebench(&folder, &words(command)), 0);
+    let again = fs::read(folder.join(LATEST).join("points/2/result.json")).unwrap();
+    let again: Value = serde_json::from_slice(&again).unwrap();
+    assert_eq!(again["seed"], 7);
+    assert_eq!(again["profile"]["workload"]["consumers"], 2);
+    assert_eq!(again["subjects"][0]["durability"], "power-loss");
+}

@@ -1,0 +1,68 @@
+//! An upgrade under load. `.ci/upgrades` covers the other servers.
+
+use crate::evidence::{first_trial, load};
+use crate::{assert_exit, assert_fails, queuebench, record, text, words};
+
+const RUN: &str = "run quick.toml --via native --require all";
+
+#[test]
+fn an_upgrade_that_cannot_be_done_is_refused_with_the_reason() {
+    let dir = load("", 50, 4, "");
+    let plan = |flags: &str| queuebench(dir.path(), &words(&format!("compare queues --dry-run {flags}")));
+    for (flags, wanted) in [
+        ("--backends postgres@17 --upgrade-to 18", "pg_upgrade"),
+        ("--backends nats@2.11.3 --upgrade-to 2.12", "want one like"),
+        ("--backends nats,kafka --upgrade-to 2.12.1", "name one, as in nats@2.12.1"),
+        ("--backends nats --upgrade-to valkey", "not meant for the server of nats"),
+        ("--backends memory --upgrade-to 2.12.1", "memory has no server"),
+        ("--backends nats --upgrade-to 2.12.1 --faults kill-leader", "--faults"),
+    ] {
+        assert_fails(&plan(flags), 2, wanted);
+    }
+    let planned = plan("--backends nats@2.11.3 --replicas 3 --profile failover --upgrade-to 2.12.1");
+    let planned = text(&planned.stdout);
+    assert!(planned.contains("fault: upgrade to 2.12.1") && !planned.contains("kill"), "{planned}");
+}
+
+#[test]
+#[ignore = "needs NATS and Go"]
+fn three_replicas_of_nats_are_upgraded_while_the_load_goes_on() {
+    let subject = "[subjects.nats]\nversion = '2.15.1'\nreplicas = 3\nack_wait_ms = 3000\n\
+                   server_settings.lame_duck_grace_period = '100ms'";
+    let dir = load("{ at = '1500ms', kind = 'upgrade', version = '2.15.2' }", 50, 2, subject);
+    assert_exit(&queuebench(dir.path(), &words(RUN)), 0);
+    let (trial, notes) = first_trial(&dir);
+    let upgrade = &notes["upgrades"][0];
+    assert_eq!([&upgrade["from"], &upgrade["to"]], ["2.15.1", "2.15.2"]);
+    let last_back_s = upgrade["steps"][2]["end_s"].as_f64().expect("three steps");
+    assert!(
+        trial["phases"][0]["end_s"].as_f64() > Some(last_back_s),
+        "the load outlasts the upgrade: {trial}"
+    );
+    assert!(notes["overtime_s"].is_f64() && upgrade["response_p95_us"]["during"].is_f64(), "{notes}");
+    let witness = &notes["witness"]["delivery"];
+    assert!(witness["received"].as_u64() > Some(0) && witness["lost"] == 0, "{witness}");
+    assert_eq!(trial["delivery"]["lost"], 0);
+    let log = std::fs::read_to_string(dir.path().join("reports/runs/latest/logs/nats.nats-0.log")).unwrap();
+    assert!(log.contains("lame duck mode"), "{log}");
+}
+
+#[test]
+#[ignore = "needs Redis from conda-forge"]
+fn a_release_that_refuses_the_data_is_the_result_and_each_trial_begins_on_the_old_one() {
+    let dir = load(
+        "{ at = '500ms', kind = 'upgrade', version = '7.2.4' }",
+        20,
+        1,
+        "[subjects.redis]\nversion = '8.8'",
+    );
+    assert_exit(&queuebench(dir.path(), &words(&format!("{RUN} --trials 2"))), 1);
+    let record = record(dir.path());
+    for trial in [0, 1].map(|index| &record["subjects"][0]["trials"][index]) {
+        let upgrade = &trial["phases"][0]["extra"]["upgrades"][0];
+        assert!(upgrade["from"].as_str().is_some_and(|from| from.starts_with("8.8")), "{trial}");
+        assert!(upgrade["refusal"]["last_lines"].to_string().contains("RDB format version"), "{upgrade}");
+        assert_eq!(trial["faults"][0]["kind"], "rollback");
+        assert_eq!(trial["delivery"]["lost"], 0, "the old release has the data back");
+    }
+}
