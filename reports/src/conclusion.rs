@@ -6,14 +6,25 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    objective::Objective,
+    conclusion::objective::Objective,
     record::{DeliveryVerdict, Run, Verdicts},
 };
 
+pub(crate) mod caveats;
+pub(crate) mod consumers;
+pub mod gate;
+pub(crate) mod groups;
+pub(crate) mod main_figures;
+pub(crate) mod objective;
+pub(crate) mod ranking;
 mod subject;
+mod summarize;
+pub(crate) mod sweep;
+pub(crate) mod warnings;
 
-pub use crate::record::{HoldResult, Stage, Verdict};
+pub use crate::facts::{HoldResult, Stage, Verdict};
 pub use subject::{Counts, StageCounts, SubjectConclusion};
+pub use summarize::summarize;
 
 /// The words of each verdict, the worst first.
 const CONSISTENCY: [&str; 3] = ["violated", "undecided", "linearizable"];
@@ -153,7 +164,7 @@ fn worst(words: &[&str], found: &[Option<&str>]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{answer::answer, record::Incident, sample, statistics::summarize};
+    use crate::{conclusion::summarize, facts::Incident, sample, words::answer::answer};
 
     #[test]
     fn a_trial_outside_the_figures_counts_for_the_whole_run() {

@@ -1,6 +1,12 @@
 //! Reads and writes the records of queuebench runs, and makes statistics, HTML reports and exports from them.
 //!
-//! In reading order:
+//! The source has a folder for each step, and a folder imports only from those before it:
+//!
+//! ```text
+//! text → record → facts → statistics → conclusion → words → outputs
+//! ```
+//!
+//! A user of the crate needs these modules:
 //!
 //! - [`record`]: what a run leaves behind (`result.json`), versioned.
 //! - [`histograms`]: the latency histograms beside it (`histograms.hlog`).
@@ -18,51 +24,69 @@
 #[cfg(test)]
 extern crate self as queuebench_reports;
 
-pub mod answer;
-mod caveats;
-#[doc(hidden)]
-pub mod change;
-mod columns;
 #[doc(hidden)]
 pub mod conclusion;
-mod drift;
-pub mod export;
-mod figures;
-pub mod folder;
-pub mod gate;
-mod groups;
-pub mod history;
-#[doc(hidden)]
-pub mod hold;
-mod key_settings;
-mod load;
-#[doc(hidden)]
-pub mod main_figures;
-pub mod merge;
-#[doc(hidden)]
-pub mod objective;
-mod operation;
-mod palette;
-mod promise;
-mod ratio;
+mod facts;
+mod outputs;
 pub mod record;
-pub mod render;
-mod scale;
-mod scaling;
-#[doc(hidden)]
-pub mod spelling;
 pub mod statistics;
-pub mod stored;
-mod summary_table;
-#[doc(hidden)]
-pub mod sweep;
-pub mod terminal;
-mod variants;
+mod text;
 mod words;
 
 #[doc(inline)]
+pub use conclusion::gate;
+pub use outputs::{export, history, render, stored, terminal};
+#[doc(inline)]
 pub use queuebench_numerics::histograms;
 use queuebench_numerics::sort;
+
+/// The answer of a run in plain sentences, and the comparisons that need more trials.
+pub mod answer {
+    pub use crate::conclusion::ranking::{Undecided, far_apart, imprecise, undecided};
+    pub use crate::words::answer::{Answer, answer};
+}
+
+/// The folder of a run. Its files are written whole or not at all, and the folder of a killed run still opens.
+pub mod folder {
+    pub use crate::record::folder::{
+        FolderError, HISTOGRAMS_FILE, LOG_FILE, RECORD_FILE, REPORT_FILE, RunFolder, read_record,
+    };
+}
+
+/// Joins the records of the shards of one run.
+pub mod merge {
+    pub use crate::statistics::merge::{MergeError, WINDOW_BOUND, merge};
+}
+
+#[doc(hidden)]
+pub mod change {
+    pub use crate::words::change::*;
+}
+
+#[doc(hidden)]
+pub mod hold {
+    pub use crate::{record::folder::HOLD_FOLDER, statistics::hold::attach};
+}
+
+#[doc(hidden)]
+pub mod main_figures {
+    pub use crate::conclusion::main_figures::*;
+}
+
+#[doc(hidden)]
+pub mod objective {
+    pub use crate::conclusion::objective::*;
+}
+
+#[doc(hidden)]
+pub mod spelling {
+    pub use crate::statistics::spelling::*;
+}
+
+#[doc(hidden)]
+pub mod sweep {
+    pub use crate::conclusion::sweep::*;
+}
 
 #[cfg(test)]
 #[path = "../tests/support/sample.rs"]

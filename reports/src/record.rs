@@ -8,64 +8,38 @@
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
-mod bottleneck;
 mod capacity;
-mod causes;
-mod consumers;
 mod delivery;
-mod deployment;
-mod disturbance;
 mod environment;
-mod evidence;
-mod facts;
 mod failover;
+pub(crate) mod folder;
 mod gate;
-mod hold;
-mod incident;
-mod outcome;
 mod phase;
-mod program;
 mod series;
-mod shared_server;
-mod stages;
 mod subject;
-mod tuning;
-mod upgrade;
-mod work;
 
-#[doc(hidden)]
-pub use bottleneck::Bottleneck;
 pub use capacity::{Capacity, CapacityLimit, CapacitySearch, Probe, ProbeKind};
-pub use causes::{EndedServer, ServerLimit};
-pub use consumers::{ConsumerFigures, ConsumerPeriod};
 pub use delivery::{Delivery, DeliveryVerdict, Promise};
-#[doc(hidden)]
-pub use deployment::Deployment;
-#[doc(hidden)]
-pub use disturbance::{Disturbance, Pauses};
 pub use environment::{ContainerEngine, Environment};
-pub use evidence::{DeliveryEvidence, Evidence, Fate, MessageEvidence, Stretch};
-#[doc(hidden)]
-pub use facts::{Cost, DurabilityFacts, Setup};
 pub use failover::Failover;
 pub use gate::{AgainstBaseline, GateResult};
-pub(crate) use hold::{Drift, Hold, Quantity, Step, Trend};
-#[doc(hidden)]
-pub use incident::Incident;
-pub use outcome::{DeliveryLimit, Doubt, Outcome, Witness};
 pub use phase::{Latency, LoadVerdict, Model, Phase};
-pub use program::ProgramFigures;
 pub use series::{Series, Window};
-#[doc(hidden)]
-pub use stages::{HoldResult, Stage, Verdict};
 pub(crate) use subject::Count;
 pub use subject::{
     Backlog, Calibration, Durability, Fault, Interval, PhaseSummary, Provisioner, Resources, Skipped,
     Subject, Trial, Usage,
 };
+
+// Released paths.
+pub use crate::facts::Outcome;
 #[doc(hidden)]
-pub use upgrade::{Upgrade, UpgradeLatency, UpgradeStep};
-pub(crate) use work::WorkTime;
+pub use crate::facts::{
+    Bottleneck, ConsumerFigures, ConsumerPeriod, Cost, DeliveryEvidence, DeliveryLimit, Deployment,
+    Disturbance, Doubt, DurabilityFacts, EndedServer, Evidence, Fate, HoldResult, Incident, MessageEvidence,
+    Pauses, ProgramFigures, ServerLimit, Setup, Stage, Stretch, Upgrade, UpgradeLatency, UpgradeStep,
+    Verdict, Witness,
+};
 
 /// The `format` of records that this version writes.
 pub const FORMAT: &str = "queuebench.run/1";
@@ -124,40 +98,6 @@ impl Run {
     /// The profile's name, for headings.
     pub fn profile_name(&self) -> &str {
         self.profile.get("name").and_then(serde_json::Value::as_str).unwrap_or("unnamed")
-    }
-
-    /// A phase's definition in the profile.
-    pub(crate) fn planned(&self, phase: &str) -> Option<&serde_json::Value> {
-        self.profile["phase"].as_array()?.iter().find(|planned| planned["name"] == phase)
-    }
-
-    /// How long the profile lets a phase last.
-    pub(crate) fn planned_length(&self, phase: &str) -> Option<jiff::SignedDuration> {
-        self.planned(phase)?["duration"].as_str()?.parse().ok()
-    }
-
-    /// How long a phase offered its load. Late acknowledgements do not count.
-    pub(crate) fn length_s(&self, phase: &Phase) -> f64 {
-        self.planned_length(&phase.name).map_or(f64::INFINITY, |it| it.as_secs_f64()).min(phase.length_s())
-    }
-
-    /// Whether the profile lets consumers run in a phase.
-    pub(crate) fn consumes_in(&self, phase: &str) -> bool {
-        self.planned(phase)
-            .and_then(|planned| planned["consumers"].as_str())
-            .is_none_or(|state| state == "running")
-    }
-
-    /// The number of consumer groups, each of which receives every message.
-    pub(crate) fn consumer_groups(&self) -> u64 {
-        self.profile["workload"]["groups"].as_u64().unwrap_or(1)
-    }
-
-    /// Whether several consumers of a group share its messages.
-    pub(crate) fn consumers_compete(&self) -> bool {
-        [&self.profile["workload"]["consumers"], &self.profile["shards"]]
-            .iter()
-            .any(|count| count.as_u64() > Some(1))
     }
 
     /// The subject of that name.

@@ -6,22 +6,30 @@
 
 use std::collections::BTreeMap;
 
-use crate::record::{Interval, LoadVerdict, Phase, PhaseSummary, Run, Subject, Trial};
-use crate::words::distinct;
+use crate::{
+    record::{Interval, LoadVerdict, Phase, PhaseSummary, Run, Subject, Trial},
+    text::distinct,
+};
 
 mod backlog;
-mod bottleneck;
-mod calm;
+pub(crate) mod calm;
 mod changes;
 mod comparison;
 mod difference;
+pub(crate) mod drift;
 mod failover;
 mod fault_set;
+pub(crate) mod hold;
+pub(crate) mod leading;
+pub(crate) mod load;
+pub(crate) mod merge;
 mod metric;
 mod recovery;
 mod run_comparison;
+pub(crate) mod scale;
+pub(crate) mod scaling;
+pub(crate) mod spelling;
 mod stalls;
-mod warning;
 
 #[doc(hidden)]
 pub use backlog::backlog_growth;
@@ -37,42 +45,18 @@ pub(crate) use recovery::{FaultRecovery, phase_of, recovery_after};
 pub(crate) use stalls::pooled;
 #[doc(hidden)]
 pub use stalls::stall_warnings;
-pub(crate) use warning::not_verified;
 
 pub use comparison::{AUTO, KEY_METRICS, NOISE_THRESHOLD};
 pub(crate) use comparison::{Rule, compare, is_decided, verdict};
 pub use metric::{Direction, Metric, Unit};
 pub(crate) use run_comparison::ratio_across;
 pub use run_comparison::{RunComparison, compare_runs};
-pub use warning::WarningCode;
+
+// Released paths.
+pub use crate::{conclusion::summarize, facts::WarningCode};
 
 /// Minimum number of trials for an interval or a verdict.
 pub const TRIALS_MIN: usize = 3;
-
-/// Fills summaries, comparisons, warnings and the delivery verdict of a record.
-///
-/// Recomputes the warnings that have a [`WarningCode`] and keeps others, which the runner may have added.
-pub fn summarize(run: &mut Run) {
-    calm::leave_out_disturbed(run);
-    let seed = run.seed;
-    for subject in &mut run.subjects {
-        let mut summary = indexmap::IndexMap::new();
-        for phase in measured_phases_of(subject.trials.iter()) {
-            summary.insert(phase.clone(), summarize_phase(seed, subject, &phase));
-        }
-        subject.summary = summary;
-    }
-    run.comparisons = comparison::compare_all(run);
-    run.warnings.retain(|known| {
-        known.code.parse::<WarningCode>().is_err()
-            && ![calm::DISTURBED_TRIALS, warning::NOT_VERIFIED, warning::CONSUMERS_FELL_BEHIND]
-                .contains(&known.code.as_str())
-    });
-    run.warnings.splice(0..0, not_verified(run));
-    let found = warning::find(run);
-    run.warnings.splice(0..0, found);
-    run.verdicts.delivery = crate::conclusion::delivery_verdict(run);
-}
 
 impl Subject {
     /// A metric's summary in a phase; `None` if it was not measured.
@@ -162,7 +146,10 @@ pub(crate) fn is_lower_bound(subject: &Subject, phase: &str, metric: Metric) -> 
 }
 
 /// The measured phases of that name, with their trials.
-fn measured_as<'s>(subject: &'s Subject, name: &str) -> impl Iterator<Item = (&'s Trial, &'s Phase)> {
+pub(crate) fn measured_as<'s>(
+    subject: &'s Subject,
+    name: &str,
+) -> impl Iterator<Item = (&'s Trial, &'s Phase)> {
     subject.trials.iter().filter_map(move |trial| {
         Some((trial, trial.phases.iter().find(|phase| phase.name == name && phase.measured)?))
     })
@@ -173,6 +160,31 @@ fn interval(values: &[f64], seed: u64) -> Option<Interval> {
     let median = median(values)?;
     let ci95 = (values.len() >= TRIALS_MIN).then(|| bootstrap::interval95(values, seed));
     Some(Interval { median, ci95, trials: u32::try_from(values.len()).unwrap_or(u32::MAX) })
+}
+
+impl Subject {
+    /// Whether the subject did not keep up with a phase's offered rate in at least one of five trials that count. Among
+    /// many short trials, some end during a pause of the server. A trial without its server or queue says nothing of speed.
+    pub(crate) fn fell_behind(&self, phase: &str) -> bool {
+        let behind = self.counted(phase).filter(|(trial, it)| {
+            it.load_verdict == LoadVerdict::OfferedRateNotReached && !trial.lost_server_or_queue()
+        });
+        behind.count() * 5 >= self.counted(phase).count().max(1)
+    }
+}
+
+/// Fills in the summary of each subject and measured phase, and the paired comparisons.
+pub(crate) fn fill_in(run: &mut Run) {
+    calm::leave_out_disturbed(run);
+    let seed = run.seed;
+    for subject in &mut run.subjects {
+        let mut summary = indexmap::IndexMap::new();
+        for phase in measured_phases_of(subject.trials.iter()) {
+            summary.insert(phase.clone(), summarize_phase(seed, subject, &phase));
+        }
+        subject.summary = summary;
+    }
+    run.comparisons = comparison::compare_all(run);
 }
 
 #[cfg(test)]

@@ -4,9 +4,9 @@ use serde::Serialize;
 
 use super::{HoldResult, Stage, Verdict};
 use crate::{
-    objective::{Judgement, Objective},
-    record::{Capacity, CapacityLimit, Count, Delivery, Outcome, Run, Subject},
-    words::is_unfinished,
+    conclusion::objective::{Judgement, Objective},
+    facts::{Incident, Outcome, capacity::is_unfinished},
+    record::{Capacity, CapacityLimit, Count, Delivery, DeliveryVerdict, Run, Subject},
 };
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -125,5 +125,18 @@ impl SubjectConclusion {
         };
         self.highest_per_s = capacity.highest_per_s.filter(|_| verdict == Verdict::Met);
         (self.verdict, self.reasons) = (Some(verdict), reasons);
+    }
+}
+
+impl Subject {
+    /// A count of the ledger, summed over the trials that give its figures. Only these have faults and events.
+    pub(crate) fn total_in_trials(&self, count: Count) -> u64 {
+        self.trials.iter().map(|trial| count(&trial.delivery)).sum()
+    }
+
+    /// Whether any trial violated a guarantee.
+    pub(crate) fn broke_promise(&self) -> bool {
+        self.trials.iter().any(|trial| trial.delivery.verdict == DeliveryVerdict::Violated)
+            || self.incident(Incident::Broken).is_some()
     }
 }

@@ -2,10 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Trial;
-
-const DISK_WRITES: &str = "disk_bytes_by_window";
-
 /// Windows of equal length over a whole trial.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Series {
@@ -25,18 +21,6 @@ impl Series {
             got += window.received;
             window.backlog = Some(owed.saturating_sub(got));
         }
-    }
-}
-
-impl Trial {
-    /// Records the bytes that the subject wrote to disk in each window, from the first on.
-    #[doc(hidden)]
-    pub fn set_disk_writes(&mut self, bytes: &[f64]) {
-        self.set_note(DISK_WRITES, bytes);
-    }
-
-    pub(crate) fn disk_writes(&self) -> Vec<f64> {
-        self.note(DISK_WRITES).unwrap_or_default()
     }
 }
 

@@ -3,7 +3,7 @@
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
-use super::{Delivery, DeliveryVerdict, Failover, LoadVerdict, Phase, Series, Settings, Window};
+use super::{Delivery, Failover, Phase, Series, Settings, Window};
 
 /// One system under comparison with its settings.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -25,28 +25,6 @@ pub struct Subject {
     /// Per measured phase, over trials.
     #[serde(default)]
     pub summary: IndexMap<String, PhaseSummary>,
-}
-
-impl Subject {
-    /// A count of the ledger, summed over the trials that give its figures. Only these have faults and events.
-    pub(crate) fn total_in_trials(&self, count: Count) -> u64 {
-        self.trials.iter().map(|trial| count(&trial.delivery)).sum()
-    }
-
-    /// Whether any trial violated a guarantee.
-    pub(crate) fn broke_promise(&self) -> bool {
-        self.trials.iter().any(|trial| trial.delivery.verdict == DeliveryVerdict::Violated)
-            || self.incident(super::Incident::Broken).is_some()
-    }
-
-    /// Whether the subject did not keep up with a phase's offered rate in at least one of five trials that count. Among
-    /// many short trials, some end during a pause of the server. A trial without its server or queue says nothing of speed.
-    pub(crate) fn fell_behind(&self, phase: &str) -> bool {
-        let behind = self.counted(phase).filter(|(trial, it)| {
-            it.load_verdict == LoadVerdict::OfferedRateNotReached && !trial.lost_server_or_queue()
-        });
-        behind.count() * 5 >= self.counted(phase).count().max(1)
-    }
 }
 
 /// Reads one count of a ledger.
@@ -195,25 +173,6 @@ pub struct Fault {
     /// When the fault ended, if it did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub end_s: Option<f64>,
-}
-
-impl Fault {
-    /// The role of the replicas that it hit, which the record has in brackets after their name.
-    pub(crate) fn role(&self) -> Option<&'static str> {
-        ["leader", "follower", "minority", "majority"]
-            .into_iter()
-            .find(|role| self.target.ends_with(&format!("({role})")))
-    }
-
-    /// Whether it was a power cut, torn or not.
-    pub(crate) fn cut_power(&self) -> bool {
-        self.kind.ends_with("power-cut")
-    }
-
-    /// Whether the fault hit a client. A dead client delays deliveries, while acknowledgements continue.
-    pub(crate) fn hit_client(&self) -> bool {
-        self.target == "client"
-    }
 }
 
 /// How a subject was started.

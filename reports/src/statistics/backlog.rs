@@ -2,8 +2,8 @@
 
 use super::NOISE_THRESHOLD;
 use crate::{
+    facts::Counted,
     record::{Phase, Run, Subject, Trial},
-    words::Counted,
 };
 
 /// A backlog grows if it gains more than this share of the acknowledged messages.

@@ -3,11 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{TRIALS_MIN, measured_as, measured_phases};
-use crate::record::{Disturbance, Phase, Provisioner, Run, Subject};
-use crate::words::{and, plural};
+use crate::{
+    facts::Disturbance,
+    record::{Phase, Provisioner, Run, Subject},
+    text::{and, plural},
+};
 
 /// The code of the warning that counts the disturbed trials.
-pub(super) const DISTURBED_TRIALS: &str = "disturbed-trials";
+pub(crate) const DISTURBED_TRIALS: &str = "disturbed-trials";
 
 /// So many calm trials suffice, however many others were disturbed. Fewer give too wide an interval to replace a
 /// majority.
@@ -41,7 +44,7 @@ impl Tally {
 
 /// Whether the figures of a phase are those of calm trials. That holds for all subjects or for none: one subject's calm
 /// trials must not be ranked against another's disturbed ones.
-pub(super) fn is_calm(run: &Run, phase: &str) -> bool {
+pub(crate) fn is_calm(run: &Run, phase: &str) -> bool {
     run.subjects.iter().all(|subject| Tally::of(subject, phase).calm_suffice())
 }
 
@@ -57,7 +60,7 @@ fn is_heavily_disturbed(phase: &Phase) -> bool {
 }
 
 /// Marks the phases that the figures leave out. On a machine that is never quite calm, those are the heavily disturbed.
-pub(super) fn leave_out_disturbed(run: &mut Run) {
+pub(crate) fn leave_out_disturbed(run: &mut Run) {
     for name in measured_phases(run) {
         let rule = [Phase::is_disturbed, is_heavily_disturbed]
             .into_iter()
@@ -97,7 +100,7 @@ pub fn behind_in_calm_trials(run: &Run) -> Vec<usize> {
 
 /// Pairs two subjects' values by round. With `repeats`, a value that has no partner in its round takes the other
 /// subject's next such value. A later round never changes an earlier pair, which the sequential interval relies on.
-pub(super) fn paired(a: &BTreeMap<u32, f64>, b: &BTreeMap<u32, f64>, repeats: bool) -> Vec<(f64, f64)> {
+pub(crate) fn paired(a: &BTreeMap<u32, f64>, b: &BTreeMap<u32, f64>, repeats: bool) -> Vec<(f64, f64)> {
     let (mut pairs, mut single_a, mut single_b) = (Vec::new(), VecDeque::new(), VecDeque::new());
     for round in a.keys().chain(b.keys()).collect::<BTreeSet<_>>() {
         match (a.get(round).copied(), b.get(round).copied()) {
@@ -115,7 +118,7 @@ pub(super) fn paired(a: &BTreeMap<u32, f64>, b: &BTreeMap<u32, f64>, repeats: bo
 }
 
 /// Says how many trials were disturbed, by what, and what follows for the figures; `None` if all were calm.
-pub(super) fn describe(run: &Run) -> Option<String> {
+pub(crate) fn describe(run: &Run) -> Option<String> {
     let is_hit = |phase: &Phase| phase.measured && phase.is_disturbed();
     let hit = || run.trials().flat_map(|trial| &trial.phases).filter(|phase| is_hit(phase));
     hit().next()?;

@@ -309,3 +309,17 @@ impl FromStr for Metric {
         Self::all().find(|metric| metric.key() == key).ok_or(())
     }
 }
+
+impl Metric {
+    /// What the metric means for a store or a cluster. An operation ends with its answer, so its time from end to end is
+    /// its response time.
+    pub(crate) fn for_operations(self) -> Self {
+        match self {
+            Self::EndToEndP50 => Self::ResponseP50,
+            Self::EndToEndP95 => Self::ResponseP95,
+            Self::EndToEndP99 => Self::ResponseP99,
+            Self::Received => Self::Throughput,
+            other => other,
+        }
+    }
+}

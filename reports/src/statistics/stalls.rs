@@ -3,9 +3,11 @@
 use hdrhistogram::Histogram;
 
 use super::{Metric, calm, measured_phases};
-use crate::figures::millis;
-use crate::histograms::{Histograms, Kind};
-use crate::record::{Model, Run, Subject, Warning};
+use crate::{
+    histograms::{Histograms, Kind},
+    record::{Model, Run, Subject, Warning},
+    text::figures::millis,
+};
 
 /// The code of the warning about stalls that reach the p95, by which subjects are ranked.
 const STALLS: &str = "stalls";

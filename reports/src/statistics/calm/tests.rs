@@ -2,10 +2,13 @@ use rand::{RngExt as _, SeedableRng as _};
 use rand_pcg::Pcg64;
 
 use super::*;
-use crate::histograms::{Histograms, Key, Kind, Span, new_histogram};
-use crate::record::{ComparisonVerdict, DeliveryVerdict, LoadVerdict, Trial};
-use crate::sample::{self, normal};
-use crate::statistics::{Metric, Rule, comparison, is_decided, stall_warnings, summarize};
+use crate::{
+    conclusion::summarize,
+    histograms::{Histograms, Key, Kind, Span, new_histogram},
+    record::{ComparisonVerdict, DeliveryVerdict, LoadVerdict, Trial},
+    sample::{self, normal},
+    statistics::{Metric, Rule, comparison, is_decided, stall_warnings},
+};
 
 const PHASE: &str = "steady-2k";
 
@@ -61,7 +64,7 @@ fn warnings<'r>(run: &'r Run, code: &str) -> Vec<&'r str> {
 }
 
 fn caveats(run: &Run) -> String {
-    crate::caveats::place(run, &[]).caveats.into_iter().map(|caveat| caveat.text).collect()
+    crate::conclusion::caveats::place(run, false).caveats.into_iter().map(|caveat| caveat.text).collect()
 }
 
 #[test]
@@ -92,7 +95,7 @@ fn loss_and_errors_count_in_a_disturbed_trial_but_falling_behind_does_not() {
     (trial.phases[0].errors, trial.phases[0].load_verdict) = (7, LoadVerdict::OfferedRateNotReached);
     summarize(&mut run);
     assert_eq!(run.verdicts.delivery, Some(DeliveryVerdict::Violated));
-    let gate: crate::gate::Gate = "nats.steady-2k.errors == 0".parse().unwrap();
+    let gate: crate::conclusion::gate::Gate = "nats.steady-2k.errors == 0".parse().unwrap();
     assert!(!gate.evaluate(&run, None).unwrap()[0].holds);
     assert!(!run.subjects[0].fell_behind(PHASE) && warnings(&run, "offered-rate-not-reached").is_empty());
 }

@@ -1,0 +1,232 @@
+//! Decides which warnings stand beside the answer. A *caveat* is one that could change it, and says what to do.
+//!
+//! All other warnings are *notes*, which the outputs list further down. The record keeps both alike.
+
+use indexmap::IndexMap;
+use serde::Serialize;
+
+use crate::{
+    conclusion::{
+        groups::Conditions,
+        objective::{Objective, SPARED},
+    },
+    facts::WarningCode,
+    record::{Provisioner, Run, Skipped, Subject, Warning},
+    statistics::{
+        Direction, Metric, Rule, TRIALS_MIN, by_round, is_busy, is_limited, leading::ranking_metrics,
+        load::headline_phase, measured_phases, median,
+    },
+    text::and,
+};
+
+/// A reason to doubt the answer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct Caveat {
+    pub(crate) title: String,
+    /// What happened, and what to do. Backticks enclose flags and keys.
+    pub(crate) text: String,
+}
+
+/// A run's warnings, by where they are shown.
+#[derive(Debug)]
+pub(crate) struct Placed<'r> {
+    pub(crate) caveats: Vec<Caveat>,
+    /// The warnings that no caveat quotes.
+    pub(crate) notes: Vec<&'r Warning>,
+}
+
+/// Places the warnings of a run. `is_open` says that more trials may change its answer.
+pub(crate) fn place<'r>(run: &'r Run, is_open: bool) -> Placed<'r> {
+    let question = Question::of(run);
+    let mut by_code = IndexMap::<_, (String, Vec<&Warning>)>::new();
+    for warning in &run.warnings {
+        if let Some(text) = question.caveat(warning) {
+            // One subject may need more threads, and another a larger window. The last sentence says which.
+            let is_limit = warning.code == WarningCode::GeneratorLimited.as_str();
+            let remedy = warning.text.rsplit(". ").next().filter(|_| is_limit);
+            by_code.entry((warning.code.as_str(), remedy)).or_insert((text, Vec::new())).1.push(warning);
+        }
+    }
+    let caveat = |((code, _), (text, warnings)): ((&str, _), (String, Vec<&Warning>))| {
+        let mut others: Vec<&str> = warnings.iter().filter_map(|it| it.subject.as_deref()).collect();
+        others.retain(|name| Some(*name) != warnings[0].subject.as_deref());
+        others.dedup();
+        let also =
+            if others.is_empty() { String::new() } else { format!(" This applies to {} too.", and(&others)) };
+        Caveat { title: WarningCode::title_of(code), text: format!("{text}{also}") }
+    };
+    let caveats: Vec<_> = by_code.into_iter().map(caveat).chain(undecided(run, is_open)).collect();
+    let is_quoted = |warning: &Warning| caveats.iter().any(|caveat| caveat.text.contains(&warning.text));
+    // The answer itself names skipped subjects.
+    let notes = run.warnings.iter().filter(|it| it.code != Skipped::WARNING && !is_quoted(it)).collect();
+    Placed { caveats, notes }
+}
+
+/// The caveat of an answer that more trials may change.
+pub(crate) fn undecided(run: &Run, is_open: bool) -> Option<Caveat> {
+    let advice = match Rule::of(run) {
+        Rule::Fixed => "Raise `--trials`.",
+        Rule::Sequential => "Raise `--budget`.",
+    };
+    is_open.then(|| Caveat {
+        title: "Not decided".to_owned(),
+        text: format!("The rounds vary too much to prove every difference or to rule it out. {advice}"),
+    })
+}
+
+/// Whether ordinary runs have this note, so that a short summary only names it.
+pub(crate) fn is_routine(note: &Warning) -> bool {
+    match note.code.parse() {
+        Ok(WarningCode::DeliveryViolated | WarningCode::ErrorsSeen | WarningCode::OfferedRateNotReached) => {
+            false
+        }
+        Ok(_) => true,
+        Err(()) => [
+            "budget-spent",
+            "disturbed-trials",
+            "handler",
+            "memory-shared",
+            "not-warm",
+            "other-processes",
+            "rare-stalls",
+            "shared-process",
+        ]
+        .contains(&note.code.as_str()),
+    }
+}
+
+/// What a run was asked.
+struct Question<'r> {
+    run: &'r Run,
+    /// The figures that the answer rests on, each with its phase.
+    figures: Vec<(Metric, String)>,
+    /// Whether figures are judged against a limit, and not only against each other.
+    has_limit: bool,
+}
+
+impl<'r> Question<'r> {
+    fn of(run: &'r Run) -> Self {
+        let objective = Objective::of(run);
+        let (events, usual) = ranking_metrics(run);
+        let mut figures = [events, usual].concat();
+        for condition in objective.iter().flat_map(|it| &it.conditions) {
+            figures.extend(measured_phases(run).into_iter().map(|phase| (condition.metric(), phase)));
+        }
+        let ranked = figures.len();
+        for gate in &run.gates {
+            figures
+                .extend(Metric::all().find(|it| it.key() == gate.metric).map(|it| (it, gate.phase.clone())));
+        }
+        Self {
+            run,
+            has_limit: objective.is_some() || run.capacity.is_some() || figures.len() > ranked,
+            figures,
+        }
+    }
+
+    fn phases(&self) -> impl Iterator<Item = &str> {
+        self.figures.iter().map(|(_, phase)| phase.as_str())
+    }
+
+    /// The warning with its advice, if it could change the answer.
+    fn caveat(&self, warning: &Warning) -> Option<String> {
+        const QUIET: &str = "Run it again on a quiet machine.";
+        let run = self.run;
+        let subject = warning.subject.as_deref().and_then(|name| run.subject(name));
+        // A warning names its phase only in its text.
+        let is_about = |phase: &str| warning.text.contains(phase);
+        let is_metered = run.subjects.iter().any(Subject::is_metered);
+        let advice = match warning.code.as_str() {
+            // These texts end with their own advice.
+            "data-in-memory" | "too-few-cores" | "unoptimised-build" => "",
+            "not-warm" if self.gains_when_warm(subject?) => "",
+            "generator-limited" if self.phases().any(|it| is_about(it) && self.is_held_back(subject, it)) => {
+                ""
+            }
+
+            "too-few-trials" if run.capacity.is_none() && !run.partial => "Use `--trials 3` or more.",
+            "machine-busy" if self.phases().any(|phase| is_busy(run, phase)) => {
+                return Some(format!(
+                    "There were too few calm rounds, so the figures include disturbed ones. {QUIET}"
+                ));
+            }
+            // Where each trial was metered, the figures leave the disturbed ones out.
+            "machine-busy" | "cpu-stolen" | "other-processes" if !is_metered => QUIET,
+            // A search follows every one of its trials.
+            "other-processes" if run.capacity.is_some() => QUIET,
+            "stalls" if self.phases().any(is_about) => {
+                "Use longer phases, so that every trial meets the stalls."
+            }
+            "rare-stalls" if self.has_limit && subject?.hold().is_none() => {
+                "Add `--hold 2m` to measure across the stalls."
+            }
+            "offered-rate-not-reached" | "consumers-fell-behind"
+                if self.steady_phase().is_some_and(|it| is_about(&it)) =>
+            {
+                "Lower the rate to measure latency without a backlog."
+            }
+            "provisioner-differs" => "Start all in one way, with `--via`.",
+            "drain-deadline-passed" => "Raise `drain_deadline` in the profile.",
+            "trial-failed" => "Look for the cause in the run's log.txt and logs/.",
+            "server-policy" => "Exempt the run's queues from the server's policies.",
+            "one-shard-only" if run.subjects.len() > 1 => "Use `--shards 1` for an equal load.",
+            "shards-apart" => "Start the shards together.",
+            "shards-unchecked" => "Run the shards again with this version.",
+            "shard-settings-differ" => "Give every shard the same profile.",
+            "clock-tolerance-exceeded" => "Run the shards on machines that are closer to this one.",
+            SPARED if subject?.provisioner != Provisioner::Embedded => {
+                "Let the run start its server, and check the fault's target."
+            }
+            _ => return None,
+        };
+        Some(format!("{}. {advice}", warning.text.trim_end_matches('.')).trim_end().to_owned())
+    }
+
+    /// The phase whose latency is the answer. Under a limit or a fault, falling behind is a result.
+    fn steady_phase(&self) -> Option<String> {
+        let has_events = !ranking_metrics(self.run).0.is_empty()
+            || self.run.trials().any(|trial| !trial.faults.is_empty());
+        headline_phase(self.run).filter(|_| !self.has_limit && !has_events)
+    }
+
+    fn rivals(&self, subject: &Subject, phase: &str) -> Vec<&'r Subject> {
+        let own = Conditions::of(self.run, subject, phase);
+        let others = self.run.subjects.iter().filter(|other| other.name != subject.name);
+        others.filter(|other| own.ranks_with(&Conditions::of(self.run, other, phase))).collect()
+    }
+
+    /// An in-process queue runs on our own threads, so they are its usual limit.
+    fn is_held_back(&self, subject: Option<&Subject>, phase: &str) -> bool {
+        subject.is_some_and(|it| {
+            let is_usual = it.provisioner == Provisioner::Embedded && self.rivals(it, phase).is_empty();
+            let is_compared = Objective::of(self.run).is_none() && !is_usual;
+            is_limited(it, phase) && (is_compared || self.falls_short(it))
+        })
+    }
+
+    /// Whether a better figure could change a verdict against a limit.
+    fn falls_short(&self, subject: &Subject) -> bool {
+        let misses = Objective::of(self.run).is_some_and(|it| !it.met_by(self.run).contains(&&*subject.name));
+        let fails = self.run.gates.iter().any(|gate| gate.subject == subject.name && !gate.holds);
+        misses || fails || self.run.capacity.is_some()
+    }
+
+    /// Whether the later half of a subject's trials would give another answer than all of them.
+    fn gains_when_warm(&self, subject: &Subject) -> bool {
+        if self.has_limit {
+            return self.falls_short(subject);
+        }
+        let overtakes = |(metric, phase): &(Metric, String)| {
+            let sign = if metric.better() == Direction::Lower { 1.0 } else { -1.0 };
+            let values: Vec<f64> = by_round(subject, phase, *metric).values().map(|it| sign * it).collect();
+            let gain = median(&values[values.len() / 2..])?..median(&values)?;
+            let mut rivals =
+                self.rivals(subject, phase).into_iter().filter_map(|it| it.figure(phase, *metric));
+            Some(rivals.any(|rival| gain.contains(&(sign * rival.median))))
+        };
+        subject.trials.len() < TRIALS_MIN || self.figures.iter().any(|figure| overtakes(figure) == Some(true))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,126 @@
+use super::*;
+use crate::{
+    conclusion::summarize,
+    facts::Bottleneck,
+    histograms::Histograms,
+    outputs::{
+        export::{self, Format},
+        terminal,
+    },
+    record::LoadVerdict,
+    sample,
+    words::answer::sentences,
+};
+
+fn titles(run: &mut Run) -> Vec<String> {
+    summarize(run);
+    place(run, sentences(run).lines().iter().any(|line| line.is_open))
+        .caveats
+        .into_iter()
+        .map(|caveat| caveat.title)
+        .collect()
+}
+
+fn warn(run: &mut Run, code: &str) {
+    let text = format!("kafka had {code}.");
+    run.warnings.push(Warning { code: code.to_owned(), subject: Some("kafka".to_owned()), text });
+}
+
+fn set_p95(subject: &mut Subject, p95_us: &[f64]) {
+    subject.trials.iter_mut().zip(p95_us).for_each(|(trial, us)| trial.phases[2].end_to_end_us.p95 = *us);
+}
+
+#[test]
+fn what_cannot_change_the_answer_goes_below_and_is_kept() {
+    let (mut run, _) = sample::raw(6);
+    run.subjects[1].trials[0].phases[2].load_verdict = LoadVerdict::GeneratorLimited;
+    run.subjects[1].trials[0].phases[1].response_us.p95 *= 3.0;
+    run.subjects[0]
+        .trials
+        .iter_mut()
+        .for_each(|it| it.phases[3].load_verdict = LoadVerdict::GeneratorLimited);
+    for code in ["not-warm", "budget-spent", "rare-stalls"] {
+        warn(&mut run, code);
+    }
+    assert_eq!(titles(&mut run), [""; 0]);
+    assert!(run.warnings.len() >= 7);
+    for format in [Format::Html, Format::Markdown] {
+        let text = export::to_string(&run, &Histograms::default(), format).unwrap();
+        let below = text.split_once("Notes on this run").unwrap().1.split("</main>").next().unwrap();
+        assert!(below.contains("kafka had not-warm.") && below.contains("1 of 6 trials"));
+    }
+}
+
+#[test]
+fn a_limit_of_the_harness_matters_in_the_phases_of_the_answer() {
+    for (phase, wanted) in [(1, &[][..]), (3, &["Limited by the harness"])] {
+        let (mut run, _) = sample::raw(3);
+        for trial in &mut run.subjects[1].trials {
+            trial.phases[phase].load_verdict = LoadVerdict::GeneratorLimited;
+        }
+        assert_eq!(titles(&mut run), wanted);
+    }
+}
+
+#[test]
+fn a_cold_start_matters_if_the_later_trials_overtake_a_rival() {
+    for (later_us, matters) in [(1_500.0, false), (500.0, true)] {
+        let (mut run, _) = sample::raw(4);
+        warn(&mut run, "not-warm");
+        set_p95(&mut run.subjects[2], &[4_000.0, 4_000.0, later_us, later_us]);
+        assert_eq!(titles(&mut run).contains(&"Not warm".to_owned()), matters);
+    }
+}
+
+#[test]
+fn only_a_tie_with_a_wide_interval_asks_for_more_trials() {
+    for (kafka_us, wanted) in [([990.0, 1e3, 1_010.0], &[][..]), ([500.0, 1e3, 2e3], &["Not decided"])] {
+        let (mut run, _) = sample::raw(3);
+        set_p95(&mut run.subjects[1], &[1e3; 3]);
+        set_p95(&mut run.subjects[2], &kafka_us);
+        assert_eq!(titles(&mut run), wanted);
+    }
+}
+
+#[test]
+fn every_output_gives_the_advice_above_its_table() {
+    let (mut run, histograms) = sample::raw(1);
+    assert_eq!(titles(&mut run), ["Too few trials"]);
+    let export = |format| export::to_string(&run, &histograms, format).unwrap();
+    for text in [export(Format::Html), export(Format::Markdown), terminal::summary_within(&run, None, 200)] {
+        assert!(text.split_once("none lost").unwrap().0.contains("--trials 3"));
+    }
+}
+
+#[test]
+fn a_limit_of_the_harness_cannot_undo_an_objective_that_is_met() {
+    for (slo, matters) in [("response_p99_us < 1s", false), ("response_p99_us < 1us", true)] {
+        let (mut run, _) = sample::raw(3);
+        let conditions = vec![slo.parse().unwrap()];
+        let objective = Objective {
+            conditions,
+            phase: "steady-2k".to_owned(),
+            rate_per_s: 2e3,
+            worker_limit_per_s: None,
+        };
+        run.subjects.iter_mut().for_each(|subject| objective.describe(subject));
+        run.subjects[1]
+            .trials
+            .iter_mut()
+            .for_each(|it| it.phases[1].load_verdict = LoadVerdict::GeneratorLimited);
+        assert_eq!(titles(&mut run).contains(&"Limited by the harness".to_owned()), matters);
+    }
+}
+
+#[test]
+fn subjects_share_a_caveat_only_if_the_same_remedy_helps() {
+    let (mut run, _) = sample::raw(3);
+    for trial in &mut run.subjects[1].trials {
+        trial.phases[3].load_verdict = LoadVerdict::GeneratorLimited;
+    }
+    for trial in run.subjects[2..].iter_mut().flat_map(|subject| &mut subject.trials) {
+        trial.phases[3].set_bottleneck(Bottleneck::Linger { linger_ms: 5.0 });
+    }
+    assert_eq!(titles(&mut run).len(), 2);
+    assert!(place(&run, false).caveats[1].text.ends_with("`linger_ms`. This applies to composite too."));
+}

@@ -1,0 +1,407 @@
+//! Gates: conditions on a record that can fail a CI pipeline.
+//!
+//! `subject.phase.metric OP value`, where subject and phase may be `*`:
+//!
+//! - `kafka.steady.response_p95_us < 5ms`
+//! - `*.steady.throughput_per_s >= 2000`
+//! - `*.steady.error_share < 1%`
+//! - `*.delivery.lost == 0` (the ledger over all trials of all stages)
+//! - `nats.steady.response_p95_us <= 1.1x baseline` (against another run)
+//!
+//! A gate that matches nothing is an error; otherwise it would pass forever after a rename. Against a baseline, a gate
+//! fails only when the interval of the ratio excludes the bound ([`GateOutcome`]).
+
+use std::{fmt, str::FromStr};
+
+use crate::{
+    record::{Count, Run, Subject},
+    statistics::{Metric, Unit, measured_phases, ratio_across, scale::Scale, spelling},
+    text::{figures::significant, ratio},
+};
+
+mod baseline;
+mod growth;
+mod parse;
+mod reading;
+mod slo;
+
+pub use crate::record::{AgainstBaseline, GateResult};
+pub(crate) use baseline::canonical_load;
+pub use baseline::differences;
+#[doc(hidden)]
+pub use growth::judge_growth;
+pub use parse::ParseGateError;
+use reading::Reading;
+pub use slo::Slo;
+
+/// A parsed gate.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Gate {
+    text: String,
+    target: Target,
+    operator: Operator,
+    limit: Limit,
+    any_baseline: bool,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+enum Target {
+    /// `SUBJECT.PHASE`, and the metric.
+    Phase(String, Metric),
+    /// `SUBJECT`, and the index into [`DELIVERY_COUNTS`].
+    Delivery(String, usize),
+}
+
+/// Whether the pattern is `*` or equals the name.
+fn matches_name(pattern: &str, name: &str) -> bool {
+    pattern == "*" || pattern == name
+}
+
+/// Whether `SUBJECT.PHASE` matches this pair. Names may contain dots, so the pattern cannot be split in advance.
+fn matches_pair(pattern: &str, subject: &str, phase: &str) -> bool {
+    ["*", subject].into_iter().any(|name| {
+        let rest = pattern.strip_prefix(name).and_then(|rest| rest.strip_prefix('.'));
+        rest.is_some_and(|rest| matches_name(rest, phase))
+    })
+}
+
+/// The counts of the ledger that a gate can name.
+const DELIVERY_COUNTS: [(&str, Count); 7] = [
+    ("lost", |delivery| delivery.lost),
+    ("duplicated", |delivery| delivery.duplicated),
+    ("reordered", |delivery| delivery.reordered),
+    ("corrupted", |delivery| delivery.corrupted),
+    ("stray", |delivery| delivery.stray),
+    ("unknown", |delivery| delivery.unknown),
+    ("rejected", |delivery| delivery.rejected),
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Operator {
+    Less,
+    LessOrEqual,
+    Greater,
+    GreaterOrEqual,
+    Equal,
+    NotEqual,
+}
+
+impl Operator {
+    fn holds(self, value: f64, limit: f64) -> bool {
+        match self {
+            Self::Less => value < limit,
+            Self::LessOrEqual => value <= limit,
+            Self::Greater => value > limit,
+            Self::GreaterOrEqual => value >= limit,
+            Self::Equal => (value - limit).abs() < f64::EPSILON,
+            Self::NotEqual => (value - limit).abs() >= f64::EPSILON,
+        }
+    }
+
+    /// Whether it holds for a value somewhere in the interval.
+    fn may_hold(self, [low, high]: [f64; 2], limit: f64) -> bool {
+        match self {
+            Self::Equal => (low..=high).contains(&limit),
+            _ => self.holds(low, limit) || self.holds(high, limit),
+        }
+    }
+
+    /// Whether it holds for every value in the interval.
+    fn must_hold(self, interval: [f64; 2], limit: f64) -> bool {
+        match self {
+            Self::NotEqual => !Self::Equal.may_hold(interval, limit),
+            _ => interval.into_iter().all(|value| self.holds(value, limit)),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Limit {
+    /// In the record's unit.
+    Value(f64),
+    /// A multiple of the baseline's figure.
+    Baseline(f64),
+}
+
+/// The outcome of a gate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GateOutcome {
+    /// The gate holds, or the data shows no violation.
+    Holds,
+    /// The gate is violated.
+    Broken,
+    /// Too few trials to tell.
+    NotEnoughData,
+}
+
+impl GateResult {
+    /// The gate's outcome.
+    pub fn outcome(&self) -> GateOutcome {
+        match &self.baseline {
+            _ if !self.holds => GateOutcome::Broken,
+            Some(baseline) if !baseline.decided => GateOutcome::NotEnoughData,
+            _ => GateOutcome::Holds,
+        }
+    }
+
+    /// Formats the value and the limit, each in its own unit.
+    pub(crate) fn figures(&self) -> [String; 2] {
+        let metric: Option<Metric> = self.metric.parse().ok();
+        [self.value, self.limit].map(|value| match (value, metric) {
+            (None, _) => "nothing".to_owned(),
+            (Some(value), Some(metric)) => Scale::alone(metric.unit(), value),
+            (Some(value), None) => significant(value, 6),
+        })
+    }
+}
+
+impl fmt::Display for GateResult {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let sign = match self.outcome() {
+            GateOutcome::Holds => "✓",
+            GateOutcome::Broken => "✗",
+            GateOutcome::NotEnoughData => "?",
+        };
+        let [value, limit] = self.figures();
+        let Self { gate, subject, phase, metric, .. } = self;
+        write!(f, "{sign} {gate}: {subject}.{phase}.{metric} is {value}, held against {limit}")?;
+        if let Some(baseline) = &self.baseline {
+            write!(f, " ({} the baseline", ratio::compared_to(baseline.ratio))?;
+            if let Some(ci95) = baseline.ci95 {
+                write!(f, ", 95 % interval {}", ratio::between(ci95))?;
+            }
+            f.write_str(")")?;
+        }
+        match self.outcome() {
+            GateOutcome::NotEnoughData => f.write_str("; not enough data: both runs need three trials"),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Why a gate could not be evaluated.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum GateError {
+    /// The gate matches no subject and phase of the run.
+    #[error("gate \"{gate}\" matches nothing: there are the subjects {subjects} and the phases {phases}")]
+    MatchesNothing {
+        /// The gate as written.
+        gate: String,
+        /// The run's subjects.
+        subjects: String,
+        /// The run's measured phases.
+        phases: String,
+    },
+    /// The baseline has a different load, machine or durability class.
+    #[error(
+        "the baseline is not comparable with this run: {differences}. Pass --any-baseline to compare them anyway"
+    )]
+    OtherBaseline {
+        /// The differences.
+        differences: String,
+    },
+    /// The gate needs a baseline and none was given.
+    #[error("gate \"{gate}\" compares with a baseline; give one with --baseline RUN")]
+    NoBaseline {
+        /// The gate as written.
+        gate: String,
+    },
+}
+
+impl Gate {
+    /// Checks, before the run starts, that the gate matches one of these subjects and measured phases.
+    ///
+    /// # Errors
+    /// When it would match nothing.
+    pub fn check_names(&self, subjects: &[&str], phases: &[&str]) -> Result<(), GateError> {
+        let mut named = subjects.iter();
+        let matches = match &self.target {
+            Target::Delivery(subject, _) => named.any(|name| matches_name(subject, name)),
+            Target::Phase(pair, _) => {
+                named.any(|name| phases.iter().any(|phase| matches_pair(pair, name, phase)))
+            }
+        };
+        if matches {
+            return Ok(());
+        }
+        let (subjects, phases) = (subjects.join(", "), phases.join(", "));
+        Err(GateError::MatchesNothing { gate: self.text.clone(), subjects, phases })
+    }
+
+    /// Whether it compares with a baseline.
+    pub fn needs_baseline(&self) -> bool {
+        matches!(self.limit, Limit::Baseline(_))
+    }
+
+    /// Whether it limits a percentile that rare stalls of the subject decide.
+    #[doc(hidden)]
+    pub fn is_about_tail(&self) -> bool {
+        matches!(
+            self.target,
+            Target::Phase(_, Metric::ResponseP99 | Metric::ResponseP999 | Metric::EndToEndP99)
+        )
+    }
+
+    /// Sets whether the gate accepts a baseline with another load, machine or promise.
+    #[must_use]
+    pub fn with_any_baseline(self, any_baseline: bool) -> Self {
+        Self { any_baseline, ..self }
+    }
+
+    /// Whether the gate needs a baseline that has no [`differences`] from the run.
+    pub fn needs_comparable_baseline(&self) -> bool {
+        self.needs_baseline() && !self.any_baseline
+    }
+
+    /// Evaluates the gate on a run whose statistics are filled in; one result per matching subject and phase.
+    ///
+    /// # Errors
+    /// When it matches nothing or lacks its baseline.
+    pub fn evaluate(&self, run: &Run, baseline: Option<&Run>) -> Result<Vec<GateResult>, GateError> {
+        if self.needs_baseline() && baseline.is_none() {
+            return Err(GateError::NoBaseline { gate: self.text.clone() });
+        }
+        let phases = measured_phases(run);
+        let names: Vec<&str> = run.subjects.iter().map(|subject| subject.name.as_str()).collect();
+        self.check_names(&names, &phases.iter().map(String::as_str).collect::<Vec<_>>())?;
+        Ok(match &self.target {
+            Target::Delivery(pattern, index) => {
+                let (key, count) = DELIVERY_COUNTS[*index];
+                let matching = run.subjects.iter().filter(|subject| matches_name(pattern, &subject.name));
+                matching
+                    .map(|subject| {
+                        self.judge(subject, "delivery", key, baseline, |it| {
+                            Reading::of_ledger(it, key, count)
+                        })
+                    })
+                    .collect()
+            }
+            Target::Phase(pattern, metric) => {
+                let all =
+                    run.subjects.iter().flat_map(|subject| phases.iter().map(move |phase| (subject, phase)));
+                all.filter(|(subject, phase)| matches_pair(pattern, &subject.name, phase))
+                    .map(|(subject, phase)| self.judge_phase(subject, phase, *metric, baseline))
+                    .collect()
+            }
+        })
+    }
+
+    fn judge_phase(
+        &self,
+        subject: &Subject,
+        phase: &str,
+        metric: Metric,
+        baseline: Option<&Run>,
+    ) -> GateResult {
+        let metric = if subject.takes_operations() { metric.for_operations() } else { metric };
+        let is_error_metric = matches!(metric, Metric::Errors | Metric::ErrorShare);
+        let read = if is_error_metric { Reading::of_errors } else { Reading::of_phase };
+        let mut result = self.judge(subject, phase, metric.key(), baseline, |it| read(it, phase, metric));
+        // The interval of a ratio gives the subject the benefit of the doubt, which a mere bound does not deserve.
+        let is_exact = read(subject, phase, metric).is_some_and(|it| !it.is_lower_bound);
+        if let (Limit::Baseline(times), Some(other), false) =
+            (self.limit, baseline.and_then(|run| run.subject(&subject.name)), is_error_metric)
+            && is_exact
+            && let Some((ratio, ci95)) = ratio_across(other, subject, phase, metric)
+        {
+            let (holds, found) = AgainstBaseline::judge(self.operator, times, ratio, ci95);
+            (result.holds, result.baseline) = (holds, Some(found));
+        }
+        result
+    }
+
+    fn judge(
+        &self,
+        subject: &Subject,
+        phase: &str,
+        metric: &str,
+        baseline: Option<&Run>,
+        figure: impl Fn(&Subject) -> Option<Reading>,
+    ) -> GateResult {
+        let limit = match self.limit {
+            Limit::Value(limit) => Some(limit),
+            Limit::Baseline(times) => baseline
+                .and_then(|run| run.subject(&subject.name))
+                .and_then(&figure)
+                .map(|figure| figure.value * times),
+        };
+        // A bound is a value only if every higher one gives the same result.
+        let decides = |bound: f64, limit: f64| {
+            let possible = [bound, f64::MAX];
+            self.operator.must_hold(possible, limit) || !self.operator.may_hold(possible, limit)
+        };
+        let reading = figure(subject)
+            .filter(|it| !it.is_lower_bound || limit.is_some_and(|limit| decides(it.value, limit)));
+        let value = reading.map(|it| it.value);
+        let holds = value.zip(limit).is_some_and(|(value, limit)| self.operator.holds(value, limit));
+        GateResult {
+            gate: self.text.clone(),
+            subject: subject.name.clone(),
+            phase: phase.to_owned(),
+            metric: metric.to_owned(),
+            value,
+            limit,
+            holds,
+            baseline: None,
+        }
+    }
+}
+
+impl FromStr for Gate {
+    type Err = ParseGateError;
+
+    fn from_str(text: &str) -> Result<Self, ParseGateError> {
+        parse::gate(text)
+    }
+}
+
+impl fmt::Display for Gate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+/// Evaluates several gates; returns all results and whether all hold.
+///
+/// # Errors
+/// The error of the first gate that cannot be evaluated.
+pub fn evaluate_all(
+    gates: &[Gate],
+    run: &Run,
+    baseline: Option<&Run>,
+) -> Result<(Vec<GateResult>, bool), GateError> {
+    let mut results = Vec::new();
+    for gate in gates {
+        results.extend(gate.evaluate(run, baseline)?);
+    }
+    let hold = results.iter().all(|result| result.holds);
+    Ok((results, hold))
+}
+
+/// The factor from the suffix `word` to the record's unit; `None` if the suffix does not fit this kind of value.
+fn unit_factor(unit: Unit, word: &str) -> Option<f64> {
+    match unit {
+        _ if word.is_empty() => Some(1.0),
+        // `100m` is more likely a slip for `100ms` than a limit of 100 minutes, and such a gate would always pass.
+        Unit::Microseconds if word == "m" => None,
+        Unit::Microseconds => Some(spelling::nanoseconds(word)? / 1e3),
+        Unit::PerSecond => spelling::rate(word).map(|(messages, seconds)| messages / seconds),
+        Unit::Bytes => spelling::bytes(word),
+        Unit::Messages => spelling::messages(word),
+        Unit::Share => (word == "%").then_some(0.01),
+    }
+}
+
+fn unit_words(unit: Unit) -> &'static str {
+    match unit {
+        Unit::Microseconds => "ns, us, ms, s or min",
+        Unit::PerSecond => "/s, k/s or M/s",
+        Unit::Bytes => "B, kB, MB, GB, KiB, MiB or GiB",
+        Unit::Messages => "no unit, k or M",
+        Unit::Share => "% or no unit",
+    }
+}
+
+#[cfg(test)]
+mod tests;

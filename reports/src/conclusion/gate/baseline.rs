@@ -1,0 +1,196 @@
+//! Compares a run with a baseline: whether the two are comparable, and what their ratio shows.
+
+use serde_json::{Value, json};
+
+use super::Operator;
+use crate::{
+    facts::promise::durability,
+    record::{AgainstBaseline, Provisioner, Run, Subject},
+    text::plural,
+};
+
+/// Trials of one system differ by up to this factor between processes. With too few trials for an interval, the ratio
+/// may be off by as much.
+const FEW_TRIALS_FACTOR: f64 = 4.0;
+/// Memory sizes within this share count as equal, because kernels reserve some memory for themselves.
+const SAME_MEMORY: f64 = 0.05;
+/// Profile keys that do not affect the load.
+const NON_LOAD_KEYS: [&str; 10] = [
+    "subjects",
+    "name",
+    "description",
+    "trials",
+    "budget",
+    "warm_up",
+    "gates",
+    "window",
+    "drain_deadline",
+    "judge_growth",
+];
+
+/// The phases of the default load, with their durations in the profiles `standard` and `long`. Up to 0.1.1, `standard`
+/// had the long ones.
+const DEFAULT_PHASES: [(&str, &str, &str); 4] = [
+    ("warmup", "300ms", "2s"),
+    ("steady-2k", "1s", "7s"),
+    ("steady-10k", "1s", "7s"),
+    ("saturation", "1s", "4s"),
+];
+
+impl Run {
+    /// Whether it ran the default load in long trials.
+    #[doc(hidden)]
+    pub fn has_long_default_trials(&self) -> bool {
+        shortened(&self.profile).is_some()
+    }
+}
+
+/// The default load in short trials, if `profile` is that load in long ones.
+fn shortened(profile: &Value) -> Option<Value> {
+    let mut profile = profile.clone();
+    for (at, (name, short, long)) in DEFAULT_PHASES.into_iter().enumerate() {
+        let phase = profile
+            .get_mut("phase")?
+            .get_mut(at)
+            .filter(|it| it["name"] == name && it["duration"] == long)?;
+        phase["duration"] = short.into();
+    }
+    Some(profile)
+}
+
+impl AgainstBaseline {
+    /// Returns whether `ratio OP times` may hold, and the evidence.
+    pub(super) fn judge(operator: Operator, times: f64, ratio: f64, ci95: Option<[f64; 2]>) -> (bool, Self) {
+        let interval = ci95.unwrap_or([ratio / FEW_TRIALS_FACTOR, ratio * FEW_TRIALS_FACTOR]);
+        let holds = operator.may_hold(interval, times);
+        let decided = ci95.is_some() || !holds || operator.must_hold(interval, times);
+        (holds, Self { ratio, ci95, decided })
+    }
+}
+
+/// Lists the differences that make a run incomparable with a baseline: load, machine, or a subject's durability class.
+/// A value that one of the records lacks is not a difference.
+pub fn differences(run: &Run, baseline: &Run) -> Vec<String> {
+    let mut found = Vec::new();
+    if !is_same_load(&run.profile, &baseline.profile) {
+        found.push(format!(
+            "its load is another one (profile {}, here {})",
+            baseline.profile_name(),
+            run.profile_name()
+        ));
+    }
+    let (here, there) = (&run.environment, &baseline.environment);
+    let machine = |environment: &crate::record::Environment| {
+        let cores = plural(environment.cores as usize, "core");
+        format!("{}, {cores}, {} MiB", environment.cpu_model, environment.memory_bytes >> 20)
+    };
+    let same_memory = (here.memory_bytes as f64 / there.memory_bytes as f64 - 1.0).abs() <= SAME_MEMORY;
+    let is_known = here.cores > 0 && there.cores > 0;
+    if is_known && (here.cpu_model != there.cpu_model || here.cores != there.cores || !same_memory) {
+        found.push(format!("it was made on another machine ({}, here {})", machine(there), machine(here)));
+    }
+    for subject in run.subjects.iter().filter(|subject| !subject.trials.is_empty()) {
+        let other =
+            baseline.subjects.iter().find(|other| other.name == subject.name && !other.trials.is_empty());
+        if let Some(other) = other.filter(|other| !is_as_durable(other, subject)) {
+            found.push(format!(
+                "acknowledgements of {} survived: {}, here: {}",
+                subject.name,
+                durability(other.durability),
+                durability(subject.durability)
+            ));
+        }
+    }
+    found
+}
+
+/// Up to 0.1.1 a record named the class that was asked for, although a given server may have kept a stronger one. So
+/// the settings of such a server count too.
+fn is_as_durable(before: &Subject, now: &Subject) -> bool {
+    const DECIDING: [&[&str]; 2] = [
+        &["server.fsync", "server.synchronous_commit", "server.synchronous_standby_names"],
+        &["server.appendonly", "server.appendfsync", "server.no-appendfsync-on-rewrite"],
+    ];
+    let is_same =
+        |key: &&str| before.settings.get(*key).is_some_and(|value| now.settings.get(*key) == Some(value));
+    before.durability == now.durability
+        || before.provisioner == Provisioner::External && DECIDING.iter().any(|keys| keys.iter().all(is_same))
+}
+
+/// Whether two profiles describe the same load.
+fn is_same_load(a: &Value, b: &Value) -> bool {
+    a.is_null()
+        || b.is_null()
+        || canonical_load(a) == canonical_load(b) && agree(&a["subjects"], &b["subjects"])
+}
+
+/// Whether the settings that both have are equal.
+fn agree(a: &Value, b: &Value) -> bool {
+    match a {
+        Value::Object(a) if b.is_object() => a.iter().all(|(key, value)| agree(value, &b[key])),
+        _ => a.is_null() || b.is_null() || a == b,
+    }
+}
+
+/// A recorded profile in a form that is equal for equal loads. Every key counts unless it is listed here, so a new one
+/// cannot be forgotten.
+pub(crate) fn canonical_load(profile: &Value) -> Value {
+    let mut load = shortened(profile).unwrap_or_else(|| profile.clone());
+    remove_defaults(&mut load, "");
+    load.sort_all_objects();
+    load
+}
+
+fn remove_defaults(value: &mut Value, table: &str) {
+    match value {
+        Value::Object(entries) => entries.retain(|key, value| {
+            remove_defaults(value, key);
+            let is_load = !table.is_empty() || !NON_LOAD_KEYS.contains(&key.as_str());
+            is_load && !value.is_null() && *value != meaning_of_absence(table, key)
+        }),
+        Value::Array(items) => items.iter_mut().for_each(|item| remove_defaults(item, table)),
+        _ => {}
+    }
+}
+
+/// The value of a key that a recorded profile lacks. A new key that every record has needs its default here.
+fn meaning_of_absence(table: &str, key: &str) -> Value {
+    match (table, key) {
+        ("", "fault" | "user") => json!([]),
+        ("", "pacing") => json!("sleep"),
+        ("", "shards") | ("workload", "topics" | "groups") => json!(1),
+        ("phase", "consumers") => json!("running"),
+        ("phase", "arrivals") => json!("constant"),
+        ("phase", "in_flight") => json!(20_000),
+        ("fault", "target") => json!("all"),
+        _ => Value::Null,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_that_only_one_profile_sets_makes_another_load() {
+        let plain = json!({ "workload": { "payload": {} }, "phase": [{ "rate": {} }], "fault": [{}] });
+        for (table, key, value, is_same) in [
+            ("/phase/0", "payload", json!({ "size": "1MiB" }), false),
+            ("/phase/0", "keys", json!({ "kind": "none" }), false),
+            ("/phase/0", "in_flight", json!(1), false),
+            ("/phase/0/rate", "speed", json!(2.0), false),
+            ("/workload", "message_ids", json!("none"), false),
+            ("/workload/payload", "size", json!("1KiB"), false),
+            ("/fault/0", "target", json!("leader"), false),
+            ("/fault/0", "target", json!("all"), true),
+            ("", "consumer", json!({ "work": "50ms" }), false),
+            ("/workload", "a_later_key", json!(2), false),
+            ("", "shards", json!(1), true),
+            ("", "warm_up", json!("1s"), true),
+        ] {
+            let mut other = plain.clone();
+            other.pointer_mut(table).unwrap()[key] = value;
+            assert_eq!([is_same_load(&plain, &other), is_same_load(&other, &plain)], [is_same; 2], "{other}");
+        }
+    }
+}

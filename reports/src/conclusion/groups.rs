@@ -1,0 +1,107 @@
+//! Decides who may be ranked against whom. The answer, the tables and the charts all follow it.
+
+use std::{cmp::Reverse, collections::BTreeMap};
+
+use crate::{
+    facts::AckPromise,
+    record::{Provisioner, Run, Subject},
+    sort::sort_by,
+    statistics::{Direction, FaultSet, fault_set, leading::ranking_metrics},
+};
+
+/// What a subject promised and went through in a phase.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Conditions {
+    /// An embedded queue uses no network, so it is never comparable with a server.
+    pub(crate) is_embedded: bool,
+    pub(crate) promise: AckPromise,
+    faults: FaultSet,
+    /// Why the subject is ranked against nobody.
+    excluded: Option<&'static str>,
+}
+
+impl Conditions {
+    pub(crate) fn of(run: &Run, subject: &Subject, phase: &str) -> Self {
+        Self {
+            is_embedded: subject.provisioner == Provisioner::Embedded,
+            promise: AckPromise::of(subject),
+            faults: fault_set(subject, phase),
+            excluded: if subject.broke_promise() {
+                Some("with a broken promise")
+            } else {
+                run.not_verified(subject).map(|_| "not verified")
+            },
+        }
+    }
+
+    /// Whether a better figure is a win: both went through the same, and this one promises no less.
+    pub(crate) fn may_beat(&self, other: &Self) -> bool {
+        self.excluded.or(other.excluded).is_none()
+            && self.is_embedded == other.is_embedded
+            && self.faults == other.faults
+            && self.promise.covers(other.promise)
+    }
+
+    /// Whether either may beat the other.
+    pub(crate) fn ranks_with(&self, other: &Self) -> bool {
+        self.may_beat(other) && other.may_beat(self)
+    }
+
+    /// What sets these conditions apart among `all` of a run, in the words of the table.
+    pub(crate) fn among(&self, all: &[Self]) -> Vec<String> {
+        let class = |it: &Self| class_label(it.is_embedded, it.promise);
+        let label = all.iter().any(|other| class(other) != class(self)).then(|| class(self));
+        let faults = all
+            .iter()
+            .any(|other| class(other) == class(self) && other.faults != self.faults)
+            .then_some(if self.faults.is_empty() { "without a fault" } else { "under a fault" });
+        label.into_iter().chain(faults.into_iter().chain(self.excluded).map(str::to_owned)).collect()
+    }
+
+    /// What sets these conditions apart from `other`, like `with flushing`.
+    pub(crate) fn qualifier(&self, other: &Self) -> &'static str {
+        match self.excluded {
+            Some(why) => why,
+            None if self.is_embedded && !other.is_embedded => "in process",
+            None if self.faults == other.faults => self.promise.qualifier(),
+            None if self.faults.is_empty() => "without a fault",
+            None if other.faults.is_empty() => "under a fault",
+            None => "under another fault",
+        }
+    }
+}
+
+fn class_label(is_embedded: bool, promise: AckPromise) -> String {
+    if is_embedded { "in process".to_owned() } else { promise.label() }
+}
+
+/// Subjects of one promise, as tables and charts list them.
+pub(crate) struct Group<'r> {
+    /// A few words, like `flushed` or `in process`.
+    pub(crate) label: String,
+    /// With their indices in the run, the best in the leading metric first.
+    pub(crate) subjects: Vec<(usize, &'r Subject)>,
+}
+
+/// Every subject in its group: servers first, and of those the strongest promise.
+pub(crate) fn groups(run: &Run) -> Vec<Group<'_>> {
+    let mut subjects: Vec<_> = run.subjects.iter().enumerate().collect();
+    let (events, usual) = ranking_metrics(run);
+    // After a capacity search each subject was measured at its own rate.
+    if let (Some((metric, phase)), None) = (events.first().or(usual.first()), &run.capacity) {
+        let sign = if metric.better() == Direction::Lower { 1.0 } else { -1.0 };
+        let key = |subject: &Subject| {
+            subject.figure(phase, *metric).map_or(f64::INFINITY, |figure| sign * figure.median)
+        };
+        sort_by(&mut subjects, |a, b| key(a.1).total_cmp(&key(b.1)));
+    }
+    let mut groups = BTreeMap::new();
+    for (index, subject) in subjects {
+        let (is_embedded, promise) = (subject.provisioner == Provisioner::Embedded, AckPromise::of(subject));
+        let label = class_label(is_embedded, promise);
+        let group =
+            groups.entry((is_embedded, Reverse(promise))).or_insert(Group { label, subjects: Vec::new() });
+        group.subjects.push((index, subject));
+    }
+    groups.into_values().collect()
+}

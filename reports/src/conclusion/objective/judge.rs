@@ -1,0 +1,257 @@
+//! The rules of an objective, for rounds, probes and holds alike.
+//!
+//! In every measured open phase the median over the trials decides, as it does for a gate. A subject must also carry the
+//! whole load and keep its promise.
+
+use super::{Finding, Miss, Objective, SPARED, Verdict, phases_of};
+use crate::{
+    conclusion::{consumers, gate::Slo},
+    facts::{Counted, HoldResult},
+    record::{Model, Phase, Run, Subject, Trial},
+    statistics::{
+        Metric, Unit, backlog_growth, by_round, is_limited, is_lower_bound, load, measured_phases,
+        scale::Scale,
+    },
+    text::figures::{rate, span},
+};
+
+fn median(subject: &Subject, phase: &str, metric: Metric) -> Option<f64> {
+    Some(subject.figure(phase, metric)?.median)
+}
+
+fn in_most_trials(subject: &Subject, phase: &str, applies: impl Fn(&Trial, &Phase) -> bool) -> bool {
+    subject.counted(phase).filter(|(trial, phase)| applies(trial, phase)).count() * 2
+        > subject.counted(phase).count()
+}
+
+impl Finding {
+    fn of(verdict: Verdict, reason: String) -> Self {
+        Self { verdict, reasons: vec![reason.clone()], miss: Miss { reason, ..Miss::default() } }
+    }
+}
+
+impl Objective {
+    /// The measured open phases, its own first.
+    pub(crate) fn phases(&self, run: &Run) -> Vec<String> {
+        let mut phases = measured_phases(run);
+        phases.retain(|name| {
+            *name != self.phase && load::phases_of(run, name).all(|it| it.model == Model::Open)
+        });
+        phases.insert(0, self.phase.clone());
+        phases
+    }
+
+    /// The verdict of the short trials. If they met the objective, the last hold decides.
+    pub(super) fn verdict(&self, run: &Run, subject: &Subject, phases: &[String]) -> Finding {
+        let short = self.verdict_of_trials(run, subject, phases);
+        // A hold that missed has shown enough, even if its delivery is not verified.
+        let decides = |last: &HoldResult| {
+            short.verdict == Verdict::Met
+                || (short.verdict, last.verdict) == (Verdict::NotJudged, Some(Verdict::Missed))
+        };
+        let Some(last) = subject.holds().pop().filter(decides) else {
+            return short;
+        };
+        let (verdict, length) = (last.verdict.unwrap_or(Verdict::Met), span(last.length_s));
+        let but = match verdict {
+            Verdict::Met => return short,
+            Verdict::CutShort => {
+                return Finding::of(verdict, format!("it passed short trials, but its {}", last.how_cut()));
+            }
+            // Only 0.1.2 ended on such a hold, when it was interrupted.
+            _ if last.rate_per_s > Some(self.rate_per_s) && run.partial => {
+                return Finding::of(
+                    Verdict::CutShort,
+                    "the run ended before its hold at this rate".to_owned(),
+                );
+            }
+            Verdict::Missed => format!("not a hold of {length}"),
+            Verdict::NotJudged => format!("its hold of {length} proves nothing"),
+        };
+        let reason = last.reasons.first().cloned().unwrap_or_default();
+        Finding {
+            verdict,
+            reasons: [vec![format!("it passed short trials, but {but}")], last.reasons].concat(),
+            miss: Miss { place: Some("in its hold".to_owned()), conditions: last.missed, reason },
+        }
+    }
+
+    pub(super) fn verdict_of_trials(&self, run: &Run, subject: &Subject, phases: &[String]) -> Finding {
+        if let Some((verdict, reason)) = self.verdict_before_figures(run, subject) {
+            return Finding::of(verdict, reason);
+        }
+        let (mut reasons, mut miss) = (Vec::new(), None);
+        for phase in phases {
+            let (conditions, mut misses) = self.misses(run, subject, phase, phases);
+            let Some(first) = misses.first_mut() else { continue };
+            let place = (phases.len() > 1).then(|| format!("in {phase}"));
+            let here = Miss { place, conditions, reason: first.clone() };
+            if phases.len() > 1 {
+                first.insert_str(0, &format!("in {phase}, "));
+            }
+            let cause = consumers::limit(run, subject).or_else(|| self.where_time_goes(subject, phase));
+            misses.extend(cause.filter(|cause| !reasons.contains(cause)));
+            match self.excuse(subject, phase) {
+                Some(excuse) => misses.push(excuse.to_owned()),
+                None => miss = miss.or(Some(here)),
+            }
+            reasons.extend(misses);
+        }
+        if let Some(cause) = subject.cut_round() {
+            // Whole trials show a miss, if they are enough to decide the median.
+            let whole = subject.trials.iter().filter(|trial| trial.cut_short().is_none()).count();
+            if miss.is_none() || whole * 2 <= subject.trials.len() {
+                reasons.insert(0, cause);
+                return Finding { verdict: Verdict::CutShort, reasons, miss: Miss::default() };
+            }
+        }
+        if reasons.is_empty() {
+            // A time to recover exists only in the phase of the fault.
+            let is_unknown =
+                |metric: &Metric| phases.iter().all(|phase| median(subject, phase, *metric).is_none());
+            let unknown = self.conditions.iter().map(Slo::metric).filter(is_unknown);
+            reasons.extend(unknown.map(|metric| format!("{} was not measured", metric.title())));
+        }
+        reasons.extend(run.not_verified(subject).map(|cause| format!("it is not verified ({cause})")));
+        let verdict = match miss {
+            Some(_) => Verdict::Missed,
+            None if reasons.is_empty() => Verdict::Met,
+            None => Verdict::NotJudged,
+        };
+        Finding { verdict, reasons, miss: miss.unwrap_or_default() }
+    }
+
+    fn verdict_before_figures(&self, run: &Run, subject: &Subject) -> Option<(Verdict, String)> {
+        let is_spared =
+            run.warnings.iter().any(|it| it.code == SPARED && it.subject.as_ref() == Some(&subject.name));
+        let planned = run.profile["phase"].as_array().map_or(0, Vec::len);
+        let is_cut_short = run.partial && subject.trials.iter().all(|trial| trial.phases.len() < planned);
+        // A trial that is cut short does not wait for the messages on their way.
+        let has_lost = |trial: &Trial| trial.delivery.lost > 0 && trial.cut_short().is_none();
+        Some(if subject.broke_promise() {
+            (Verdict::Missed, format!("it broke its {}", Counted::of(run).promise()))
+        } else if subject.trials.iter().any(has_lost) {
+            (Verdict::Missed, "it lost acknowledged messages, as its settings allow".to_owned())
+        } else if is_cut_short || !subject.summary.contains_key(&self.phase) {
+            let has_failed = subject.trials.is_empty() && run.not_verified(subject).is_some();
+            let is_cut = subject.cut_round().is_some() || run.partial && !has_failed;
+            let verdict = if is_cut { Verdict::CutShort } else { Verdict::NotJudged };
+            (verdict, subject.cut_round().unwrap_or_else(|| "it completed no trial".to_owned()))
+        } else if is_spared {
+            (Verdict::NotJudged, "it was spared a fault of this load".to_owned())
+        } else {
+            return None;
+        })
+    }
+
+    /// The conditions that fail in a phase, and the reasons: their figures, and the ways in which the subject did not
+    /// carry its whole load.
+    fn misses(
+        &self,
+        run: &Run,
+        subject: &Subject,
+        phase: &String,
+        judged: &[String],
+    ) -> (Vec<String>, Vec<String>) {
+        let (mut conditions, mut found) = (Vec::new(), Vec::new());
+        for condition in self.conditions.iter().filter(|it| phases_of(it, judged).contains(phase)) {
+            let metric = condition.metric();
+            let value = median(subject, phase, metric).filter(|value| !condition.holds(*value));
+            conditions.extend(value.map(|_| condition.words()));
+            if is_lower_bound(subject, phase, metric) {
+                found.push("its outage outlasted the phase".to_owned());
+            } else if let Some(value) = value {
+                found.push(format!("{} is {}", metric.title(), Scale::alone(metric.unit(), value)));
+            }
+        }
+        let median = |metric| median(subject, phase, metric).unwrap_or_default();
+        let limits = |metrics: &[Metric]| self.conditions.iter().any(|it| metrics.contains(&it.metric()));
+        // Requests that were refused were offered all the same.
+        let falls_short = |it: &Phase| {
+            let refused_per_s = (it.errors + it.unknown) as f64 / (it.end_s - it.start_s);
+            Phase::falls_short(it.offered_per_s, it.achieved_per_s + refused_per_s)
+        };
+        if median(Metric::ErrorShare) > 0.0 && !limits(&[Metric::Errors, Metric::ErrorShare]) {
+            let share = Scale::alone(Unit::Share, median(Metric::ErrorShare));
+            found.push(format!("it did not accept {share} of the requests"));
+        } else if in_most_trials(subject, phase, |_, it| falls_short(it)) {
+            found.push(format!("it acknowledged only {}/s", rate(median(Metric::Throughput))));
+        }
+        // A burst may leave a backlog. A limit on the end-to-end latency says how much.
+        let may_queue = load::rate_varies(run, phase)
+            && limits(&[Metric::EndToEndP50, Metric::EndToEndP95, Metric::EndToEndP99]);
+        let groups = run.consumer_groups();
+        if Counted::of(run) == Counted::Messages
+            && run.consumes_in(phase)
+            && !may_queue
+            && in_most_trials(subject, phase, |trial, it| backlog_growth(trial, it, groups).is_some())
+        {
+            let each = median(Metric::Received) / groups as f64;
+            found.push(format!("its consumers got only {}/s, so the backlog grew", rate(each)));
+        }
+        (conditions, found)
+    }
+
+    /// Why a miss may not be the subject's. Every latency includes the delays of harness and machine, so these can cause
+    /// a miss, but never a pass.
+    fn excuse(&self, subject: &Subject, phase: &str) -> Option<&'static str> {
+        let is_beyond_workers =
+            |it: &Phase| it.offered_per_s.zip(self.worker_limit_per_s).is_some_and(|(a, b)| a > b);
+        if in_most_trials(subject, phase, |_, it| is_beyond_workers(it)) {
+            None
+        } else if is_limited(subject, phase) {
+            Some("the harness was the limit")
+        } else {
+            let was_calm = in_most_trials(subject, phase, |_, it| !it.is_disturbed());
+            (!was_calm).then_some("the machine was busy with other work")
+        }
+    }
+
+    /// For a missed end-to-end latency, tells a slow publish from a slow delivery and from the wait for a worker.
+    fn where_time_goes(&self, subject: &Subject, phase: &str) -> Option<String> {
+        self.conditions.iter().find_map(|condition| {
+            let response = match condition.metric() {
+                Metric::EndToEndP50 => Metric::ResponseP50,
+                Metric::EndToEndP95 => Metric::ResponseP95,
+                Metric::EndToEndP99 => Metric::ResponseP99,
+                _ => return None,
+            };
+            let whole = median(subject, phase, condition.metric()).filter(|us| !condition.holds(*us))?;
+            let part = median(subject, phase, response)?;
+            let waiting =
+                if response == Metric::ResponseP50 { Metric::WaitingP50 } else { Metric::WaitingP99 };
+            if let Some(waited) = median(subject, phase, waiting).filter(|us| (us - part) * 2.0 > whole)
+                && let Some(why) = consumers::why_waiting(subject, phase)
+            {
+                return Some(format!(
+                    "{} is {}: {why}",
+                    waiting.title(),
+                    Scale::alone(Unit::Microseconds, waited)
+                ));
+            }
+            let side = if part * 2.0 > whole { "before" } else { "after" };
+            let part = Scale::alone(Unit::Microseconds, part);
+            Some(format!(
+                "most of the time passes {side} the acknowledgement ({} is {part})",
+                response.title()
+            ))
+        })
+    }
+
+    /// The trials in which all conditions held, and all that count.
+    pub(super) fn trials_held(&self, subject: &Subject, judged: &[String]) -> [usize; 2] {
+        let mut rounds = by_round(subject, &self.phase, Metric::Throughput);
+        let all = rounds.len();
+        for condition in &self.conditions {
+            let values: Vec<_> = phases_of(condition, judged)
+                .iter()
+                .map(|phase| by_round(subject, phase, condition.metric()))
+                .collect();
+            rounds.retain(|round, _| {
+                let of_round = values.iter().filter_map(|values| values.get(round));
+                of_round.map(|value| condition.holds(*value)).min() == Some(true)
+            });
+        }
+        [rounds.len(), all]
+    }
+}

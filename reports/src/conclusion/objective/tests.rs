@@ -1,0 +1,185 @@
+use super::*;
+use crate::{
+    conclusion::summarize,
+    facts::{ConsumerFigures, HoldResult},
+    record::{DeliveryVerdict, LoadVerdict, Trial},
+};
+
+/// nats with a p99 of 10 ms, and kafka with the same until `change`. Phase 1 is judged.
+fn run(change: impl Fn(&mut Trial)) -> Run {
+    let conditions = vec!["end_to_end_p99_us < 100ms".parse().unwrap()];
+    let objective = Objective {
+        conditions,
+        phase: "steady-2k".to_owned(),
+        rate_per_s: 2_000.0,
+        worker_limit_per_s: None,
+    };
+    let (mut run, _) = crate::sample::raw(3);
+    run.subjects.retain(|subject| ["nats", "kafka"].contains(&subject.name.as_str()));
+    for subject in &mut run.subjects {
+        objective.describe(subject);
+        for trial in &mut subject.trials {
+            trial.phases[1].end_to_end_us.p99 = 1e4;
+            trial.phases[2].measured = false;
+        }
+    }
+    run.subjects[1].trials.iter_mut().for_each(change);
+    summarize(&mut run);
+    run
+}
+
+#[track_caller]
+fn assert_kafka(verdict: Verdict, reason: &str, change: impl Fn(&mut Trial)) {
+    let run = run(change);
+    let kafka = Objective::of(&run).unwrap().judge(&run).remove(1);
+    assert!(
+        kafka.verdict == verdict && kafka.reasons.concat().contains(reason),
+        "{:?}: {:?}",
+        kafka.verdict,
+        kafka.reasons
+    );
+}
+
+#[test]
+fn the_answer_names_who_meets_it_and_why_another_does_not() {
+    let answer = crate::words::answer::answer(&run(|trial| {
+        trial.phases[1].end_to_end_us.p99 = 1e4 + 2e5 * f64::from(trial.index)
+    }));
+    assert_eq!(
+        answer.headline,
+        "At 2,000 messages/s, nats meets end to end p99 < 100ms; kafka (in 2 of 3 trials) misses it."
+    );
+    let why = "kafka misses the objective: end to end p99 is 210 ms; most of the time passes after the acknowledgement";
+    assert!(answer.details[0].starts_with(why), "{answer:?}");
+}
+
+#[test]
+fn the_wait_for_a_worker_is_explained() {
+    let waiting = |trial: &mut Trial| {
+        let phase = &mut trial.phases[1];
+        phase.end_to_end_us.p99 = 2e5;
+        phase.set_consumers(&ConsumerFigures {
+            waiting_us: phase.end_to_end_us,
+            busy: vec![Some(0.4), Some(0.8)],
+            planned_work_s: 1.0,
+            concurrency: 1,
+            prefetch: 10,
+            ..ConsumerFigures::default()
+        });
+    };
+    assert_kafka(Verdict::Missed, "busy 60 % of the time", waiting);
+    assert_kafka(Verdict::Missed, "80 %, and a message waits for its partition's consumer", |trial| {
+        waiting(trial);
+        trial.phases[1].set_unassigned(0, 2);
+    });
+}
+
+#[test]
+fn a_low_latency_is_not_enough() {
+    assert_kafka(Verdict::Met, "", |_| ());
+    assert_kafka(Verdict::Missed, "broke", |trial| trial.delivery.verdict = DeliveryVerdict::Violated);
+    assert_kafka(Verdict::Missed, "it lost", |trial| trial.delivery.lost = 1);
+    assert_kafka(Verdict::Missed, "did not accept", |trial| trial.phases[1].errors = 50);
+    assert_kafka(Verdict::Missed, "acknowledged only 900/s", |trial| {
+        (trial.phases[1].achieved_per_s, trial.phases[1].load_verdict) =
+            (900.0, LoadVerdict::OfferedRateNotReached);
+    });
+    assert_kafka(Verdict::Missed, "got only 800/s", |trial| {
+        trial.phases[1].received_per_s = 800.0;
+        trial.series.windows.clear();
+    });
+    assert_kafka(Verdict::NotJudged, "not verified", |trial| trial.set_not_verified("unreadable"));
+}
+
+#[test]
+fn a_subject_is_not_blamed_for_the_harness() {
+    assert_kafka(Verdict::NotJudged, "the harness was the limit", |trial| {
+        (trial.phases[1].end_to_end_us.p99, trial.phases[1].load_verdict) =
+            (2e5, LoadVerdict::GeneratorLimited);
+    });
+}
+
+#[test]
+fn headroom_is_a_lower_bound_unless_the_objective_ended_the_search() {
+    let mut run = run(|_| ());
+    for (highest_per_s, limited_by, shown) in [
+        (Some(3_000.0), CapacityLimit::Slo, "1.5×"),
+        (Some(3_000.0), CapacityLimit::Time, "≥ 1.5×"),
+        (Some(1_900.0), CapacityLimit::Slo, "none found"),
+        (Some(1_900.0), CapacityLimit::Time, "unknown"),
+        (None, CapacityLimit::Time, "unknown"),
+        (None, CapacityLimit::Harness, "unknown"),
+    ] {
+        let found = Capacity {
+            subject: String::new(),
+            highest_per_s,
+            limit_ci95: None,
+            limited_by,
+            probes: Vec::new(),
+        };
+        set_headroom(&mut run.subjects[0], &found);
+        assert_eq!(Objective::of(&run).unwrap().table(&run).rows[0][3].0, shown);
+    }
+}
+
+#[test]
+fn every_measured_open_phase_is_judged() {
+    assert_kafka(Verdict::Missed, "in steady-10k, end to end p99 is 2.70 s", |trial| {
+        (trial.phases[2].measured, trial.phases[2].end_to_end_us.p99) = (true, 2.7e6);
+    });
+    assert_kafka(Verdict::Met, "", |trial| trial.phases[3].end_to_end_us.p99 = 2.7e6);
+}
+
+fn verdict_of_kafka(run: &Run) -> Verdict {
+    Objective::of(run).unwrap().judge(run).iter().find(|it| it.subject.name == "kafka").unwrap().verdict
+}
+
+#[test]
+fn a_subject_that_was_spared_the_fault_is_not_judged() {
+    let mut run = run(|_| ());
+    let (code, subject) = (SPARED.to_owned(), Some("kafka".to_owned()));
+    run.warnings.push(crate::record::Warning { code, subject, text: String::new() });
+    assert_eq!(verdict_of_kafka(&run), Verdict::NotJudged);
+}
+
+#[test]
+fn only_its_own_disturbed_trials_excuse_a_subject_and_never_from_arithmetic() {
+    for (disturbed, workers, wanted) in
+        [(0, 9e3, Verdict::Missed), (1, 9e3, Verdict::NotJudged), (1, 1e3, Verdict::Missed)]
+    {
+        let mut run = run(|trial| trial.phases[1].end_to_end_us.p99 = 2e5);
+        run.subjects[0].settings.insert(WORKER_LIMIT.to_owned(), workers.into());
+        for trial in &mut run.subjects[disturbed].trials {
+            trial.phases[1].set_disturbance(Default::default(), true, &[]);
+        }
+        summarize(&mut run);
+        assert_eq!(verdict_of_kafka(&run), wanted);
+    }
+}
+
+#[test]
+fn what_fails_its_hold_is_not_claimed() {
+    let hold = |rate_per_s, verdict| HoldResult {
+        rate_per_s: Some(rate_per_s),
+        length_s: 90.0,
+        verdict: Some(verdict),
+        missed: Vec::new(),
+        reasons: vec!["slow".to_owned()],
+    };
+    for (last, wanted) in [
+        (
+            Verdict::Met,
+            "held by kafka for 90 s at 2,000/s. kafka met it at 4,000/s in short trials, but not for 90 s",
+        ),
+        (
+            Verdict::Missed,
+            "kafka misses the objective: it passed short trials, but not a hold of 90 s; slow.",
+        ),
+    ] {
+        let mut run = run(|_| ());
+        run.subjects[1].set_holds(vec![hold(4e3, Verdict::Missed), hold(2e3, last)]);
+        assert_eq!(verdict_of_kafka(&run), last);
+        let details = crate::words::answer::answer(&run).details.join(" ");
+        assert!(details.contains(wanted) && details.contains("nats met it for "), "{details}");
+    }
+}

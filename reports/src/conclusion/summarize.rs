@@ -1,0 +1,55 @@
+//! Fills in all that a record leaves to its reader.
+
+use super::{delivery_verdict, warnings};
+use crate::{
+    facts::WarningCode,
+    record::{
+        Run,
+        folder::{FolderError, HOLD_FOLDER, RECORD_FILE, RunFolder, read_record},
+    },
+    statistics::{calm, fill_in},
+};
+
+impl RunFolder {
+    /// Reads `result.json`. For an unfinished folder it marks the record partial and computes the missing statistics.
+    ///
+    /// # Errors
+    /// Gives the line and column of a syntax error, or both versions if the format differs.
+    pub fn record(&self) -> Result<Run, FolderError> {
+        let mut run = read_record(&self.path().join(RECORD_FILE))?;
+        self.count_released_hold(&mut run);
+        if self.is_partial() {
+            run.partial = true;
+            summarize(&mut run);
+        }
+        Ok(run)
+    }
+
+    /// Adds the hold's counts to a run of 0.1.2. A hold with a damaged record does not keep the run from opening.
+    fn count_released_hold(&self, run: &mut Run) {
+        let path = self.path().join(HOLD_FOLDER).join(RECORD_FILE);
+        let uncounted = Vec::from_iter(run.subjects.iter_mut().filter(|it| it.has_uncounted_hold()));
+        if !uncounted.is_empty() && path.is_file() {
+            let hold = read_record(&path).ok();
+            for subject in uncounted {
+                subject.count_released_hold(hold.as_ref().and_then(|hold| hold.subject(&subject.name)));
+            }
+        }
+    }
+}
+
+/// Fills summaries, comparisons, warnings and the delivery verdict of a record.
+///
+/// Recomputes the warnings that have a [`WarningCode`] and keeps others, which the runner may have added.
+pub fn summarize(run: &mut Run) {
+    fill_in(run);
+    run.warnings.retain(|known| {
+        known.code.parse::<WarningCode>().is_err()
+            && ![calm::DISTURBED_TRIALS, warnings::NOT_VERIFIED, warnings::CONSUMERS_FELL_BEHIND]
+                .contains(&known.code.as_str())
+    });
+    run.warnings.splice(0..0, warnings::not_verified(run));
+    let found = warnings::find(run);
+    run.warnings.splice(0..0, found);
+    run.verdicts.delivery = delivery_verdict(run);
+}

@@ -1,0 +1,272 @@
+//! A sweep: one load, measured at every combination of the values of one or two keys.
+//!
+//! Each combination is a *point*, and is stored as a complete run in `points/N`. `sweep.json` lists the keys and their
+//! values. The sweep's own record has the machine, the command and the verdicts, and no subjects.
+
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    conclusion::objective::Objective,
+    record::{
+        Interval, Run, Subject,
+        folder::{FolderError, RunFolder},
+    },
+    statistics::{
+        Metric,
+        leading::{cost_columns, latency_metric, ranking_metrics, rate_metric},
+        load::{headline_phase, throughput_phase},
+        measured_phases,
+    },
+    text::distinct,
+};
+
+pub use crate::conclusion::sum_verdicts;
+
+const IGNORED_KEYS: &str = "sweep.ignored_keys";
+const FILE: &str = "sweep.json";
+/// The folder, within the sweep's, that holds the points' runs.
+pub const POINTS_FOLDER: &str = "points";
+pub const AXES_MAX: usize = 2;
+pub const POINTS_MAX: usize = 100;
+
+/// A key and its values, as the user wrote them.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Axis {
+    pub key: String,
+    pub values: Vec<String>,
+    /// The values as numbers, if all are quantities.
+    pub numbers: Option<Vec<f64>>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    axes: Vec<Axis>,
+}
+
+/// Every combination of values. The first key changes fastest.
+pub fn combinations(axes: &[Axis]) -> Vec<Vec<String>> {
+    axes.iter().fold(vec![Vec::new()], |known, axis| {
+        let with = |value: &String| {
+            known.iter().map(|it| [it, std::slice::from_ref(value)].concat()).collect::<Vec<_>>()
+        };
+        axis.values.iter().flat_map(with).collect()
+    })
+}
+
+/// `consumers = 4, payload = 1KiB`.
+pub fn label(axes: &[Axis], values: &[String]) -> String {
+    axes.iter()
+        .zip(values)
+        .map(|(axis, value)| format!("{} = {value}", axis.key))
+        .collect::<Vec<_>>()
+        .join(", ")
+}
+
+/// Marks a folder as that of a sweep.
+///
+/// # Errors
+/// When the file cannot be written.
+pub fn write_axes(folder: &RunFolder, axes: &[Axis]) -> Result<(), FolderError> {
+    folder
+        .write(FILE, format!("{:#}\n", serde_json::json!(Stored { axes: axes.to_vec() })).as_bytes())
+        .map(drop)
+}
+
+pub fn is_sweep(folder: &RunFolder) -> bool {
+    folder.path().join(FILE).exists()
+}
+
+/// Records the swept keys that are settings of other subjects only.
+pub fn set_ignored_keys(subject: &mut Subject, keys: &[&str]) {
+    subject.settings.extend((!keys.is_empty()).then(|| (IGNORED_KEYS.to_owned(), keys.into())));
+}
+
+pub(crate) fn ignores(subject: &Subject, key: &str) -> bool {
+    subject
+        .settings
+        .get(IGNORED_KEYS)
+        .and_then(|keys| keys.as_array())
+        .is_some_and(|keys| keys.contains(&key.into()))
+}
+
+/// A stored sweep.
+#[derive(Debug)]
+pub struct Sweep {
+    pub(crate) whole: Run,
+    pub(crate) axes: Vec<Axis>,
+    /// In the order of [`combinations`].
+    pub(crate) points: Vec<Point>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Point {
+    /// One for each axis.
+    pub(crate) values: Vec<String>,
+    /// Relative to the sweep's folder.
+    pub(crate) folder: String,
+    pub(crate) run: Run,
+}
+
+/// The points along the first key, at one value of the second.
+pub(crate) struct Slice<'s> {
+    /// `payload = 1KiB`; empty without a second key.
+    pub(crate) label: String,
+    pub(crate) points: &'s [Point],
+}
+
+/// A metric in a phase.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Measure {
+    pub(crate) metric: Metric,
+    pub(crate) phase: String,
+}
+
+impl Point {
+    pub(crate) fn figure(&self, subject: &str, measure: &Measure) -> Option<Interval> {
+        self.run.subject(subject)?.figure(&measure.phase, measure.metric)
+    }
+
+    pub(crate) fn is_measured(&self) -> bool {
+        self.run.trials().next().is_some()
+    }
+}
+
+impl Sweep {
+    /// Reads the sweep in a folder, also a killed one; `None` if the folder is that of another run.
+    ///
+    /// # Errors
+    /// When a file is missing or malformed.
+    pub fn open(folder: &RunFolder) -> Result<Option<Self>, FolderError> {
+        if !is_sweep(folder) {
+            return Ok(None);
+        }
+        let axes = read_axes(&folder.path().join(FILE))?;
+        let mut points = Vec::new();
+        for (number, values) in (1..).zip(combinations(&axes)) {
+            let partial = format!("{POINTS_FOLDER}/.{number}.partial");
+            let name = if folder.path().join(&partial).exists() {
+                partial
+            } else {
+                format!("{POINTS_FOLDER}/{number}")
+            };
+            points.push(Point {
+                values,
+                run: RunFolder::open(&folder.path().join(&name))?.record()?,
+                folder: name,
+            });
+        }
+        Ok(Some(Self { whole: folder.record()?, axes, points }))
+    }
+
+    /// The record of each point.
+    pub fn runs(&self) -> impl Iterator<Item = &Run> {
+        self.points.iter().map(|point| &point.run)
+    }
+
+    /// The swept values of each point.
+    pub fn swept_values(&self) -> impl Iterator<Item = &[String]> {
+        self.points.iter().map(|point| &point.values[..])
+    }
+
+    /// The folder of each point, relative to the sweep's.
+    pub fn folders(&self) -> impl Iterator<Item = &str> {
+        self.points.iter().map(|point| point.folder.as_str())
+    }
+
+    pub(crate) fn subjects(&self) -> Vec<&str> {
+        distinct(self.runs().flat_map(|run| &run.subjects).map(|subject| &subject.name))
+    }
+
+    pub(crate) fn slices(&self) -> impl Iterator<Item = Slice<'_>> {
+        let slices = self.points.chunks(self.axes[0].values.len());
+        slices.map(|points| Slice { label: label(&self.axes[1..], &points[0].values[1..]), points })
+    }
+
+    pub(crate) fn objective(&self) -> Option<Objective> {
+        self.runs().find_map(Objective::of)
+    }
+
+    /// What the answer ranks by. All points share it, so that a line shows one thing.
+    pub(crate) fn ranked(&self) -> Vec<Measure> {
+        let events = self.runs().flat_map(|run| ranking_metrics(run).0);
+        let rate =
+            self.runs().find_map(|run| throughput_phase(run).map(|phase| (rate_metric(run, &phase), phase)));
+        // Each point picks the highest rate that it sustains, and rates usually rise from phase to phase.
+        let latency = self.runs().filter_map(|run| Some((run, headline_phase(run)?)));
+        let latency =
+            latency.min_by_key(|(run, phase)| measured_phases(run).iter().position(|it| it == phase));
+        self.measured(
+            events.chain(rate).chain(latency.map(|(run, phase)| (latency_metric(run, &phase), phase))),
+        )
+    }
+
+    /// What the summaries show: the objective's metrics and the ranked ones.
+    pub(crate) fn leading(&self) -> Vec<Measure> {
+        let objective = self.objective();
+        let judged =
+            objective.iter().flat_map(|it| it.conditions.iter().map(|slo| (slo.metric(), it.phase.clone())));
+        self.measured(judged.chain(self.ranked().into_iter().map(|it| (it.metric, it.phase))))
+    }
+
+    /// What else the page draws. Memory is not among it: a server keeps what it took at another point.
+    pub(crate) fn secondary(&self) -> Vec<Measure> {
+        let (mut all, leading) = (Vec::new(), self.leading());
+        let Some(Point { run, .. }) = self.points.iter().find(|point| point.is_measured()) else {
+            return Vec::new();
+        };
+        for phase in measured_phases(run) {
+            let latency = latency_metric(run, &phase);
+            let tail = if latency == Metric::EndToEndP95 { Metric::EndToEndP99 } else { Metric::ResponseP99 };
+            all.extend([rate_metric(run, &phase), latency, tail].map(|metric| (metric, phase.clone())));
+        }
+        all.extend(cost_columns(run).into_iter().filter(|(metric, _)| *metric != Metric::RssPeak));
+        self.measured(all.into_iter()).into_iter().filter(|measure| !leading.contains(measure)).collect()
+    }
+
+    /// Those that have a figure, each once.
+    fn measured(&self, wanted: impl Iterator<Item = (Metric, String)>) -> Vec<Measure> {
+        let mut found = Vec::new();
+        for measure in wanted.map(|(metric, phase)| Measure { metric, phase }) {
+            if !found.contains(&measure) && self.figures(&measure).next().is_some() {
+                found.push(measure);
+            }
+        }
+        found
+    }
+
+    pub(crate) fn figures(&self, measure: &Measure) -> impl Iterator<Item = Interval> {
+        self.runs()
+            .flat_map(|run| &run.subjects)
+            .filter_map(|subject| subject.figure(&measure.phase, measure.metric))
+    }
+}
+
+fn read_axes(path: &Path) -> Result<Vec<Axis>, FolderError> {
+    let malformed =
+        |line, column, message| FolderError::Malformed { path: path.to_owned(), line, column, message };
+    let text = std::fs::read_to_string(path).map_err(|source| FolderError::Io {
+        action: "cannot read",
+        path: path.to_owned(),
+        source,
+    })?;
+    let Stored { axes } = serde_json::from_str(&text)
+        .map_err(|error| malformed(error.line(), error.column(), error.to_string()))?;
+    let points = axes.iter().map(|axis| axis.values.len()).fold(1, usize::saturating_mul);
+    let has_all_numbers = |axis: &Axis| axis.numbers.as_ref().is_none_or(|it| it.len() == axis.values.len());
+    if (1..=AXES_MAX).contains(&axes.len())
+        && (1..=POINTS_MAX).contains(&points)
+        && axes.iter().all(has_all_numbers)
+    {
+        return Ok(axes);
+    }
+    Err(malformed(
+        1,
+        1,
+        format!("want 1 or {AXES_MAX} axes, 1 to {POINTS_MAX} points, and as many numbers as values"),
+    ))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,133 @@
+use super::*;
+use crate::{
+    conclusion::summarize,
+    outputs::export::Format,
+    record::{DeliveryVerdict, Durability},
+};
+
+/// nats and kafka in a closed phase, with these delivered rates.
+fn run(rates: [f64; 2]) -> Run {
+    let (mut run, _) = crate::sample::raw(3);
+    run.subjects.retain(|subject| ["nats", "kafka"].contains(&subject.name.as_str()));
+    for (subject, rate) in run.subjects.iter_mut().zip(rates) {
+        for trial in &mut subject.trials {
+            trial.phases.retain(|phase| phase.name == "saturation");
+            trial.phases[0].received_per_s = rate + f64::from(trial.index) - 1.0;
+        }
+    }
+    summarize(&mut run);
+    run
+}
+
+fn sweep(axes: &[(&str, &str)], rates: &[[f64; 2]]) -> Sweep {
+    let axis = |(key, values): &(&str, &str)| Axis {
+        key: (*key).to_owned(),
+        values: values.split(',').map(str::to_owned).collect(),
+        numbers: values.split(',').map(|value| value.parse().ok()).collect(),
+    };
+    let axes: Vec<_> = axes.iter().map(axis).collect();
+    let point = |(values, rates): (Vec<String>, &[f64; 2])| {
+        let mut run = run(*rates);
+        if axes[0].key == "consumers" {
+            run.profile["workload"]["consumers"] = values[0].parse::<u32>().unwrap().into();
+        }
+        Point { values, folder: String::new(), run }
+    };
+    let points = combinations(&axes).into_iter().zip(rates).map(point).collect();
+    Sweep { whole: Run { subjects: Vec::new(), ..run([1.0; 2]) }, axes, points }
+}
+
+fn crossing() -> Sweep {
+    let rates = [[100.0, 200.0], [200.0, 400.0], [400.0, 800.0], [800.0, 800.0], [1_600.0, 800.0]];
+    sweep(&[("consumers", "1,2,4,8,16")], &rates)
+}
+
+fn text(sweep: &Sweep) -> String {
+    let answer = sweep.answer();
+    format!("{} {}", answer.headline, answer.details.join(" "))
+}
+
+#[test]
+fn the_answer_says_where_the_winner_changes_and_where_a_rate_levels_off() {
+    assert_eq!(
+        text(&crossing()),
+        "The winner in delivered throughput with 256 in flight changes between consumers = 4 and 16: kafka leads at 1 to \
+         4; there is a tie at 8; nats leads at 16. Delivered throughput with 256 in flight, by consumers: \
+         nats goes from 100/s at 1 to 1,600/s at 16; kafka goes from 200/s at 1 to 800/s at 16, level from 4 on."
+    );
+}
+
+#[test]
+fn every_summary_names_the_settings_behind_a_lead() {
+    let sweep = crossing();
+    for text in [sweep.markdown(), sweep.terminal("index.html".as_ref(), 100)] {
+        assert!(text.contains("kafka at its first point: not flushed"), "{text}");
+    }
+}
+
+#[test]
+fn lines_that_cross_within_the_noise_change_no_winner() {
+    let text = text(&sweep(&[("consumers", "1,2")], &[[500.0, 505.0], [505.0, 500.0]]));
+    assert!(text.contains("there is a tie at consumers = 1 and 2") && !text.contains("winner"), "{text}");
+}
+
+#[test]
+fn an_unproven_wide_gap_is_no_tie() {
+    let mut sweep = sweep(&[("consumers", "1,2")], &[[500.0, 505.0], [500.0, 5_000.0]]);
+    let stalled = &mut sweep.points[1].run;
+    stalled.subjects[1].trials[0].phases[0].received_per_s = 100.0;
+    summarize(stalled);
+    let text = text(&sweep);
+    assert!(text.contains("a tie at consumers = 1; the lead is not decided at consumers = 2"), "{text}");
+}
+
+#[test]
+fn a_subject_that_promises_less_or_breaks_its_promise_never_leads() {
+    let mut weaker = crossing();
+    weaker.points.iter_mut().for_each(|point| point.run.subjects[1].durability = Durability::PowerLoss);
+    let mut broken = crossing();
+    broken.points[4].run.subjects[0].trials[0].delivery.verdict = DeliveryVerdict::Violated;
+    assert!(text(&broken).starts_with("nats broke its"), "{}", text(&broken));
+    for text in [text(&weaker), text(&broken)] {
+        assert!(text.contains("kafka leads at consumers = 1 to 4") && !text.contains("nats leads"), "{text}");
+    }
+}
+
+#[test]
+fn a_change_along_the_second_key_is_found_and_values_stay_text() {
+    let rates = [[100.0, 200.0], [100.0, 200.0], [400.0, 200.0], [400.0, 200.0]];
+    let sweep = sweep(&[("consumers", "1,2"), ("name", "=a,<i>")], &rates);
+    assert!(sweep.answer().headline.contains("changes between name = =a and <i>"), "{}", text(&sweep));
+    let export = |format| sweep.export(format).unwrap().unwrap();
+    assert!(!export(Format::Html).contains("<i>") && !export(Format::Markdown).contains("<i>"));
+    assert!(export(Format::Csv).contains(",received_per_s,100,99,101,3,2,'=a\n"));
+}
+
+#[test]
+fn the_worst_point_gives_the_verdict() {
+    let (mut whole, kept, mut other) = (run([1.0; 2]), run([1.0; 2]), run([1.0; 2]));
+    for verdict in [None, Some(DeliveryVerdict::Violated), Some(DeliveryVerdict::Kept)] {
+        other.verdicts.delivery = verdict;
+        sum_verdicts(&mut whole, &[&kept, &other]);
+        assert_eq!(whole.verdicts.delivery, verdict);
+    }
+}
+
+#[test]
+fn the_page_includes_every_point_and_links_to_no_other_file() {
+    let page = crossing().export(Format::Html).unwrap().unwrap();
+    assert!(page.split(" href=\"").skip(1).all(|target| target.starts_with('#')));
+    assert!(page.split_once("id=\"point-5\"").unwrap().1.contains("<b>nats, 1,600"));
+}
+
+#[test]
+fn a_sweep_of_one_subjects_setting_gives_its_change() {
+    let key = "kafka.server_settings.num.io.threads";
+    let mut sweep = sweep(&[(key, "1,4")], &[[100.0, 200.0], [100.0, 300.0]]);
+    sweep.points.iter_mut().for_each(|point| set_ignored_keys(&mut point.run.subjects[0], &[key]));
+    assert_eq!(
+        sweep.answer().headline,
+        "From kafka with num.io.threads = 1 to 4: throughput 50 % higher (49 to 51 %), from 200/s to 300/s with 256 in \
+         flight."
+    );
+}

@@ -1,0 +1,320 @@
+//! Reasons to doubt a figure, found in the record.
+
+use std::collections::BTreeMap;
+
+use crate::{
+    facts::{AckPromise, Counted, WarningCode},
+    record::{DeliveryVerdict, LoadVerdict, Model, Phase, Provisioner, Run, Subject, Warning},
+    sort::sort_by,
+    statistics::{
+        Metric, TRIALS_MIN, by_round, calm, consumers_fell_behind, measured_phases, skips_limited_trials,
+    },
+    text::{and, capitalized, distinct, figures::rate, plural},
+};
+
+mod bottleneck;
+
+/// Trials of one subject whose highest figure exceeds the lowest by more than this factor are unstable.
+const UNSTABLE_SPREAD: f64 = 1.5;
+/// Load of other programs at the start, as a share of the cores, above which the machine counts as busy.
+const BUSY_SHARE: f64 = 0.5;
+/// Threshold for the CPU steal warning. Below it, steal is lost among a small machine's other disturbances.
+const STOLEN_SHARE: f64 = 0.05;
+/// With fewer cores, subject, load generator and consumers compete for CPU.
+const CORES_TO_SHARE: u32 = 4;
+
+/// The code of the warning about a subject that is not verified.
+pub(super) const NOT_VERIFIED: &str = "not-verified";
+
+/// The code of the warning about a growing backlog.
+pub(super) const CONSUMERS_FELL_BEHIND: &str = "consumers-fell-behind";
+
+/// A warning for each subject that is not verified.
+pub(crate) fn not_verified(run: &Run) -> Vec<Warning> {
+    let warning = |subject: &Subject| {
+        let text = format!(
+            "{} is not verified: {}.",
+            subject.name,
+            run.not_verified(subject)?.trim_end_matches('.')
+        );
+        Some(Warning { code: NOT_VERIFIED.to_owned(), subject: Some(subject.name.clone()), text })
+    };
+    run.subjects.iter().filter_map(warning).collect()
+}
+
+/// All warnings of a run, the most serious first.
+pub(super) fn find(run: &Run) -> Vec<Warning> {
+    let mut found = Warnings::default();
+    found.about_run(run);
+    for subject in &run.subjects {
+        found.about_promises(subject, Counted::of(run));
+        found.about_load(subject);
+        found.about_consumers(run, subject);
+        found.about_cost(subject);
+    }
+    found.about_spread(run);
+    sort_by(&mut found.warnings, |a, b| a.0.cmp(&b.0));
+    found.warnings.into_iter().map(|(_, warning)| warning).collect()
+}
+
+#[derive(Default)]
+struct Warnings {
+    warnings: Vec<(WarningCode, Warning)>,
+}
+
+impl Warnings {
+    fn push(&mut self, code: WarningCode, subject: Option<&Subject>, text: String) {
+        let subject = subject.map(|subject| subject.name.clone());
+        self.warnings.push((code, Warning { code: code.as_str().to_owned(), subject, text }));
+    }
+
+    fn about_run(&mut self, run: &Run) {
+        if run.partial {
+            let text =
+                "The run ended early, or a part of it failed. The report has the trials that finished.";
+            self.push(WarningCode::Partial, None, text.to_owned());
+        }
+        self.about_differences(run);
+        self.about_disturbance(run);
+        self.about_cpu_steal(run);
+        let trials = run.subjects.iter().map(|subject| subject.trials.len()).min().unwrap_or(0);
+        if trials < TRIALS_MIN && !run.subjects.is_empty() {
+            let text = format!(
+                "{}: intervals and verdicts need at least {TRIALS_MIN} trials of each subject.",
+                plural(trials, "trial")
+            );
+            self.push(WarningCode::TooFewTrials, None, text);
+        }
+        if run.subjects.iter().flat_map(measured_of).any(|phase| phase.model == Model::Closed) {
+            let text = format!(
+                "In a closed phase each {} waits for an earlier response. Its latencies therefore depend on the \
+                 number in flight, and do not show what a client with its own schedule would see.",
+                Counted::of(run).one()
+            );
+            self.push(WarningCode::ClosedModelPercentiles, None, text);
+        }
+        let environment = &run.environment;
+        let is_remote = run.subjects.iter().any(Subject::has_remote_load);
+        if environment.cores > 0 && environment.cores < CORES_TO_SHARE && !is_remote {
+            let users = match Counted::of(run) {
+                Counted::Messages => "Subjects, load generator and consumers",
+                Counted::Operations => "Subjects and load generator",
+            };
+            let text = format!(
+                "{users} share {}: expect higher figures where each has its own.",
+                plural(environment.cores as usize, "core")
+            );
+            self.push(WarningCode::CoresShared, None, text);
+        }
+        // The load average remembers the build and the previous run. It stands in where nothing better was measured.
+        if let Some(load) = environment.load_average_1m
+            && !run.subjects.iter().any(Subject::is_metered)
+            && load > BUSY_SHARE * f64::from(environment.cores.max(1))
+        {
+            let text = format!(
+                "The load average was {load:.1} on {} before the first trial: something else was running or had \
+                 just finished, such as a build.",
+                plural(environment.cores as usize, "core")
+            );
+            self.push(WarningCode::MachineBusy, None, text);
+        }
+    }
+
+    fn about_disturbance(&mut self, run: &Run) {
+        let Some(text) = calm::describe(run) else { return };
+        let is_busy = measured_phases(run).iter().any(|phase| calm::is_busy(run, phase));
+        let code = if is_busy { WarningCode::MachineBusy.as_str() } else { calm::DISTURBED_TRIALS };
+        // It is as serious as stolen CPU time.
+        self.warnings.push((WarningCode::CpuStolen, Warning { code: code.to_owned(), subject: None, text }));
+    }
+
+    fn about_cpu_steal(&mut self, run: &Run) {
+        if let Some(share) = run.environment.cpu_stolen_share
+            && share > STOLEN_SHARE
+        {
+            let text = format!(
+                "This virtual machine was refused {:.0} % of the CPU time it wanted: figures are lower, and differ \
+                 more, than on a machine of its own.",
+                share * 100.0
+            );
+            self.push(WarningCode::CpuStolen, None, text);
+        }
+    }
+
+    fn about_differences(&mut self, run: &Run) {
+        let mut by_durability: BTreeMap<AckPromise, Vec<&str>> = BTreeMap::new();
+        let mut by_provisioner: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        for subject in &run.subjects {
+            by_durability.entry(AckPromise::of(subject)).or_default().push(&subject.name);
+            // An embedded queue is a different system, not another way to start the same one.
+            if subject.provisioner != Provisioner::Embedded {
+                by_provisioner.entry(provisioner_word(subject.provisioner)).or_default().push(&subject.name);
+            }
+        }
+        if by_durability.len() > 1 {
+            let parts: Vec<String> = by_durability
+                .iter()
+                .map(|(promise, names)| {
+                    format!("acknowledgements of {} survive {}", and(names), promise.survives())
+                })
+                .collect();
+            self.push(WarningCode::DurabilityDiffers, None, format!("{}.", capitalized(&parts.join("; "))));
+        }
+        if by_provisioner.len() > 1 {
+            let parts: Vec<String> =
+                by_provisioner.iter().map(|(way, names)| format!("{} {way}", and(names))).collect();
+            let text = format!(
+                "Started differently: {}. Containers and native processes differ in network and file system.",
+                parts.join("; ")
+            );
+            self.push(WarningCode::ProvisionerDiffers, None, text);
+        }
+    }
+
+    fn about_promises(&mut self, subject: &Subject, counted: Counted) {
+        let violated = subject.trials.iter().filter(|t| t.delivery.verdict == DeliveryVerdict::Violated);
+        let violations = distinct(violated.clone().flat_map(|trial| &trial.delivery.violations));
+        let broken = violated.count();
+        if broken > 0 {
+            let why =
+                if violations.is_empty() { String::new() } else { format!(": {}", violations.join("; ")) };
+            let trials = plural(subject.trials.len(), "trial");
+            let text =
+                format!("{} broke its {} in {broken} of {trials}{why}.", subject.name, counted.promise());
+            self.push(WarningCode::DeliveryViolated, Some(subject), text);
+        }
+        let late = subject.trials.iter().filter(|trial| trial.delivery.drain_deadline_passed).count();
+        if late > 0 {
+            let text = format!(
+                "{} still had messages to deliver when the drain deadline passed in {late} of {}: what is \
+                 missing may only be late.",
+                subject.name,
+                plural(subject.trials.len(), "trial")
+            );
+            self.push(WarningCode::DrainDeadlinePassed, Some(subject), text);
+        }
+        let errors = subject.total(|delivery| delivery.rejected);
+        let unknown = subject.total(|delivery| delivery.unknown);
+        if errors + unknown > 0 {
+            let text = format!(
+                "{} rejected {errors} {} and left {unknown} without a clear answer; neither has a response \
+                 time.",
+                subject.name,
+                counted.many()
+            );
+            self.push(WarningCode::ErrorsSeen, Some(subject), text);
+        }
+    }
+
+    fn about_load(&mut self, subject: &Subject) {
+        for phase in phases_of(subject, LoadVerdict::GeneratorLimited) {
+            let trials: Vec<&Phase> = measured_of(subject).filter(|other| other.name == phase).collect();
+            let limited =
+                trials.iter().filter(|phase| phase.load_verdict == LoadVerdict::GeneratorLimited).count();
+            let effect = if skips_limited_trials(subject, phase) {
+                "which the figures leave out"
+            } else {
+                "where the subject may be better than its figures"
+            };
+            let of = plural(trials.len(), "trial");
+            let text = format!(
+                "{} in {phase}: the harness itself was the limit in {limited} of {of}, {effect}.{}",
+                subject.name,
+                bottleneck::explain(subject, phase)
+            );
+            self.push(WarningCode::GeneratorLimited, Some(subject), text);
+        }
+        let mut behind = phases_of(subject, LoadVerdict::OfferedRateNotReached);
+        behind.retain(|phase| subject.fell_behind(phase));
+        if !behind.is_empty() {
+            let text = format!(
+                "{} fell behind the offered rate in {}, so its response times grow with the length of the phase.",
+                subject.name,
+                and(&behind)
+            );
+            self.push(WarningCode::OfferedRateNotReached, Some(subject), text);
+        }
+        let unsent: u64 = measured_of(subject).map(Phase::unsent).sum();
+        if unsent > 0 {
+            let text = format!(
+                "{}: {unsent} of the scheduled sends were still waiting when their phase gave up. They have no \
+                 response time, so the high percentiles are lower bounds.",
+                subject.name
+            );
+            self.push(WarningCode::OfferedRateNotReached, Some(subject), text);
+        }
+    }
+
+    fn about_consumers(&mut self, run: &Run, subject: &Subject) {
+        for phase in subject.summary.keys().filter(|phase| consumers_fell_behind(run, subject, phase)) {
+            let median = |metric| subject.figure(phase, metric).map_or(0.0, |figure| figure.median);
+            let text = format!(
+                "The consumers of {} fell behind in {phase}: they got {} of the {} messages/s that it acknowledged.",
+                subject.name,
+                rate(median(Metric::Received) / run.consumer_groups() as f64),
+                rate(median(Metric::Throughput))
+            );
+            let warning =
+                Warning { code: CONSUMERS_FELL_BEHIND.to_owned(), subject: Some(subject.name.clone()), text };
+            // It is as serious as producers that fall behind.
+            self.warnings.push((WarningCode::OfferedRateNotReached, warning));
+        }
+    }
+
+    fn about_cost(&mut self, subject: &Subject) {
+        if subject.trials.is_empty() || subject.trials.iter().any(|trial| trial.resources.subject_observed) {
+            return;
+        }
+        let (code, text) = if subject.provisioner == Provisioner::Embedded {
+            (
+                WarningCode::EmbeddedResources,
+                "runs inside the trial's process: its CPU and memory contain those of the harness",
+            )
+        } else {
+            (WarningCode::SubjectUnobserved, "runs where its CPU and memory cannot be seen from here")
+        };
+        self.push(code, Some(subject), format!("{} {text}.", subject.name));
+    }
+
+    fn about_spread(&mut self, run: &Run) {
+        for subject in &run.subjects {
+            let mut unstable: Vec<String> = Vec::new();
+            for phase in measured_phases(run) {
+                for metric in [Metric::Throughput, Metric::ResponseP95] {
+                    let values: Vec<f64> = by_round(subject, &phase, metric).into_values().collect();
+                    let low = values.iter().copied().fold(f64::INFINITY, f64::min);
+                    let high = values.iter().copied().fold(0.0, f64::max);
+                    if values.len() > 1 && low > 0.0 && high / low > UNSTABLE_SPREAD {
+                        unstable.push(format!("{} in {phase} by {:.1} times", metric.title(), high / low));
+                    }
+                }
+            }
+            if !unstable.is_empty() {
+                let text = format!("Trials of {} differ: {}.", subject.name, and(&unstable));
+                self.push(WarningCode::UnstableTrials, Some(subject), text);
+            }
+        }
+    }
+}
+
+/// Names of the measured phases in which a trial had this verdict.
+fn phases_of(subject: &Subject, verdict: LoadVerdict) -> Vec<&str> {
+    distinct(measured_of(subject).filter(|phase| phase.load_verdict == verdict).map(|phase| &phase.name))
+}
+
+fn measured_of(subject: &Subject) -> impl Iterator<Item = &Phase> {
+    subject
+        .trials
+        .iter()
+        .flat_map(|trial| &trial.phases)
+        .filter(|phase| phase.measured && !phase.is_left_out())
+}
+
+fn provisioner_word(provisioner: Provisioner) -> &'static str {
+    match provisioner {
+        Provisioner::Embedded => "embedded",
+        Provisioner::Docker => "in a container",
+        Provisioner::Native => "as a native process",
+        Provisioner::External => "at an external address",
+    }
+}

@@ -1,0 +1,67 @@
+//! Says which part of the harness limited a subject, and what to raise.
+
+use crate::{
+    facts::Bottleneck,
+    record::Subject,
+    statistics::{is_limited, measured_as},
+    text::capitalized,
+};
+
+/// For a harness that sent late or filled all cores.
+const MORE_CPU: &str = "give the load more cores, or other machines with `--on`";
+
+/// The bottleneck that most of the subject's trials had in this phase.
+fn usual(subject: &Subject, phase: &str) -> Option<Bottleneck> {
+    let all: Vec<_> = measured_as(subject, phase).filter_map(|(_, phase)| phase.bottleneck()).collect();
+    all.iter().copied().max_by_key(|one| all.iter().filter(|other| other.remedy() == one.remedy()).count())
+}
+
+/// What the user can do, if the harness [was the limit](is_limited).
+fn what_to_raise(subject: &Subject, phase: &str) -> Option<&'static str> {
+    is_limited(subject, phase).then(|| usual(subject, phase).map_or(MORE_CPU, Bottleneck::remedy))
+}
+
+/// Cause and remedy, as sentences to append to a warning.
+pub(super) fn explain(subject: &Subject, phase: &str) -> String {
+    let cause = usual(subject, phase).map(|it| it.to_string());
+    let sentences = cause.as_deref().into_iter().chain(what_to_raise(subject, phase));
+    sentences.map(|sentence| [" ", &capitalized(sentence), "."].concat()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::conclusion::summarize;
+    use crate::record::{ComparisonVerdict, Run};
+
+    fn nats_against_kafka(run: &Run, metric: &str) -> Option<ComparisonVerdict> {
+        let mut all = run.comparisons.iter().filter(|it| it.a == "nats" && it.b == "kafka");
+        all.find(|it| it.metric == metric && it.phase == "saturation").map(|it| it.verdict)
+    }
+
+    #[test]
+    fn a_capped_rate_wins_but_never_loses_and_the_warning_says_what_to_raise() {
+        for (of_kafka, wanted) in [(400.0, ComparisonVerdict::NotEnoughData), (4e8, ComparisonVerdict::Worse)]
+        {
+            let (mut run, _) = crate::sample::raw(3);
+            for trial in &mut run.subjects[2].trials {
+                trial.phases[3].achieved_per_s = of_kafka;
+                trial.phases[3].set_bottleneck(Bottleneck::Linger { linger_ms: 5.0 });
+            }
+            summarize(&mut run);
+            assert_eq!(nats_against_kafka(&run, "throughput_per_s"), Some(wanted));
+            let advice = "a linger of 5 ms capped the rate. Raise `in_flight` or lower `linger_ms`.";
+            assert!(run.warnings.iter().any(|it| it.text.ends_with(advice)), "{:?}", run.warnings);
+        }
+    }
+
+    #[test]
+    fn the_memory_of_a_shared_server_is_not_compared() {
+        let (mut run, _) = crate::sample::raw(3);
+        summarize(&mut run);
+        assert!(nats_against_kafka(&run, "rss_peak_bytes").is_some());
+        run.subjects[1].set_shared_server(&["composite"]);
+        summarize(&mut run);
+        assert_eq!(nats_against_kafka(&run, "rss_peak_bytes"), None);
+    }
+}

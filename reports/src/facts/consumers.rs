@@ -1,0 +1,141 @@
+//! Typed access to the keys of `Phase::extra` that say what working consumers did.
+
+use queuebench_numerics::bootstrap::median;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::record::{Latency, Phase, Skipped, Subject, Trial};
+
+const FIGURES: &str = "consumers";
+const PERIODS: &str = "consumer_periods";
+/// Plain counts, so that merging shards adds them.
+const UNASSIGNED: [&str; 2] = ["consumers_without_partition", "consumers_in_groups"];
+
+/// What consumers did with the messages of one phase.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ConsumerFigures {
+    pub concurrency: u32,
+    pub prefetch: u32,
+    /// The delay and the mean work: what a message takes in the fastest queue.
+    pub least_time_s: f64,
+    pub retry_method: Option<String>,
+    /// Otherwise the consumers published them.
+    pub server_moved_dead_letters: bool,
+    /// From the due time, plus any delay, to the first attempt.
+    pub waiting_us: Latency,
+    /// Each is one of the next five, unless a dead letter is missing.
+    pub deliveries: u64,
+    pub done: u64,
+    pub dead_lettered: u64,
+    pub retries: u64,
+    pub duplicates: u64,
+    /// Acknowledged without work after a closed phase.
+    pub cleared: u64,
+    /// Done after a later message of their producer and key, by any consumer; `None` without keys.
+    pub done_out_of_order: Option<u64>,
+    /// Delivered before their delay had passed; `None` without a delay.
+    pub early: Option<u64>,
+    pub done_by_consumer: Vec<u64>,
+    /// By consumer: the share of the phase that its workers worked; `None` if it was not in its group.
+    pub busy: Vec<Option<f64>>,
+    /// How many more jobs were in a backoff or in a further attempt at the phase's end than at its start.
+    pub retrying: u64,
+    /// From the due time until the slowest dead letter was read back.
+    pub slowest_dead_letter_us: f64,
+    /// The server's limit on unacknowledged messages, if the jobs in work and in a backoff reached it.
+    pub reached_limit: Option<String>,
+    /// How long messages waited that the client could not return when their consumer left; `None` if none did.
+    pub stranded_s: Option<f64>,
+    pub planned_work_s: f64,
+    /// More than planned if the machine woke the workers late.
+    pub work_s: f64,
+}
+
+/// The messages that were due in one part of the consumers' timeline.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ConsumerPeriod {
+    /// Like `after 2 consumers joined`.
+    pub what: String,
+    pub start_s: f64,
+    pub end_to_end_us: Latency,
+    /// The longest time in which one of them waited and no consumer got any message.
+    pub longest_pause_us: f64,
+}
+
+impl Phase {
+    #[doc(hidden)]
+    pub fn consumers(&self) -> Option<ConsumerFigures> {
+        ConsumerFigures::deserialize(self.extra.get(FIGURES)?).ok()
+    }
+
+    #[doc(hidden)]
+    pub fn set_consumers(&mut self, figures: &ConsumerFigures) {
+        self.extra.insert(FIGURES.to_owned(), json!(figures));
+    }
+
+    /// The longest that a message took until it was done or a dead letter.
+    pub(crate) fn slowest_delivery_us(&self) -> f64 {
+        let of_jobs = self.consumers().map_or(0.0, |it| it.slowest_dead_letter_us.max(it.waiting_us.max));
+        self.end_to_end_us.max.max(of_jobs)
+    }
+
+    /// How many consumers had no partition at its end, and how many there were.
+    pub(crate) fn unassigned(&self) -> Option<(u64, u64)> {
+        let [idle, all] = UNASSIGNED.map(|key| self.extra.get(key)?.as_u64());
+        idle.zip(all)
+    }
+
+    #[doc(hidden)]
+    pub fn set_unassigned(&mut self, idle: usize, all: usize) {
+        self.extra.extend(UNASSIGNED.map(str::to_owned).into_iter().zip([idle.into(), all.into()]));
+    }
+}
+
+impl Trial {
+    #[doc(hidden)]
+    pub fn consumer_periods(&self) -> Vec<ConsumerPeriod> {
+        self.note(PERIODS).unwrap_or_default()
+    }
+
+    #[doc(hidden)]
+    pub fn set_consumer_periods(&mut self, periods: &[ConsumerPeriod]) {
+        if !periods.is_empty() {
+            self.set_note(PERIODS, periods);
+        }
+    }
+}
+
+impl Subject {
+    /// The figures of all phases of all trials.
+    pub(crate) fn consumer_figures(&self) -> Vec<ConsumerFigures> {
+        self.trials.iter().flat_map(|trial| &trial.phases).filter_map(Phase::consumers).collect()
+    }
+
+    /// The median over the trials of a figure of each period that had messages.
+    pub(crate) fn by_period(&self, figure: fn(&ConsumerPeriod) -> f64) -> Vec<(String, f64)> {
+        let trials: Vec<_> = self.trials.iter().map(Trial::consumer_periods).collect();
+        let of_period = |(index, period): (usize, &ConsumerPeriod)| {
+            let measured =
+                trials.iter().filter_map(|trial| trial.get(index)).filter(|it| it.end_to_end_us.count > 0);
+            Some((period.what.clone(), median(&measured.map(figure).collect::<Vec<_>>())?))
+        };
+        trials.first().into_iter().flatten().enumerate().filter_map(of_period).collect()
+    }
+}
+
+impl Skipped {
+    /// How the reason begins if the subject lacks something that the profile asks for.
+    #[doc(hidden)]
+    pub const UNABLE: &str = "cannot run this profile";
+
+    pub(crate) fn is_unable(&self) -> bool {
+        self.reason.starts_with(Self::UNABLE)
+    }
+
+    /// The code of the warning that puts a skipped subject into the headline.
+    #[doc(hidden)]
+    pub const WARNING: &str = "skipped";
+}

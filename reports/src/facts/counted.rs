@@ -1,0 +1,101 @@
+//! Tells a run of stores or clusters from one of queues, and names the operation that it measured.
+
+use crate::record::{Run, Subject};
+
+impl Subject {
+    /// Whether it answers requests, and so has no consumers.
+    pub(crate) fn takes_operations(&self) -> bool {
+        matches!(self.backend.as_str(), "kv" | "etcd" | "cluster")
+    }
+}
+
+/// The unit of the run's rates: `messages/s`, `put operations/s`, or `operations/s` if there are several kinds.
+pub(crate) fn rate_unit(run: &Run) -> String {
+    match Counted::of(run) {
+        Counted::Operations if let Some(name) = only_operation(run) => format!("{name} operations/s"),
+        counted => format!("{}/s", counted.many()),
+    }
+}
+
+/// The operation of a run of stores or clusters, if it measured only one.
+pub(crate) fn only_operation(run: &Run) -> Option<&str> {
+    let mut phases: Vec<_> =
+        run.profile["phase"].as_array()?.iter().filter(|it| it["measured"] != false).collect();
+    // A search repeats the first open phase, or else the first phase.
+    if run.capacity.is_some() {
+        phases = vec![phases.into_iter().min_by_key(|it| it["model"] != "open")?];
+    }
+    let names = run.subjects.iter().flat_map(|subject| {
+        let default = if subject.backend == "cluster" { "lookup" } else { "put" };
+        phases.iter().map(move |&phase| phase["operation"].as_str().unwrap_or(default))
+    });
+    let names: Vec<&str> = names.collect();
+    names.first().copied().filter(|first| names.iter().all(|name| name == first))
+}
+
+/// What the load of a run consists of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Counted {
+    /// Messages sent through a queue, from producer to consumer.
+    Messages,
+    /// Requests to a store or cluster.
+    Operations,
+}
+
+impl Counted {
+    pub(crate) fn of(run: &Run) -> Self {
+        // The record of a capacity search does not say what kind of subject it compared.
+        let has_no_queue = !run.subjects.is_empty() && run.subjects.iter().all(Subject::takes_operations);
+        if has_no_queue || matches!(run.compared.as_str(), "kv" | "cluster") {
+            Self::Operations
+        } else {
+            Self::Messages
+        }
+    }
+
+    pub(crate) fn one(self) -> &'static str {
+        match self {
+            Self::Messages => "message",
+            Self::Operations => "operation",
+        }
+    }
+
+    /// The column heading.
+    pub(crate) fn title(self) -> &'static str {
+        match self {
+            Self::Messages => "Messages",
+            Self::Operations => "Operations",
+        }
+    }
+
+    /// The singular with its article.
+    pub(crate) fn a(self) -> &'static str {
+        match self {
+            Self::Messages => "a message",
+            Self::Operations => "an operation",
+        }
+    }
+
+    /// What a subject breaks when it violates a guarantee.
+    pub(crate) fn promise(self) -> &'static str {
+        match self {
+            Self::Messages => "delivery promise",
+            Self::Operations => "promise",
+        }
+    }
+
+    /// The event that ends the response time.
+    pub(crate) fn answer(self) -> &'static str {
+        match self {
+            Self::Messages => "acknowledgement",
+            Self::Operations => "answer",
+        }
+    }
+
+    pub(crate) fn many(self) -> &'static str {
+        match self {
+            Self::Messages => "messages",
+            Self::Operations => "operations",
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! Typed access to the keys `deployment.*` of `Subject::settings`.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::record::Subject;
+
+const PREFIX: &str = "deployment.";
+
+/// What the user chose about a subject's servers. It holds no secrets.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Deployment {
+    /// As it was asked for. `Subject::version` is what the server reported.
+    pub version: Option<String>,
+    pub server_settings: BTreeMap<String, String>,
+    pub server_file: Option<String>,
+    pub cores: Option<u16>,
+    pub memory_bytes: Option<u64>,
+    /// All that the server got of the file and the settings, with the values that it reported.
+    pub applied: BTreeMap<String, String>,
+    /// The file's keys that the server did not get, in one line for each reason.
+    pub left_out: Vec<String>,
+}
+
+impl Subject {
+    /// Records only what is set.
+    #[doc(hidden)]
+    pub fn set_deployment(&mut self, deployment: &Deployment) {
+        let (chosen, unset) = (json!(deployment), json!(Deployment::default()));
+        let set = chosen.as_object().into_iter().flatten().filter(|&(key, value)| *value != unset[key]);
+        self.settings.extend(set.map(|(key, value)| (format!("{PREFIX}{key}"), value.clone())));
+    }
+
+    #[doc(hidden)]
+    pub fn deployment(&self) -> Deployment {
+        let own =
+            self.settings.iter().filter_map(|(key, value)| Some((key.strip_prefix(PREFIX)?, value.clone())));
+        serde_json::from_value(own.collect::<Value>()).unwrap_or_default()
+    }
+}

@@ -1,0 +1,136 @@
+//! The messages of a trial that were lost, repeated, altered or held.
+//!
+//! A trial's process puts all of it into `Phase::extra`. The runner moves the single messages to a file, and the record
+//! keeps where in time they lie.
+
+use serde::{Deserialize, Serialize};
+
+use crate::record::Trial;
+
+const EVIDENCE: &str = "evidence";
+
+/// What became of a message, the gravest first.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Fate {
+    Lost,
+    Altered,
+    /// Not received, and it may be lost or held.
+    Missing,
+    /// Not received, while the queue still held messages.
+    Held,
+    Repeated,
+}
+
+impl Fate {
+    pub(crate) const ALL: [Self; 5] = [Self::Lost, Self::Altered, Self::Missing, Self::Held, Self::Repeated];
+
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            Self::Lost => "lost",
+            Self::Altered => "altered",
+            Self::Missing => "missing",
+            Self::Held => "held",
+            Self::Repeated => "repeated",
+        }
+    }
+
+    /// Whether such a message is placed by its acknowledgement. The others may have none, and are placed by their send.
+    pub fn is_acknowledged(self) -> bool {
+        !matches!(self, Self::Altered | Self::Repeated)
+    }
+}
+
+/// Messages with one fate that lie close together. All times are seconds since the load began.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Stretch {
+    pub fate: Fate,
+    pub count: u64,
+    /// `None` if their times are not known.
+    pub time_s: Option<[f64; 2]>,
+}
+
+/// One line of the file. A pair of times is a window that holds the true time.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct MessageEvidence {
+    pub fate: Fate,
+    pub id: Option<String>,
+    pub producer: Option<u16>,
+    pub sequence: Option<u64>,
+    pub key: Option<String>,
+    /// From 1; only in a load with several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<u16>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub witness: bool,
+    pub sent_s: Option<[f64; 2]>,
+    pub acknowledged_s: Option<[f64; 2]>,
+    pub deliveries: Vec<DeliveryEvidence>,
+}
+
+/// What is known of one delivery.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DeliveryEvidence {
+    pub to: String,
+    pub outcome: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub at_s: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ended_s: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub partition: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub offset: Option<u64>,
+}
+
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Evidence {
+    /// They cover all messages, also those that the file has no room for.
+    pub stretches: Vec<Stretch>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub messages: Vec<MessageEvidence>,
+    /// Where the messages went, below the run's folder.
+    pub file: Option<String>,
+}
+
+impl Evidence {
+    pub(crate) fn gravest(&self) -> Option<Fate> {
+        self.stretches.iter().map(|stretch| stretch.fate).min()
+    }
+
+    pub(crate) fn of(&self, fate: Fate) -> impl Iterator<Item = &Stretch> {
+        self.stretches.iter().filter(move |stretch| stretch.fate == fate)
+    }
+}
+
+impl Trial {
+    /// `None` if nothing went wrong with any message.
+    #[doc(hidden)]
+    pub fn evidence(&self) -> Option<Evidence> {
+        self.note(EVIDENCE)
+    }
+
+    #[doc(hidden)]
+    pub fn take_evidence(&mut self) -> Option<Evidence> {
+        let evidence = self.evidence()?;
+        self.phases.iter_mut().for_each(|phase| phase.extra.retain(|key, _| key != EVIDENCE));
+        Some(evidence)
+    }
+
+    #[doc(hidden)]
+    pub fn add_evidence(&mut self, mut more: Evidence) {
+        let known = self.take_evidence().unwrap_or_default();
+        more.stretches.splice(0..0, known.stretches);
+        more.messages.splice(0..0, known.messages);
+        if !more.stretches.is_empty() {
+            self.set_note(EVIDENCE, more);
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Reads the settings that decide a subject's figures out of `Subject::settings`.
+//!
+//! Backends use the same key for the same thing, such as `linger_ms`, so nothing here asks which backend it is.
+
+use serde_json::Value;
+
+use crate::{record::Subject, text::unquoted};
+
+/// The settings that a report names.
+#[derive(Debug)]
+pub(crate) struct Tuning {
+    pub(crate) queue: QueueVariant,
+    /// `tuned` or `stock`. A composite has that of its first child.
+    pub(crate) client: Option<String>,
+    /// `None` if the client does not wait for a batch.
+    pub(crate) linger_ms: Option<String>,
+    pub(crate) batch_messages: Option<u64>,
+    pub(crate) compression: Option<String>,
+    pub(crate) pool_size: Option<u64>,
+    pub(crate) replicas: Option<u64>,
+}
+
+/// What makes two subjects of one backend different queues, whatever their clients.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct QueueVariant {
+    /// `None` for a plain table.
+    pub(crate) kind: Option<String>,
+    /// The version of the server's extension that provides this kind.
+    pub(crate) extension_version: Option<String>,
+    pub(crate) poll_interval_ms: Option<u64>,
+    pub(crate) is_leader_only: bool,
+    pub(crate) has_share_groups: bool,
+}
+
+impl Tuning {
+    pub(crate) fn is_stock(&self) -> bool {
+        self.client.as_deref() == Some("stock")
+    }
+}
+
+impl Subject {
+    pub(crate) fn tuning(&self) -> Tuning {
+        let word = |key: &str| setting(self, key).map(unquoted);
+        let number = |key| setting(self, key).and_then(Value::as_u64);
+        // A plain table is recorded only where a profile names it.
+        let kind = self.settings.get("kind").map(unquoted).filter(|kind| kind != "table");
+        // A property of the client library overrides our key.
+        let linger_ms = ["linger.ms", "queue.buffering.max.ms", "linger_ms"].into_iter().find_map(word);
+        Tuning {
+            queue: QueueVariant {
+                extension_version: kind.as_ref().and_then(|kind| word(&format!("server.{kind}_version"))),
+                kind,
+                poll_interval_ms: number("poll_interval_ms"),
+                is_leader_only: word("acks").is_some_and(|acks| acks == "1"),
+                has_share_groups: word("group_type").is_some_and(|kind| kind == "share"),
+            },
+            client: word("client"),
+            linger_ms: linger_ms.filter(|ms| ms != "0"),
+            batch_messages: number("batch_messages"),
+            compression: word("compression").filter(|codec| codec != "none"),
+            pool_size: number("pool_size"),
+            replicas: number("durability.replicas"),
+        }
+    }
+}
+
+/// A setting of the subject itself, or of a table or child within it.
+fn setting<'s>(subject: &'s Subject, key: &str) -> Option<&'s Value> {
+    fn within<'v>(value: &'v Value, key: &str) -> Option<&'v Value> {
+        match value {
+            Value::Object(table) => {
+                table.get(key).or_else(|| table.values().find_map(|value| within(value, key)))
+            }
+            Value::Array(list) => list.iter().find_map(|value| within(value, key)),
+            _ => None,
+        }
+    }
+    // A program's `settings` have meanings of their own.
+    let mut known = subject.listed_settings().filter(|(name, _)| *name != "settings");
+    subject.settings.get(key).or_else(|| known.find_map(|(_, value)| within(value, key)))
+}

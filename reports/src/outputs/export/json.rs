@@ -1,0 +1,45 @@
+//! The summary that `--json` prints on standard output: the record without trials and series.
+
+use serde_json::{Map, Value, json};
+
+use super::ExportError;
+use crate::{
+    conclusion::{Conclusion, objective::Objective},
+    facts::Outcome,
+    record::Run,
+    words::answer::answer,
+};
+
+pub(crate) fn summary(run: &Run) -> Result<String, ExportError> {
+    // Parsed from the record's own encoding, so that keys and spellings cannot drift from it. `to_value` would compile
+    // every record type for one more serializer.
+    let mut summary: Map<String, Value> = serde_json::from_str(&serde_json::to_string(run)?)?;
+    let (answer, conclusion) = (answer(run), Conclusion::of(run, &[]));
+    if let Some(Value::Array(subjects)) = summary.get_mut("subjects") {
+        for ((value, subject), found) in subjects.iter_mut().zip(&run.subjects).zip(&conclusion.subjects) {
+            let Value::Object(fields) = value else { continue };
+            let mut delivery = json!(found.counts);
+            delivery["verdict"] = json!(found.outcome.as_ref().and_then(Outcome::verdict));
+            if let Some(Outcome::NotVerified(cause)) = &found.outcome {
+                delivery["not_verified"] = json!(cause);
+                delivery["not_received"] = found.stages.iter().map(|it| it.not_received).sum::<u64>().into();
+            }
+            fields.insert("trials".to_owned(), json!(subject.trials.len()));
+            fields.insert("delivery".to_owned(), delivery);
+        }
+    }
+    summary.extend(Objective::of(run).map(|objective| ("objective".to_owned(), objective.json(run))));
+    let mut drift = Vec::new();
+    for trends in crate::statistics::drift::trends(run) {
+        for (subject, trend) in &trends.subjects {
+            let (name, is_hold) = (&subject.name, trends.is_hold);
+            drift.push(
+                json!({ "subject": name, "phase": trend.phase, "hold": is_hold, "found": trend.drift }),
+            );
+        }
+    }
+    summary.extend((!drift.is_empty()).then(|| ("drift".to_owned(), drift.into())));
+    summary.insert("conclusion".to_owned(), json!(conclusion));
+    summary.insert("answer".to_owned(), json!({ "headline": answer.headline, "details": answer.details }));
+    Ok(serde_json::to_string_pretty(&summary)? + "\n")
+}

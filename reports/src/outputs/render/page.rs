@@ -1,0 +1,388 @@
+//! The template context for the report of a single run.
+
+use serde::Serialize;
+use serde_json::Value;
+
+use super::{EXPLORE, RenderError, curves::Width, sections, sheet::Caption, tables};
+use crate::{
+    conclusion::{
+        caveats::{self, Caveat},
+        objective::Objective,
+    },
+    facts::{Counted, WarningCode, counted::only_operation},
+    histograms::Histograms,
+    outputs::render::palette::Palette,
+    record::{DeliveryVerdict, Provisioner, Run, Warning},
+    statistics::load::throughput_phase,
+    text::{distinct, figures::span, plural, unquoted},
+    words::{
+        answer::{Line, describe_fault, sentences},
+        columns::work_words,
+        hold,
+    },
+};
+
+/// The page.
+#[derive(Debug, Serialize)]
+pub(super) struct Page {
+    title: String,
+    crumbs: Vec<String>,
+    lines: Vec<Line>,
+    /// The load, in one line.
+    load: String,
+    changes: Vec<Line>,
+    details: Vec<String>,
+    meta: Vec<String>,
+    partial: bool,
+    /// What the run was asked.
+    pub(super) first: Option<Section>,
+    pub(super) overview: Option<Chart>,
+    /// Whether the subjects could differ in throughput.
+    is_saturated: bool,
+    burst_note: Option<String>,
+    /// The search for headroom and the hold.
+    pub(super) stages: Vec<minijinja::Value>,
+    objective: Option<minijinja::Value>,
+    answer_table: tables::AnswerTable,
+    consumers_compete: bool,
+    interval_note: String,
+    caveats: Vec<Caveat>,
+    notes: Vec<Note>,
+    pub(super) sections: Vec<Section>,
+    gates: Vec<tables::GateRow>,
+    failed_gates: Vec<(String, String)>,
+    pairs: tables::Pairs,
+    ledger: tables::Ledger,
+    /// Whether the load consists of operations rather than messages.
+    operations: bool,
+    backlog: Option<Table>,
+    consumers: Vec<Table>,
+    faults: Option<Table>,
+    settings: Vec<tables::Settings>,
+    environment: Vec<(String, String)>,
+    harness_overhead: Vec<(String, String)>,
+    skipped: Vec<(String, String)>,
+    trials: tables::Trials,
+    profile: String,
+    command: String,
+    record: String,
+    /// Each subject's palette index, for the script.
+    places: String,
+    explore: &'static str,
+}
+
+/// A warning as shown.
+#[derive(Debug, Serialize)]
+pub(super) struct Note {
+    title: String,
+    code: String,
+    /// One for each subject or phase that it is about.
+    texts: Vec<String>,
+}
+
+/// A heading, an explanation of what is measured, and the charts.
+#[derive(Debug, Serialize)]
+pub(super) struct Section {
+    pub(super) id: &'static str,
+    pub(super) title: String,
+    pub(super) text: String,
+    /// Charts per row on a wide page: `one`, `two`, `three` or `four`; `pair` is two that have a variant for each width.
+    pub(super) layout: &'static str,
+    pub(super) charts: Vec<Chart>,
+    /// What the charts show, in sentences.
+    pub(super) findings: Vec<String>,
+}
+
+/// A chart in the variants for different widths, and its data.
+#[derive(Debug, Serialize)]
+pub(super) struct Chart {
+    pub(super) caption: String,
+    pub(super) variants: Vec<Variant>,
+    pub(super) table: Table,
+}
+
+/// A chart for one width of the page.
+#[derive(Debug, Serialize)]
+pub(super) struct Variant {
+    pub(super) id: String,
+    /// `wide`, `narrow` or `any`.
+    pub(super) class: &'static str,
+    pub(super) svg: String,
+}
+
+impl Variant {
+    /// The only variant of a chart that fits every page width.
+    pub(super) fn only(id: String, svg: String) -> Vec<Self> {
+        vec![Self { id, class: "any", svg }]
+    }
+
+    /// Draws a chart once for each width. The ids are the caption's with the width appended.
+    pub(super) fn for_widths(
+        caption: &Caption<'_>,
+        widths: &[Width],
+        draw: &dyn Fn(&Caption<'_>, Width) -> String,
+    ) -> Vec<Self> {
+        let variant = |width: &Width| {
+            let id = format!("{}-{}", caption.id, width.suffix());
+            let svg = draw(&Caption { id: &id, ..*caption }, *width);
+            Self { id, class: if widths.len() == 1 { "any" } else { width.suffix() }, svg }
+        };
+        widths.iter().map(variant).collect()
+    }
+}
+
+/// A plain table: the first column names the row.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Table {
+    pub(super) caption: String,
+    pub(super) head: Vec<String>,
+    pub(super) rows: Vec<Vec<String>>,
+}
+
+impl Table {
+    pub(super) fn new(caption: &str, head: &[&str], rows: Vec<Vec<String>>) -> Self {
+        Self { caption: caption.to_owned(), head: head.iter().copied().map(str::to_owned).collect(), rows }
+    }
+}
+
+impl Page {
+    pub(super) fn of(run: &Run, histograms: &Histograms) -> Result<Self, RenderError> {
+        let palette = Palette::of([run]);
+        let said = sentences(run);
+        let lines = said.lines();
+        let placed = caveats::place(run, lines.iter().any(|line| line.is_open));
+        let name = run.profile_name();
+        let compared =
+            if run.compared.is_empty() { "run".to_owned() } else { format!("compare {}", run.compared) };
+        let (first, sections) = sections::all(run, histograms, &palette);
+        Ok(Self {
+            title: format!("{compared} · {name} · queuebench"),
+            crumbs: vec!["queuebench".to_owned(), compared, name.to_owned()],
+            lines,
+            load: load(run),
+            changes: said.changes.clone(),
+            details: said.details(run),
+            meta: meta(run),
+            partial: run.partial,
+            first,
+            is_saturated: throughput_phase(run).is_some(),
+            burst_note: hold::burst_note(run),
+            stages: Vec::new(),
+            objective: Objective::of(run).map(|objective| tables::objective(run, &objective, &palette)),
+            answer_table: tables::answer(run, &palette),
+            overview: sections::overview(run, &palette),
+            consumers_compete: run.consumers_compete(),
+            interval_note: interval_note(run),
+            caveats: placed.caveats,
+            notes: notes(&placed.notes),
+            sections,
+            gates: tables::gates(run),
+            failed_gates: tables::failed_gates(run),
+            pairs: tables::pairs(run, &palette),
+            ledger: tables::ledger(run, &palette),
+            operations: Counted::of(run) == Counted::Operations,
+            faults: tables::faults(run),
+            backlog: tables::backlog(run),
+            consumers: tables::consumers(run),
+            settings: tables::settings(run, &palette),
+            environment: tables::environment(run),
+            harness_overhead: tables::harness_overhead(run),
+            skipped: run.skipped.iter().map(|s| (s.subject.clone(), s.reason.clone())).collect(),
+            trials: tables::trials(run, &palette),
+            profile: serde_json::to_string_pretty(&run.profile)?,
+            command: run.command.clone(),
+            record: embedded(run)?,
+            places: run
+                .subjects
+                .iter()
+                .map(|subject| palette.place(&subject.name).to_string())
+                .collect::<Vec<_>>()
+                .join(","),
+            explore: EXPLORE,
+        })
+    }
+}
+
+/// The record as JSON for a script element, escaped so that it cannot close the element.
+pub(super) fn embedded(run: &Run) -> Result<String, RenderError> {
+    let json = serde_json::to_string(run)?;
+    Ok(json.replace('<', "\\u003c").replace('>', "\\u003e").replace('&', "\\u0026"))
+}
+
+fn notes(warnings: &[&Warning]) -> Vec<Note> {
+    let mut notes = Vec::new();
+    for warning in warnings {
+        match notes.iter_mut().find(|note: &&mut Note| note.code == warning.code) {
+            Some(note) => note.texts.push(warning.text.clone()),
+            None => notes.push(Note {
+                title: WarningCode::title_of(&warning.code),
+                code: warning.code.clone(),
+                texts: vec![warning.text.clone()],
+            }),
+        }
+    }
+    notes
+}
+
+/// Describes payload, keys, consumers, work, rates and faults from the profile; empty for a record without a profile.
+pub(super) fn load(run: &Run) -> String {
+    let workload = &run.profile["workload"];
+    // Show scalars as they are, and tables by their size, count and kind.
+    let word = |value: &Value| match value {
+        Value::String(text) => Some(text.clone()),
+        Value::Number(number) => Some(number.to_string()),
+        Value::Object(table) => {
+            let parts = ["size", "count", "kind"].iter().filter_map(|key| table.get(*key));
+            let parts: Vec<String> = parts.map(unquoted).collect();
+            Some(parts.join(" ")).filter(|text| !text.is_empty())
+        }
+        _ => None,
+    };
+    let mut facts = Vec::new();
+    for (key, one, many) in [
+        ("payload", "payload", "payload"),
+        ("keys", "keys", "keys"),
+        ("producers", "producer", "producers"),
+        ("consumers", "consumer", "consumers"),
+        ("partitions", "partition", "partitions"),
+    ] {
+        if let Some(value) = word(&workload[key]) {
+            facts.push(format!("{value} {}", if value == "1" { one } else { many }));
+        }
+    }
+    let work = run.work();
+    facts.extend((work.concurrency > 1).then(|| format!("{} workers per consumer", work.concurrency)));
+    facts.extend(work_words(run));
+    if Counted::of(run) == Counted::Operations {
+        facts = Vec::from_iter(only_operation(run).map(|name| format!("operation {name}")));
+    }
+    // A search runs neither the phases nor the events of its profile.
+    if run.capacity.is_some() {
+        return facts.join(" · ");
+    }
+    let phases = run.profile["phase"].as_array().into_iter().flatten();
+    for phase in phases.filter(|phase| phase["measured"] != false) {
+        let name = phase["name"].as_str().unwrap_or_default();
+        let load = match (&phase["rate"], &phase["in_flight"]) {
+            (Value::String(rate), _) => rate.clone(),
+            (Value::Object(rate), _) if rate.contains_key("from") => {
+                let end = |key: &str| rate.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
+                format!("{} to {}", end("from"), end("to"))
+            }
+            (Value::Null, Value::Number(in_flight)) => format!("{in_flight} in flight"),
+            _ => "a changing rate".to_owned(),
+        };
+        facts.push(format!("{name} {load}"));
+    }
+    facts.extend(
+        work.events
+            .iter()
+            .filter_map(|event| Some(format!("{} at {}", event.label(), span(event.period_s()?.0)))),
+    );
+    let faults = run.subjects.iter().flat_map(|subject| {
+        subject.trials.iter().flat_map(|trial| &trial.faults).map(|fault| describe_fault(subject, fault))
+    });
+    let faults: Vec<String> = faults.collect();
+    facts.extend((!faults.is_empty()).then(|| format!("faults: {}", distinct(&faults).join(", "))));
+    facts.join(" · ")
+}
+
+/// The fewest and the most trials of the subjects that have any, and both in words: `3`, or `3 to 6`.
+fn trial_counts(run: &Run) -> (usize, usize, String) {
+    let counts = run.subjects.iter().map(|subject| subject.trials.len()).filter(|count| *count > 0);
+    let (fewest, most) = (counts.clone().min().unwrap_or(0), counts.max().unwrap_or(0));
+    (fewest, most, if fewest == most { most.to_string() } else { format!("{fewest} to {most}") })
+}
+
+fn meta(run: &Run) -> Vec<String> {
+    let trials = match trial_counts(run) {
+        (_, most @ 0..2, _) => plural(most, "trial"),
+        (.., trials) => format!("{trials} interleaved trials"),
+    };
+    let cores = plural(run.environment.cores as usize, "core");
+    let machine = format!("{cores}, {}", tables::gib(run.environment.memory_bytes));
+    let mut meta = vec![trials, plural(run.subjects.len(), "subject"), machine, when(&run.started_at)];
+    meta.extend(duration(run));
+    meta.push(delivery_in_words(run));
+    meta
+}
+
+fn delivery_in_words(run: &Run) -> String {
+    let lost: u64 = run.subjects.iter().map(|subject| subject.total(|delivery| delivery.lost)).sum();
+    if run.trials().next().is_none() {
+        return "nothing was measured".to_owned();
+    }
+    if run.outcome().is_some_and(|outcome| outcome.cause().is_some()) {
+        let checked = if Counted::of(run) == Counted::Messages { "delivery" } else { "consistency" };
+        return format!("{checked} is not verified");
+    }
+    if lost == 0 {
+        return "nothing acknowledged was lost".to_owned();
+    }
+    // If no guarantee was violated, the messages may only be late, or their loss was allowed.
+    let violated = run.verdicts.delivery == Some(DeliveryVerdict::Violated);
+    let outcome = if violated { "lost" } else { "not received" };
+    format!("{} acknowledged {} were {outcome}", crate::text::figures::count(lost), Counted::of(run).many())
+}
+
+/// `20 Nov 2026 10:42 UTC`, or the text as recorded if it is not a timestamp.
+pub(super) fn when(stamp: &str) -> String {
+    stamp
+        .parse::<jiff::Timestamp>()
+        .map_or_else(|_| stamp.to_owned(), |time| time.strftime("%-d %b %Y %H:%M UTC").to_string())
+}
+
+fn duration(run: &Run) -> Option<String> {
+    let start: jiff::Timestamp = run.started_at.parse().ok()?;
+    let end: jiff::Timestamp = run.finished_at.as_ref()?.parse().ok()?;
+    let seconds = end.duration_since(start).as_secs();
+    Some(match (seconds / 60, seconds % 60) {
+        (0, seconds) => format!("{seconds} s"),
+        (minutes, seconds) => format!("{minutes} min {seconds} s"),
+    })
+}
+
+fn interval_note(run: &Run) -> String {
+    let mut note = match trial_counts(run) {
+        (_, 0..3, _) => "Medians over trials, without intervals: those need three trials.".to_owned(),
+        (_, 3..6, trials) => format!(
+            "Medians over {trials} trials; below each is the range from lowest to highest, as there are too few \
+             trials for a tighter interval."
+        ),
+        (0..6, _, trials) => format!(
+            "Medians over {trials} trials; below each is its 95 % bootstrap interval, or with fewer than six trials \
+             the range from lowest to highest."
+        ),
+        (.., trials) => format!("Medians over {trials} trials; below each is its 95 % bootstrap interval."),
+    };
+    let counted = Counted::of(run);
+    note +=
+        &format!(" Response time runs from the moment {} was due to its {}", counted.a(), counted.answer());
+    note += match counted {
+        Counted::Messages if work_words(run).is_empty() => ", and end to end until a consumer has it.",
+        Counted::Messages => ", and end to end until it is done, with work and retries.",
+        Counted::Operations => ".",
+    };
+    if run.consumer_groups() > 1 {
+        note += &format!(" Delivered is the sum over {} consumer groups.", run.consumer_groups());
+    }
+    if run.subjects.iter().any(|subject| subject.provisioner == Provisioner::Embedded) {
+        note.push_str(" CPU and memory of an embedded subject include the harness.");
+    }
+    note
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn subjects_with_different_numbers_of_trials_are_described_as_such() {
+        let (mut run, _) = crate::sample::run();
+        assert_eq!(meta(&run)[0], "3 interleaved trials");
+        run.subjects[1].trials.extend_from_within(..);
+        assert_eq!(meta(&run)[0], "3 to 6 interleaved trials");
+        let note = interval_note(&run);
+        assert!(note.starts_with("Medians over 3 to 6 trials") && note.contains("bootstrap"), "{note}");
+    }
+}

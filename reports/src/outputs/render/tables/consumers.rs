@@ -1,0 +1,106 @@
+//! The tables of working consumers.
+
+use crate::{
+    facts::ConsumerFigures,
+    outputs::render::page::Table,
+    record::{Run, Subject},
+    statistics::{Metric, measured_phases},
+    text::{
+        figures::{count, in_millis, rate, rounded},
+        or_dash,
+    },
+};
+
+/// Of more consumers than this, only the smallest and the largest share are shown.
+const SHARES_MAX: usize = 16;
+
+type Row = Vec<String>;
+
+/// Empty for a profile without `[consumer]`.
+pub(in crate::outputs::render) fn consumers(run: &Run) -> Vec<Table> {
+    let table = |caption, head: &[&str], rows: &dyn Fn(&Subject) -> Vec<Row>| {
+        let named = |subject: &Subject| -> Vec<Row> {
+            rows(subject).into_iter().map(|row| [vec![subject.name.clone()], row].concat()).collect()
+        };
+        Table::new(caption, &[&["Subject"], head].concat(), run.subjects.iter().flat_map(named).collect())
+    };
+    let mut tables = vec![
+        table(
+            "Waiting time and time until done, as medians of the trials",
+            &[
+                "Phase",
+                "Finished/s",
+                "Waiting p50",
+                "Waiting p99",
+                "Until done p50",
+                "Until done p99",
+                "Consumers' shares in the first trial, %",
+            ],
+            &|subject| measured_phases(run).iter().filter_map(|phase| times(subject, phase)).collect(),
+        ),
+        table(
+            "Deliveries to workers in all trials",
+            &[
+                "Deliveries",
+                "Done",
+                "Retries",
+                "Dead-lettered",
+                "Duplicates",
+                "Cleared without work",
+                "Done out of key order",
+            ],
+            &|subject| Vec::from_iter(deliveries(subject)),
+        ),
+        table(
+            "The consumers' timeline, as medians of the trials",
+            &["Messages due", "Until done p50", "Until done p99", "Until done, longest", "Longest pause"],
+            &periods,
+        ),
+    ];
+    tables.retain(|table| !table.rows.is_empty());
+    tables
+}
+
+fn times(subject: &Subject, phase: &str) -> Option<Row> {
+    let first = subject.trials.iter().find_map(|trial| trial.phase(phase)?.consumers())?;
+    let median = |metric| subject.figure(phase, metric).map(|figure| figure.median);
+    let mut row = vec![phase.to_owned(), or_dash(median(Metric::Received).map(rate))];
+    let latencies = [Metric::WaitingP50, Metric::WaitingP99, Metric::EndToEndP50, Metric::EndToEndP99];
+    row.extend(latencies.map(|metric| or_dash(median(metric).map(in_millis))));
+    let share = |done: &u64, decimals| rounded(*done as f64 * 100.0 / first.done.max(1) as f64, decimals);
+    let each = &first.done_by_consumer;
+    row.push(if each.len() > SHARES_MAX {
+        format!("{} to {}", share(each.iter().min()?, 1), share(each.iter().max()?, 1))
+    } else {
+        each.iter().map(|done| share(done, 0)).collect::<Vec<_>>().join(" · ")
+    });
+    Some(row)
+}
+
+fn deliveries(subject: &Subject) -> Option<Row> {
+    let figures = Some(subject.consumer_figures()).filter(|figures| !figures.is_empty())?;
+    let counts: [fn(&ConsumerFigures) -> u64; 6] = [
+        |it| it.deliveries,
+        |it| it.done,
+        |it| it.retries,
+        |it| it.dead_lettered,
+        |it| it.duplicates,
+        |it| it.cleared,
+    ];
+    let mut row = counts.map(|of| count(figures.iter().map(of).sum())).to_vec();
+    row.push(or_dash(figures.iter().map(|it| it.done_out_of_order).sum::<Option<u64>>().map(count)));
+    Some(row)
+}
+
+fn periods(subject: &Subject) -> Vec<Row> {
+    let columns = [
+        subject.by_period(|it| it.end_to_end_us.p50),
+        subject.by_period(|it| it.end_to_end_us.p99),
+        subject.by_period(|it| it.end_to_end_us.max),
+        subject.by_period(|it| it.longest_pause_us),
+    ];
+    let row = |at: usize| {
+        [columns[0][at].0.clone()].into_iter().chain(columns.iter().map(|it| in_millis(it[at].1))).collect()
+    };
+    (0..columns[0].len()).map(row).collect()
+}

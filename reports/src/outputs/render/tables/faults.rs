@@ -1,0 +1,184 @@
+//! The effect of each fault on each subject.
+
+use crate::{
+    facts::Counted,
+    outputs::render::page::Table,
+    record::{Count, Fault, Run, Trial, Window},
+    statistics::{median, phase_of, recovery_after},
+    text::{
+        figures::{count, millis},
+        or_dash,
+    },
+    words::answer::describe_fault,
+};
+
+/// A heading, the figure for one fault in one trial, and its formatter.
+type Column = (&'static str, fn(&Trial, &Fault) -> Option<f64>, fn(f64) -> String);
+
+const COLUMNS: [Column; 9] = [
+    ("Down, s", |trial, fault| Some(recovery_after(trial, fault)?.unavailable_s), seconds),
+    ("Rate back, s", |trial, fault| recovery_after(trial, fault)?.rate_back_s, seconds),
+    ("p95 back, s", |trial, fault| recovery_after(trial, fault)?.p95_back_s, seconds),
+    (
+        "p95 before, ms",
+        |trial, fault| median(&p95s(trial, fault, 0.0, fault.start_s - trial.series.window_s)),
+        millis,
+    ),
+    (
+        "Worst p95, ms",
+        |trial, fault| p95s(trial, fault, fault.start_s, f64::MAX).into_iter().reduce(f64::max),
+        millis,
+    ),
+    (
+        "p95 after, ms",
+        |trial, fault| median(&p95s(trial, fault, recovered_s(trial, fault)?, f64::MAX)),
+        millis,
+    ),
+    (
+        "Peak backlog",
+        |trial, fault| {
+            Some(windows(trial, fault, fault.start_s, f64::MAX).filter_map(|window| window.backlog).max()?
+                as f64)
+        },
+        whole,
+    ),
+    ("Delivery back, s", |trial, fault| recovery_after(trial, fault)?.delivery_back_s, seconds),
+    ("Drained, s", drained_s, seconds),
+];
+
+/// Summed over all trials: a median would hide a loss.
+const COUNTS: [(&str, Count); 5] = [
+    ("Lost", |delivery| delivery.lost),
+    ("Duplicated", |delivery| delivery.duplicated),
+    ("Reordered", |delivery| delivery.reordered),
+    ("Rejected", |delivery| delivery.rejected),
+    ("Unknown", |delivery| delivery.unknown),
+];
+
+/// The columns that mean nothing without consumers.
+const OF_QUEUES: [&str; 5] = ["Duplicated", "Reordered", "Peak backlog", "Delivery back, s", "Drained, s"];
+
+/// A backlog of this many messages is normal in transit to consumers that keep up.
+const IN_TRANSIT: f64 = 100.0;
+
+fn seconds(value: f64) -> String {
+    format!("{value:.1}")
+}
+
+#[expect(clippy::cast_possible_truncation, reason = "a median of counts")]
+fn whole(value: f64) -> String {
+    count(value.ceil() as u64)
+}
+
+fn recovered_s(trial: &Trial, fault: &Fault) -> Option<f64> {
+    Some((fault.start_s + recovery_after(trial, fault)?.recovery_s()?).max(fault.end_s?))
+}
+
+/// Time from the fault until the backlog, after its peak, is down to twice its median before the fault or to a
+/// twentieth of the peak.
+fn drained_s(trial: &Trial, fault: &Fault) -> Option<f64> {
+    if recovery_after(trial, fault).is_some_and(|after| after.outlasts_phase) {
+        return None;
+    }
+    let backlogs = |from_s, to_s| {
+        windows(trial, fault, from_s, to_s).filter_map(|window| Some((window.backlog?, window.start_s)))
+    };
+    let before = median(&backlogs(0.0, fault.start_s).map(|(backlog, _)| backlog as f64).collect::<Vec<_>>());
+    let (peak, peak_s) = backlogs(fault.start_s, f64::MAX).max_by_key(|(backlog, _)| *backlog)?;
+    let usual = (2.0 * before.unwrap_or(0.0)).max(peak as f64 / 20.0).max(IN_TRANSIT);
+    if peak as f64 <= usual {
+        return Some(0.0);
+    }
+    let (_, start_s) = backlogs(peak_s, f64::MAX).find(|(backlog, _)| *backlog as f64 <= usual)?;
+    Some(start_s + trial.series.window_s - fault.start_s)
+}
+
+/// The windows of the fault's phase that begin between two times, and end before the next fault.
+fn windows<'a>(trial: &'a Trial, fault: &Fault, from_s: f64, to_s: f64) -> impl Iterator<Item = &'a Window> {
+    let later = trial.faults.iter().map(|next| next.start_s).filter(|start_s| Some(*start_s) > fault.end_s);
+    let span = from_s..later.map(|start_s| start_s - trial.series.window_s).fold(to_s, f64::min);
+    let all = phase_of(trial, fault).into_iter().flat_map(|phase| trial.windows_within(phase));
+    all.filter(move |window| span.contains(&window.start_s))
+}
+
+fn p95s(trial: &Trial, fault: &Fault, from_s: f64, to_s: f64) -> Vec<f64> {
+    windows(trial, fault, from_s, to_s).filter_map(|window| window.response_p95_us).collect()
+}
+
+/// A row for each subject and fault; `None` for a run without faults.
+pub(in crate::outputs::render) fn faults(run: &Run) -> Option<Table> {
+    let mut table = with_all_columns(run)?;
+    if Counted::of(run) == Counted::Operations {
+        while let Some(at) = table.head.iter().position(|heading| OF_QUEUES.contains(&heading.as_str())) {
+            for row in table.rows.iter_mut().chain([&mut table.head]) {
+                row.remove(at);
+            }
+        }
+    }
+    Some(table)
+}
+
+fn with_all_columns(run: &Run) -> Option<Table> {
+    let mut rows = Vec::new();
+    for subject in &run.subjects {
+        for (index, first) in subject.trials.iter().take(1).flat_map(|trial| &trial.faults).enumerate() {
+            let mut cells = COLUMNS.map(|(_, figure, written)| {
+                let values: Vec<f64> = subject
+                    .trials
+                    .iter()
+                    .filter_map(|trial| figure(trial, trial.faults.get(index)?))
+                    .collect();
+                or_dash(median(&values).filter(|_| values.len() * 2 > subject.trials.len()).map(written))
+            });
+            let after =
+                subject.trials.iter().filter_map(|trial| recovery_after(trial, trial.faults.get(index)?));
+            if after.filter(|it| it.outlasts_phase).count() * 2 >= subject.trials.len() {
+                cells[0].insert_str(0, "≥ ");
+            }
+            let counts = COUNTS.map(|(heading, of)| match index {
+                0 if heading == "Lost" && run.not_verified(subject).is_some() => "?".to_owned(),
+                0 => count(subject.total_in_trials(of)),
+                _ => String::new(),
+            });
+            rows.push(
+                [format!("{}: {}", subject.name, describe_fault(subject, first))]
+                    .into_iter()
+                    .chain(counts)
+                    .chain(cells)
+                    .collect(),
+            );
+        }
+    }
+    let head = ["Subject and fault"]
+        .into_iter()
+        .chain(COUNTS.map(|(heading, _)| heading))
+        .chain(COLUMNS.map(|(heading, ..)| heading));
+    let caption = "What each fault did".to_owned();
+    (!rows.is_empty()).then(|| Table { caption, head: head.map(str::to_owned).collect(), rows })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_row_shows_the_outage_and_the_latency_around_it() {
+        let (mut run, _) = crate::sample::raw(1);
+        assert!(faults(&run).is_none());
+        let trial = &mut run.subjects[1].trials[0];
+        trial.faults.push(crate::sample::fault("power-cut", "nats", 5.0, 6.0));
+        trial.delivery.lost = 1_234;
+        for window in &mut trial.series.windows {
+            (window.acknowledged, window.response_p95_us) = match window.start_s {
+                ..5.0 => (1_000, Some(2e3)),
+                5.0..6.0 => (0, None),
+                6.0..6.5 => (3_000, Some(9e5)),
+                _ => (1_000, Some(1e3)),
+            };
+            window.backlog = Some(if (6.0..7.0).contains(&window.start_s) { 800 } else { 2 });
+        }
+        let row = &faults(&run).unwrap().rows[0];
+        assert_eq!(row[6..], ["1.0", "1.0", "1.5", "2.00", "900", "1.00", "800", "0.0", "2.5"]);
+        assert_eq!(row[..2], ["nats: power cut", "1,234"]);
+    }
+}

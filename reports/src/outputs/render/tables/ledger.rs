@@ -1,0 +1,124 @@
+//! Tables of message or operation outcomes, and of backlogs.
+
+use serde::Serialize;
+
+use super::{Name, State, name, promise};
+use crate::{
+    conclusion::groups::groups,
+    facts::{Counted, Incident, Outcome},
+    outputs::render::{page::Table, palette::Palette},
+    record::{Count, Run},
+    text::{
+        distinct,
+        figures::{count, significant},
+    },
+};
+
+/// The ledger's counts.
+#[derive(Debug, Serialize)]
+pub(in crate::outputs::render) struct Ledger {
+    head: Vec<&'static str>,
+    rows: Vec<LedgerRow>,
+}
+
+#[derive(Debug, Serialize)]
+struct LedgerRow {
+    subject: Name,
+    counts: Vec<String>,
+    promise: String,
+    verdict: State,
+    violations: Vec<String>,
+}
+
+/// A count of the ledger and its name.
+type Field = (&'static str, Count);
+
+/// The outcomes of operations.
+fn operations_ledger(run: &Run, palette: &Palette) -> Ledger {
+    let mut fields: Vec<Field> = vec![
+        ("Done", |d| d.acknowledged),
+        ("Refused", |d| d.rejected),
+        ("Unknown", |d| d.unknown),
+        ("Writes lost", |d| d.lost),
+    ];
+    if run.compared == "cluster" {
+        fields.push(("Wrong answers", |d| d.corrupted));
+    }
+    ledger_of(run, palette, &fields)
+}
+
+pub(in crate::outputs::render) fn ledger(run: &Run, palette: &Palette) -> Ledger {
+    if Counted::of(run) == Counted::Operations {
+        return operations_ledger(run, palette);
+    }
+    let mut fields: Vec<Field> = vec![
+        ("Acknowledged", |d| d.acknowledged),
+        ("Received", |d| d.received),
+        ("Lost", |d| d.lost),
+        ("Duplicated", |d| d.duplicated),
+        ("Reordered", |d| d.reordered),
+        ("Unknown", |d| d.unknown),
+        ("Rejected", |d| d.rejected),
+        ("Corrupted", |d| d.corrupted),
+        ("Stray", |d| d.stray),
+    ];
+    if run.subjects.iter().any(|subject| subject.total(|d| d.resurrected) > 0) {
+        fields.push(("Resurrected", |d| d.resurrected));
+    }
+    if run.subjects.iter().any(|subject| subject.total(|d| d.reordered_redelivered) > 0) {
+        let place = fields.iter().position(|(name, _)| *name == "Reordered").map_or(fields.len(), |i| i + 1);
+        fields.insert(place, ("of these, redelivered", |d| d.reordered_redelivered));
+    }
+    ledger_of(run, palette, &fields)
+}
+
+fn ledger_of(run: &Run, palette: &Palette, fields: &[Field]) -> Ledger {
+    let rows = groups(run)
+        .into_iter()
+        .flat_map(|group| group.subjects)
+        .map(|(_, subject)| subject)
+        .filter(|subject| !subject.trials.is_empty())
+        .map(|subject| {
+            let violations = distinct(subject.trials.iter().flat_map(|trial| &trial.delivery.violations));
+            LedgerRow {
+                subject: name(subject, palette),
+                counts: fields.iter().map(|(_, field)| count(subject.total(*field))).collect(),
+                promise: promise(run, subject),
+                verdict: match run.outcome_of(subject) {
+                    Some(Outcome::Kept) => State::good("kept"),
+                    Some(Outcome::Broken) => State::bad("broken"),
+                    _ => State::plain("?", "not verified"),
+                },
+                violations: violations
+                    .into_iter()
+                    .map(str::to_owned)
+                    .chain(subject.incident(Incident::Broken).map(str::to_owned))
+                    .chain(run.not_verified(subject))
+                    .collect(),
+            }
+        })
+        .collect();
+    Ledger { head: fields.iter().map(|(title, _)| *title).collect(), rows }
+}
+
+/// Build, drain and parity of backlog phases; `None` when the profile has none.
+pub(in crate::outputs::render) fn backlog(run: &Run) -> Option<Table> {
+    let rows: Vec<Vec<String>> = run
+        .subjects
+        .iter()
+        .flat_map(|subject| subject.trials.iter().map(move |trial| (subject, trial)))
+        .filter_map(|(subject, trial)| Some((subject, trial, trial.backlog?)))
+        .map(|(subject, trial, backlog)| {
+            vec![
+                subject.name.clone(),
+                (trial.index + 1).to_string(),
+                count(backlog.messages),
+                format!("{} s", significant(backlog.build_s, 3)),
+                format!("{}/s", significant(backlog.drain_per_s, 3)),
+                format!("{} s", significant(backlog.time_to_parity_s, 3)),
+            ]
+        })
+        .collect();
+    let head = ["Subject", "Trial", "Messages waiting", "Built in", "Drained at", "Parity after"];
+    (!rows.is_empty()).then(|| Table::new("Backlog by subject and trial", &head, rows))
+}

@@ -1,0 +1,66 @@
+//! Chooses the metrics that the answer ranks by.
+
+use crate::{
+    facts::Counted,
+    record::Run,
+    statistics::{
+        Metric,
+        load::{headline_phase, latency_phase, throughput_phase},
+        measured_phases,
+    },
+};
+
+/// A metric in a phase.
+pub(crate) type PhaseMetric = (Metric, String);
+
+/// Returns the metrics to rank by: those of events (recovery, drain time), and those of normal operation (latency,
+/// throughput).
+pub(crate) fn ranking_metrics(run: &Run) -> (Vec<PhaseMetric>, Vec<PhaseMetric>) {
+    let first = |metric: Metric| {
+        measured_phases(run)
+            .into_iter()
+            .find(|phase| is_measured(run, phase, metric))
+            .map(|phase| (metric, phase))
+    };
+    let events = [Metric::Recovery, Metric::DrainTime].into_iter().filter_map(first).collect();
+    let latency = headline_phase(run).map(|phase| (latency_metric(run, &phase), phase));
+    let throughput = throughput_phase(run).map(|phase| (rate_metric(run, &phase), phase));
+    (events, latency.into_iter().chain(throughput).collect())
+}
+
+/// The p95 that a user gets: end to end if consumers run and their latency is known, otherwise the response time.
+pub(crate) fn latency_metric(run: &Run, phase: &str) -> Metric {
+    if reaches_consumers(run, phase, Metric::EndToEndP95) { Metric::EndToEndP95 } else { Metric::ResponseP95 }
+}
+
+/// The rate that a user gets: what is delivered if consumers run, otherwise what is acknowledged.
+pub(crate) fn rate_metric(run: &Run, phase: &str) -> Metric {
+    if reaches_consumers(run, phase, Metric::Received) { Metric::Received } else { Metric::Throughput }
+}
+
+fn reaches_consumers(run: &Run, phase: &str, metric: Metric) -> bool {
+    Counted::of(run) == Counted::Messages && run.consumes_in(phase) && is_measured(run, phase, metric)
+}
+
+fn is_measured(run: &Run, phase: &str, metric: Metric) -> bool {
+    run.subjects.iter().any(|subject| subject.figure(phase, metric).is_some())
+}
+
+/// CPU, disk, network and memory. They are those of the latency's phase, in which all subjects have one rate.
+pub(crate) fn cost_columns(run: &Run) -> Vec<PhaseMetric> {
+    let Some(phase) = latency_phase(run) else { return Vec::new() };
+    // A very short phase has no samples of its own.
+    let cpu = if is_measured(run, &phase, Metric::PhaseCpuPerMessage) {
+        Metric::PhaseCpuPerMessage
+    } else {
+        Metric::CpuPerMessage
+    };
+    [cpu, Metric::DiskPerMessage, Metric::NetworkPerMessage, Metric::RssPeak]
+        .map(|metric| (metric, phase.clone()))
+        .into()
+}
+
+/// Whether a metric is the latency or the rate that a user gets in a phase.
+pub(crate) fn is_leading(run: &Run, phase: &str, metric: Metric) -> bool {
+    metric == latency_metric(run, phase) || metric == rate_metric(run, phase)
+}

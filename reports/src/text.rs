@@ -1,0 +1,43 @@
+//! Numbers, ratios and lists as text. It knows nothing of runs.
+
+use std::borrow::Borrow;
+
+use indexmap::IndexSet;
+
+pub(crate) mod figures;
+pub(crate) mod ratio;
+
+/// `a`, `a and b`, `a, b and c`.
+pub(crate) fn and<S: Borrow<str>>(names: &[S]) -> String {
+    match names {
+        [] => String::new(),
+        [one] => one.borrow().to_owned(),
+        [rest @ .., last] => format!("{} and {}", rest.join(", "), last.borrow()),
+    }
+}
+
+/// Each text once, in the order of first appearance.
+pub(crate) fn distinct<'a>(texts: impl IntoIterator<Item = &'a String>) -> Vec<&'a str> {
+    texts.into_iter().map(String::as_str).collect::<IndexSet<_>>().into_iter().collect()
+}
+
+/// `1 trial`, `2 trials`.
+pub(crate) fn plural(count: usize, word: &str) -> String {
+    if count == 1 { format!("1 {word}") } else { format!("{count} {word}s") }
+}
+
+/// The text, or a dash for a missing value.
+pub(crate) fn or_dash(text: Option<String>) -> String {
+    text.unwrap_or_else(|| "–".to_owned())
+}
+
+/// A string without its quotes, and any other value as JSON.
+pub(crate) fn unquoted(value: &serde_json::Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
+
+/// Capitalizes the first letter.
+pub(crate) fn capitalized(text: &str) -> String {
+    let mut chars = text.chars();
+    chars.next().map_or_else(String::new, |first| format!("{}{}", first.to_uppercase(), chars.as_str()))
+}

@@ -1,0 +1,245 @@
+//! Summarizes a run's comparisons in plain sentences.
+//!
+//! The headline depends on the load: recovery after a fault, drain time after a backlog, the limit after a capacity
+//! search, otherwise what consumers get. It states a difference only if the interval's verdict supports it.
+//! Every subject appears, with its figure or the reason why it has none. Broken promises come first: a fast queue that
+//! loses messages has not won.
+
+use crate::{
+    conclusion::{objective::Objective, ranking::has_high_error_share},
+    facts::Counted,
+    record::{DeliveryVerdict, Run, Subject},
+    statistics::{
+        leading::ranking_metrics,
+        load::{headline_phase, load_of},
+        measured_phases,
+    },
+    text::{and, figures::count},
+    words::{
+        key_settings::key_settings,
+        variants::{families, label},
+    },
+};
+
+mod capacity;
+mod caveats;
+mod changes;
+mod clients;
+pub(crate) mod consumers;
+mod drift;
+mod evidence;
+mod failover;
+mod faults;
+mod line;
+mod phrases;
+mod program;
+mod ranking;
+mod stages;
+
+pub(crate) use capacity::slo_words;
+pub(crate) use evidence::where_messages_lie;
+pub(crate) use faults::describe_fault;
+pub(crate) use line::{Line, joined};
+pub(crate) use phrases::{noun, short_noun};
+
+/// The answer of a run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Answer {
+    /// A few sentences for the top of a page.
+    pub headline: String,
+    /// The supporting sentences.
+    pub details: Vec<String>,
+}
+
+/// The most sentences in a headline, besides its comparisons and those on recovery and drift.
+const HEADLINE_SENTENCES: usize = 2;
+
+/// Changes stand at the top only if the comparisons there take no more lines than this.
+pub(crate) const COMPARISONS_MAX: usize = 4;
+
+/// The sentences of an answer by their role, so that a short summary can choose among them.
+#[derive(Debug, Default)]
+pub(crate) struct Sentences {
+    /// The verdicts, which open the answer.
+    pub(crate) headline: Vec<String>,
+    /// A line for each question and group of equals.
+    pub(crate) comparisons: Vec<Line>,
+    /// What those lines leave out: drift, and missing subjects.
+    pub(crate) reservations: Vec<String>,
+    /// The changes between variants for which the top has no room.
+    pub(crate) changes: Vec<Line>,
+    /// What happened, beyond the figures.
+    pub(crate) findings: Vec<String>,
+    /// Each subject's key settings.
+    pub(crate) settings: Vec<String>,
+    /// What the tables show too.
+    pub(crate) figures: Vec<String>,
+}
+
+impl Sentences {
+    /// The top of every output.
+    pub(crate) fn lines(&self) -> Vec<Line> {
+        let plain = |sentences: &[String]| sentences.iter().cloned().map(Line::from).collect();
+        [plain(&self.headline), self.comparisons.clone(), plain(&self.reservations)].concat()
+    }
+
+    /// All other sentences.
+    pub(crate) fn details(self, run: &Run) -> Vec<String> {
+        let changes = self.changes.iter().map(Line::to_string).collect();
+        [self.findings, changes, self.figures, self.settings, skipped(run)].concat()
+    }
+}
+
+/// Builds the answer. The run's statistics must be filled in.
+pub fn answer(run: &Run) -> Answer {
+    let all = sentences(run);
+    Answer { headline: joined(&all.lines()), details: all.details(run) }
+}
+
+pub(crate) fn sentences(run: &Run) -> Sentences {
+    let mut all =
+        run.capacity.as_ref().map_or_else(|| of_trials(run), |search| capacity::answer(run, search));
+    if let Some(objective) = Objective::of(run) {
+        objective.lead(run, &mut all);
+    }
+    all.headline.splice(0..0, broken_promises(run).into_iter().chain(evidence::not_verified(run)));
+    let overflow = all.headline.split_off(HEADLINE_SENTENCES.min(all.headline.len()));
+    all.findings.splice(0..0, program::jobs(run).into_iter().chain(overflow).chain(evidence::causes(run)));
+    // No limit on the headline's length may drop these.
+    all.headline.extend(faults::unrecovered(run));
+    all.reservations.extend(drift::headline(run));
+    all.reservations.extend(missing(run));
+    all.headline.extend(stages::headline(run));
+    all.findings.extend(stages::findings(run));
+    all.findings.extend(evidence::findings(run));
+    all.findings.extend(drift::findings(run));
+    all.findings.extend(consumers::findings(run));
+    all.findings.extend(run.subjects.iter().filter_map(evidence::client_errors));
+    all.settings = run.subjects.iter().filter_map(|subject| settings(run, subject)).collect();
+    all
+}
+
+fn of_trials(run: &Run) -> Sentences {
+    if !run.subjects.iter().any(|subject| subject.summary.values().any(|phase| !phase.is_empty())) {
+        return Sentences {
+            headline: vec!["Nothing was measured.".to_owned()],
+            findings: unmeasured(run),
+            ..Sentences::default()
+        };
+    }
+    let (events, usual) = ranking_metrics(run);
+    let losses = faults::power_cut(run)
+        .or_else(|| program::allowed_loss(run))
+        .or_else(|| faults::outage(run).filter(|_| events.is_empty()));
+    let mut all = Sentences { headline: Vec::from_iter(losses), ..Sentences::default() };
+    let is_broken = run.subjects.iter().any(Subject::broke_promise)
+        || events.is_empty() && faults::unrecovered(run).is_some();
+    all.findings.extend(run.subjects.iter().filter_map(|subject| faults::sentence(run, subject)));
+    for metrics in [events, usual] {
+        let rankings: Vec<_> =
+            metrics.iter().map(|(metric, phase)| ranking::by_metric(run, phase, *metric)).collect();
+        let mut ranks: Vec<_> = rankings.iter().flat_map(|ranking| ranking.lines.clone()).collect();
+        let mut changes = changes::lines(run, &metrics);
+        // Among variants of a single backend, the question is what changed, and not who wins.
+        let covers_all = families(run).len() == 1
+            && changes.len() == metrics.len() * (run.subjects.len() - 1)
+            && changes.len() <= COMPARISONS_MAX;
+        let is_answered = is_broken || !all.lines().is_empty() || Objective::of(run).is_some();
+        if !is_answered && !covers_all {
+            all.comparisons.append(&mut ranks);
+        }
+        if all.comparisons.len() + changes.len() <= COMPARISONS_MAX {
+            all.comparisons.append(&mut changes);
+        }
+        all.changes.extend(changes);
+        all.figures.extend(ranks.iter().map(Line::to_string));
+        all.figures
+            .extend(rankings.into_iter().map(|ranking| ranking.figures).filter(|_| run.subjects.len() > 1));
+    }
+    all.findings.extend(run.subjects.iter().filter_map(|subject| failover::sentence(run, subject)));
+    all.findings.extend(clients::sentences(run));
+    all.findings.extend(caveats::sentences(run));
+    all.findings.extend(measured_phases(run).iter().filter_map(|phase| fell_behind(run, phase)));
+    all.findings.extend(headline_phase(run).and_then(|phase| refused(run, &phase)));
+    all.findings.extend(
+        crate::statistics::scaling::scalings(run).iter().map(crate::statistics::scaling::Scaling::words),
+    );
+    all
+}
+
+fn settings(run: &Run, subject: &Subject) -> Option<String> {
+    let (key, changed) = (key_settings(run, subject), subject.setup().changed_defaults.join(", "));
+    let changed = if changed.is_empty() { changed } else { format!("; not default: {changed}") };
+    let label = label(run, subject).filter(|label| !subject.name.contains(label));
+    let label = label.map(|label| format!(" ({label})")).unwrap_or_default();
+    (!key.is_empty()).then(|| format!("{}{label}: {key}{changed}.", subject.name))
+}
+
+fn broken_promises(run: &Run) -> Option<String> {
+    let mut sentences = Vec::new();
+    for subject in run.subjects.iter().filter(|subject| subject.broke_promise()) {
+        let broken =
+            subject.trials.iter().filter(|trial| trial.delivery.verdict == DeliveryVerdict::Violated);
+        let lost: u64 = broken.map(|trial| trial.delivery.lost).sum();
+        let acknowledged = subject.total(|delivery| delivery.acknowledged);
+        sentences.push(if lost > 0 {
+            format!(
+                "{} lost {} of {} acknowledged {}",
+                subject.name,
+                count(lost),
+                count(acknowledged),
+                Counted::of(run).many()
+            )
+        } else {
+            let place = subject.incident(crate::facts::Incident::Broken).map(|text| format!(" {text}"));
+            format!("{} broke its {}{}", subject.name, Counted::of(run).promise(), place.unwrap_or_default())
+        });
+    }
+    (!sentences.is_empty()).then(|| format!("{}.", sentences.join("; ")))
+}
+
+fn fell_behind(run: &Run, phase: &str) -> Option<String> {
+    let names = names_where(run, &|subject| subject.fell_behind(phase))?;
+    Some(format!("{names} did not keep up {}.", load_of(run, phase)))
+}
+
+fn refused(run: &Run, phase: &str) -> Option<String> {
+    let names = names_where(run, &|subject| has_high_error_share(subject, phase))?;
+    Some(format!(
+        "{names} did not accept all requests {}: the response times cover only accepted requests and are not ranked.",
+        load_of(run, phase)
+    ))
+}
+
+/// Names the subjects that meet a condition; `None` if none does.
+fn names_where(run: &Run, condition: &dyn Fn(&Subject) -> bool) -> Option<String> {
+    let matching = run.subjects.iter().filter(|subject| condition(subject));
+    let names: Vec<&str> = matching.map(|subject| subject.name.as_str()).collect();
+    (!names.is_empty()).then(|| and(&names))
+}
+
+/// Names the subjects that started but completed no trial.
+fn unmeasured(run: &Run) -> Vec<String> {
+    let without = run.subjects.iter().filter(|subject| subject.trials.is_empty());
+    without.map(|subject| format!("{} completed no trial.", subject.name)).collect()
+}
+
+/// Names the skipped subjects that the user expects.
+pub(crate) fn missing(run: &Run) -> Option<String> {
+    let warnings = run.warnings.iter().filter(|warning| warning.code == crate::record::Skipped::WARNING);
+    let texts: Vec<_> = warnings.map(|warning| warning.text.as_str()).collect();
+    (!texts.is_empty()).then(|| format!("{}.", texts.join("; ")))
+}
+
+fn skipped(run: &Run) -> Vec<String> {
+    run.skipped
+        .iter()
+        .map(|skipped| match skipped.is_unable() {
+            true => format!("{} {}.", skipped.subject, skipped.reason),
+            false => format!("{} could not be started and is missing here.", skipped.subject),
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests;

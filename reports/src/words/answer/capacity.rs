@@ -1,0 +1,123 @@
+//! The answer of a capacity search.
+
+use super::{Sentences, stages::open_capacity};
+use crate::{
+    conclusion::groups::{Group, groups},
+    facts::{
+        capacity::{highest_held, is_unfinished},
+        counted::rate_unit,
+    },
+    record::{Capacity, CapacityLimit, CapacitySearch, Run},
+    sort::sort_by,
+    statistics::measured_phases,
+    text::{and, figures::rate},
+    words::objective::hold,
+};
+
+/// A trial that held at so many times the confirmed rate is mentioned.
+const MOVED_RATIO: f64 = 1.5;
+
+/// States the highest rate at which each subject meets the objective.
+pub(super) fn answer(run: &Run, search: &CapacitySearch) -> Sentences {
+    let (slo, unit) = (slo_words(search), rate_unit(run));
+    let open: Vec<String> = search.subjects.iter().filter_map(|it| open_capacity(run, it)).collect();
+    let mut search = search.clone();
+    search.subjects.retain(|it| open_capacity(run, it).is_none());
+    let mut found: Vec<(&Capacity, f64)> =
+        search.subjects.iter().filter_map(|c| Some((c, c.highest_per_s?))).collect();
+    sort_by(&mut found, |a, b| b.1.total_cmp(&a.1));
+    let clauses = by_promise(run, &found);
+    let was_stopped = |capacity: &Capacity| run.partial && capacity.limited_by == CapacityLimit::Time;
+    let (unfinished, none): (Vec<&Capacity>, Vec<&Capacity>) = search
+        .subjects
+        .iter()
+        .filter(|c| c.highest_per_s.is_none())
+        .partition(|c| is_unfinished(c) || was_stopped(c));
+    let (unsteady, none): (Vec<&Capacity>, Vec<&Capacity>) =
+        none.into_iter().partition(|c| highest_held(c).is_some());
+    let (unfinished, none) = (names(&unfinished), names(&none));
+    let mut sentences = Vec::new();
+    if !clauses.is_empty() {
+        sentences.push(format!("With {slo}, {}.", clauses.join("; ")));
+    }
+    let it = if clauses.is_empty() { slo.as_str() } else { "it" };
+    if !none.is_empty() {
+        let verb = if none.len() == 1 { "holds" } else { "hold" };
+        sentences.push(format!("{} {verb} {it} at no rate that was tried.", and(&none)));
+    }
+    for capacity in unsteady {
+        sentences.push(format!(
+            "{} held {it} at up to {} {unit} in single trials, but at no rate in repeated ones.",
+            capacity.subject,
+            rate(highest_held(capacity).unwrap_or_default())
+        ));
+    }
+    if !unfinished.is_empty() {
+        sentences.push(format!("The search ended before a rate was found for {}.", and(&unfinished)));
+    }
+    sentences.extend((!open.is_empty()).then(|| open.join(" ")));
+    if sentences.is_empty() {
+        sentences.push("Nothing was measured.".to_owned());
+    }
+    let was_held =
+        |capacity: &Capacity| run.subject(&capacity.subject).is_some_and(|it| !it.holds().is_empty());
+    let claimed = search.subjects.iter().filter(|it| it.highest_per_s.is_some() || was_held(it));
+    let claimed: Vec<_> = claimed.filter_map(|it| run.subject(&it.subject)).collect();
+    let mut details = hold::sentences(run, &claimed, &measured_phases(run).pop().unwrap_or_default());
+    if search.subjects.iter().any(|c| c.highest_per_s.is_some() && c.limited_by != CapacityLimit::Slo) {
+        details.push(
+            "Where it says \u{201c}at least\u{201d}, the search ended before it located the limit, which may be higher."
+                .to_owned(),
+        );
+    }
+    for (capacity, highest) in found.into_iter().filter(|(capacity, _)| !was_held(capacity)) {
+        if let Some(held) = highest_held(capacity).filter(|held| *held > MOVED_RATIO * highest) {
+            details.push(format!(
+                "{} held the objective at {} {unit} in a single trial, so its limit varied during the search.",
+                capacity.subject,
+                rate(held)
+            ));
+        }
+    }
+    Sentences { headline: sentences, findings: details, ..Sentences::default() }
+}
+
+/// One clause for each group of equal promises.
+fn by_promise(run: &Run, found: &[(&Capacity, f64)]) -> Vec<String> {
+    let groups = groups(run);
+    let clause = |group: &Group<'_>| {
+        let members = found.iter().filter(|(capacity, _)| {
+            group.subjects.iter().any(|(_, subject)| subject.name == capacity.subject)
+        });
+        let rates: Vec<String> =
+            members.map(|(capacity, highest)| rate_clause(capacity, *highest, &rate_unit(run))).collect();
+        let label = if groups.len() > 1 { format!(", {}", group.label) } else { String::new() };
+        (!rates.is_empty()).then(|| and(&rates) + &label)
+    };
+    groups.iter().filter_map(clause).collect()
+}
+
+/// Formats the objective's conditions as a phrase.
+pub(crate) fn slo_words(search: &CapacitySearch) -> String {
+    let words: Vec<String> = search
+        .slo
+        .iter()
+        .map(|text| {
+            text.parse::<crate::conclusion::gate::Slo>().map_or_else(|_| text.clone(), |slo| slo.words())
+        })
+        .collect();
+    and(&words)
+}
+
+fn names<'c>(capacities: &[&'c Capacity]) -> Vec<&'c str> {
+    capacities.iter().map(|capacity| capacity.subject.as_str()).collect()
+}
+
+fn rate_clause(capacity: &Capacity, highest: f64, unit: &str) -> String {
+    let at_least = if capacity.limited_by == CapacityLimit::Slo { "" } else { "at least " };
+    // Show the interval also if time ran out. After any other limit it would describe the harness.
+    let is_of_subject = matches!(capacity.limited_by, CapacityLimit::Slo | CapacityLimit::Time);
+    let interval = capacity.limit_ci95.filter(|_| is_of_subject);
+    let interval = interval.map(|[low, high]| format!(" (limit between {} and {})", rate(low), rate(high)));
+    format!("{} carries {at_least}{} {unit}{}", capacity.subject, rate(highest), interval.unwrap_or_default())
+}

@@ -1,0 +1,201 @@
+//! Says what limited working consumers, what became of failed messages, and what the timeline did.
+
+use indexmap::IndexMap;
+
+use crate::{
+    conclusion::consumers::{limit, limit_in},
+    facts::ConsumerFigures,
+    record::{Run, Subject, Trial},
+    statistics::{Metric, consumers_fell_behind, load::load_of, measured_phases, median},
+    text::{
+        and, capitalized,
+        figures::{count, in_millis, rate, rounded, span},
+    },
+};
+
+/// Work that takes this many times its plan shows the machine and not the subject.
+const STRETCHED: f64 = 1.1;
+
+pub(super) fn findings(run: &Run) -> Vec<String> {
+    let mut all: Vec<_> =
+        run.subjects.iter().flat_map(|it| [duplicates(it), delivery_limit(it)]).flatten().collect();
+    for phase in measured_phases(run) {
+        let mut by_limit: IndexMap<String, Vec<String>> = IndexMap::new();
+        for subject in run.subjects.iter().filter(|subject| consumers_fell_behind(run, subject, &phase)) {
+            if let (Some(limit), Some(done)) =
+                (limit_in(run, subject, &phase), subject.figure(&phase, Metric::Received))
+            {
+                let subjects = by_limit.entry(limit).or_default();
+                let verb = if subjects.is_empty() { " finished" } else { "" };
+                subjects.push(format!("{}{verb} {}/s", subject.name, rate(done.median)));
+            }
+        }
+        let load = capitalized(&load_of(run, &phase));
+        all.extend(by_limit.iter().map(|(limit, subjects)| format!("{load} {}: {limit}.", and(subjects))));
+    }
+    // Short summaries keep the first findings, so the subject that the timeline hurt most goes first.
+    let worst = |subject: &Subject| {
+        subject.by_period(|period| period.end_to_end_us.p99).iter().map(|(_, us)| *us).fold(0.0, f64::max)
+    };
+    let mut subjects = Vec::from_iter(&run.subjects);
+    subjects.sort_by(|a, b| worst(b).total_cmp(&worst(a)));
+    for subject in subjects {
+        if !measured_phases(run).iter().any(|phase| consumers_fell_behind(run, subject, phase)) {
+            all.extend(limit(run, subject).map(|limit| format!("In {}, {limit}.", subject.name)));
+        }
+        all.extend(
+            [timeline(subject), stranded(subject), failures(subject), lateness(run, subject)]
+                .into_iter()
+                .flatten(),
+        );
+    }
+    all.extend(stretch(run).into_iter().chain(order(run)));
+    all
+}
+
+/// The sentences on failures and on faults have their own count.
+fn duplicates(subject: &Subject) -> Option<String> {
+    let duplicated = subject.total_in_trials(|delivery| delivery.duplicated);
+    let is_said = failures(subject).is_some() || subject.trials.iter().any(|trial| !trial.faults.is_empty());
+    let received = count(subject.total_in_trials(|delivery| delivery.received));
+    (duplicated > 0 && !is_said).then(|| {
+        format!(
+            "{} delivered messages more than once: {} duplicated, {received} distinct.",
+            subject.name,
+            count(duplicated)
+        )
+    })
+}
+
+fn delivery_limit(subject: &Subject) -> Option<String> {
+    let limits: Vec<_> = subject.trials.iter().filter_map(Trial::delivery_limit).collect();
+    let early: u64 = limits.iter().map(|limit| limit.early_dead_letters).sum();
+    let dropped: u64 = subject
+        .trials
+        .iter()
+        .filter_map(|trial| Some(trial.delivery_limit()?.used_up.min(trial.delivery.lost)))
+        .sum();
+    let effects = [(early, "dead-lettered with attempts left"), (dropped, "dropped")];
+    let effects: Vec<_> = effects
+        .iter()
+        .filter(|(jobs, _)| *jobs > 0)
+        .map(|(jobs, what)| format!("{} {what}", count(*jobs)))
+        .collect();
+    let (name, setting) = (&subject.name, &limits.first().filter(|_| !effects.is_empty())?.setting);
+    Some(format!(
+        "{name} obeyed {setting}, which also counts deliveries that no worker finished: {}.",
+        and(&effects)
+    ))
+}
+
+fn failures(subject: &Subject) -> Option<String> {
+    let figures = subject.consumer_figures();
+    let method = figures.first()?.retry_method.as_ref()?;
+    let mover = if figures.first()?.server_moved_dead_letters { "the server" } else { "the consumers" };
+    let sum = |of: fn(&ConsumerFigures) -> u64| count(figures.iter().map(of).sum());
+    Some(format!(
+        "{}: {} done, {} moved to a dead-letter queue by {mover}, {} lost, {} duplicated; {} retries, each by {method}.",
+        subject.name,
+        sum(|it| it.done),
+        sum(|it| it.dead_lettered),
+        count(subject.total_in_trials(|delivery| delivery.lost)),
+        count(subject.total_in_trials(|delivery| delivery.duplicated)),
+        sum(|it| it.retries),
+    ))
+}
+
+fn timeline(subject: &Subject) -> Option<String> {
+    let pause =
+        subject.by_period(|period| period.longest_pause_us).into_iter().map(|(_, us)| us).reduce(f64::max)?;
+    let periods = subject.by_period(|period| period.end_to_end_us.p99);
+    let times: Vec<_> = periods.iter().map(|(what, us)| format!("{} {what}", in_millis(*us))).collect();
+    Some(format!(
+        "{}: p99 until done was {}; deliveries paused for up to {}.",
+        subject.name,
+        and(&times),
+        in_millis(pause)
+    ))
+}
+
+fn stranded(subject: &Subject) -> Option<String> {
+    let wait_s = subject.consumer_figures().iter().find_map(|figures| figures.stranded_s)?;
+    Some(format!(
+        "The client of {} cannot return the messages on their way to a consumer that leaves, so they waited {}.",
+        subject.name,
+        span(wait_s)
+    ))
+}
+
+fn lateness(run: &Run, subject: &Subject) -> Option<String> {
+    let early: u64 = subject.consumer_figures().iter().map(|figures| figures.early).sum::<Option<_>>()?;
+    let phase = crate::statistics::load::headline_phase(run)?;
+    let late = |metric| subject.figure(&phase, metric).map(|figure| in_millis(figure.median));
+    Some(format!(
+        "{}: delayed messages were {} late at p50 and {} at p99, and {} came early.",
+        subject.name,
+        late(Metric::WaitingP50)?,
+        late(Metric::WaitingP99)?,
+        if early == 0 { "none".to_owned() } else { count(early) },
+    ))
+}
+
+fn stretch(run: &Run) -> Option<String> {
+    let of_subject = |subject: &Subject| {
+        let worked = subject.consumer_figures().into_iter().filter(|it| it.planned_work_s > 0.0);
+        let ratio = median(&worked.map(|it| it.work_s / it.planned_work_s).collect::<Vec<_>>())?;
+        (ratio > STRETCHED).then(|| format!("{} % for {}", rounded((ratio - 1.0) * 100.0, 0), subject.name))
+    };
+    let subjects: Vec<_> = run.subjects.iter().filter_map(of_subject).collect();
+    (!subjects.is_empty()).then(|| {
+        format!("This machine woke the workers late, which lengthened the work by {}.", and(&subjects))
+    })
+}
+
+fn order(run: &Run) -> Option<String> {
+    let of_subject = |subject: &Subject| {
+        let figures = subject.consumer_figures();
+        let late: u64 = figures.iter().filter_map(|it| it.done_out_of_order).sum();
+        (late > 0).then(|| {
+            format!(
+                "{} of {} in {}",
+                count(late),
+                count(figures.iter().map(|it| it.done).sum()),
+                subject.name
+            )
+        })
+    };
+    let subjects: Vec<_> = run.subjects.iter().filter_map(of_subject).collect();
+    (!subjects.is_empty())
+        .then(|| format!("Messages done after a later one of their key: {}.", and(&subjects)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{facts::ConsumerPeriod, record::Latency};
+
+    #[test]
+    fn the_subject_that_the_timeline_hurt_most_comes_first() {
+        let (mut run, _) = crate::sample::raw(1);
+        for (subject, p99) in run.subjects.iter_mut().zip([1e3, 2e3, 3e6]) {
+            let trial = &mut subject.trials[0];
+            trial.set_consumer_periods(&[ConsumerPeriod {
+                what: "at first".to_owned(),
+                start_s: 0.0,
+                end_to_end_us: Latency { p99, ..trial.phases[1].end_to_end_us },
+                longest_pause_us: 0.0,
+            }]);
+        }
+        assert!(findings(&run)[0].starts_with("kafka: p99 until done"), "{:?}", findings(&run));
+    }
+
+    #[test]
+    fn messages_that_the_client_stranded_are_put_down_to_it() {
+        let (mut run, _) = crate::sample::raw(1);
+        let figures = ConsumerFigures { stranded_s: Some(30.0), ..ConsumerFigures::default() };
+        run.subjects[1].trials[0].phases[1].set_consumers(&figures);
+        let wanted = "The client of nats cannot return the messages on their way to a consumer that leaves, so they \
+                      waited 30 s.";
+        assert_eq!(findings(&run), [wanted]);
+    }
+}

@@ -1,0 +1,109 @@
+//! Says what drifted in a hold or a long phase.
+
+use crate::{
+    facts::{Drift, Quantity, Trend},
+    record::{Run, Subject},
+    statistics::{
+        drift::{Trends, trends},
+        scale::Scale,
+    },
+    text::{
+        and, capitalized,
+        figures::{significant, span, with_unit},
+    },
+};
+
+impl Quantity {
+    pub(crate) fn title(self, end_to_end: bool) -> &'static str {
+        match (self, end_to_end) {
+            (Self::Rate, true) => "delivered rate",
+            (Self::Rate, false) => "rate",
+            (Self::Latency, true) => "end-to-end p95",
+            (Self::Latency, false) => "response p95",
+            (Self::Memory, _) => "memory",
+            (Self::Stored, _) => "size on disk",
+            (Self::DiskWrites, _) => "disk write rate",
+        }
+    }
+}
+
+/// Like `memory rises from 99 to 990 MiB within a minute`. One trial supports no more than two digits.
+fn clause(drift: &Drift, trend: &Trend) -> String {
+    let scale = Scale::of(drift.quantity.unit(), [drift.from, drift.to]);
+    let number = |value: f64| significant(value / scale.factor, 2);
+    let per_s = if drift.quantity == Quantity::DiskWrites { "/s" } else { "" };
+    let figure = |value| with_unit(&number(value), scale.word) + per_s;
+    format!(
+        "{} {} from {} to {} within {}{}",
+        drift.quantity.title(trend.end_to_end),
+        if drift.to < drift.from { "falls" } else { "rises" },
+        number(drift.from),
+        figure(drift.to),
+        if drift.within_s.round() == 60.0 { "a minute".to_owned() } else { span(drift.within_s) },
+        match drift.back_to {
+            Some(level) => format!(", then returns to {}", figure(level)),
+            None if drift.levels_off => ", then levels off".to_owned(),
+            None => String::new(),
+        }
+    )
+}
+
+impl Trends<'_> {
+    pub(crate) fn place(&self) -> String {
+        if self.is_hold {
+            "in the hold".to_owned()
+        } else {
+            format!("in the phase “{}”", self.subjects[0].1.phase)
+        }
+    }
+
+    /// The rate of a subject's hold, which need not be that of the rounds.
+    pub(crate) fn at_rate(&self, subject: &Subject) -> String {
+        subject.hold().filter(|_| self.is_hold).map(|hold| hold.at_rate()).unwrap_or_default()
+    }
+
+    /// A sentence for each subject that drifted, and one for the others that were judged.
+    pub(crate) fn sentences(&self) -> Vec<String> {
+        let (place, mut all, mut level) = (capitalized(&self.place()), Vec::new(), Vec::new());
+        for (subject, trend) in self.subjects.iter().filter(|(_, trend)| trend.drift.is_some()) {
+            let clauses: Vec<String> = trend.drifts().iter().map(|drift| clause(drift, trend)).collect();
+            if clauses.is_empty() {
+                level.push(subject.name.as_str());
+            } else {
+                all.push(format!(
+                    "{place}{}, {}'s {}.",
+                    self.at_rate(subject),
+                    subject.name,
+                    clauses.join("; its ")
+                ));
+            }
+        }
+        all.extend((!level.is_empty()).then(|| format!("{place}, {} showed no drift.", and(&level))));
+        all
+    }
+}
+
+pub(super) fn findings(run: &Run) -> Vec<String> {
+    trends(run).iter().flat_map(Trends::sentences).collect()
+}
+
+/// Names the subjects that slow down, since their rank may not last.
+pub(super) fn headline(run: &Run) -> Option<String> {
+    trends(run).iter().find_map(|trends| {
+        let slowing = |(subject, trend): &(&Subject, Trend)| {
+            let drift = trend.drifts().iter().find(|drift| drift.quantity.is_speed() && drift.is_worse())?;
+            let clause = clause(&Drift { back_to: None, ..*drift }, trend);
+            Some((
+                subject.name.clone(),
+                format!("Under a lasting load{}, {}'s {clause}", trends.at_rate(subject), subject.name),
+            ))
+        };
+        let (names, clauses): (Vec<_>, Vec<_>) = trends.subjects.iter().filter_map(slowing).unzip();
+        let others = match names.get(1..)? {
+            [] => String::new(),
+            [one] => format!("; {one} slows down too"),
+            several => format!("; {} slow down too", and(several)),
+        };
+        Some(format!("{}{others}.", clauses[0]))
+    })
+}

@@ -1,0 +1,189 @@
+//! Says which subjects are not verified, and what went wrong with their servers, messages and clients.
+
+use std::collections::BTreeMap;
+
+use crate::{
+    facts::Counted,
+    record::{Run, Subject, Trial},
+    text::{capitalized, figures::count, plural},
+};
+
+mod messages;
+
+/// Fewer errors than this in every trial are not worth a sentence.
+const REPEATED: u64 = 3;
+
+/// Names the subjects that are not verified. With several, their warnings give the causes.
+pub(super) fn not_verified(run: &Run) -> Option<String> {
+    match &crate::conclusion::warnings::not_verified(run)[..] {
+        [] => None,
+        [one] => Some(one.text.clone()),
+        several => {
+            let names: Vec<&str> = several.iter().filter_map(|warning| warning.subject.as_deref()).collect();
+            Some(format!("{} are not verified.", crate::text::and(&names)))
+        }
+    }
+}
+
+/// The findings that explain all others.
+pub(super) fn causes(run: &Run) -> impl Iterator<Item = String> {
+    run.subjects.iter().flat_map(|it| [ended_server(it), queue_gone(it)]).flatten()
+}
+
+/// What became of single messages.
+pub(super) fn findings(run: &Run) -> Vec<String> {
+    let subjects = || run.subjects.iter();
+    let mut all: Vec<_> =
+        subjects().flat_map(|it| [where_messages_lie(it), file_of_stages(it)]).flatten().collect();
+    all.extend(subjects().filter_map(|subject| rejections(run, subject)));
+    all
+}
+
+pub(crate) fn where_messages_lie(subject: &Subject) -> Option<String> {
+    messages::sentences(&subject.name, &subject.trials)
+}
+
+/// Points to the evidence of a warm-up, probe or hold whose trial is not in this record.
+fn file_of_stages(subject: &Subject) -> Option<String> {
+    let (fate, file) = subject.evidence_of_stages()?;
+    let is_named =
+        subject.trials.iter().filter_map(Trial::evidence).any(|it| it.file.as_ref() == Some(&file));
+    (!is_named).then(|| format!("For {} messages of {}, see {file}.", fate.word(), subject.name))
+}
+
+fn ended_server(subject: &Subject) -> Option<String> {
+    let ended: Vec<_> = subject.trials.iter().flat_map(Trial::ended_servers).collect();
+    let first = ended.first()?;
+    let mut text = format!("{}, and {}.", capitalized(&first.to_string()), first.last_words());
+    text.extend(
+        (ended.len() > 1)
+            .then(|| format!(" Servers of {} ended {} times in all.", subject.name, ended.len())),
+    );
+    Some(text)
+}
+
+fn queue_gone(subject: &Subject) -> Option<String> {
+    let answers: Vec<_> = subject.trials.iter().filter_map(Trial::queue_gone).collect();
+    Some(format!(
+        "{} came back without its queue in {} of {}: {}.",
+        subject.name,
+        answers.len(),
+        plural(subject.trials.len(), "trial"),
+        answers.first()?
+    ))
+}
+
+fn rejections(run: &Run, subject: &Subject) -> Option<String> {
+    let mut by_reason = BTreeMap::<_, u64>::new();
+    for (reason, count) in subject.trials.iter().flat_map(Trial::rejections) {
+        *by_reason.entry(reason).or_default() += count;
+    }
+    let (reason, _) = by_reason.into_iter().max_by_key(|(_, count)| *count)?;
+    Some(format!(
+        "{} rejected {} of the {}, most often with: {}.",
+        subject.name,
+        count(subject.total_in_trials(|delivery| delivery.rejected)),
+        Counted::of(run).many(),
+        reason.trim_end_matches('.')
+    ))
+}
+
+/// Quotes a client's most frequent error, if errors repeated.
+pub(super) fn client_errors(subject: &Subject) -> Option<String> {
+    let errors = || subject.trials.iter().filter_map(Trial::client_errors);
+    let (_, error) = errors().max().filter(|(most, _)| *most >= REPEATED)?;
+    let total = count(errors().map(|(count, _)| count).sum());
+    Some(format!(
+        "The client of {} met {total} errors, most often: {}.",
+        subject.name,
+        error.trim_end_matches('.')
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        conclusion::{gate::Gate, summarize},
+        record::Warning,
+        sample,
+        words::answer::answer,
+    };
+
+    fn changed(change: impl FnOnce(&mut Run)) -> Run {
+        let (mut run, _) = sample::raw(1);
+        change(&mut run);
+        summarize(&mut run);
+        summarize(&mut run);
+        run
+    }
+
+    #[test]
+    fn without_evidence_no_part_of_the_report_clears_a_subject() {
+        let failure = Warning {
+            code: "trial-failed".to_owned(),
+            subject: None,
+            text: "nats trial 2: it did not start again\n  | its log".to_owned(),
+        };
+        let cut = sample::fault("power-cut", "nats", 5.0, 6.0);
+        for (run, cause) in [
+            (changed(|run| run.subjects[1].trials[0].set_not_verified("it hung")), "it hung."),
+            (changed(|run| run.subjects[1].trials[0].delivery.acknowledged = 0), "nothing was acknowledged."),
+            (changed(|run| run.warnings.push(failure)), "trial 2 failed: it did not start again."),
+            (changed(|run| run.subjects[1].trials[0].faults.push(cut)), "consumers had the messages"),
+        ] {
+            let headline = answer(&run).headline;
+            assert!(headline.starts_with(&format!("nats is not verified: {cause}")), "{headline}");
+            assert!(!headline.contains("lost no"), "{headline}");
+            assert_eq!(run.verdicts.delivery, None);
+            assert_eq!(run.warnings.iter().filter(|warning| warning.code == "not-verified").count(), 1);
+            let summary = crate::outputs::terminal::summary(&run, None);
+            assert!(summary.contains("? not"), "{summary}");
+        }
+    }
+
+    #[test]
+    fn a_gate_on_loss_needs_evidence() {
+        let run = changed(|run| run.subjects[1].trials[0].set_not_verified("it hung"));
+        let holds = |gate: &str| gate.parse::<Gate>().unwrap().evaluate(&run, None).unwrap()[0].holds;
+        assert!(!holds("nats.delivery.lost == 0") && holds("kafka.delivery.lost == 0"));
+    }
+
+    #[test]
+    fn client_errors_are_quoted_when_they_repeat() {
+        let details = |errors| {
+            answer(&changed(|run| run.subjects[1].trials[0].set_client_errors(errors, "no")))
+                .details
+                .join(" ")
+        };
+        assert!(details(1_200).contains("The client of nats met 1,200 errors, most often: no."));
+        assert!(!details(1).contains("The client of"));
+    }
+
+    #[test]
+    fn the_most_frequent_reason_of_rejections_is_quoted() {
+        let run = changed(|run| {
+            let trial = &mut run.subjects[1].trials[0];
+            trial.delivery.rejected = 9;
+            trial.set_rejections(&[("OOM".to_owned(), 7), ("READONLY".to_owned(), 2)].into());
+        });
+        assert_eq!(findings(&run), ["nats rejected 9 of the messages, most often with: OOM."]);
+    }
+
+    #[test]
+    fn the_evidence_of_a_hold_is_named_with_its_folder() {
+        use crate::facts::{Evidence, Fate, Stage, Stretch};
+        let run = changed(|run| {
+            let (mut hold, mut trial) = (run.subjects[1].clone(), run.subjects[1].trials[0].clone());
+            let stretches = vec![Stretch { fate: Fate::Lost, count: 1, time_s: None }];
+            trial.add_evidence(Evidence {
+                stretches,
+                file: Some("evidence/a.jsonl".to_owned()),
+                ..Evidence::default()
+            });
+            hold.count_trial(Stage::Holds, false, &trial);
+            run.subjects[1].count_stage(&hold, "hold");
+        });
+        assert_eq!(findings(&run), ["For lost messages of nats, see hold/evidence/a.jsonl."]);
+    }
+}

@@ -1,0 +1,143 @@
+//! Says where in time the lost, repeated, altered and held messages lie, and which file lists them.
+
+use std::collections::BTreeMap;
+
+use crate::{
+    facts::{Evidence, Fate},
+    record::{Fault, Trial},
+    text::{and, figures::count, plural},
+};
+
+/// A fault takes a moment to strike, and answers are still on their way then. They count as before it.
+const STRIKE_S: f64 = 0.1;
+/// A sentence names no more places than this.
+const PLACES_MAX: usize = 3;
+
+/// The messages that lie nearest to one fault, in all trials.
+struct Place {
+    /// Like `the power cut`; `None` without faults.
+    fault: Option<String>,
+    count: u64,
+    /// Since the fault began, or the load.
+    time_s: [f64; 2],
+}
+
+/// One sentence for each fate in these trials of a subject. The last names the file.
+pub(super) fn sentences<'a>(name: &str, trials: impl IntoIterator<Item = &'a Trial>) -> Option<String> {
+    let found: Vec<_> = trials.into_iter().filter_map(|trial| Some((trial, trial.evidence()?))).collect();
+    let noun = if found.first()?.0.program().is_some() { "job" } else { "message" };
+    let mut all: Vec<_> =
+        Fate::ALL.into_iter().filter_map(|fate| sentence(name, noun, fate, &found)).collect();
+    let gravest = found.iter().min_by_key(|(_, it)| it.gravest());
+    all.extend(gravest?.1.file.as_ref().map(|file| match found.len() - 1 {
+        0 => format!("See {file}."),
+        more => format!("See {file} and {}.", plural(more, "more file")),
+    }));
+    Some(all.join(" "))
+}
+
+fn sentence(name: &str, noun: &str, fate: Fate, found: &[(&Trial, Evidence)]) -> Option<String> {
+    let total: u64 = found.iter().flat_map(|(_, evidence)| evidence.of(fate)).map(|it| it.count).sum();
+    let (word, verb) = (fate.word(), if fate.is_acknowledged() { "acknowledged" } else { "sent" });
+    let were = |messages| if messages == 1 { "was" } else { "were" };
+    Some(match &places(fate, found)[..] {
+        [] if total == 0 => return None,
+        [] => format!("{name} has {word} {noun}s whose times are not known."),
+        [place] if total == 1 => format!("The {word} {noun} of {name} was {verb} {}.", place.words()),
+        [place] if place.count == total => {
+            let all = if total == 2 { "Both".to_owned() } else { format!("All {}", count(total)) };
+            format!("{all} {word} {noun}s of {name} were {verb} {}.", place.words())
+        }
+        places => {
+            let part = |it: &Place| format!("{} {} {verb} {}", count(it.count), were(it.count), it.words());
+            let parts: Vec<_> = places.iter().take(PLACES_MAX).map(part).collect();
+            format!("Of the {} {word} {noun}s of {name}, {}.", count(total), and(&parts))
+        }
+    })
+}
+
+/// In the order of the faults.
+fn places(fate: Fate, found: &[(&Trial, Evidence)]) -> Vec<Place> {
+    let mut by_fault = BTreeMap::new();
+    for (trial, evidence) in found {
+        for (count, [from, to]) in evidence.of(fate).filter_map(|it| Some((it.count, it.time_s?))) {
+            let distance = |fault: &Fault| (fault.start_s - to).max(from - fault.start_s);
+            let nearest =
+                trial.faults.iter().enumerate().min_by(|a, b| distance(a.1).total_cmp(&distance(b.1)));
+            let time_s = [from, to].map(|at| at - nearest.map_or(0.0, |(_, fault)| fault.start_s));
+            // Messages from both sides of an outage would seem to fill it.
+            let side = nearest.map(|(index, _)| (index, time_s[0] > STRIKE_S));
+            let fault = nearest.map(|(_, fault)| fault_name(trial, fault));
+            let place = by_fault.entry(side).or_insert(Place { fault, count: 0, time_s });
+            place.count += count;
+            place.time_s = [place.time_s[0].min(time_s[0]), place.time_s[1].max(time_s[1])];
+        }
+    }
+    by_fault.into_values().collect()
+}
+
+fn fault_name(trial: &Trial, fault: &Fault) -> String {
+    let kind = match fault.kind.as_str() {
+        "kill-consumer" if trial.program().is_some() => "kill of a worker".to_owned(),
+        "kill-consumer" => "kill of a consumer".to_owned(),
+        "kill-producer" => "kill of a producer".to_owned(),
+        "cut-one-way" => "one-way cut".to_owned(),
+        other => other.replace('-', " "),
+    };
+    match trial.faults.iter().filter(|other| other.kind == fault.kind).count() {
+        1 => format!("the {kind}"),
+        _ => format!("the {kind} at {:.1} s", fault.start_s),
+    }
+}
+
+impl Place {
+    /// Rounds outwards, so that the words hold for every message.
+    fn words(&self) -> String {
+        let (from, to) = ((self.time_s[0] * 10.0).floor() / 10.0, (self.time_s[1] * 10.0).ceil() / 10.0);
+        match &self.fault {
+            None => format!("{from:.1} to {to:.1} s into the load"),
+            Some(fault) if from >= 0.0 => format!("{from:.1} to {to:.1} s after {fault} began"),
+            Some(fault) if to > STRIKE_S => {
+                format!("from {:.1} s before {fault} began to {to:.1} s after", -from)
+            }
+            Some(fault) if to < from / 2.0 => format!("{:.1} to {:.1} s before {fault}", -to, -from),
+            Some(fault) => format!("in the {:.1} s before {fault}", -from),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{facts::Stretch, sample};
+
+    fn said(cuts_s: &[f64], lost: &[(u64, [f64; 2])]) -> String {
+        let mut trial = sample::raw(1).0.subjects.remove(1).trials.remove(0);
+        trial.faults = cuts_s.iter().map(|at| sample::fault("power-cut", "nats", *at, at + 1.0)).collect();
+        let stretches =
+            lost.iter().map(|&(count, time)| Stretch { fate: Fate::Lost, count, time_s: Some(time) });
+        trial.add_evidence(Evidence { stretches: stretches.collect(), ..Evidence::default() });
+        sentences("nats", [&trial]).unwrap()
+    }
+
+    #[test]
+    fn messages_are_placed_by_the_nearest_fault() {
+        assert_eq!(
+            said(&[5.0], &[(50, [4.12, 4.3]), (150, [4.4, 5.003])]),
+            "All 200 lost messages of nats were acknowledged in the 0.9 s before the power cut."
+        );
+        assert_eq!(
+            said(&[5.0, 9.0], &[(1, [1.05, 1.05]), (6, [10.25, 10.45])]),
+            "Of the 7 lost messages of nats, 1 was acknowledged 3.9 to 4.0 s before the power cut at 5.0 s and 6 were \
+             acknowledged 1.2 to 1.5 s after the power cut at 9.0 s began."
+        );
+        assert!(
+            said(&[5.0], &[(9, [4.55, 5.65])])
+                .ends_with("from 0.5 s before the power cut began to 0.7 s after.")
+        );
+        assert_eq!(
+            said(&[], &[(1, [0.45, 0.45])]),
+            "The lost message of nats was acknowledged 0.4 to 0.5 s into the load."
+        );
+    }
+}

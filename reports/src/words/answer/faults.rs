@@ -1,0 +1,255 @@
+//! Describes the effect of faults on each subject.
+
+use indexmap::IndexMap;
+
+use crate::{
+    facts::Counted,
+    record::{Fault, Run, Subject, Trial},
+    statistics::{FaultRecovery, Metric, load::rate_varies, median, phase_of, recovery_after},
+    text::{and, distinct, figures::count, plural},
+};
+
+/// The shortest outage to report. A shorter one would print as 0.0 s.
+const MIN_OUTAGE_S: f64 = 0.05;
+
+/// Names the subjects that lost acknowledged messages in a power cut, whether or not that breaks their promise.
+pub(super) fn power_cut(run: &Run) -> Option<String> {
+    let was_cut = |trial: &Trial| trial.faults.iter().any(Fault::cut_power);
+    let hit = run.subjects.iter().filter(|subject| subject.trials.iter().any(was_cut));
+    let (lost, mut kept): (Vec<_>, Vec<_>) =
+        hit.partition(|subject| subject.trials.iter().any(|trial| trial.delivery.lost > 0));
+    kept.retain(|subject| run.not_verified(subject).is_none());
+    let names =
+        |subjects: &[&Subject]| and(&subjects.iter().map(|subject| &*subject.name).collect::<Vec<_>>());
+    let losers = format!("{} lost acknowledged {}", names(&lost), Counted::of(run).many());
+    let outcome = match (lost.len(), kept.len()) {
+        (0, 0) => return None,
+        (0, _) => format!("{} lost nothing", names(&kept)),
+        (_, 0) => losers,
+        (_, 1..=3) => format!("{losers}; {} lost none", names(&kept)),
+        (_, others) => format!("{losers}; the other {others} lost none"),
+    };
+    Some(format!("In a power cut, {outcome}."))
+}
+
+/// States how long the subjects were unavailable. This is the headline when there is no recovery time, as on a ramp,
+/// where p95 never returns to its earlier level.
+pub(super) fn outage(run: &Run) -> Option<String> {
+    let of_subject = |subject: &Subject| {
+        let phases = subject.summary.values().filter_map(|figures| figures.get(Metric::Unavailable.key()));
+        let seconds = phases.map(|figure| figure.median).sum::<f64>() / 1e6;
+        (seconds >= MIN_OUTAGE_S && still_missing(run, subject).is_none())
+            .then(|| format!("{} was unavailable for {seconds:.1} s", subject.name))
+    };
+    let outages: Vec<String> = run.subjects.iter().filter_map(of_subject).collect();
+    (!outages.is_empty()).then(|| format!("After the fault, {}.", and(&outages)))
+}
+
+/// Names every subject that did not recover, and those whose recovery shows no fail-over.
+pub(super) fn unrecovered(run: &Run) -> Option<String> {
+    let mut by_fate: IndexMap<String, Vec<String>> = IndexMap::new();
+    let mut restarted = Vec::new();
+    for subject in &run.subjects {
+        match still_missing(run, subject) {
+            Some((fate, outage)) => {
+                by_fate.entry(fate).or_default().push(format!("{}{outage}", subject.name))
+            }
+            // Nobody expects a single server to answer while it is dead.
+            None if subject.replicas() > 1 && in_most(&recoveries(subject), |it| it.awaited_restart) => {
+                restarted.push(subject.name.as_str())
+            }
+            None => {}
+        }
+    }
+    let restarted = (!restarted.is_empty()).then(|| {
+        format!(
+            "the harness restarted the killed server of {} before another replica answered",
+            and(&restarted)
+        )
+    });
+    let clauses: Vec<String> = by_fate
+        .iter()
+        .map(|(fate, names)| format!("{} had not {fate} when the phase ended", and(names)))
+        .chain(restarted)
+        .collect();
+    (!clauses.is_empty()).then(|| format!("After the fault, {}.", clauses.join("; ")))
+}
+
+/// What a subject had not done when the phase of a fault ended, and its outage in brackets.
+fn still_missing(run: &Run, subject: &Subject) -> Option<(String, String)> {
+    let faults =
+        || subject.trials.iter().flat_map(|trial| trial.faults.iter().map(move |fault| (trial, fault)));
+    let trials = recoveries(subject);
+    if faults().all(|(_, fault)| fault.hit_client()) || !in_most(&trials, |it| it.recovery_s().is_none()) {
+        return None;
+    }
+    let outages: Vec<f64> =
+        trials.iter().map(|found| found.iter().map(|it| it.unavailable_s).sum()).collect();
+    let outage_s = median(&outages)?;
+    if in_most(&trials, |it| it.outlasts_phase) {
+        return Some(("recovered".to_owned(), format!(" (unavailable for at least {outage_s:.1} s)")));
+    }
+    // Under a changing load, the old figures need not come back.
+    if faults().filter_map(|(trial, fault)| phase_of(trial, fault)).any(|phase| rate_varies(run, &phase.name))
+    {
+        return None;
+    }
+    let what = if in_most(&trials, |it| it.rate_back_s.is_none()) {
+        "rate"
+    } else if in_most(&trials, |it| it.delivery_back_s.is_none()) {
+        "delivered rate"
+    } else if in_most(&trials, |it| it.p95_back_s.is_none()) {
+        "p95"
+    } else {
+        "rate or p95"
+    };
+    let outage =
+        if outage_s < MIN_OUTAGE_S { String::new() } else { format!(" (unavailable for {outage_s:.1} s)") };
+    Some((format!("regained the old {what}"), outage))
+}
+
+/// Whether a condition holds for some fault in at least half of the trials.
+fn in_most(trials: &[Vec<FaultRecovery>], holds: fn(&FaultRecovery) -> bool) -> bool {
+    trials.iter().filter(|found| found.iter().any(holds)).count() * 2 >= trials.len().max(1)
+}
+
+/// The recovery from each fault, for each trial in which it could be measured.
+fn recoveries(subject: &Subject) -> Vec<Vec<FaultRecovery>> {
+    let of_trial = |trial: &Trial| {
+        // A fault that had to wait for its servers may have come after the load.
+        let under_load = trial.faults.iter().filter(|fault| phase_of(trial, fault).is_some());
+        under_load.map(|fault| recovery_after(trial, fault)).collect()
+    };
+    subject.trials.iter().filter_map(of_trial).filter(|after: &Vec<_>| !after.is_empty()).collect()
+}
+
+/// Describes the faults that hit a subject and their effect; `None` if none did.
+pub(super) fn sentence(run: &Run, subject: &Subject) -> Option<String> {
+    // The `failover` module describes a cluster's node failures.
+    if subject.trials.iter().any(|trial| !trial.deaths.is_empty()) {
+        return None;
+    }
+    let hit: Vec<&Trial> = subject.trials.iter().filter(|trial| !trial.faults.is_empty()).collect();
+    let faults = hit.iter().flat_map(|trial| &trial.faults);
+    let descriptions: Vec<String> = faults.map(|fault| describe_fault(subject, fault)).collect();
+    if descriptions.is_empty() {
+        return None;
+    }
+    let after = recoveries(subject);
+    let only_clients = hit.iter().flat_map(|trial| &trial.faults).all(Fault::hit_client);
+    // The `program` module says what a kill did to its jobs.
+    if only_clients && hit.iter().all(|trial| trial.program().is_some()) {
+        return None;
+    }
+    let effect = if only_clients { longest_delay(&hit)? } else { recovery(&after) };
+    let kills = hit.iter().flat_map(|trial| &trial.faults).filter(|fault| fault.kind == "kill");
+    let dead_s = median(&kills.filter_map(|fault| Some(fault.end_s? - fault.start_s)).collect::<Vec<_>>());
+    let mut text = format!("{} ({}): {effect}", subject.name, and(&distinct(&descriptions)));
+    text.extend(
+        dead_s.map(|dead_s| format!("; the harness had the server running again after {dead_s:.1} s")),
+    );
+    text.push_str(&format!("; {}", delivery_counts(run, subject)));
+    if hit.len() > 1 {
+        text.push_str(&format!(" in {}", plural(hit.len(), "trial")));
+    }
+    text.push('.');
+    if in_most(&after, |it| it.outlasts_phase) && !hit.iter().any(|trial| trial.lost_server_or_queue()) {
+        text.push_str(" A longer --duration may show its recovery.");
+    }
+    Some(text)
+}
+
+/// Describes a fault, like `killed`, `leader killed`, or `kafka paused` for a composite.
+pub(crate) fn describe_fault(subject: &Subject, fault: &Fault) -> String {
+    let verb = match fault.kind.as_str() {
+        "kill-consumer" => return "a consumer killed".to_owned(),
+        "kill-producer" => return "a producer killed".to_owned(),
+        "kill" => "killed",
+        "pause" => "paused",
+        "restart" => "restarted",
+        "cut" => "cut off",
+        "rolling-restart" => "restarted in turn",
+        "cut-one-way" => "cut off one way",
+        other => &other.replace('-', " "),
+    };
+    match fault.role() {
+        Some(role) => format!("{role} {verb}"),
+        None if fault.target == subject.name || fault.target == subject.backend => verb.to_owned(),
+        None => format!("{} {verb}", fault.target),
+    }
+}
+
+/// Describes the slowest delivery of all trials.
+fn longest_delay(trials: &[&Trial]) -> Option<String> {
+    if trials.iter().any(|trial| trial.not_received() > 0) {
+        return Some("some deliveries had not come when the trial ended".to_owned());
+    }
+    let phases = trials.iter().flat_map(|trial| &trial.phases);
+    let seconds = phases.map(|phase| phase.slowest_delivery_us()).reduce(f64::max)? / 1e6;
+    Some(format!("every delivery came within {:.1} s", (seconds * 10.0).ceil() / 10.0))
+}
+
+/// Describes the recovery with medians over trials. With several faults in a trial, it takes the longest recovery time
+/// and the total unavailable time.
+fn recovery(trials: &[Vec<FaultRecovery>]) -> String {
+    if trials.is_empty() {
+        return "too little data before the fault to measure recovery".to_owned();
+    }
+    let over = |of: &dyn Fn(&[FaultRecovery]) -> Option<f64>| {
+        let values: Vec<f64> = trials.iter().filter_map(|found| of(found)).collect();
+        // Report a time only if most trials have one.
+        (values.len() * 2 > trials.len()).then(|| median(&values)).flatten()
+    };
+    let worst = |found: &[FaultRecovery], of: fn(&FaultRecovery) -> Option<f64>| {
+        found.iter().map(of).collect::<Option<Vec<f64>>>()?.into_iter().reduce(f64::max)
+    };
+    let unavailable_s =
+        over(&|found| Some(found.iter().map(|after| after.unavailable_s).sum())).unwrap_or(0.0);
+    let rate_s = over(&|found| worst(found, |after| after.rate_back_s));
+    let p95_s = over(&|found| worst(found, |after| after.p95_back_s));
+    let delivery_s = over(&|found| worst(found, |after| after.delivery_back_s));
+    let back = |what: &str, after_s: Option<f64>| match after_s {
+        None => format!("{what} not back when the phase ended"),
+        Some(after_s) => format!("{what} back after {after_s:.1} s"),
+    };
+    if unavailable_s < MIN_OUTAGE_S && [rate_s, p95_s, delivery_s] == [Some(0.0); 3] {
+        return "no measurable effect".to_owned();
+    }
+    let several = match trials[0].len() {
+        1 => String::new(),
+        faults => format!(" over {faults} faults; at worst"),
+    };
+    let outage = if unavailable_s < MIN_OUTAGE_S {
+        "kept answering".to_owned()
+    } else if in_most(trials, |it| it.outlasts_phase) {
+        format!("unavailable for at least {unavailable_s:.1} s")
+    } else {
+        format!("unavailable for {unavailable_s:.1} s")
+    };
+    let is_later = delivery_s.unwrap_or(f64::INFINITY) > rate_s.unwrap_or(f64::INFINITY);
+    let delivery =
+        if is_later { format!(", {}", back("delivery to consumers", delivery_s)) } else { String::new() };
+    format!(
+        "{outage}{several}, {}, {}{delivery}",
+        back("the offered rate", rate_s),
+        back("the old p95", p95_s)
+    )
+}
+
+/// Formats the delivery counts, like `none lost, 12 duplicated, 3 reordered`.
+fn delivery_counts(run: &Run, subject: &Subject) -> String {
+    let mut counts = vec![(subject.total_in_trials(|delivery| delivery.lost), "lost")];
+    if Counted::of(run) == Counted::Messages {
+        counts.push((subject.total_in_trials(|delivery| delivery.duplicated), "duplicated"));
+        counts.push((subject.total_in_trials(|delivery| delivery.reordered), "reordered"));
+    }
+    let text: Vec<String> = counts
+        .into_iter()
+        .map(|(messages, label)| match messages {
+            0 if label == "lost" && run.not_verified(subject).is_some() => "loss not verified".to_owned(),
+            0 => format!("none {label}"),
+            messages => format!("{} {label}", count(messages)),
+        })
+        .collect();
+    text.join(", ")
+}

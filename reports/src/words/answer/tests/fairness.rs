@@ -1,0 +1,119 @@
+//! The answer ranks what consumers get, among equal promises, and names the settings behind a figure.
+
+use serde_json::json;
+
+use super::{answer_text, headline_of, pair};
+use crate::{
+    conclusion::summarize,
+    facts::Setup,
+    histograms::Histograms,
+    outputs::{render::html, terminal::summary_within},
+    record::{Durability, Run},
+};
+
+/// The page without its embedded record.
+fn page(run: &mut Run) -> String {
+    summarize(run);
+    html(run, &Histograms::default()).unwrap().split("</main>").next().unwrap().to_owned()
+}
+
+#[test]
+fn acknowledgements_alone_do_not_win() {
+    let mut run = pair(3);
+    for trial in &mut run.subjects[1].trials {
+        trial.phases[3].received_per_s = 20_000.0;
+        trial.series.windows.iter_mut().zip(0..).for_each(|(window, at)| window.backlog = Some(at * 49_000));
+    }
+    summarize(&mut run);
+    let page = page(&mut run);
+    assert!(page.contains("<b>nats, 61,800") && page.contains("△ backlog grew"));
+    assert_eq!(
+        page.matches("The consumers of kafka fell behind in saturation: they got 20,000 of").count(),
+        1
+    );
+
+    run.profile["phase"] = json!([{ "name": "saturation", "consumers": "absent" }]);
+    summarize(&mut run);
+    assert!(answer_text(&run).contains("Highest acked throughput with 256 in flight: kafka, 118,000/s"));
+    assert!(run.warnings.iter().all(|warning| warning.code != "consumers-fell-behind"));
+}
+
+#[test]
+fn of_two_promises_only_the_stronger_can_win() {
+    let mut run = pair(3);
+    for (subject, flushing) in run.subjects.iter_mut().zip(["after-ack", "before-ack"]) {
+        subject.durability = Durability::NodeLoss;
+        subject.settings.insert("durability.flushing".to_owned(), flushing.into());
+    }
+    let page = page(&mut run);
+    assert!(page.contains("kafka also beats nats, which promises less"));
+    assert!(
+        page.contains("Not the same promise")
+            && page.contains("not flushed, replicated:</span> <span><b>nats")
+    );
+    assert!(!page.contains("Lowest p95") && !page.contains("</span> better"), "nats has the lower p95");
+}
+
+#[test]
+fn neither_a_flush_nor_a_replica_covers_the_other() {
+    let mut run = pair(3);
+    (run.subjects[0].durability, run.subjects[1].durability) = (Durability::NodeLoss, Durability::PowerLoss);
+    assert!(!page(&mut run).contains("Pair by pair"));
+    assert!(!answer_text(&run).contains("beats"));
+}
+
+#[test]
+fn a_subject_that_is_not_verified_does_not_win() {
+    let mut run = pair(3);
+    run.subjects[0].trials[0].set_not_verified("it hung");
+    assert!(!page(&mut run).contains("Lowest p95"));
+    assert!(headline_of(run).starts_with("nats is not verified"));
+}
+
+#[test]
+fn the_settings_behind_a_figure_are_named() {
+    let mut run = pair(3);
+    let changed_defaults = vec!["linger.ms=1".to_owned()];
+    run.subjects[0].set_setup(Setup { has_ids: Some(true), ..Setup::default() });
+    run.subjects[1].set_setup(Setup { has_ids: None, changed_defaults, fixed_heap_bytes: Some(1 << 30) });
+    let page = page(&mut run);
+    for wanted in [
+        "nats: not flushed, does not wait for a batch, with ids.",
+        ">not flushed, waits 1 ms for a batch · <b>not default:</b> linger.ms=1<",
+        "a fixed heap, not a need, for kafka (1,024 MiB)",
+    ] {
+        assert!(page.contains(wanted), "{wanted}");
+    }
+}
+
+#[test]
+fn order_among_competing_consumers_is_not_claimed() {
+    let mut run = pair(3);
+    let competing = page(&mut run);
+    assert!(competing.contains("in order for each consumer<") && !competing.contains("in order<"));
+    run.profile["workload"]["consumers"] = 1.into();
+    assert!(page(&mut run).contains("in order<"));
+}
+
+#[test]
+fn the_ending_fits_a_screen_and_names_every_subject_and_warning() {
+    for (count, width) in [(2, 100), (5, 80), (5, 100), (16, 100)] {
+        let mut run = pair(3);
+        run.subjects = run.subjects.iter().cycle().take(count).cloned().collect();
+        for (subject, letter) in run.subjects.iter_mut().zip('a'..) {
+            subject.name = format!("broker-{letter}");
+            subject.trials[0].phases[1].response_us.p95 *= 3.0;
+        }
+        summarize(&mut run);
+        let text = summary_within(&run, Some("index.html".as_ref()), width);
+        assert!(
+            text.lines().count() <= 30 && text.lines().all(|line| line.chars().count() <= width),
+            "{text}"
+        );
+        assert!(run.subjects.iter().all(|subject| text.contains(&subject.name)), "{text}");
+        assert!(run.warnings.iter().all(|warning| text.contains(&warning.code)), "{text}");
+        let page = page(&mut run);
+        let colours = (0..16).filter(|place| page.contains(&format!("key s{place}\"")));
+        assert_eq!(colours.count(), count);
+    }
+}

@@ -1,0 +1,47 @@
+//! The columns with the CPU and memory of users' programs. The usual columns have those of their servers.
+
+use crate::{
+    record::{Run, Subject, Trial, Usage},
+    statistics::{Unit, median, scale::Scale},
+};
+
+/// One such column. Each cell has its unit.
+pub(crate) struct ProgramColumn {
+    pub(crate) title: &'static str,
+    pub(crate) detail: &'static str,
+    unit: Unit,
+    value: fn(Usage) -> f64,
+}
+
+const ALL: [ProgramColumn; 2] = [
+    ProgramColumn {
+        title: "program CPU",
+        detail: "per job",
+        unit: Unit::Microseconds,
+        value: |usage| usage.cpu_us_per_message,
+    },
+    ProgramColumn {
+        title: "program memory",
+        detail: "at peak",
+        unit: Unit::Bytes,
+        value: |usage| usage.rss_peak_bytes as f64,
+    },
+];
+
+impl ProgramColumn {
+    /// None, unless the run has a program.
+    pub(crate) fn of(run: &Run) -> &'static [Self] {
+        let has_program = run.subjects.iter().flat_map(|it| &it.trials).any(|it| it.program().is_some());
+        if has_program { &ALL } else { &[] }
+    }
+
+    pub(crate) fn heading(&self) -> String {
+        format!("{} {}", self.title, self.detail)
+    }
+
+    /// The median of the subject's trials; `None` unless it is a program.
+    pub(crate) fn cell(&self, subject: &Subject) -> Option<String> {
+        let values = subject.trials.iter().filter_map(Trial::program).map(|it| (self.value)(it.usage));
+        Some(Scale::alone(self.unit, median(&values.collect::<Vec<_>>())?))
+    }
+}

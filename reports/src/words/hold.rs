@@ -1,0 +1,91 @@
+//! The figures of a hold in the table of the answer, and the note on how long its figures were measured.
+
+use crate::{
+    conclusion::objective::Objective,
+    facts::{Hold, Quantity},
+    record::{Run, Subject},
+    statistics::{
+        Metric, Unit,
+        drift::LONG_S,
+        leading::{latency_metric, rate_metric},
+        load::{headline_phase, phases_of, throughput_phase},
+        scale::column_scale,
+    },
+    text::figures::{bounds, significant, span},
+};
+
+fn holds(run: &Run) -> impl Iterator<Item = Hold> {
+    run.subjects.iter().filter_map(Subject::hold).filter(|hold| !hold.figures.is_empty())
+}
+
+/// Like ` at 800/s`, if all subjects were held at one rate.
+fn shared_rate(mut holds: impl Iterator<Item = Hold>) -> Option<String> {
+    let first = holds.next()?.at_rate();
+    holds.all(|hold| hold.at_rate() == first).then_some(first)
+}
+
+/// Like `held 120 s at 800/s`, or `held 30 s to 120 s`; `None` without a hold.
+pub(crate) fn held(run: &Run) -> Option<String> {
+    let holds = Vec::from_iter(holds(run));
+    holds.first()?;
+    let (shortest, longest) = bounds(holds.iter().map(|hold| hold.trend.length_s));
+    let [shortest, longest] = [shortest, longest].map(span);
+    let rate = shared_rate(holds.into_iter()).unwrap_or_default();
+    Some(if shortest == longest {
+        format!("held {longest}{rate}")
+    } else {
+        format!("held {shortest} to {longest}{rate}")
+    })
+}
+
+/// Whether the hold's figure stands beside a column: memory, and what the held phase measures.
+pub(crate) fn has_column(run: &Run, phase: &str, metric: Metric) -> bool {
+    holds(run).any(|hold| {
+        let is_measured = metric == latency_metric(run, phase) && hold.offered_per_s.is_some()
+            || metric == rate_metric(run, phase) && throughput_phase(run).as_deref() == Some(phase);
+        metric == Metric::RssPeak || hold.trend.phase == phase && is_measured
+    })
+}
+
+/// A subject's held figure in the unit of the column beside it, and a word on its drift or disturbance. The figure
+/// names its rate unless the heading does.
+pub(crate) fn cell(
+    run: &Run,
+    subject: &Subject,
+    phase: &str,
+    metric: Metric,
+) -> Option<(String, Option<&'static str>)> {
+    let hold = subject.hold()?;
+    let quantity = match metric.unit() {
+        Unit::PerSecond => Quantity::Rate,
+        Unit::Bytes => Quantity::Memory,
+        _ => Quantity::Latency,
+    };
+    let drift = hold.trend.drifts().iter().find(|drift| drift.quantity == quantity);
+    let value = significant(hold.figure(metric)? / column_scale(run, phase, metric).factor, 3);
+    let drift = drift.map(|drift| if drift.to < drift.from { "↘ falls" } else { "↗ rises" });
+    let word = drift.or((hold.disturbed && quantity.is_speed()).then_some("△ disturbed"));
+    let rate = if shared_rate(holds(run)).is_some() { String::new() } else { hold.at_rate() };
+    Some((value + &rate, word))
+}
+
+/// Says that a comparison's throughput and memory are those of short bursts, if they are.
+pub(crate) fn burst_note(run: &Run) -> Option<String> {
+    let has_events = !run.work().events.is_empty()
+        || run.trials().any(|trial| !trial.faults.is_empty() || trial.backlog.is_some());
+    if run.compared != "queues" || run.capacity.is_some() || has_events || Objective::of(run).is_some() {
+        return None;
+    }
+    let phase = throughput_phase(run).or_else(|| headline_phase(run))?;
+    let length_s = run.length_s(phases_of(run, &phase).next()?);
+    let figures = if throughput_phase(run).is_some() { "Throughput" } else { "Latency" };
+    let rest = if held(run).is_some() {
+        "“held” is one long trial"
+    } else if run.subjects.iter().any(|subject| !subject.holds().is_empty()) {
+        "the hold did not finish"
+    } else {
+        "--hold 2m shows whether they last"
+    };
+    (length_s < LONG_S)
+        .then(|| format!("{figures} and memory are those of short bursts ({}); {rest}.", span(length_s)))
+}

@@ -1,0 +1,42 @@
+//! Picks the few settings that decide a subject's figures.
+
+use crate::{
+    facts::AckPromise,
+    record::{Provisioner, Run, Subject},
+    text::figures::count,
+};
+
+/// Flushing, replication, batching, ids and the client, as a list in words.
+pub(crate) fn key_settings(run: &Run, subject: &Subject) -> String {
+    if subject.provisioner == Provisioner::Embedded {
+        return String::new();
+    }
+    let stated = if subject.is_durability_stated() { " (as stated by you)" } else { "" };
+    // A pipeline's record does not hold the settings of its queue.
+    let others_wait = !subject.backend.starts_with("pipeline")
+        && run.subjects.iter().any(|other| other.tuning().linger_ms.is_some());
+    let batch =
+        |most| if most == 1 { "no batches".to_owned() } else { format!("batches up to {}", count(most)) };
+    let tuning = subject.tuning();
+    let queue = tuning.queue;
+    let facts = [
+        Some(format!("{}{stated}", AckPromise::of(subject).facts())),
+        queue.is_leader_only.then(|| "leader only (acks = 1), not idempotent".to_owned()),
+        queue.has_share_groups.then(|| "share groups (preview client)".to_owned()),
+        queue.kind.map(|kind| match queue.extension_version {
+            Some(version) => format!("{kind} {version}, payloads in Base64"),
+            None => format!("{kind} queue"),
+        }),
+        tuning
+            .linger_ms
+            .map(|ms| format!("waits {ms} ms for a batch"))
+            .or_else(|| others_wait.then(|| "does not wait for a batch".to_owned())),
+        tuning.batch_messages.map(batch),
+        tuning.compression,
+        subject.setup().has_ids.map(|has_ids| if has_ids { "with ids" } else { "no ids" }.to_owned()),
+        tuning.client.map(|client| format!("{client} client")),
+        tuning.pool_size.map(|size| format!("connection pools of {size}")),
+        queue.poll_interval_ms.map(|ms| format!("polls every {ms} ms")),
+    ];
+    facts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+}

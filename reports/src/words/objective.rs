@@ -1,0 +1,193 @@
+//! Who meets the objective, with how much headroom and at what cost: as sentences and JSON.
+
+use indexmap::IndexMap;
+use serde_json::{Value, json};
+
+use crate::{
+    conclusion::{
+        gate::Slo,
+        objective::{Judgement, Miss, Objective, Verdict, headroom},
+    },
+    facts::Counted,
+    record::{CapacityLimit, Run, Subject},
+    statistics::Metric,
+    text::{
+        and,
+        figures::{rate, significant},
+    },
+    words::answer::Sentences,
+};
+
+pub(crate) mod hold;
+pub(crate) mod table;
+
+/// What a subject used at the objective's rate.
+pub(super) struct Usage {
+    pub(super) cpu_cores: Option<f64>,
+    pub(super) rss_peak_bytes: Option<f64>,
+    pub(super) disk_bytes_per_s: Option<f64>,
+}
+
+impl Judgement<'_> {
+    /// `in 4 of 5 trials`, if the trials disagree.
+    fn split(&self) -> Option<String> {
+        let [held, all] = self.trials;
+        let agreeing = if self.verdict == Verdict::Met { held } else { all - held };
+        (self.verdict <= Verdict::Missed && (1..all).contains(&held))
+            .then(|| format!("in {agreeing} of {all} trials"))
+    }
+
+    fn name(&self) -> String {
+        let name = &self.subject.name;
+        self.split().map_or_else(|| name.clone(), |split| format!("{name} ({split})"))
+    }
+}
+
+impl Objective {
+    /// Puts the verdicts in front of a run's answer. The ranking becomes a detail.
+    pub(crate) fn lead(&self, run: &Run, sentences: &mut Sentences) {
+        let all = self.judge(run);
+        let ranking = std::mem::replace(&mut sentences.headline, vec![self.headline(run, &all)]);
+        sentences.figures.splice(0..0, ranking);
+        sentences.findings.splice(0..0, self.explanations(run));
+    }
+
+    fn headline(&self, run: &Run, all: &[Judgement<'_>]) -> String {
+        let mut groups = IndexMap::<_, Vec<String>>::new();
+        for it in all {
+            groups
+                .entry((it.verdict, self.what(it, all[0].verdict == Verdict::Met)))
+                .or_default()
+                .push(it.name());
+        }
+        let clause = |((verdict, what), names): (&(Verdict, String), &Vec<String>)| {
+            let (one, many) = match verdict {
+                Verdict::Met => ("meets", "meet"),
+                Verdict::Missed => ("misses", "miss"),
+                Verdict::NotJudged => ("could not be judged by", "could not be judged by"),
+                Verdict::CutShort => ("was cut short", "were cut short"),
+            };
+            format!("{} {} {what}", and(names), if names.len() == 1 { one } else { many })
+        };
+        let clauses = groups.iter().map(clause).collect::<Vec<_>>().join("; ");
+        let load = match &self.phases(run)[..] {
+            [one] if !crate::statistics::load::rate_varies(run, one) => {
+                format!("At {} {}/s", rate(self.rate_per_s), Counted::of(run).many())
+            }
+            // Each miss names its own phase.
+            [_, _, ..] if all.iter().all(|it| it.verdict != Verdict::Met) => return clauses + ".",
+            few @ ([_] | [_, _]) => format!("In {}", and(few)),
+            many => format!("In {} phases", many.len()),
+        };
+        format!("{load}, {clauses}.")
+    }
+
+    /// What follows the verb of a subject's verdict. `is_named` says that the sentence has the objective already.
+    fn what(&self, it: &Judgement<'_>, is_named: bool) -> String {
+        let whole = if is_named { "it".to_owned() } else { self.words() };
+        let Miss { place, conditions, reason } = &it.miss;
+        let place = place.as_ref().map(|place| format!(" {place}")).unwrap_or_default();
+        match it.verdict {
+            Verdict::Met => self.words(),
+            Verdict::Missed if conditions.is_empty() => format!("the objective{place} ({reason})"),
+            Verdict::Missed if conditions.len() < self.conditions.len() => and(conditions) + &place,
+            Verdict::Missed => whole + &place,
+            Verdict::NotJudged => whole,
+            Verdict::CutShort => {
+                let cause = it.subject.cut_short().map(|cause| format!(" ({cause})")).unwrap_or_default();
+                format!("before a verdict on {whole}{cause}")
+            }
+        }
+    }
+
+    /// Why each of the others does not meet it, how long it was held, and what bounds the headroom of all.
+    pub(crate) fn explanations(&self, run: &Run) -> Vec<String> {
+        let why = |it: &Judgement<'_>| {
+            let verb = match it.verdict {
+                Verdict::Met => return None,
+                Verdict::Missed => "misses the objective",
+                Verdict::NotJudged => "could not be judged",
+                Verdict::CutShort => "was cut short",
+            };
+            Some(format!("{} {verb}: {}.", it.subject.name, it.reasons.join("; ")))
+        };
+        let workers = self.worker_limit_per_s.map(|limit| {
+            format!(
+                "The workers finish at most {}/s with any queue, which is {} this load.",
+                rate(limit),
+                self.multiple(limit)
+            )
+        });
+        let all = self.judge(run);
+        let met: Vec<_> = all.iter().filter(|it| it.verdict == Verdict::Met).map(|it| it.subject).collect();
+        let unheld = Vec::from_iter(self.conditions.iter().filter(|it| it.needs_event()).map(Slo::words));
+        let unheld = (!unheld.is_empty() && met.iter().any(|it| hold::held(it).is_some())).then(|| {
+            format!("A hold has no faults or pauses, so only the short trials show {}.", and(&unheld))
+        });
+        all.iter()
+            .filter_map(why)
+            .chain(hold::sentences(run, &met, &self.phase))
+            .chain(unheld)
+            .chain(workers)
+            .collect()
+    }
+
+    fn multiple(&self, per_s: f64) -> String {
+        format!("{}×", significant(per_s / self.rate_per_s, 2))
+    }
+
+    pub(super) fn usage(&self, subject: &Subject) -> Usage {
+        let per_s = |metric| Some(self.median(subject, metric)? * self.median(subject, Metric::Throughput)?);
+        Usage {
+            cpu_cores: per_s(Metric::PhaseCpuPerMessage)
+                .or_else(|| per_s(Metric::CpuPerMessage))
+                .map(|us| us / 1e6),
+            rss_peak_bytes: self.median(subject, Metric::RssPeak),
+            disk_bytes_per_s: per_s(Metric::DiskPerMessage),
+        }
+    }
+
+    pub(super) fn headroom_cell(&self, judgement: &Judgement<'_>) -> (String, String) {
+        let (word, why) = match headroom(judgement.subject).filter(|_| judgement.verdict == Verdict::Met) {
+            Some((Some(highest), limit)) if highest > self.rate_per_s => {
+                let at_least = if limit == CapacityLimit::Slo { "" } else { "≥ " };
+                return (format!("{at_least}{}", self.multiple(highest)), format!("{}/s", rate(highest)));
+            }
+            Some((_, CapacityLimit::Time)) => ("unknown", "search ended early"),
+            Some((_, CapacityLimit::Harness)) => ("unknown", "higher rates not judged"),
+            Some(_) => ("none found", ""),
+            None if judgement.verdict == Verdict::Met => ("not searched", ""),
+            None => ("–", ""),
+        };
+        (word.to_owned(), why.to_owned())
+    }
+
+    pub(crate) fn json(&self, run: &Run) -> Value {
+        let subject = |it: &Judgement<'_>| {
+            let (usage, found) = (self.usage(it.subject), headroom(it.subject));
+            let highest = it.highest_per_s;
+            json!({
+                "subject": it.subject.name,
+                "verdict": it.verdict,
+                "reasons": it.reasons,
+                "trials_held": it.trials[0],
+                "trials": it.trials[1],
+                "highest_per_s": highest,
+                "headroom": highest.map(|highest| highest / self.rate_per_s),
+                "limited_by": found.map(|(_, limit)| limit),
+                "holds": Vec::from_iter(it.subject.holds().into_iter().filter(|hold| hold.length_s > 0.0)),
+                "cpu_cores": usage.cpu_cores,
+                "client_cpu_cores": self.client_cores(it.subject),
+                "rss_peak_bytes": usage.rss_peak_bytes,
+                "disk_bytes_per_s": usage.disk_bytes_per_s,
+            })
+        };
+        json!({
+            "slo": self.conditions.iter().map(ToString::to_string).collect::<Value>(),
+            "phase": self.phase,
+            "rate_per_s": self.rate_per_s,
+            "worker_limit_per_s": self.worker_limit_per_s,
+            "subjects": self.judge(run).iter().map(subject).collect::<Value>(),
+        })
+    }
+}

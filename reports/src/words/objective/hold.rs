@@ -1,0 +1,43 @@
+//! Whether an objective, its headroom or a capacity lasted through a long trial.
+
+use crate::{
+    conclusion::objective::Verdict,
+    facts::HoldResult,
+    record::{Run, Subject},
+    text::{and, figures::span},
+};
+
+/// The hold that met the objective.
+pub(crate) fn held(subject: &Subject) -> Option<HoldResult> {
+    subject.holds().pop().filter(|hold| hold.verdict == Some(Verdict::Met))
+}
+
+/// Says for how long `subjects` met the objective, and which of their rates did not last. `phase` is that of their
+/// short trials.
+pub(crate) fn sentences(run: &Run, subjects: &[&Subject], phase: &str) -> Vec<String> {
+    let (mut lasted, mut brief, mut fell) = (Vec::new(), Vec::new(), Vec::new());
+    for subject in subjects {
+        let (name, all) = (&subject.name, subject.holds());
+        lasted.extend(held(subject).map(|it| format!("{name} for {}{}", span(it.length_s), it.at_rate())));
+        brief.extend(all.is_empty().then_some(name.as_str()));
+        fell.extend(all.first().and_then(|hold| {
+            let (at_rate, reasons) = (hold.at_rate(), hold.reasons.join("; "));
+            let but = match hold.verdict? {
+                Verdict::Missed => format!("not for {}: {reasons}", span(hold.length_s)),
+                Verdict::NotJudged => format!("its hold could not be judged: {reasons}"),
+                // The headline has the last hold that was cut short.
+                Verdict::CutShort if all.len() > 1 => format!("its {}", hold.how_cut()),
+                Verdict::CutShort | Verdict::Met => return None,
+            };
+            Some(format!("{name} met it{at_rate} in short trials, but {but}."))
+        }));
+    }
+    let trials = run.subjects.iter().filter(|it| brief.contains(&it.name.as_str())).flat_map(|it| &it.trials);
+    let length_s =
+        trials.filter_map(|trial| trial.phase(phase)).map(|it| it.end_s - it.start_s).reduce(f64::min);
+    let brief = length_s.map(|length_s| {
+        format!("{} met it for {} at a time; --hold adds a long trial.", and(&brief), span(length_s))
+    });
+    let lasted = (!lasted.is_empty()).then(|| format!("The objective was held by {}.", and(&lasted)));
+    lasted.into_iter().chain(fell).chain(brief).collect()
+}

@@ -1,0 +1,106 @@
+//! The one table of a run with an objective: verdicts, the judged figures, headroom, and what servers and clients cost.
+
+use crate::{
+    conclusion::{
+        gate::Slo,
+        objective::{Judgement, Objective, Verdict},
+    },
+    facts::AckPromise,
+    record::{Provisioner, Run, Subject},
+    statistics::{
+        Metric, Unit, measured_phases, median,
+        scale::{Scale, column_scale},
+    },
+    text::{
+        figures::{significant, span},
+        or_dash,
+    },
+    words::{columns::ProgramColumn, hold, summary_table::SummaryTable},
+};
+
+/// A text, and the smaller one below it.
+type Cell = (String, String);
+
+impl Objective {
+    pub(crate) fn table(&self, run: &Run) -> SummaryTable {
+        let mut head = vec!["subject", "objective"];
+        for condition in &self.conditions {
+            head.push(condition.metric().title());
+            head.extend(hold::held(run).map(|_| "when held"));
+        }
+        head.extend(["headroom", "server cores", "client cores", "server memory", "disk writes"]);
+        head.extend(ProgramColumn::of(run).iter().map(|column| column.title));
+        head.push("ack survives");
+        SummaryTable {
+            right_aligned: (0..head.len()).map(|at| (2..head.len() - 1).contains(&at)).collect(),
+            head: head.into_iter().map(str::to_owned).collect(),
+            secondary: Vec::new(),
+            rows: self.judge(run).iter().map(|judgement| self.row(run, judgement)).collect(),
+        }
+    }
+
+    /// The phases from which the table takes a condition's figures.
+    pub(crate) fn shown_phases(&self, run: &Run, condition: &Slo) -> Vec<String> {
+        let mut phases = measured_phases(run);
+        let all = self.judge(run);
+        phases
+            .retain(|phase| all.iter().filter_map(|it| it.worst(condition)).any(|(worst, _)| worst == phase));
+        phases
+    }
+
+    fn row(&self, run: &Run, judgement: &Judgement<'_>) -> Vec<Cell> {
+        let (subject, plain) = (judgement.subject, |text: String| (text, String::new()));
+        let verdict = judgement.verdict.label();
+        let held = |metric: Metric| Some(Scale::alone(metric.unit(), subject.hold()?.figure(metric)?));
+        let lasted = super::hold::held(subject).filter(|_| judgement.verdict == Verdict::Met);
+        let lasted = lasted.map(|hold| format!("held {}", span(hold.length_s)));
+        let mut row = vec![plain(subject.name.clone()), (verdict.to_owned(), lasted.unwrap_or_default())];
+        for condition in &self.conditions {
+            let (metric, (phase, figure)) = (condition.metric(), judgement.worst(condition).unzip());
+            let phase = phase.unwrap_or(&self.phase);
+            let scale = column_scale(run, phase, metric);
+            let below = if phase == self.phase {
+                figure.and_then(|figure| scale.figure(&figure).interval)
+            } else {
+                Some(format!("in {phase}"))
+            };
+            row.push((or_dash(figure.map(|figure| scale.labelled(&figure))), below.unwrap_or_default()));
+            let rate = held(metric).and(subject.hold()).map(|hold| hold.at_rate().trim_start().to_owned());
+            row.extend(hold::held(run).map(|_| (or_dash(held(metric)), rate.unwrap_or_default())));
+        }
+        let (usage, bytes) = (self.usage(subject), |bytes| Scale::alone(Unit::Bytes, bytes));
+        let cores = |cores: Option<f64>| plain(or_dash(cores.map(|cores| significant(cores, 2))));
+        let is_embedded = subject.provisioner == Provisioner::Embedded;
+        let memory = match subject.memory_note() {
+            Some(note) => Some(note.to_owned()),
+            None if is_embedded => Some("with clients".to_owned()),
+            None => held(Metric::RssPeak)
+                .zip(subject.hold())
+                .map(|(peak, hold)| format!("{peak} held{}", hold.at_rate())),
+        };
+        row.extend([
+            self.headroom_cell(judgement),
+            cores(usage.cpu_cores.filter(|_| !is_embedded)),
+            cores(self.client_cores(subject)),
+            (or_dash(usage.rss_peak_bytes.map(bytes)), memory.unwrap_or_default()),
+            plain(or_dash(usage.disk_bytes_per_s.map(|per_s| bytes(per_s) + "/s"))),
+        ]);
+        row.extend(ProgramColumn::of(run).iter().map(|column| match column.cell(subject) {
+            Some(value) => (value, column.detail.to_owned()),
+            None => plain(or_dash(None)),
+        }));
+        row.push(plain(AckPromise::of(subject).brief()));
+        row
+    }
+
+    /// The cores of the process that runs producers, consumers and the load generator, with those of a user's program.
+    pub(super) fn client_cores(&self, subject: &Subject) -> Option<f64> {
+        let trials = subject.counted(&self.phase).filter_map(|(trial, phase)| {
+            let cores: Vec<f64> = trial.windows_within(phase).filter_map(|it| it.harness_cpu_cores).collect();
+            let of_program =
+                trial.program().map_or(0.0, |it| it.usage.cpu_us_per_message * phase.achieved_per_s / 1e6);
+            (!cores.is_empty()).then(|| cores.iter().sum::<f64>() / cores.len() as f64 + of_program)
+        });
+        median(&trials.collect::<Vec<_>>())
+    }
+}

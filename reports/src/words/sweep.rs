@@ -1,0 +1,332 @@
+//! The answer of a sweep: where the winner changes, where the objective is met, and how each subject's figure moves.
+
+use indexmap::IndexMap;
+
+use crate::{
+    conclusion::{
+        consumers,
+        groups::groups,
+        objective::{Objective, Verdict},
+        ranking::leaders::{Lead, leads},
+        sweep::{Measure, Point, Slice, Sweep, ignores, label},
+    },
+    facts::Counted,
+    record::{Run, Subject},
+    statistics::{Direction, load::load_of, measured_phases, median, scale::Scale},
+    text::{and, capitalized, distinct},
+    words::answer::{Answer, COMPARISONS_MAX, Line, joined},
+};
+
+pub(crate) mod caveats;
+pub(crate) mod changes;
+
+/// A figure within this factor of the best counts as level with it.
+const LEVEL: f64 = 1.1;
+/// The headline takes a second sentence only within this length.
+const HEADLINE_CHARS_MAX: usize = 260;
+
+/// What a sentence is about, the most important first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Topic {
+    Promise,
+    Objective,
+    Change,
+    Lead,
+    Tie,
+    Limit,
+    Trend,
+    Aside,
+}
+
+impl Sweep {
+    /// The answer over all points.
+    pub fn answer(&self) -> Answer {
+        let (lines, details) = self.sentences();
+        Answer { headline: joined(&lines), details }
+    }
+
+    /// The lines at the top of every output, and the other sentences.
+    pub(crate) fn sentences(&self) -> (Vec<Line>, Vec<String>) {
+        if !self.points.iter().any(Point::is_measured) {
+            return (vec!["Nothing was measured.".to_owned().into()], Vec::new());
+        }
+        let mut all = self.promises();
+        all.extend(self.objectives());
+        all.extend(self.limits());
+        for measure in self.ranked() {
+            for slice in self.slices() {
+                all.extend(self.winners(&measure, &slice));
+                all.extend(self.trends(&measure, &slice));
+            }
+            all.extend(self.changes_across(&measure));
+        }
+        let is_ranked = all.iter().any(|(topic, _)| (Topic::Change..=Topic::Tie).contains(topic));
+        if !is_ranked && self.runs().any(|run| groups(run).len() > 1) {
+            all.push((
+                Topic::Aside,
+                "The subjects make different promises, so they are not ranked.".to_owned(),
+            ));
+        }
+        all.extend(
+            self.places(|point| !point.is_measured())
+                .map(|at| (Topic::Aside, format!("Nothing was measured {at}."))),
+        );
+        all.sort_by_key(|(topic, _)| *topic);
+        let verdicts = all.iter().filter(|(topic, _)| *topic <= Topic::Change).count();
+        let mut details: Vec<String> = all.into_iter().map(|(_, text)| text).collect();
+        let has_room =
+            details.iter().take(2).map(|text| text.chars().count()).sum::<usize>() <= HEADLINE_CHARS_MAX;
+        let mut changes = self.changes();
+        // With many values, the undecided ones give way.
+        if changes.len() > COMPARISONS_MAX {
+            changes.sort_by_key(|line| line.is_open);
+        }
+        let leading = if changes.is_empty() { details.len() } else { verdicts };
+        let mut headline: Vec<_> =
+            details.drain(..leading.min(if has_room { 2 } else { 1 })).map(Line::from).collect();
+        headline.extend(changes.drain(..changes.len().min(COMPARISONS_MAX)));
+        details.splice(0..0, changes.iter().map(Line::to_string));
+        // A subject that is skipped only at some points is a caveat of those.
+        let missing: Option<Vec<_>> =
+            self.points.iter().map(|point| crate::words::answer::missing(&point.run)).collect();
+        headline.extend(missing.into_iter().flatten().min_by_key(String::len).map(Line::from));
+        (headline, details)
+    }
+
+    fn promises(&self) -> Vec<(Topic, String)> {
+        let mut clauses = Vec::new();
+        for name in self.subjects() {
+            let broken = self.places(|point| point.run.subject(name).is_some_and(Subject::broke_promise));
+            clauses.extend(
+                broken.map(|at| format!("{name} broke its {} {at}", Counted::of(&self.whole).promise())),
+            );
+            let open = self
+                .places(|Point { run, .. }| run.subject(name).and_then(|it| run.not_verified(it)).is_some());
+            clauses.extend(open.map(|at| format!("{name} is not verified {at}")));
+        }
+        Vec::from_iter((!clauses.is_empty()).then(|| (Topic::Promise, format!("{}.", clauses.join("; ")))))
+    }
+
+    fn objectives(&self) -> Vec<(Topic, String)> {
+        let Some(objective) = self.objective() else { return Vec::new() };
+        let verdict =
+            |run: &Run, name: &str| Some(Objective::of(run)?.judge_subject(run, run.subject(name)?).verdict);
+        let [mut met, mut open, mut cut]: [IndexMap<_, Vec<&str>>; 3] = Default::default();
+        for name in self.subjects() {
+            let places = |wanted| {
+                self.places(|point| point.is_measured() && verdict(&point.run, name) == Some(wanted))
+            };
+            met.entry(places(Verdict::Met).unwrap_or_else(|| "at no point".to_owned()))
+                .or_default()
+                .push(name);
+            if let Some(at) = places(Verdict::NotJudged) {
+                open.entry(at).or_default().push(name);
+            }
+            if let Some(at) = places(Verdict::CutShort) {
+                cut.entry(at).or_default().push(name);
+            }
+        }
+        let met = met.iter().map(|(at, names)| format!("by {} {at}", and(names)));
+        let open = open.iter().map(|(at, names)| format!("{} could not be judged {at}", and(names)));
+        let cut = cut.iter().map(|(at, names)| format!("the load of {} was cut short {at}", and(names)));
+        let clauses: Vec<_> = met.chain(open).chain(cut).collect();
+        vec![(
+            Topic::Objective,
+            format!("{} is met {}.", capitalized(&objective.words()), clauses.join("; ")),
+        )]
+    }
+
+    /// What held each subject's consumers back, at the last point where something did.
+    fn limits(&self) -> Vec<(Topic, String)> {
+        let mut found = IndexMap::<_, Vec<&str>>::new();
+        for name in self.subjects() {
+            let limit = |Point { run, values, .. }: &Point| {
+                Some((label(&self.axes, values), consumers::limit(run, run.subject(name)?)?))
+            };
+            if let Some(limit) = self.points.iter().rev().find_map(limit) {
+                found.entry(limit).or_default().push(name);
+            }
+        }
+        found
+            .iter()
+            .map(|((at, limit), names)| (Topic::Limit, format!("With {} at {at}, {limit}.", and(names))))
+            .collect()
+    }
+
+    fn winners(&self, measure: &Measure, slice: &Slice<'_>) -> Vec<(Topic, String)> {
+        self.along(0, &slice.points.iter().collect::<Vec<_>>(), measure, &slice.label)
+    }
+
+    /// The changes of the winner along the second key.
+    fn changes_across(&self, measure: &Measure) -> Vec<(Topic, String)> {
+        let [first, _] = &self.axes[..] else { return Vec::new() };
+        let mut changes = IndexMap::<_, Vec<usize>>::new();
+        for at in 0..first.values.len() {
+            let points: Vec<_> = self.slices().map(|slice| &slice.points[at]).collect();
+            for (_, text) in
+                self.along(1, &points, measure, "").into_iter().filter(|(topic, _)| *topic == Topic::Change)
+            {
+                changes.entry(text).or_default().push(at);
+            }
+        }
+        let sentence = |(text, at): (String, Vec<usize>)| {
+            (
+                Topic::Change,
+                format!("{} (with {} = {}).", text.trim_end_matches('.'), first.key, self.values(0, &at)),
+            )
+        };
+        changes.into_iter().map(sentence).collect()
+    }
+
+    /// One sentence for each promise, about `points` that differ only in the key of `axis`.
+    fn along(&self, axis: usize, points: &[&Point], measure: &Measure, fixed: &str) -> Vec<(Topic, String)> {
+        let mut by_promise = IndexMap::<_, Vec<(usize, Lead)>>::new();
+        for (at, point) in points.iter().enumerate() {
+            for (promise, lead) in leads(&point.run, &measure.phase, measure.metric) {
+                by_promise.entry(promise).or_default().push((at, lead));
+            }
+        }
+        let has_several = by_promise.len() > 1 || points.iter().any(|point| groups(&point.run).len() > 1);
+        let (key, values, title) = (&self.axes[axis].key, &self.axes[axis].values, self.title(measure));
+        let sentence = |(promise, leads): (&str, Vec<(usize, Lead)>)| {
+            let mut places = IndexMap::<_, Vec<usize>>::new();
+            leads.iter().for_each(|(at, lead)| places.entry(lead_words(lead)).or_default().push(*at));
+            let clauses = |prefix: &str| {
+                let clause = |(words, at): (&String, &Vec<usize>)| {
+                    format!("{words} at {prefix}{}", self.values(axis, at))
+                };
+                places.iter().map(clause).collect::<Vec<_>>().join("; ")
+            };
+            let changes: Vec<_> = changes(&leads)
+                .iter()
+                .map(|[a, b]| format!("between {key} = {} and {}", values[*a], values[*b]))
+                .collect();
+            let (topic, text) = if changes.is_empty() {
+                let topic = if leads.iter().any(|(_, lead)| matches!(lead, Lead::Held(_))) {
+                    Topic::Lead
+                } else {
+                    Topic::Tie
+                };
+                (topic, format!("in {title}, {}.", clauses(&format!("{key} = "))))
+            } else {
+                (
+                    Topic::Change,
+                    format!("the winner in {title} changes {}: {}.", changes.join(", and "), clauses("")),
+                )
+            };
+            let promise = if has_several { format!("{promise}, ") } else { String::new() };
+            (topic, capitalized(&format!("{}{promise}{text}", opening(fixed))))
+        };
+        by_promise.into_iter().map(sentence).collect()
+    }
+
+    /// Each subject's figure at both ends, and where its rate stops growing.
+    fn trends(&self, measure: &Measure, slice: &Slice<'_>) -> Option<(Topic, String)> {
+        let (axis, shown) = (&self.axes[0], |value| Scale::alone(measure.metric.unit(), value));
+        let clause = |name: &&str| {
+            let line: Vec<_> = slice
+                .points
+                .iter()
+                .filter_map(|it| Some((&it.values[0], it.figure(name, measure)?.median)))
+                .collect();
+            let ((from, first), (to, last)) = (*line.first()?, *line.last()?);
+            if line.len() == 1 {
+                return Some(format!("{name} has {} at {from}", shown(first)));
+            }
+            if self.runs().filter_map(|run| run.subject(name)).any(|it| ignores(it, &axis.key)) {
+                let usual = median(&line.iter().map(|(_, value)| *value).collect::<Vec<_>>())?;
+                return Some(format!("{name}, to which the key does not apply, has {}", shown(usual)));
+            }
+            let best = line.iter().map(|(_, value)| *value).fold(0.0, f64::max);
+            let level = line
+                .iter()
+                .rposition(|(_, value)| value * LEVEL < best)
+                .filter(|below| below + 2 < line.len());
+            let level =
+                level.filter(|_| axis.numbers.is_some() && measure.metric.better() == Direction::Higher);
+            let level =
+                level.map(|below| format!(", level from {} on", line[below + 1].0)).unwrap_or_default();
+            Some(format!("{name} goes from {} at {from} to {} at {to}{level}", shown(first), shown(last)))
+        };
+        let clauses: Vec<_> = self.subjects().iter().filter_map(clause).collect();
+        let text = format!(
+            "{}{}, by {}: {}.",
+            opening(&slice.label),
+            self.title(measure),
+            axis.key,
+            clauses.join("; ")
+        );
+        (!clauses.is_empty()).then(|| (Topic::Trend, capitalized(&text)))
+    }
+
+    /// Names the points that meet a condition, like `at consumers = 4 to 16`; `None` if none does.
+    pub(super) fn places(&self, is_meant: impl Fn(&Point) -> bool) -> Option<String> {
+        if self.points.iter().all(&is_meant) {
+            return Some("at every point".to_owned());
+        }
+        let place = |Slice { label, points }: Slice<'_>| {
+            let at: Vec<usize> = (0..points.len()).filter(|at| is_meant(&points[*at])).collect();
+            let with = if label.is_empty() { label } else { format!(" with {label}") };
+            (!at.is_empty()).then(|| format!("at {} = {}{with}", self.axes[0].key, self.values(0, &at)))
+        };
+        Some(self.slices().filter_map(place).collect::<Vec<_>>().join(", and "))
+            .filter(|text| !text.is_empty())
+    }
+
+    /// The values at these indices. Three or more numbers in a row become a range.
+    fn values(&self, axis: usize, indices: &[usize]) -> String {
+        let axis = &self.axes[axis];
+        let words = |row: &[usize]| match row {
+            [first, _, .., last] if axis.numbers.is_some() => {
+                vec![format!("{} to {}", axis.values[*first], axis.values[*last])]
+            }
+            _ => row.iter().map(|at| axis.values[*at].clone()).collect(),
+        };
+        and(&indices.chunk_by(|a, b| a + 1 == *b).flat_map(words).collect::<Vec<_>>())
+    }
+}
+
+/// The pairs of points between which the lead passes on. It does when none of those who have led so far still leads.
+fn changes(leads: &[(usize, Lead)]) -> Vec<[usize; 2]> {
+    let (mut found, mut holders, mut last) = (Vec::new(), Vec::new(), None);
+    for (at, lead) in leads {
+        let Lead::Held(names) = lead else { continue };
+        holders.retain(|holder| names.contains(holder));
+        if holders.is_empty() {
+            found.extend(last.map(|last| [last, *at]));
+            holders.clone_from(names);
+        }
+        last = Some(*at);
+    }
+    found
+}
+
+fn lead_words(lead: &Lead) -> String {
+    match lead {
+        Lead::Held(names) if names.len() == 1 => format!("{} leads", names[0]),
+        Lead::Held(names) => format!("{} share the lead", and(names)),
+        Lead::Tie => "there is a tie".to_owned(),
+        Lead::NotDecided => "the lead is not decided".to_owned(),
+        Lead::TooFewTrials => "there are too few trials to tell".to_owned(),
+        Lead::HarnessLimited => "the harness was the limit".to_owned(),
+    }
+}
+
+fn opening(fixed: &str) -> String {
+    if fixed.is_empty() { String::new() } else { format!("with {fixed}, ") }
+}
+
+impl Sweep {
+    /// `end-to-end p95 at 2,000 messages/s`. It names the phase where the load differs between points.
+    pub(crate) fn title(&self, Measure { metric, phase }: &Measure) -> String {
+        let runs = self.runs().filter(|run| measured_phases(run).contains(phase));
+        let loads: Vec<String> = runs.map(|run| load_of(run, phase)).collect();
+        let noun = crate::words::answer::noun(*metric)
+            .replace(Counted::Messages.one(), Counted::of(&self.whole).one());
+        match distinct(&loads)[..] {
+            [load] => format!("{noun} {load}"),
+            _ if self.runs().all(|run| measured_phases(run).len() < 2) => noun,
+            _ => format!("{noun} in {phase}"),
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! In a sweep of a subject's setting, says how each later value differs from the first.
+
+use crate::{
+    conclusion::sweep::{Measure, Point, Slice, Sweep, ignores},
+    record::Subject,
+    words::{answer::Line, change::Pair},
+};
+
+impl Point {
+    /// The subject, unless its delivery is in doubt.
+    fn sound(&self, name: &str) -> Option<&Subject> {
+        self.run.subject(name).filter(|it| !it.broke_promise() && self.run.not_verified(it).is_none())
+    }
+
+    fn has_load_of(&self, other: &Self) -> bool {
+        let keys =
+            [self, other].into_iter().filter_map(|it| it.run.profile.as_object()).flat_map(|it| it.keys());
+        // The name of a load that flags describe is a digest of those flags.
+        keys.filter(|key| !["name", "description", "subjects"].contains(&key.as_str()))
+            .all(|key| self.run.profile[key] == other.run.profile[key])
+    }
+}
+
+impl Sweep {
+    /// A line for each subject, later value and metric. Empty if the first key changes the load.
+    pub(super) fn changes(&self) -> Vec<Line> {
+        let mut measures = self.ranked();
+        measures.sort_by_key(|it| it.metric.better() == crate::statistics::Direction::Higher);
+        let slices =
+            self.slices().filter(|it| it.points.iter().all(|point| point.has_load_of(&it.points[0])));
+        let mut lines = Vec::new();
+        for slice in slices {
+            lines.extend(
+                self.subjects().into_iter().flat_map(|name| self.changes_of(name, &slice, &measures)),
+            );
+        }
+        lines
+    }
+
+    fn changes_of(&self, name: &str, slice: &Slice<'_>, measures: &[Measure]) -> Vec<Line> {
+        let (key, first) = (self.axes[0].key.as_str(), &slice.points[0]);
+        let Some(from) = first.sound(name).filter(|it| !ignores(it, key)) else { return Vec::new() };
+        let key = ["subjects.", &format!("{name}."), "server_settings."]
+            .iter()
+            .fold(key, |key, prefix| key.strip_prefix(prefix).unwrap_or(key));
+        let fixed = if slice.label.is_empty() { String::new() } else { format!(", at {}", slice.label) };
+        let mut lines = Vec::new();
+        for point in &slice.points[1..] {
+            let Some(to) = point.sound(name) else { continue };
+            let question =
+                format!("From {name} with {key} = {} to {}{fixed}", first.values[0], point.values[0]);
+            let pair = Pair { run: &point.run, from, to };
+            lines.extend(measures.iter().filter_map(|it| pair.line(&question, &it.phase, it.metric)));
+        }
+        lines
+    }
+}

@@ -1,0 +1,90 @@
+//! Subjects of one backend are *variants* of each other. Each is labelled by what differs between them.
+
+use indexmap::{IndexMap, IndexSet};
+use serde_json::Value;
+
+use crate::{
+    facts::promise::provisioner,
+    record::{Run, Subject},
+    statistics::{Unit, scale::Scale},
+    text::unquoted,
+};
+
+/// A label names at most so many differences. The page's settings have all.
+const DIFFERENCES_MAX: usize = 3;
+/// A longer value would bury the others.
+const VALUE_CHARS_MAX: usize = 40;
+/// Keys that say where a server is, or what was measured. They differ although nobody chose so.
+const NOT_CHOSEN: [&str; 9] =
+    ["address", "addresses", "brokers", "endpoints", "hold", "monitor_url", "servers", "stages", "url"];
+
+/// The server's name and its version. A fork has its name in its version, like `Valkey 9.1.0`.
+pub(crate) fn release(subject: &Subject) -> (&str, &str) {
+    let named = subject.version.split_once(' ').filter(|(name, _)| name.chars().all(char::is_alphabetic));
+    named.unwrap_or((&subject.backend, &subject.version))
+}
+
+/// The variants of each backend that has several, in the order in which the user named them.
+pub(crate) fn families(run: &Run) -> Vec<Vec<&Subject>> {
+    let mut all = IndexMap::<_, Vec<_>>::new();
+    run.subjects.iter().for_each(|subject| all.entry(&subject.backend).or_default().push(subject));
+    all.into_values().filter(|family| family.len() > 1).collect()
+}
+
+/// Like `2.11.3` or `io-threads = 4`. `None` if no subject of its backend differs from it.
+pub(crate) fn label(run: &Run, subject: &Subject) -> Option<String> {
+    let family: Vec<_> = run.subjects.iter().filter(|other| other.backend == subject.backend).collect();
+    let (mut words, (server, version)) = (Vec::new(), release(subject));
+    if family.iter().any(|other| release(other).0 != server) {
+        words.push(format!("{server} {version}"));
+    } else if family.iter().any(|other| other.version != subject.version) {
+        words.push(version.to_owned());
+    }
+    let (own, all): (_, Vec<_>) = (choices(subject), family.iter().map(|it| choices(it)).collect());
+    for key in all.iter().flat_map(IndexMap::keys).collect::<IndexSet<_>>() {
+        if all.iter().any(|other| other.get(key) != own.get(key)) {
+            words.push(match own.get(key) {
+                Some(value) if value.chars().count() <= VALUE_CHARS_MAX => format!("{key} = {value}"),
+                Some(_) => format!("its own {key}"),
+                None => format!("default {key}"),
+            });
+        }
+    }
+    if words.len() > DIFFERENCES_MAX {
+        let more = words.split_off(DIFFERENCES_MAX).len();
+        words.push(format!("and {more} more"));
+    }
+    (!words.is_empty()).then(|| words.join(", "))
+}
+
+/// What was chosen for a subject's server and client.
+fn choices(subject: &Subject) -> IndexMap<String, String> {
+    let asked = subject.deployment();
+    let mut all: IndexMap<_, _> = asked.server_settings.into_iter().collect();
+    let of_server = [
+        ("server_file", asked.server_file),
+        ("cores", asked.cores.map(|cores| cores.to_string())),
+        ("memory", asked.memory_bytes.map(|bytes| Scale::alone(Unit::Bytes, bytes as f64))),
+        ("via", Some(provisioner(subject.provisioner).to_owned())),
+    ];
+    all.extend(of_server.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))));
+    // Keys with a dot hold what the server or the harness reported.
+    for (key, value) in subject.settings.iter().filter(|(key, _)| !key.contains('.')) {
+        flatten(key, value, &mut all);
+    }
+    all
+}
+
+fn flatten(key: &str, value: &Value, into: &mut IndexMap<String, String>) {
+    match value {
+        _ if key.rsplit('.').next().is_some_and(|name| NOT_CHOSEN.contains(&name)) => {}
+        Value::Null => {}
+        Value::Object(table) => {
+            table.iter().for_each(|(name, it)| flatten(&format!("{key}.{name}"), it, into))
+        }
+        Value::Array(list) if list.iter().any(Value::is_object) => {
+            list.iter().enumerate().for_each(|(at, it)| flatten(&format!("{key}.{at}"), it, into));
+        }
+        _ => into.extend([(key.to_owned(), unquoted(value))]),
+    }
+}
