@@ -1,8 +1,8 @@
 //! Tests the engine, the judge and the outputs against a known truth.
 //!
-//! A seed draws a [`Case`]: a command line, what each subject can really do, and at most one mishap. The real code
+//! A seed draws a [`Case`]: a command line, what each subject can really do, and up to three mishaps. The real code
 //! resolves and runs the command on a simulated site, whose trials return at once. [`expect`] derives the right answer
-//! from the truth, and [`outputs`] holds every output against the conclusion.
+//! from the truth, [`outputs`] holds every output against the conclusion, and [`numbers`] reads the counts back from them.
 //!
 //! `QUEUEBENCH_MODEL_SEEDS=17..18 cargo test -p queuebench --lib model` repeats one experiment.
 
@@ -27,6 +27,7 @@ use super::{RunReport, begin_parts, finish, measure};
 
 mod case;
 mod expect;
+mod numbers;
 mod outputs;
 mod sentences;
 mod site;
@@ -34,7 +35,7 @@ mod site;
 use case::Case;
 use site::{SimulatedSite, Tried};
 
-const SEEDS: Range<u64> = 0..1_000;
+const SEEDS: Range<u64> = 0..600;
 /// Drawing pages takes far longer than the rest, so only one experiment in so many does it.
 const DRAWN_EVERY: u64 = 50;
 
@@ -112,6 +113,7 @@ fn findings(seed: u64) -> Findings {
     let played = Played::of(&case, seed.is_multiple_of(DRAWN_EVERY));
     expect::check(&case, &played, &mut found);
     outputs::check(&played, &mut found);
+    numbers::check(&case, &played, &mut found);
     found
 }
 

@@ -26,7 +26,7 @@ pub(super) struct Case {
     pub(super) limits_memory: bool,
     pub(super) gate: Option<Gate>,
     pub(super) subjects: Vec<Truth>,
-    pub(super) mishap: Option<Mishap>,
+    pub(super) mishaps: Vec<Mishap>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,23 +78,31 @@ pub(super) struct Truth {
     pub(super) has_cycle: bool,
     /// It rejects what it cannot carry. Otherwise a backlog grows.
     pub(super) refuses: bool,
-    /// It promises at-most-once delivery.
+    /// Its promise or its durability class allows a loss.
     pub(super) may_lose: bool,
 }
 
-/// It strikes the first subject in every trial of a stage, except the first `spared` ones.
+/// It strikes a subject in every trial of a stage, except the first `spared` ones.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Mishap {
     pub(super) harm: Harm,
     pub(super) stage: Stage,
     pub(super) spared: usize,
+    /// An index into the subjects.
+    pub(super) subject: usize,
+    /// `None` for every point.
+    pub(super) point: Option<usize>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Those that end a trial come last.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Harm {
     Loss,
     Duplicates,
+    /// The server reaches a limit of its own, and rejects some messages.
     Rejections,
+    /// The outage is a kill, which cuts off the answers to some requests.
+    CutOff,
     /// The trial gives no result.
     Crash,
     /// Some messages are missing, and the queue cannot be read to its end.
@@ -104,6 +112,19 @@ pub(super) enum Harm {
     /// The machine's disk fills halfway through.
     FullMachine,
     CtrlC,
+}
+
+impl Harm {
+    /// Whether it only changes counts, and leaves the trial whole.
+    fn is_counted(self) -> bool {
+        matches!(self, Self::Loss | Self::Duplicates | Self::Rejections | Self::CutOff)
+    }
+}
+
+impl Mishap {
+    fn can_meet(&self, other: &Self) -> bool {
+        self.subject == other.subject && self.point.zip(other.point).is_none_or(|(one, other)| one == other)
+    }
 }
 
 fn pick<T: Copy>(dice: &mut Pcg64, choices: &[T]) -> T {
@@ -176,10 +197,24 @@ impl Case {
             limits_memory: mode != Capacity && dice.random_bool(0.3),
             gate: dice.random_bool(0.6).then_some(gate),
             subjects: names.iter().map(|name| Truth::draw(dice, name, load)).collect(),
-            mishap: None,
+            mishaps: Vec::new(),
         };
-        case.mishap = dice.random_bool(0.7).then(|| case.draw_mishap(dice));
+        for _ in 0..pick(dice, &[0, 1, 1, 2, 3, 3]) {
+            let mishap = case.draw_mishap(dice);
+            if case.mishaps.iter().all(|known| case.has_one_answer(known, &mishap)) {
+                case.mishaps.push(mishap);
+            }
+        }
         case
+    }
+
+    /// Whether the right answer to two mishaps is beyond dispute. It is not for a miss in a trial that proves nothing.
+    fn has_one_answer(&self, one: &Mishap, other: &Mishap) -> bool {
+        match (one.harm.is_counted(), other.harm.is_counted()) {
+            (true, true) => true,
+            (false, false) => false,
+            _ => !self.is_judged() || !one.can_meet(other),
+        }
     }
 
     fn draw_mishap(&self, dice: &mut Pcg64) -> Mishap {
@@ -190,16 +225,38 @@ impl Case {
         let stage = pick(dice, &stages);
         let harm = pick(
             dice,
-            &[Loss, Loss, Duplicates, Rejections, Crash, Unreadable, Neighbour, FullMachine, CtrlC, CtrlC],
+            &[
+                Loss,
+                Loss,
+                Loss,
+                Duplicates,
+                Rejections,
+                Rejections,
+                Crash,
+                Unreadable,
+                Neighbour,
+                FullMachine,
+                CtrlC,
+                CtrlC,
+            ],
         );
         // An objective on an outage does not mind slow messages.
         let harm = if (harm, self.load) == (Neighbour, Load::Outage) { Loss } else { harm };
+        let is_killed = (self.load, stage) == (Load::Outage, Stage::Rounds) && dice.random_bool(0.3);
+        let harm = if is_killed { Harm::CutOff } else { harm };
+        let is_swept = matches!(self.mode, Mode::Sweep | Mode::SweptObjective);
         let may_come_late = harm == CtrlC
             || (stage, self.mode) == (Stage::Probes, Mode::Headroom)
             || stage == Stage::Rounds
                 && self.trials == "3"
                 && matches!(harm, Loss | Duplicates | Crash | Unreadable);
-        Mishap { harm, stage, spared: if may_come_late { pick(dice, &[0, 0, 1, 2]) } else { 0 } }
+        Mishap {
+            harm,
+            stage,
+            spared: if may_come_late { pick(dice, &[0, 0, 1, 2]) } else { 0 },
+            subject: if harm.is_counted() { dice.random_range(0..self.subjects.len()) } else { 0 },
+            point: if is_swept && harm.is_counted() { pick(dice, &[None, Some(0), Some(1)]) } else { None },
+        }
     }
 
     pub(super) fn is_judged(&self) -> bool {
@@ -222,7 +279,7 @@ impl Case {
             mode: if self.mode == Mode::Capacity { self.mode } else { Mode::Comparison },
             hold: Some("0s"),
             gate: None,
-            mishap: None,
+            mishaps: Vec::new(),
             subjects: self.subjects.iter().map(earlier).collect(),
             ..*self
         })

@@ -18,7 +18,7 @@ struct Expected<'c> {
 }
 
 pub(super) fn check(case: &Case, played: &Played, found: &mut Findings) {
-    let is_interrupted = played.tried.iter().any(|it| it.harm == Some(Harm::CtrlC));
+    let is_interrupted = played.tried.iter().any(|it| it.had(Harm::CtrlC));
     let mut all = Vec::new();
     for (point, (run, conclusion)) in played.points().into_iter().enumerate() {
         let answer = answer(run);
@@ -30,7 +30,7 @@ pub(super) fn check(case: &Case, played: &Played, found: &mut Findings) {
             expected.check_counts(told, found);
             expected.check_verdict(told, is_interrupted, found);
             expected.check_rate(told, is_interrupted, found);
-            if !is_interrupted && expected.struck().is_none() {
+            if !is_interrupted && expected.is_unharmed() {
                 expected.check_words(&answer.headline, &answer.details.join(" "), found);
             }
             all.push(expected);
@@ -53,8 +53,7 @@ pub(super) fn check(case: &Case, played: &Played, found: &mut Findings) {
     let has = |wanted: [Verdict; 2]| all.iter().filter_map(Expected::verdict).any(|it| wanted.contains(&it));
     let is_unmet = has([Verdict::Missed, Verdict::NotJudged])
         && (case.mode == Mode::Capacity
-            || !has([Verdict::Met, Verdict::CutShort])
-                && played.tried.iter().any(|it| it.harm != Some(Harm::Crash)));
+            || !has([Verdict::Met, Verdict::CutShort]) && played.tried.iter().any(|it| !it.had(Harm::Crash)));
     let codes = [
         (is_interrupted, 130),
         (all.iter().any(Expected::is_broken), 4),
@@ -65,29 +64,41 @@ pub(super) fn check(case: &Case, played: &Played, found: &mut Findings) {
     found.require(played.exit_code() == code, "a wrong exit code", (played.exit_code(), "for", code));
 }
 
+/// Without those at a rate that the run only tried out.
+pub(super) fn counted_rejections(case: &Case, tried: &Tried) -> u64 {
+    match (tried.stage, case.mode) {
+        (Stage::Probes, _) => 0,
+        (Stage::Holds, Mode::Capacity) if tried.earlier < 3 => 0,
+        (Stage::Holds, Mode::Headroom) if tried.rate_per_s > Some(RATE) => 0,
+        _ => tried.delivery.rejected,
+    }
+}
+
 impl Expected<'_> {
-    fn struck(&self) -> Option<(Harm, Stage)> {
-        self.tried.iter().find_map(|it| Some((it.harm?, it.stage)))
+    fn is_unharmed(&self) -> bool {
+        self.tried.iter().all(|tried| tried.harms.is_empty())
     }
 
-    /// The harm that counts. A search for headroom only limits the headroom, unless it crashes or breaks a promise.
-    fn harm(&self) -> Option<Harm> {
-        let (harm, stage) = self.struck()?;
-        let is_above_the_load = (stage, self.case.mode) == (Stage::Probes, Mode::Headroom);
-        (!is_above_the_load || harm == Harm::Crash || self.is_broken()).then_some(harm)
+    /// Whether a harm struck and counts. A search for headroom only limits the headroom, unless it crashes or breaks a
+    /// promise.
+    fn suffered(&self, harm: Harm) -> bool {
+        let always_counts = harm == Harm::Crash || harm == Harm::Loss && !self.truth.may_lose;
+        let is_above_the_load =
+            |tried: &Tried| (tried.stage, self.case.mode) == (Stage::Probes, Mode::Headroom);
+        self.tried.iter().any(|tried| tried.had(harm) && (always_counts || !is_above_the_load(tried)))
     }
 
     fn is_broken(&self) -> bool {
-        matches!(self.struck(), Some((Harm::Loss, _))) && !self.truth.may_lose
+        self.suffered(Harm::Loss) && !self.truth.may_lose
     }
 
     fn is_unverified(&self) -> bool {
-        matches!(self.harm(), Some(Harm::Crash | Harm::Unreadable))
+        self.suffered(Harm::Crash) || self.suffered(Harm::Unreadable)
     }
 
     fn is_cut(&self) -> bool {
-        self.harm() == Some(Harm::FullMachine)
-            || matches!(self.struck(), Some((Harm::CtrlC, Stage::Rounds | Stage::Holds)))
+        self.suffered(Harm::FullMachine)
+            || self.tried.iter().any(|tried| tried.had(Harm::CtrlC) && tried.stage != Stage::Probes)
     }
 
     /// The highest constant rate that meets the objective with this share of the capacity.
@@ -119,32 +130,26 @@ impl Expected<'_> {
 
     /// The verdict of a run that is not interrupted.
     fn verdict(&self) -> Option<Verdict> {
-        let has_result = self.tried.iter().any(|it| it.harm != Some(Harm::Crash));
-        let was_held = self.tried.iter().any(|it| it.stage == Stage::Holds && it.harm != Some(Harm::Crash));
-        self.case.is_judged().then(|| match self.harm() {
-            Some(Harm::Loss | Harm::Rejections) => Verdict::Missed,
-            Some(Harm::FullMachine) => Verdict::CutShort,
-            Some(Harm::Neighbour) => Verdict::NotJudged,
+        let has_result = self.tried.iter().any(|it| !it.had(Harm::Crash));
+        let was_held = self.tried.iter().any(|it| it.stage == Stage::Holds && !it.had(Harm::Crash));
+        self.case.is_judged().then(|| match () {
+            _ if self.suffered(Harm::Loss) || self.suffered(Harm::Rejections) => Verdict::Missed,
+            _ if self.suffered(Harm::FullMachine) => Verdict::CutShort,
+            _ if self.suffered(Harm::Neighbour) => Verdict::NotJudged,
             _ if has_result && !self.meets_briefly() => Verdict::Missed,
             _ if was_held && !self.lasts() => Verdict::Missed,
-            Some(Harm::Crash | Harm::Unreadable) => Verdict::NotJudged,
+            _ if self.is_unverified() => Verdict::NotJudged,
             _ if self.lasts() => Verdict::Met,
             _ => Verdict::Missed,
         })
     }
 
     fn sum(&self, count: impl Fn(&Tried) -> u64) -> u64 {
-        self.tried.iter().filter(|it| it.harm != Some(Harm::Crash)).copied().map(count).sum()
+        self.tried.iter().filter(|it| !it.had(Harm::Crash)).copied().map(count).sum()
     }
 
-    /// Without those at a rate that the run only tried out.
     fn rejected(&self) -> u64 {
-        self.sum(|it| match (it.stage, self.case.mode) {
-            (Stage::Probes, _) => 0,
-            (Stage::Holds, Mode::Capacity) if it.earlier < 3 => 0,
-            (Stage::Holds, Mode::Headroom) if it.rate_per_s > Some(RATE) => 0,
-            _ => it.delivery.rejected,
-        })
+        self.sum(|tried| counted_rejections(self.case, tried))
     }
 
     fn passes_gate(&self) -> bool {
@@ -152,7 +157,7 @@ impl Expected<'_> {
         self.case.gate.is_none_or(|gate| match gate {
             Gate::NoneLost => self.sum(|it| it.delivery.lost) == 0 && !self.is_unverified(),
             Gate::NoneDuplicated => self.sum(|it| it.delivery.duplicated) == 0 && !self.is_unverified(),
-            Gate::NoneRejected => self.rejected() == 0 && self.harm() != Some(Harm::Crash),
+            Gate::NoneRejected => self.rejected() == 0 && !self.suffered(Harm::Crash),
             Gate::Latency(slower) => has_result && slower < 1.5,
             Gate::Outage => has_result && self.truth.outage_s != FOR_EVER,
         })
@@ -178,7 +183,7 @@ impl Expected<'_> {
         let is_right = verdict == right || is_interrupted && verdict == Some(Verdict::CutShort);
         found.require(is_right, kind, (&told.name, verdict, "for", right, &told.reasons));
         let last_hold = self.tried.iter().rfind(|it| it.stage == Stage::Holds);
-        let is_held = last_hold.is_some_and(|it| it.harm != Some(Harm::CtrlC));
+        let is_held = last_hold.is_some_and(|it| !it.had(Harm::CtrlC));
         found.require(
             verdict != Some(Verdict::Met) || is_held == self.case.has_hold(),
             "met without its hold",
@@ -198,7 +203,7 @@ impl Expected<'_> {
         // Just above the limit, a short trial ends before its backlog shows.
         found.require(highest <= 1.05 * limit, "too high a rate", (highest, "for", limit));
         let least = match self.case.mode {
-            _ if is_interrupted || self.struck().is_some() || told.verdict != Some(Verdict::Met) => 0.0,
+            _ if is_interrupted || !self.is_unharmed() || told.verdict != Some(Verdict::Met) => 0.0,
             // A rate that fails its hold is followed by a much lower one.
             Mode::Capacity => 0.5 * limit,
             Mode::Headroom if told.holds.len() > 1 => RATE,
@@ -206,8 +211,7 @@ impl Expected<'_> {
             _ => 0.0,
         };
         found.require(highest >= least, "too low a rate", (highest, "for", limit));
-        let first =
-            told.holds.first().filter(|it| it.verdict == Some(Verdict::Missed) && self.struck().is_none());
+        let first = told.holds.first().filter(|it| it.verdict == Some(Verdict::Missed) && self.is_unharmed());
         let is_sound = first.is_none_or(|it| it.rate_per_s > Some(0.99 * limit));
         found.require(is_sound, "a hold fails at a rate that lasts", (first, limit));
     }

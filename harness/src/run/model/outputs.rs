@@ -90,9 +90,6 @@ fn check_text(kind: &'static str, text: &str, run: &Run, conclusion: &Conclusion
         says(cell, is_spelled && all.iter().any(|it| it.verdict == Some(verdict)));
     }
     for it in all {
-        if it.counts.lost > 0 {
-            says(" lost", true);
-        }
         if let Some(cause) = &it.cut_short {
             says(cause.rsplit('\'').next().unwrap(), true);
         }

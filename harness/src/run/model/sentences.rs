@@ -19,7 +19,14 @@ const SOUND: Truth = Truth {
 };
 
 fn case(mode: Mode, truth: Truth, mishap: Option<(Harm, Stage)>) -> Case {
-    let (subjects, mishap) = (vec![truth], mishap.map(|(harm, stage)| Mishap { harm, stage, spared: 0 }));
+    let subjects = vec![truth];
+    let mishaps = Vec::from_iter(mishap.map(|(harm, stage)| Mishap {
+        harm,
+        stage,
+        spared: 0,
+        subject: 0,
+        point: None,
+    }));
     Case {
         mode,
         load: Load::Steady,
@@ -28,7 +35,7 @@ fn case(mode: Mode, truth: Truth, mishap: Option<(Harm, Stage)>) -> Case {
         limits_memory: false,
         gate: None,
         subjects,
-        mishap,
+        mishaps,
     }
 }
 
@@ -58,7 +65,11 @@ fn a_promise_that_breaks_after_the_rounds_is_broken() {
 #[test]
 fn an_allowed_loss_in_the_hold_is_in_the_answer_and_the_table() {
     let case = case(Mode::Comparison, Truth { may_lose: true, ..SOUND }, Some((Harm::Loss, Stage::Holds)));
-    assert_says(&case, 0, &["In the hold, redis lost 2 of 12,000 messages.", "2 lost, as allowed"]);
+    assert_says(
+        &case,
+        0,
+        &["redis lost 2 of 12,800 acknowledged messages in the hold, as allowed.", "2 lost, as allowed"],
+    );
 }
 
 #[test]

@@ -11,7 +11,7 @@ use queuebench_reports::record::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::case::{Case, Harm, RATE_OF_50_MIB, Truth};
+use super::case::{Case, Harm, Mishap, RATE_OF_50_MIB, Truth};
 use crate::plan::{Schedule, Shard};
 use crate::profile::{Phase, Profile};
 use crate::run::engine::AnySite;
@@ -26,6 +26,9 @@ use crate::ui::{TrialBar, Ui};
 
 /// The messages that a mishap harms in one trial.
 const HARMED: u64 = 2;
+/// What a server tells when it rejects messages.
+pub(super) const SERVER_SETTING: &str = "maxmemory = 4mb";
+pub(super) const SERVER_LOG: &str = "the memory is full, so writes are refused";
 
 pub(super) struct SimulatedSite<'c> {
     case: &'c Case,
@@ -46,8 +49,14 @@ pub(super) struct Tried {
     /// The subject's earlier trials in this stage of this point.
     pub(super) earlier: usize,
     pub(super) rate_per_s: Option<f64>,
-    pub(super) harm: Option<Harm>,
+    pub(super) harms: Vec<Harm>,
     pub(super) delivery: Delivery,
+}
+
+impl Tried {
+    pub(super) fn had(&self, harm: Harm) -> bool {
+        self.harms.contains(&harm)
+    }
 }
 
 impl<'c> SimulatedSite<'c> {
@@ -120,10 +129,23 @@ impl AnySite for SimulatedSite<'_> {
             .iter()
             .filter(|it| (it.subject, it.point, it.stage) == (subject, point, stage))
             .count();
-        let mishap = self.case.mishap.filter(|it| it.stage == stage && earlier >= it.spared);
-        let harm = mishap.filter(|_| subject == self.case.subjects[0].name).map(|it| it.harm);
-
-        let mut trial = simulate(truth, profile, harm);
+        let strikes = |mishap: &&Mishap| {
+            self.case.subjects[mishap.subject].name == subject
+                && mishap.point.is_none_or(|only| only == point)
+                && mishap.stage == stage
+                && earlier >= mishap.spared
+        };
+        let mut harms: Vec<Harm> =
+            self.case.mishaps.iter().filter(strikes).map(|mishap| mishap.harm).collect();
+        harms.sort();
+        harms.dedup();
+        // Nobody can tell a loss in a queue that cannot be read, or in a trial without a result.
+        if harms.contains(&Harm::Crash) {
+            harms = vec![Harm::Crash];
+        } else if harms.contains(&Harm::Unreadable) {
+            harms.retain(|harm| *harm != Harm::Loss);
+        }
+        let mut trial = simulate(truth, profile, &harms);
         (trial.index, trial.position) = (params.index, params.position);
         let peak = self.peaks_per_s.entry(subject).or_default();
         *peak = trial.series.windows.iter().map(|it| it.sent).fold(*peak, u64::max);
@@ -131,8 +153,9 @@ impl AnySite for SimulatedSite<'_> {
         trial.resources.subject_observed = true;
 
         let (rate_per_s, delivery) = (trial.phases.last().unwrap().offered_per_s, trial.delivery.clone());
-        self.tried.push(Tried { subject, point, stage, earlier, rate_per_s, harm, delivery });
-        match harm {
+        let last_harm = harms.last().copied();
+        self.tried.push(Tried { subject, point, stage, earlier, rate_per_s, harms, delivery });
+        match last_harm {
             Some(Harm::Crash) => TrialResult::Failed("its process ended".to_owned()),
             Some(Harm::CtrlC) => {
                 self.stop.cancel();
@@ -149,11 +172,11 @@ impl AnySite for SimulatedSite<'_> {
     }
 }
 
-fn simulate(truth: &Truth, profile: &Profile, harm: Option<Harm>) -> Trial {
+fn simulate(truth: &Truth, profile: &Profile, harms: &[Harm]) -> Trial {
     let mut trial = crate::run::trial::sampler::tests::trial(0);
     trial.series.window_s = 1.0;
     for phase in profile.phases.iter().filter(|phase| phase.measured) {
-        let is_cut = matches!(harm, Some(Harm::CtrlC | Harm::FullMachine));
+        let is_cut = harms.contains(&Harm::CtrlC) || harms.contains(&Harm::FullMachine);
         let seconds = phase.duration.0.as_secs() / if is_cut { 2 } else { 1 };
         let begun = trial.series.windows.len();
         carry(truth, profile, phase, seconds, &mut trial.series.windows);
@@ -166,14 +189,15 @@ fn simulate(truth: &Truth, profile: &Profile, harm: Option<Harm>) -> Trial {
     let delivery = &mut trial.delivery;
     (delivery.attempted, delivery.rejected) = (sum(|it| it.sent), sum(|it| it.errors));
     [delivery.acknowledged, delivery.received] = [sum(|it| it.acknowledged); 2];
-    if truth.may_lose {
+    // Under a fault it is the durability class that allows the loss.
+    if truth.may_lose && profile.faults.is_empty() {
         delivery.promise.delivery = "at-most-once".to_owned();
     }
     if let Some(fault) = profile.faults.first() {
         pause(truth, fault.at.0.as_secs() as usize, &mut trial);
     }
-    if let Some(harm) = harm {
-        strike(truth, harm, &mut trial);
+    for harm in harms {
+        strike(truth, *harm, &mut trial);
     }
     trial
 }
@@ -229,7 +253,11 @@ fn summary(truth: &Truth, phase: &Phase, windows: &[Window]) -> record::Phase {
         received_per_s: sum(|it| it.received) as f64 / length_s,
         errors: sum(|it| it.errors),
         unknown: 0,
-        load_verdict: LoadVerdict::Ok,
+        load_verdict: if phase.rate.is_some() && sum(|it| it.errors) * 50 > sum(|it| it.sent) {
+            LoadVerdict::OfferedRateNotReached
+        } else {
+            LoadVerdict::Ok
+        },
         in_flight: phase.in_flight.map(u64::from),
         response_us,
         service_us: response_us,
@@ -271,6 +299,17 @@ fn strike(truth: &Truth, harm: Harm, trial: &mut Trial) {
             delivery.attempted += HARMED;
             delivery.rejected += HARMED;
             trial.phases[0].errors += HARMED;
+            trial.add_server_limit(record::ServerLimit {
+                what: "its limit on memory".to_owned(),
+                setting: Some(SERVER_SETTING.to_owned()),
+                log_lines: vec![SERVER_LOG.to_owned()],
+            });
+        }
+        Harm::CutOff => {
+            delivery.attempted += HARMED;
+            delivery.unknown += HARMED;
+            trial.phases[0].unknown += HARMED;
+            trial.faults[0].kind = "kill".to_owned();
         }
         Harm::Neighbour => {
             for phase in &mut trial.phases {
