@@ -246,3 +246,26 @@ async fn a_carriage_return_in_another_clients_header_does_not_stop_the_subscribe
     other.write_all(sent.as_bytes()).await.unwrap();
     assert_eq!(take(&mut subscriber, 1).await, ["body"]);
 }
+
+#[tokio::test]
+#[ignore = "needs NATS"]
+async fn a_backlog_of_large_messages_does_not_overflow_the_connection() {
+    let Some(server) = Server::start("") else { return };
+    let (queue, _sink, publisher) = open_publisher(server.config("LARGE")).await;
+    // Four times the server's `max_pending`, which the prefetch alone would let it send at once.
+    let large = queuebench_system::message::Message::new(vec![b'x'; 512 * 1024]);
+    for number in 0..512 {
+        let _pending =
+            publisher.publish(large.clone(), queuebench_system::queue::Token(number)).await.unwrap();
+        assert_eq!(publisher.flush(Duration::from_secs(20)).await, 0);
+    }
+    let mut subscriber = queue.subscriber(options(4_096)).await.unwrap();
+    take(&mut subscriber, 1).await;
+    // This stops the client's only thread, so nothing reads the socket.
+    std::thread::sleep(Duration::from_secs(1));
+    take(&mut subscriber, 511).await;
+
+    let statistics = queue.statistics();
+    assert_eq!((statistics.reconnects, statistics.redelivered), (0, 0));
+    assert_eq!(queue.client_errors().most_frequent(), None);
+}

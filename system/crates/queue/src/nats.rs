@@ -4,7 +4,8 @@
 //! inbox, and a slot table matches them to their messages ([`NatsPublisher`]). Each group consumes through a durable
 //! pull consumer and acknowledges after processing ([`NatsSubscriber`]).
 //!
-//! The server does not redeliver a message while a subscriber is processing or buffering it.
+//! The server does not redeliver a message while a subscriber is processing or buffering it. A subscriber fetches all
+//! that it has room for and acknowledges at once: small fetches fall behind, and delayed acknowledgements gain nothing.
 //!
 //! Promises: delivery is at least once while the server keeps its files. A message with an id is stored once, even if
 //! it is resent after a broken connection, because the server drops duplicates within its duplicate window. With
@@ -293,6 +294,7 @@ impl Queue for Nats {
                 .subscribe(inbox_subject.clone())
                 .await
                 .map_err(|error| failed(format!("listening for messages: {}", with_causes(&error))))?;
+            let limits = PullLimits::of(&consumer, client.max_payload());
             let gone = CancellationToken::new();
             // The server delivers at most `max_ack_pending` unacknowledged messages.
             let most = match usize::try_from(consumer.max_ack_pending) {
@@ -329,8 +331,9 @@ impl Queue for Nats {
                 inbox,
                 inbox_subject,
                 requested: 0,
+                requested_bytes: 0,
                 prefetch: options.prefetch,
-                limits: PullLimits::of(&consumer),
+                limits,
                 refusals: 0,
                 refusal: String::new(),
                 on_receipt: options.acknowledge == Acknowledge::OnReceive,

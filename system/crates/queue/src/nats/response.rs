@@ -21,6 +21,8 @@ pub(super) enum PublishResponse {
     Malformed,
 }
 
+const INBOUND_QUEUE_FULL: u64 = 10167;
+
 const PLAIN_START: &[u8] = b"{\"stream\":";
 
 #[derive(Deserialize)]
@@ -42,9 +44,17 @@ struct ApiError {
 
 /// Why the server did not store a message. It answers without a payload if no stream takes the subject.
 pub(super) fn description(payload: &[u8]) -> String {
-    let described = serde_json::from_slice::<Ack>(payload).ok().and_then(|ack| ack.error?.description);
-    described
-        .unwrap_or_else(|| if payload.is_empty() { "no responders" } else { "no reason given" }.to_owned())
+    match serde_json::from_slice::<Ack>(payload).ok().and_then(|ack| ack.error) {
+        // The server says only "too many requests".
+        Some(ApiError { err_code: INBOUND_QUEUE_FULL, .. }) => {
+            "more is in flight than the stream's inbound queue holds: see the server's `max_buffered_msgs` \
+             (10,000 in NATS 2.11) and `max_buffered_size`"
+                .to_owned()
+        }
+        Some(ApiError { description: Some(description), .. }) => description,
+        _ if payload.is_empty() => "no responders".to_owned(),
+        _ => "no reason given".to_owned(),
+    }
 }
 
 impl PublishResponse {
@@ -76,9 +86,10 @@ impl PublishResponse {
     /// Error codes as in the server's `errors.json`.
     fn of_error(error: &ApiError) -> Self {
         match error.err_code {
-            // Account and server limits; "store failed", which a full stream with `discard: new` returns; the stream's
-            // inbound queue is full.
-            10002 | 10023 | 10028 | 10047 | 10077 | 10122 | 10167 => Self::Rejected(RejectReason::Full),
+            // Account and server limits; "store failed", which a full stream with `discard: new` returns.
+            10002 | 10023 | 10028 | 10047 | 10077 | 10122 | INBOUND_QUEUE_FULL => {
+                Self::Rejected(RejectReason::Full)
+            }
             // Payload or headers over the stream's limit.
             10054 | 10097 => Self::Rejected(RejectReason::TooLarge),
             // The cluster has no leader or is not ready; the same id is being stored right now; the stream is offline.
@@ -118,6 +129,13 @@ mod tests {
         assert_eq!(error(400, 10054), PublishResponse::Rejected(RejectReason::TooLarge));
         assert_eq!(error(503, 10008), PublishResponse::Unavailable);
         assert_eq!(error(400, 10060), PublishResponse::Rejected(RejectReason::Refused));
+    }
+
+    #[test]
+    fn a_full_inbound_queue_is_named_with_its_setting() {
+        let answer = br#"{"error":{"code":429,"err_code":10167,"description":"too many requests"},"seq":0}"#;
+        assert_eq!(PublishResponse::read(answer, None), PublishResponse::Rejected(RejectReason::Full));
+        assert!(description(answer).contains("max_buffered_msgs"));
     }
 
     #[test]

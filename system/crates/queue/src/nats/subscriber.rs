@@ -2,7 +2,8 @@
 //!
 //! The subscriber sends its own pull requests over one inbox, so that at most `prefetch` messages are requested,
 //! buffered or unacknowledged. A request stays open on the server until it is filled, so a live tail needs no round
-//! trip per batch. Missing heartbeats or a reconnect show that a request is lost, and the subscriber repeats it.
+//! trip per batch. A request also has a limit in bytes, because the server drops a connection for which more than its
+//! `max_pending` waits. Missing heartbeats or a reconnect show that a request is lost, and the subscriber repeats it.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -36,6 +37,13 @@ const SILENCE: Duration = Duration::from_millis(4_500);
 /// How often the subscriber checks its request.
 pub(super) const CHECK: Duration = Duration::from_millis(250);
 
+/// The bytes that one request may bring: an eighth of the server's default `max_pending`.
+const REQUEST_BYTES: usize = 8 * 1024 * 1024;
+/// The allowance for the subjects of a message, which count towards a request's bytes.
+const SUBJECT_BYTES: usize = 8 * 1024;
+/// The descriptions of the statuses that end a request with a limit in bytes. They share their code with failures.
+const REQUEST_IS_FILLED: [&str; 2] = ["Batch Completed", "Message Size Exceeds MaxBytes"];
+
 /// The subscription fails after this many consecutive refusals, which are at least a quarter of a second apart.
 const MAX_REFUSALS: u32 = 10;
 
@@ -43,13 +51,18 @@ const MAX_REFUSALS: u32 = 10;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct PullLimits {
     batch: usize,
+    /// `None` if the consumer allows too few bytes for the longest message, which would then never be delivered.
+    bytes: Option<usize>,
     expires: Duration,
 }
 
 impl PullLimits {
     /// Reads the limits from the consumer's configuration, which includes the server's own limits.
-    pub(super) fn of(consumer: &consumer::Config) -> Self {
+    pub(super) fn of(consumer: &consumer::Config, max_payload: usize) -> Self {
+        let longest = max_payload.saturating_add(SUBJECT_BYTES);
+        let allowed = usize::try_from(consumer.max_bytes).ok().filter(|&most| most > 0).unwrap_or(usize::MAX);
         Self {
+            bytes: (allowed >= longest).then_some(REQUEST_BYTES.max(longest).min(allowed)),
             batch: usize::try_from(consumer.max_batch).ok().filter(|&most| most > 0).unwrap_or(usize::MAX),
             expires: match consumer.max_expires {
                 Duration::ZERO => EXPIRES,
@@ -64,7 +77,8 @@ impl PullLimits {
         // The server refuses a heartbeat interval longer than half the request's expiry.
         let heartbeat = HEARTBEAT.min(self.expires / 3);
         let request = format!(
-            "{{\"batch\":{batch},\"expires\":{},\"idle_heartbeat\":{}}}",
+            "{{\"batch\":{batch},\"max_bytes\":{},\"expires\":{},\"idle_heartbeat\":{}}}",
+            self.bytes.unwrap_or(0),
             self.expires.as_nanos(),
             heartbeat.as_nanos()
         );
@@ -84,6 +98,8 @@ pub struct NatsSubscriber {
     pub(super) next_subject: Subject,
     /// How many messages the server still owes us.
     pub(super) requested: usize,
+    /// How many bytes the open request may still bring.
+    pub(super) requested_bytes: usize,
     pub(super) prefetch: usize,
     pub(super) limits: PullLimits,
     /// Requests that the server refused since the last message.
@@ -132,6 +148,7 @@ impl NatsSubscriber {
         let (batch, request) = self.limits.request(room);
         // Count first: if the caller cancels during the send, too few messages are requested and never too many.
         self.requested = batch;
+        self.requested_bytes = self.limits.bytes.unwrap_or(usize::MAX);
         self.last_heard = Instant::now();
         self.context
             .client
@@ -143,7 +160,9 @@ impl NatsSubscriber {
     /// Turns a data message into a delivery, or handles a status message.
     fn accept(&mut self, message: Message) -> Option<NatsDelivery> {
         let Some(status) = message.status else {
-            self.requested = self.requested.saturating_sub(1);
+            self.requested_bytes = self.requested_bytes.saturating_sub(message.length);
+            // The server sends no status after a message that uses up the bytes exactly.
+            self.requested = if self.requested_bytes == 0 { 0 } else { self.requested.saturating_sub(1) };
             self.refusals = 0;
             self.flowing = true;
             let body = headers::read(message.headers.as_ref(), message.payload);
@@ -163,8 +182,9 @@ impl NatsSubscriber {
                     .and_then(|headers| headers.get("Nats-Pending-Messages"))
                     .and_then(|value| value.as_str().parse::<usize>().ok());
                 self.requested = unused.map_or(0, |unused| self.requested.saturating_sub(unused));
-                if !matches!(status, StatusCode::TIMEOUT | StatusCode::NOT_FOUND) {
-                    let reason = message.description.unwrap_or_default();
+                let reason = message.description.unwrap_or_default();
+                let is_filled = REQUEST_IS_FILLED.contains(&reason.as_str());
+                if !is_filled && !matches!(status, StatusCode::TIMEOUT | StatusCode::NOT_FOUND) {
                     self.context.counters.errors.note("receiving", &format_args!("{status} {reason}"));
                     self.consumer_may_be_gone = true;
                     if status.as_u16() == 400 || reason.starts_with("Exceeded") {
@@ -205,7 +225,7 @@ impl NatsSubscriber {
                 Ok(None) => {}
                 // The consumer's limits may have changed.
                 Ok(Some(info)) => {
-                    self.limits = PullLimits::of(&info.config);
+                    self.limits = PullLimits::of(&info.config, self.context.client.max_payload());
                     return Ok(());
                 }
                 Err(error) => {
@@ -348,7 +368,10 @@ mod tests {
     #[test]
     fn no_more_is_asked_for_than_the_server_allows() {
         let limits = |max_batch, max_expires| {
-            PullLimits::of(&consumer::Config { max_batch, max_expires, ..consumer::Config::default() })
+            PullLimits::of(
+                &consumer::Config { max_batch, max_expires, ..consumer::Config::default() },
+                1 << 20,
+            )
         };
         let (batch, request) = limits(0, Duration::ZERO).request(4_096);
         assert_eq!(batch, 4_096);
@@ -357,5 +380,16 @@ mod tests {
         assert_eq!(batch, 1_000);
         assert!(request.contains("\"expires\":3000000000,\"idle_heartbeat\":1000000000"), "{request}");
         assert_eq!(limits(1_000, Duration::ZERO).request(7).0, 7);
+    }
+
+    #[test]
+    fn a_request_is_limited_in_bytes_and_has_room_for_the_longest_message() {
+        let bytes = |max_bytes, max_payload| {
+            PullLimits::of(&consumer::Config { max_bytes, ..consumer::Config::default() }, max_payload).bytes
+        };
+        assert_eq!(bytes(0, 1 << 20), Some(REQUEST_BYTES));
+        assert_eq!(bytes(0, 32 << 20), Some((32 << 20) + SUBJECT_BYTES));
+        assert_eq!(bytes(2 << 20, 1 << 20), Some(2 << 20));
+        assert_eq!(bytes(1_000, 1 << 20), None);
     }
 }
