@@ -173,3 +173,30 @@ async fn both_clients_follow_a_failover() {
         assert_eq!(command(new, &format!("EXISTS {client}")).await, ":0\r\n");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis"]
+async fn the_message_of_a_dead_consumer_is_claimed_from_behind_many_that_are_in_work() {
+    let Some(server) = server("redis", Durability::ProcessCrash).await else { return };
+    for client in ["tuned", "stock"] {
+        let stream = format!("behind-{client}");
+        let settings = json!({ "client": client, "stream": stream, "ack_wait_ms": 3_000 });
+        let queue = open::<Redis>(server.address(), &settings).await.unwrap();
+        let producer = Producer::open(&queue, 1).await.unwrap();
+        let publish = async |text: &'static str| producer.publish(Message::new(text)).await.unwrap().await;
+        let mut busy = queue.subscriber(options(30)).await.unwrap();
+        let mut in_work = Vec::new();
+        for _ in 0..30 {
+            assert_eq!(publish("in work").await, Outcome::Acknowledged);
+            in_work.push(busy.recv().await.unwrap());
+        }
+        assert_eq!(publish("abandoned").await, Outcome::Acknowledged);
+        let read = format!("XREADGROUP GROUP g dead COUNT 1 STREAMS {stream} >");
+        assert_eq!(command(server.address(), &read).await, "*1\r\n");
+
+        // With room for one, a single `XAUTOCLAIM` sees only the first ten.
+        let mut idle = queue.subscriber(options(1)).await.unwrap();
+        let claimed = timeout(PATIENCE, idle.recv()).await.unwrap().unwrap();
+        assert_eq!(claimed.message().payload, "abandoned", "{client}");
+    }
+}

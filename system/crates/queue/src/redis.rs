@@ -210,6 +210,7 @@ impl Queue for Redis {
                 dispositions,
                 prefetch,
                 stop: self.connections.stop.clone(),
+                cursor: None,
             };
             let mut subscriber = RedisSubscriber {
                 config: Arc::clone(&self.config),

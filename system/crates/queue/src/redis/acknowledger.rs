@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::RedisConfig;
-use super::commands::{Command, Commands, Entries};
+use super::commands::{Claimed, Command, Commands, Entries, Shape};
 use super::connection::{ConnectionError, within};
 use super::entry::EntryId;
 use crate::connections::every;
@@ -20,6 +20,8 @@ use crate::delivery::{DeliveryContext, Disposition, Dispositions};
 
 /// The maximum number of messages in one command.
 const BATCH: usize = 1_000;
+/// The most steps of one search for the messages of dead consumers. The next check goes on from there.
+const SCAN_STEPS: usize = 100;
 /// The longest interval between two checks for the messages of dead consumers.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// An idle time above any ack wait, so that the next consumer that checks claims the message.
@@ -33,6 +35,8 @@ pub(super) struct Acknowledger {
     pub(super) dispositions: Dispositions<EntryId>,
     pub(super) prefetch: usize,
     pub(super) stop: CancellationToken,
+    /// Where the search for expired messages goes on; `None` at the oldest one.
+    pub(super) cursor: Option<EntryId>,
 }
 
 impl Acknowledger {
@@ -82,7 +86,7 @@ impl Acknowledger {
 
     /// Sends `dispositions`. If there are none, renews the claims in progress and claims expired messages.
     async fn send_dispositions(
-        &self,
+        &mut self,
         connection: &mut impl Commands,
         dispositions: &[Disposition<EntryId>],
     ) -> Result<(), ConnectionError> {
@@ -141,21 +145,33 @@ impl Acknowledger {
     }
 
     /// Claims messages that have been pending for longer than the ack wait, up to the subscriber's free prefetch.
+    ///
+    /// One `XAUTOCLAIM` looks at only ten entries for each that it may claim. Without its cursor, the messages that
+    /// live consumers work on would hide those of a dead one.
     async fn claim_expired(
-        &self,
+        &mut self,
         connection: &mut impl Commands,
         context: &DeliveryContext<EntryId>,
     ) -> Result<(), ConnectionError> {
-        let room = context.room(self.prefetch).min(BATCH);
-        if room == 0 || context.is_over.load(Ordering::Acquire) {
-            return Ok(());
-        }
-        let (room, ack_wait) = (room.to_string(), self.config.ack_wait_ms.to_string());
+        let ack_wait = self.config.ack_wait_ms.to_string();
         let (stream, group) = (self.config.stream.as_bytes(), self.group.as_bytes());
         let before: &[&[u8]] = &[b"XAUTOCLAIM", stream, group, self.consumer.as_bytes(), ack_wait.as_bytes()];
-        let after: &[&[u8]] = &[b"0", b"COUNT", room.as_bytes()];
-        let claimed = call(connection, Command { before, ids: &[], after, entries_at: Some(&[1]) }).await?;
-        context.hand_over(|entries| entries.extend(claimed));
+        for _ in 0..SCAN_STEPS {
+            let room = context.room(self.prefetch).min(BATCH);
+            if room == 0 || context.is_over.load(Ordering::Acquire) {
+                break;
+            }
+            let start = self.cursor.unwrap_or(EntryId(0, 0));
+            let room = room.to_string();
+            let after: &[&[u8]] = &[b"COUNT", room.as_bytes()];
+            let claimed =
+                call(connection, Command { before, ids: &[start], after, reply: Shape::Scan }).await?;
+            context.hand_over(|entries| entries.extend(claimed.entries));
+            self.cursor = claimed.cursor;
+            if self.cursor.is_none() {
+                break;
+            }
+        }
         Ok(())
     }
 
@@ -169,15 +185,15 @@ impl Acknowledger {
     ) -> Result<Entries, ConnectionError> {
         let (stream, group) = (self.config.stream.as_bytes(), self.group.as_bytes());
         let before: &[&[u8]] = &[b"XCLAIM", stream, group, self.consumer.as_bytes(), b"0"];
-        let entries_at = (!options.ends_with(&[b"JUSTID"])).then_some(&[][..]);
-        call(connection, Command { before, ids, after: options, entries_at }).await
+        let reply = if options.ends_with(&[b"JUSTID"]) { Shape::Ignored } else { Shape::Entries };
+        Ok(call(connection, Command { before, ids, after: options, reply }).await?.entries)
     }
 }
 
-async fn call(connection: &mut impl Commands, command: Command<'_>) -> Result<Entries, ConnectionError> {
+async fn call(connection: &mut impl Commands, command: Command<'_>) -> Result<Claimed, ConnectionError> {
     match connection.call(command).await {
         // The stream or the group was deleted, so there is nothing left to acknowledge or claim.
-        Err(ConnectionError::Refused(reason)) if reason.starts_with("NOGROUP") => Ok(Entries::new()),
+        Err(ConnectionError::Refused(reason)) if reason.starts_with("NOGROUP") => Ok(Claimed::default()),
         answer => answer,
     }
 }

@@ -2,9 +2,10 @@
 
 use std::collections::VecDeque;
 
+use super::RedisConfig;
 use super::connection::{Connection, ConnectionError};
 use super::entry::{self, EntryId};
-use super::{RedisConfig, resp};
+use super::resp::{self, Malformed};
 use crate::delivery::Entry;
 
 pub(super) type Entries = VecDeque<Entry<EntryId>>;
@@ -15,8 +16,37 @@ pub(super) struct Command<'a> {
     pub(super) before: &'a [&'a [u8]],
     pub(super) ids: &'a [EntryId],
     pub(super) after: &'a [&'a [u8]],
-    /// The index at each level of the reply that leads to its list of entries; `None` if it has none.
-    pub(super) entries_at: Option<&'a [usize]>,
+    pub(super) reply: Shape,
+}
+
+/// What a command's reply holds.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Shape {
+    /// Nothing that a consumer needs.
+    #[default]
+    Ignored,
+    /// A list of entries.
+    Entries,
+    /// A list with one stream: its name and its entries. Only the stock client reads this way.
+    #[cfg(feature = "stock-clients")]
+    Stream,
+    /// The id at which a scan goes on, and a list of entries.
+    Scan,
+}
+
+/// The content of a reply.
+#[derive(Default)]
+pub(super) struct Claimed {
+    /// All are redeliveries.
+    pub(super) entries: Entries,
+    /// `None` once a scan has reached the end.
+    pub(super) cursor: Option<EntryId>,
+}
+
+/// Reads the cursor of a scan. The server ends a scan with the id `0-0`.
+pub(super) fn read_cursor(text: &[u8]) -> Result<Option<EntryId>, Malformed> {
+    let id = EntryId::read(text).ok_or(Malformed)?;
+    Ok((id != EntryId(0, 0)).then_some(id))
 }
 
 /// A connection of either client.
@@ -24,9 +54,9 @@ pub(super) trait Commands: Send + Sized {
     /// Makes one attempt to connect.
     fn connect(config: &RedisConfig) -> impl Future<Output = Result<Self, ConnectionError>> + Send;
 
-    /// Sends a command, and returns the entries of its reply as redeliveries.
+    /// Sends a command, and reads its reply.
     fn call(&mut self, command: Command<'_>)
-    -> impl Future<Output = Result<Entries, ConnectionError>> + Send;
+    -> impl Future<Output = Result<Claimed, ConnectionError>> + Send;
 }
 
 impl Commands for Connection {
@@ -34,20 +64,24 @@ impl Commands for Connection {
         Connection::connect(config)
     }
 
-    async fn call(&mut self, command: Command<'_>) -> Result<Entries, ConnectionError> {
-        let (Command { before, ids, after, entries_at }, output) = (command, &mut self.output);
+    async fn call(&mut self, command: Command<'_>) -> Result<Claimed, ConnectionError> {
+        let Command { before, ids, after, reply: shape } = command;
+        let output = &mut self.output;
         resp::begin(output, before.len() + ids.len() + after.len());
         before.iter().for_each(|word| resp::word(output, word));
         EntryId::write_all(ids, output);
         after.iter().for_each(|word| resp::word(output, word));
-        let (mut reply, mut entries) = (self.answer().await?, Entries::new());
-        if let Some(path) = entries_at {
-            for &index in path {
-                reply.list()?;
-                (0..index).try_for_each(|_| reply.skip())?;
-            }
-            (0..reply.list()?).try_for_each(|_| entry::read(&mut reply, None, &mut entries))?;
+        let mut reply = self.answer().await?;
+        let mut claimed = Claimed::default();
+        if shape == Shape::Scan {
+            reply.list()?;
+            claimed.cursor = read_cursor(&reply.text()?)?;
         }
-        Ok(entries)
+        if matches!(shape, Shape::Entries | Shape::Scan) {
+            for _ in 0..reply.list()? {
+                entry::read(&mut reply, None, &mut claimed.entries)?;
+            }
+        }
+        Ok(claimed)
     }
 }

@@ -12,7 +12,7 @@ use tokio::task::coop::unconstrained;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::commands::{Command, Commands, Entries};
+use super::commands::{Claimed, Command, Commands, Shape, read_cursor};
 use super::connection::{Connection, ConnectionError, points_elsewhere, within};
 use super::entry::EntryId;
 use super::resp::Malformed;
@@ -122,7 +122,7 @@ impl Commands for Library {
         crate::compiled_here(async { Self::over(Connection::connect(config).await?, config).await })
     }
 
-    async fn call(&mut self, command: Command<'_>) -> Result<Entries, ConnectionError> {
+    async fn call(&mut self, command: Command<'_>) -> Result<Claimed, ConnectionError> {
         let (mut words, mut id_text, mut digits) = (Cmd::new(), String::new(), itoa::Buffer::new());
         words.arg(command.before);
         for id in command.ids {
@@ -132,18 +132,25 @@ impl Commands for Library {
             words.arg(&id_text);
         }
         words.arg(command.after);
-        match (
-            self.connection.send_packed_command(&words).await.map_err(io::Error::other)?,
-            command.entries_at,
-        ) {
-            (Value::ServerError(error), _) => Err(ConnectionError::from_reply(text(&error).as_bytes())),
-            (_, None) => Ok(Entries::new()),
-            (reply, Some(path)) => {
-                let list =
-                    path.iter().fold(reply, |value, &index| items(value).nth(index).unwrap_or_default());
-                Ok(items(list).filter_map(|value| entry(value).transpose()).collect::<Result<_, _>>()?)
+        let reply = self.connection.send_packed_command(&words).await.map_err(io::Error::other)?;
+        let (cursor, list) = match (reply, command.reply) {
+            (Value::ServerError(error), _) => {
+                return Err(ConnectionError::from_reply(text(&error).as_bytes()));
             }
-        }
+            (_, Shape::Ignored) => return Ok(Claimed::default()),
+            (list, Shape::Entries) => (None, list),
+            (streams, Shape::Stream) => {
+                let stream = items(streams).next().unwrap_or_default();
+                (None, items(stream).nth(1).unwrap_or_default())
+            }
+            (scan, Shape::Scan) => {
+                let mut parts = items(scan);
+                let Some(Value::BulkString(cursor)) = parts.next() else { return Err(Malformed.into()) };
+                (read_cursor(&cursor)?, parts.next().unwrap_or_default())
+            }
+        };
+        let entries = items(list).filter_map(|value| entry(value).transpose()).collect::<Result<_, _>>()?;
+        Ok(Claimed { entries, cursor })
     }
 }
 

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use super::Library;
 use crate::SubscribeError;
 use crate::redis::RedisSubscriber;
-use crate::redis::commands::{Command, Commands as _, Entries};
+use crate::redis::commands::{Command, Commands as _, Entries, Shape};
 use crate::redis::connection::{ConnectionError, within};
 use crate::redis::subscriber::{BLOCK, read_words};
 
@@ -70,8 +70,8 @@ impl RedisSubscriber {
                 None => Library::connect(&config).await?,
             };
             let before = &read_words([&config.stream, &group, &consumer, &room], needs_acks);
-            let read = library.call(Command { before, entries_at: Some(&[0, 1]), ..Command::default() });
-            let entries = within(BLOCK + config.answer_timeout(), read).await?;
+            let read = library.call(Command { before, reply: Shape::Stream, ..Command::default() });
+            let entries = within(BLOCK + config.answer_timeout(), read).await?.entries;
             Ok((library, entries))
         })
     }
