@@ -4,13 +4,15 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 
-use bytes::Buf as _;
+use bytes::{Buf as _, Bytes};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::connection::{Connection, ConnectionError, patience, timed_out};
+use super::content::Incoming;
 use super::frame::{self, Frame};
 use super::{RabbitmqConfig, content};
+use crate::message::{Message, MessageId};
 use crate::outbox::Outbox;
 use crate::{Outcome, RejectReason, Token, UnknownReason};
 
@@ -43,8 +45,8 @@ pub(super) async fn run(
             }
             _ => UnknownReason::Disconnected,
         };
-        outbox
-            .settle(unconfirmed.tokens.into_iter().flatten().map(|token| (token, Outcome::Unknown(reason))));
+        let unanswered = unconfirmed.sent.into_iter().flatten();
+        outbox.settle(unanswered.map(|sent| (sent.token, Outcome::Unknown(reason))));
         let Some(Err(error)) = ended else { return connection.close().await };
         outbox.note_error(&error);
         failures += 1;
@@ -63,30 +65,30 @@ async fn send(
     let mut batch = Vec::with_capacity(BATCH);
     let mut limit = patience(config, *failures);
     let mut progress = Instant::now();
-    // The server returns an unroutable message and then confirms it like any other.
-    let mut returned = 0_usize;
+    // A message that the server is returning. A publisher gets no other content.
+    let mut returning: Option<Incoming> = None;
     loop {
         while let Some(frame) = connection.next_frame()? {
             match frame {
                 Frame::Method(frame::CONNECTION_BLOCKED, _) => {
                     outbox.note_error(&"a memory or disk alarm blocks publishers")
                 }
-                Frame::Method(frame::BASIC_RETURN, _) => returned += 1,
+                Frame::Header(header) => returning = Some(Incoming::new(header)?),
+                Frame::Body(part) => returning.as_mut().ok_or_else(frame::malformed)?.add(part),
                 Frame::Method(method @ (frame::BASIC_ACK | frame::BASIC_NACK), mut arguments) => {
                     let (number, multiple) = (arguments.try_get_u64()?, arguments.try_get_u8()? & 1 == 1);
                     if method == frame::BASIC_NACK {
                         outbox.note_error(&NACK);
                     }
-                    outbox.settle(unconfirmed.take(number, multiple).map(|token| {
-                        let outcome = match (method, returned) {
-                            (frame::BASIC_ACK, 0) => Outcome::Acknowledged,
+                    outbox.settle(unconfirmed.take(number, multiple).map(|sent| {
+                        let outcome = match (method, sent.is_returned) {
+                            (frame::BASIC_ACK, false) => Outcome::Acknowledged,
                             // After a nack, the failed queue may still have the message, and so may other groups'
                             // queues.
-                            (_, 0) => Outcome::Unknown(UnknownReason::Disconnected),
+                            (_, false) => Outcome::Unknown(UnknownReason::Disconnected),
                             _ => outbox.rejected(RejectReason::Refused, &NO_ROUTE),
                         };
-                        returned = returned.saturating_sub(1);
-                        (token, outcome)
+                        (sent.token, outcome)
                     }));
                     unconfirmed.trim();
                     (*failures, limit) = (0, config.answer_timeout());
@@ -94,8 +96,11 @@ async fn send(
                 }
                 _ => {}
             }
+            if let Some(whole) = returning.take_if(|incoming| incoming.is_whole()) {
+                unconfirmed.mark_returned(&whole.message);
+            }
         }
-        if unconfirmed.tokens.is_empty() {
+        if unconfirmed.sent.is_empty() {
             progress = Instant::now();
         } else if progress.elapsed() > limit {
             return Err(timed_out());
@@ -106,13 +111,13 @@ async fn send(
         for (message, token) in batch.drain(..) {
             if content::publish(&mut connection.output, &config.exchange, &message, connection.longest_frame)
             {
-                unconfirmed.tokens.push_back(Some(token));
+                unconfirmed.push(message, token);
             } else {
                 outbox.settle([(token, Outcome::Rejected(RejectReason::TooLarge))]);
             }
         }
         let is_drained = outbox.is_drained();
-        if is_drained && unconfirmed.tokens.is_empty() {
+        if is_drained && unconfirmed.sent.is_empty() {
             return Ok(());
         }
         let wants_more = !is_drained && connection.output.is_empty();
@@ -127,20 +132,40 @@ async fn send(
 /// Sent messages by their number on the channel, from 1. Confirms may come in any order.
 #[derive(Default)]
 struct Unconfirmed {
-    /// The number of messages before the first of `tokens`.
+    /// The number of messages before the first of `sent`.
     confirmed: u64,
-    tokens: VecDeque<Option<Token>>,
+    sent: VecDeque<Option<Sent>>,
+}
+
+struct Sent {
+    token: Token,
+    id: MessageId,
+    payload: Bytes,
+    is_returned: bool,
 }
 
 impl Unconfirmed {
-    fn take(&mut self, number: u64, multiple: bool) -> impl Iterator<Item = Token> {
+    fn push(&mut self, Message { id, payload, .. }: Message, token: Token) {
+        self.sent.push_back(Some(Sent { token, id, payload, is_returned: false }));
+    }
+
+    /// The server returns an unroutable message without its number, and then confirms it like any other. Earlier
+    /// messages may still wait for their queue, so only the content shows which one it is.
+    fn mark_returned(&mut self, returned: &Message) {
+        let mut waiting = self.sent.iter_mut().flatten().filter(|sent| !sent.is_returned);
+        if let Some(sent) = waiting.find(|sent| sent.id == returned.id && sent.payload == returned.payload) {
+            sent.is_returned = true;
+        }
+    }
+
+    fn take(&mut self, number: u64, multiple: bool) -> impl Iterator<Item = Sent> {
         let end = usize::try_from(number.saturating_sub(self.confirmed)).unwrap_or(usize::MAX);
         let start = if multiple { 0 } else { end.saturating_sub(1) };
-        self.tokens.iter_mut().take(end).skip(start).filter_map(Option::take)
+        self.sent.iter_mut().take(end).skip(start).filter_map(Option::take)
     }
 
     fn trim(&mut self) {
-        while self.tokens.pop_front_if(|token| token.is_none()).is_some() {
+        while self.sent.pop_front_if(|sent| sent.is_none()).is_some() {
             self.confirmed += 1;
         }
     }
@@ -150,15 +175,35 @@ impl Unconfirmed {
 mod tests {
     use super::*;
 
+    fn numbered(number: u64) -> Message {
+        Message::new(number.to_string())
+    }
+
+    fn five_sent() -> Unconfirmed {
+        let mut sent = Unconfirmed::default();
+        for number in 1..=5 {
+            sent.push(numbered(number), Token(number));
+        }
+        sent
+    }
+
+    #[test]
+    fn a_return_is_charged_to_its_own_message() {
+        let mut sent = five_sent();
+        sent.mark_returned(&numbered(4));
+        let returned: Vec<_> = sent.take(5, true).map(|sent| sent.is_returned).collect();
+        assert_eq!(returned, [false, false, false, true, false]);
+    }
+
     #[test]
     fn each_message_is_confirmed_once_in_any_order() {
-        let mut sent = Unconfirmed { confirmed: 0, tokens: (1..=5).map(|n| Some(Token(n))).collect() };
+        let mut sent = five_sent();
         let confirms: [(u64, bool, &[u64]); 5] =
             [(2, false, &[2]), (3, true, &[1, 3]), (3, false, &[]), (9, false, &[]), (5, true, &[4, 5])];
         for (number, multiple, wanted) in confirms {
-            assert_eq!(sent.take(number, multiple).map(|token| token.0).collect::<Vec<_>>(), wanted);
+            assert_eq!(sent.take(number, multiple).map(|sent| sent.token.0).collect::<Vec<_>>(), wanted);
             sent.trim();
         }
-        assert!(sent.tokens.is_empty());
+        assert!(sent.sent.is_empty());
     }
 }
