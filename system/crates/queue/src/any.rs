@@ -112,6 +112,12 @@ macro_rules! family {
                 match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.storage().await),+ }
             }
 
+            async fn assignments_at_server(&self, group: &str) -> Vec<crate::Assignment> {
+                match self {
+                    $($(#[cfg($gate)])? Self::$variant(inner) => inner.assignments_at_server(group).await),+
+                }
+            }
+
             fn set_concurrency(&self, workers: usize) {
                 match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.set_concurrency(workers)),+ }
             }

@@ -59,9 +59,16 @@ pub trait Client: Queue + Sized {
         None
     }
 
-    /// The settings that can change a figure and are not the client library's defaults, each as `key=value`.
+    /// The settings that can change a figure or an outcome, and are not the defaults of the server or the client
+    /// library. Each is a `key=value`.
     fn changed_defaults(_config: &Self::Config) -> Vec<String> {
         Vec::new()
+    }
+
+    /// [`changed_defaults`](Self::changed_defaults) with options.
+    #[doc(hidden)]
+    fn changed_defaults_with(config: &Self::Config, _options: &Options) -> Vec<String> {
+        Self::changed_defaults(config)
     }
 
     /// Adds the credentials to `settings`. It works on JSON because typed settings do not serialise their secrets.

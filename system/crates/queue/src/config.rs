@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::any::{AnyQueue, SingleQueue};
-use super::client::{Client, Credentials, QueueSpec, Visit};
+use super::client::{Client, ClientKind, Credentials, QueueSpec, Visit};
 use super::composite::{Composite, CompositeConfig};
 use super::{Abilities, Memory, MemoryConfig, Options, QueueError, WithOptions};
 use crate::message::Message;
@@ -204,6 +204,10 @@ impl Visit for ChangedDefaults {
     fn visit<C: Client>(self, config: &C::Config) -> Vec<String> {
         C::changed_defaults(config)
     }
+
+    fn visit_with<C: Client>(self, config: &C::Config, options: &Options) -> Vec<String> {
+        C::changed_defaults_with(config, options)
+    }
 }
 
 struct LongestPayload;
@@ -243,6 +247,20 @@ impl QueueConfig {
         match self {
             Self::Composite(config) => config.children.iter().flat_map(Self::changed_defaults).collect(),
             single => single.visit(ChangedDefaults).unwrap_or_default(),
+        }
+    }
+
+    /// The client of each queue that has a server: one, or that of each child.
+    #[doc(hidden)]
+    pub fn client_kinds(&self) -> Vec<ClientKind> {
+        match self {
+            Self::Memory(_) => Vec::new(),
+            Self::Composite(config) => config.children.iter().flat_map(Self::client_kinds).collect(),
+            single => {
+                // Some backends have a field for it, and the others an option.
+                let settings = serde_json::to_value(single).unwrap_or_default();
+                vec![ClientKind::deserialize(&settings[single.backend()]["client"]).unwrap_or_default()]
+            }
         }
     }
 

@@ -86,6 +86,12 @@ pub trait Driver: Sized + Send + Sync + 'static {
         Abilities::default()
     }
 
+    /// See [`Client::changed_defaults`].
+    #[doc(hidden)]
+    fn changed_defaults(_config: &Self::Config) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Creates the queue at the server.
     fn open(config: Self::Config) -> impl Future<Output = DriverResult<Self>> + Send;
 
@@ -147,6 +153,12 @@ pub trait Driver: Sized + Send + Sync + 'static {
     /// Return [`QueueError::gone`] if the server says that the queue does not exist.
     fn depth(&self) -> impl Future<Output = Result<Depth, QueueError>> + Send {
         async { Ok(Depth::default()) }
+    }
+
+    /// See [`Queue::assignments_at_server`].
+    #[doc(hidden)]
+    fn assignments_at_server(&self, _group: &str) -> impl Future<Output = Vec<crate::Assignment>> + Send {
+        async { Vec::new() }
     }
 
     /// See [`Queue::effective_settings`].
@@ -213,6 +225,10 @@ impl<D: Driver> Client for Driven<D> {
         D::abilities(config)
     }
 
+    fn changed_defaults(config: &D::Config) -> Vec<String> {
+        D::changed_defaults(config)
+    }
+
     fn fresh(spec: &QueueSpec<'_>) -> D::Config {
         D::fresh(spec)
     }
@@ -250,6 +266,10 @@ impl<D: Driver> Queue for Driven<D> {
 
     async fn depth(&self) -> Result<Depth, QueueError> {
         self.driver.depth().await
+    }
+
+    async fn assignments_at_server(&self, group: &str) -> Vec<crate::Assignment> {
+        self.driver.assignments_at_server(group).await
     }
 
     fn client_errors(&self) -> crate::ClientErrors {

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use parking_lot::Mutex;
+
 /// The client did not accept a message: nothing was sent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PublishError {
@@ -35,6 +37,14 @@ pub enum PublishError {
         /// The client's error message.
         reason: String,
     },
+}
+
+impl PublishError {
+    /// Whether a later message may be accepted: the queue is full, or a composite waits for a child that is down.
+    #[doc(hidden)]
+    pub fn is_temporary(&self) -> bool {
+        matches!(self, Self::Full | Self::Client { backend: crate::composite::BACKEND, .. })
+    }
 }
 
 /// Why a subscriber receives no more messages.
@@ -119,19 +129,37 @@ pub enum QueueError {
     },
 }
 
-/// How the reason of [`QueueError::gone`] begins. The released enum can get no variant for it.
+/// The words before the server's answer in [`QueueError::gone`].
 const GONE: &str = "the queue is gone: ";
+
+/// One private copy of each backend's name, which only the errors of [`QueueError::gone`] point to.
+///
+/// The released enum can get no variant or field for a queue that is gone. Its `reason` cannot tell either, because it
+/// quotes servers and programs. So the address of `backend` marks such an error, and no text can imitate that.
+static GONE_MARKS: Mutex<Vec<&'static str>> = Mutex::new(Vec::new());
+
+fn gone_mark(backend: &str) -> &'static str {
+    let mut marks = GONE_MARKS.lock();
+    if let Some(mark) = marks.iter().find(|mark| **mark == backend) {
+        return mark;
+    }
+    let mark = backend.to_owned().leak();
+    marks.push(mark);
+    mark
+}
 
 impl QueueError {
     /// The error of [`Queue::depth`](crate::Queue::depth) when the server answers that the queue does not exist.
     /// `answer` quotes the server. If a queue stays gone after a fault, the harness counts what nobody received as lost.
     pub fn gone(backend: &'static str, answer: &dyn std::fmt::Display) -> Self {
-        Self::Failed { backend, reason: format!("{GONE}{answer}") }
+        Self::Failed { backend: gone_mark(backend), reason: format!("{GONE}{answer}") }
     }
 
     /// The server's answer, if this error is from [`gone`](Self::gone).
     pub fn as_gone(&self) -> Option<&str> {
-        if let Self::Failed { reason, .. } = self { reason.strip_prefix(GONE) } else { None }
+        let Self::Failed { backend, reason } = self else { return None };
+        let is_marked = GONE_MARKS.lock().iter().any(|mark| std::ptr::eq(*mark, *backend));
+        if is_marked { reason.get(GONE.len()..) } else { None }
     }
 }
 
@@ -167,6 +195,17 @@ mod tests {
         Thread(#[source] io::Error),
         #[error("cannot open the log ({0}); check `dir`")]
         Log(#[source] io::Error),
+    }
+
+    #[test]
+    fn no_words_of_a_server_make_a_queue_gone() {
+        let gone = QueueError::gone("nats", &"stream not found");
+        assert_eq!(gone.clone().as_gone(), Some("stream not found"));
+
+        let quoted =
+            QueueError::Failed { backend: "nats", reason: "the queue is gone: stream not found".to_owned() };
+        assert_eq!(quoted.as_gone(), None);
+        assert_eq!(gone, quoted, "the error keeps its released variant and words");
     }
 
     #[test]

@@ -20,6 +20,12 @@
 //! | `group_type = "share"` | Share groups, through librdkafka's preview: members share partitions, in no order. |
 //! | `group_settings` | Settings of each share group. Subscribing sets them on the broker, with a start at the oldest message, 10 deliveries and a lock of 30 s. |
 //!
+//! A share consumer sends its acceptances with the next fetch, or after `commit_interval_ms`. The broker assigns each
+//! partition to only some members, so a hot key leaves the others idle. It rounds `prefetch` up to whole batches.
+//!
+//! Each topic, shard and producer adds to the `transactional_id`. A refused batch may also abort the next transaction
+//! on its partition, whose messages then count as rejected.
+//!
 //! Blocking calls run on threads of their own; no runtime is needed.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,6 +42,7 @@ mod blocking;
 mod client;
 mod config;
 mod counters;
+mod defaults;
 mod in_flight_limit;
 mod membership;
 #[cfg(test)]
@@ -267,6 +274,16 @@ impl Queue for Kafka {
         }
         let partitions = self.0.config.partitions as usize;
         groups.into_values().map(|members| crate::Assignment { partitions, members }).collect()
+    }
+
+    async fn assignments_at_server(&self, group: &str) -> Vec<crate::Assignment> {
+        if self.0.share.is_some() || !self.0.config.has_classic_groups() {
+            return Vec::new();
+        }
+        let inner = Arc::clone(&self.0);
+        let group = group.to_owned();
+        let answer = blocking::run("group", move || inner.admin.assignment(&group)).await;
+        answer.ok().flatten().into_iter().collect()
     }
 
     fn retry_method(&self) -> Option<&'static str> {

@@ -180,6 +180,13 @@ pub trait Queue: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Asks each server how it has divided the partitions among the members of `group`, in all processes. Empty if
+    /// consumers own no partitions, or the server does not tell.
+    #[doc(hidden)]
+    fn assignments_at_server(&self, _group: &str) -> impl Future<Output = Vec<Assignment>> + Send {
+        async { Vec::new() }
+    }
+
     /// How a failed message is retried, in the report's words, if the settings choose another way than the usual one.
     #[doc(hidden)]
     fn retry_method(&self) -> Option<&'static str> {

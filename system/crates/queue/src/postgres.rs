@@ -16,10 +16,20 @@
 //!
 //! Deleted and updated rows remain until autovacuum removes them; `storage` reports the table's size and dead rows. The
 //! tuned client's claims begin at the oldest row that is left. Those of the stock client and of pgmq walk the dead rows.
+//! A row in a long backoff or lease holds the tuned client's start back, and a sequence with a `CACHE` above 1 turns it
+//! off. Consumers of our table turn sequential and bitmap scans off, because a plan for the empty table would read all
+//! of it until the first `ANALYZE`.
+//!
+//! The tuned consumers of a queue share one listening connection. Stock consumers each listen and race for each row, as
+//! separate processes do. A consumer whose workers are all busy leaves new rows to the others, and fills its `prefetch`
+//! only while its claims find a backlog.
+//!
+//! With pgmq the client calls `send_batch` (the stock one `send`), `read`, `set_vt`, and `delete` or `archive`. It rounds
+//! `ack_wait_ms` up to seconds, and does not use pgmq's optional notifications.
 //!
 //! | [option](crate::Options) | default | |
 //! |---|---|---|
-//! | `groups` | 1 | each group has a table, and one statement fills all of them |
+//! | `groups` | 1 | each group has a table, `TABLE_g0` and so on, and one statement fills all of them |
 //! | `poll_interval_ms` | none; 100 for pgmq | idle consumers poll, and publishers send no `NOTIFY` |
 //! | `kind` | `table` | `pgmq` calls the functions of pgmq, which the database must have |
 //! | `client` | `tuned` | `stock` is tokio-postgres with a row for each statement |

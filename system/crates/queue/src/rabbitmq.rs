@@ -13,6 +13,15 @@
 //! [`Queue::declare_group`] on; a message that no group would get is rejected. The server keeps no position in a
 //! stream, so a group's consumers share a stream's messages within one process only.
 //!
+//! A quorum queue moves dead letters through a dead-letter exchange, at least once. That needs RabbitMQ 3.10 and an
+//! exchange that this client created. A classic queue's exchange may drop messages, so its consumer publishes them.
+//!
+//! | [option](crate::Options) | default | |
+//! |---|---|---|
+//! | `client` | `tuned` | `stock` is lapin. It confirms without waiting, and acknowledges all that is done in order at once |
+//! | `delivery_limit` | `unlimited` | the redeliveries of a quorum queue; `server` leaves them to the server or its policy |
+//! | `kind` | | `classic`, for which [`RabbitmqKind`] has no variant |
+//!
 //! Bounds: `max_in_flight` for each publisher, `prefetch` for each subscriber, a timeout for every response.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -142,9 +151,7 @@ impl Rabbitmq {
 
     async fn declare_queue(&self, connection: &mut Connection, queue: &str) -> Result<(), ConnectionError> {
         let dead_letters = self.queues.lock().dead_letter_exchange.clone();
-        connection
-            .declare_queue(queue, self.variant.kind, self.config.replicas, dead_letters.as_deref())
-            .await
+        connection.declare_queue(queue, self.variant, self.config.replicas, dead_letters.as_deref()).await
     }
 
     /// Creates and binds the queue that `group` reads; returns its name.

@@ -68,6 +68,6 @@ pub struct Storage {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Assignment {
     pub partitions: usize,
-    /// The number of partitions of each member in this process. Never empty.
+    /// The number of partitions of each member. Empty while the server rebalances the group.
     pub members: Vec<usize>,
 }

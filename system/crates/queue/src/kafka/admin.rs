@@ -22,6 +22,7 @@ use super::{BACKEND, KafkaConfig};
 use crate::QueueError;
 use crate::guest::RUN_PREFIX;
 
+mod assignment;
 mod examine;
 mod share_groups;
 

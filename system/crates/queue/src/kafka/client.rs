@@ -9,10 +9,6 @@ use crate::driver::Driven;
 use crate::names::Meaning;
 use crate::{Abilities, Durability, Options, QueueError};
 
-/// librdkafka's defaults of the producer's properties that decide a figure.
-const LIBRARY_DEFAULTS: [(&str, &str); 3] =
-    [("linger.ms", "5"), ("batch.num.messages", "10000"), ("enable.idempotence", "false")];
-
 pub(super) const RETRY_BY_RELEASE: &str = "a release after the backoff, while its consumer fetches nothing";
 const RETRY_IN_CONSUMER: &str =
     "redelivery inside the consumer, holding a prefetch slot and the partition's commit meanwhile";
@@ -78,14 +74,14 @@ impl Client for Kafka {
     }
 
     fn changed_defaults(config: &KafkaConfig) -> Vec<String> {
-        if config.client == ClientKind::Stock {
-            return Vec::new();
-        }
-        let ours = config.producer(0);
-        let changed = |(key, default)| {
-            ours.get(key).filter(|value| *value != default).map(|value| format!("{key}={value}"))
-        };
-        LIBRARY_DEFAULTS.into_iter().filter_map(changed).collect()
+        Self::changed_defaults_with(config, Options::NONE)
+    }
+
+    fn changed_defaults_with(config: &KafkaConfig, options: &Options) -> Vec<String> {
+        // `check_with` reports wrong options.
+        let config = with_acks(config, options).unwrap_or_else(|_| config.clone());
+        let share = ShareGroups::of(&config, options).ok().flatten();
+        super::defaults::changed(&config, share.as_ref())
     }
 
     fn among(config: &mut KafkaConfig, number: u16) {

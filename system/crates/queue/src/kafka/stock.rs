@@ -51,6 +51,10 @@ impl Driver for StockKafka {
         Kafka::abilities(config, Options::NONE)
     }
 
+    fn changed_defaults(config: &KafkaConfig) -> Vec<String> {
+        Kafka::changed_defaults(config)
+    }
+
     fn check(config: &KafkaConfig) -> Result<(), QueueError> {
         config.validate()
     }
@@ -123,12 +127,8 @@ impl Driver for StockKafka {
         let group = options.group.clone();
         crate::compiled_here(async move {
             let config = self.0.config();
-            let consumer: StreamConsumer<_> = config
-                .stock_consumer()
-                .set("group.id", &group)
-                .set("auto.offset.reset", "earliest")
-                .set("enable.auto.offset.store", "false")
-                .create_with_context(NoStatistics)?;
+            let consumer: StreamConsumer<_> =
+                config.stock_member(&group).create_with_context(NoStatistics)?;
             consumer.subscribe(&[&config.topic])?;
             self.0.0.groups.lock().insert(group);
             Ok(Arc::new((consumer, config.topic.clone())))
@@ -164,6 +164,10 @@ impl Driver for StockKafka {
 
     async fn depth(&self) -> Result<Depth, QueueError> {
         self.0.depth().await
+    }
+
+    async fn assignments_at_server(&self, group: &str) -> Vec<crate::Assignment> {
+        self.0.assignments_at_server(group).await
     }
 
     async fn effective_settings(&self) -> Result<BTreeMap<String, String>, QueueError> {

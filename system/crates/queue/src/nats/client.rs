@@ -54,6 +54,29 @@ impl Client for Nats {
         }
     }
 
+    fn changed_defaults(config: &NatsConfig) -> Vec<String> {
+        let mut changed = Vec::new();
+        // Each setting with its value and the server's default.
+        for (key, value, default) in [
+            ("max_ack_pending", config.max_ack_pending.into(), 1_000),
+            ("ack_wait_ms", config.ack_wait_ms, 30_000),
+            ("duplicate_window_ms", config.duplicate_window_ms, 120_000),
+        ] {
+            if value != default {
+                changed.push(format!("{key}={value}"));
+            }
+        }
+        // At such a limit the server would drop the oldest messages.
+        if config.max_messages.or(config.max_bytes).is_some() {
+            changed.push("discard=new".to_owned());
+        }
+        // Pings this frequent decide how soon a client leaves a frozen member.
+        if config.replicas > 1 {
+            changed.push(format!("ping_interval_ms={}", config.ping_interval_ms));
+        }
+        changed
+    }
+
     fn fresh(spec: &QueueSpec<'_>) -> NatsConfig {
         let default = NatsConfig::default();
         let with_scheme = |address: &str| match split_scheme(address) {

@@ -68,6 +68,10 @@ impl Driver for StockNats {
         Nats::abilities(config, Options::NONE)
     }
 
+    fn changed_defaults(config: &NatsConfig) -> Vec<String> {
+        Nats::changed_defaults(config)
+    }
+
     fn check(config: &NatsConfig) -> Result<(), QueueError> {
         config.validate()
     }

@@ -3,12 +3,12 @@
 use serde_json::{Value, json};
 
 use super::config::LONGEST_PAYLOAD;
-use super::variant::{self, Variant};
-use super::{BACKEND, Postgres, PostgresConfig, Tls};
+use super::variant::{self, Kind, Variant};
+use super::{BACKEND, Postgres, PostgresConfig, Tls, sql};
 use crate::address::Address;
 use crate::client::{Client, Credentials, QueueSpec};
 use crate::names::Meaning;
-use crate::{Abilities, Options, QueueError};
+use crate::{Abilities, Durability, Options, QueueError};
 
 impl Client for Postgres {
     const NAME: &'static str = BACKEND;
@@ -47,6 +47,22 @@ impl Client for Postgres {
             gains_by_resubscribing: true,
             ..Abilities::retrying_by("an UPDATE that hides the row for the backoff")
         }
+    }
+
+    fn changed_defaults(config: &PostgresConfig) -> Vec<String> {
+        Self::changed_defaults_with(config, Options::NONE)
+    }
+
+    fn changed_defaults_with(config: &PostgresConfig, options: &Options) -> Vec<String> {
+        let mut changed: Vec<_> = sql::VACUUM.split(", ").map(|setting| setting.replace(' ', "")).collect();
+        if Variant::read(config, options).is_ok_and(|variant| variant.kind == Kind::Table) {
+            changed.push(format!("fillfactor={}", sql::FILL_FACTOR));
+            changed.extend(sql::INDEX_SCANS_ONLY.map(|(name, value)| format!("{name}={value}")));
+        }
+        if config.durability == Durability::Volatile {
+            changed.push("synchronous_commit=off".to_owned());
+        }
+        changed
     }
 
     fn fresh(spec: &QueueSpec<'_>) -> PostgresConfig {

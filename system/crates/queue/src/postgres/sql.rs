@@ -17,13 +17,16 @@ pub(super) fn name(table: &str) -> String {
     format!("\"{table}\"")
 }
 
-/// Creates the table. The fill factor leaves room in each page for the update that claims a row.
+/// Leaves room in each page for the update that claims a row.
+pub(super) const FILL_FACTOR: u8 = 70;
+
+/// Creates the table.
 pub(super) fn create(config: &PostgresConfig, unquoted: &str) -> String {
     const COLUMNS: &str = "seq bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, \
         taken_until timestamptz NOT NULL DEFAULT '-infinity', attempts integer NOT NULL DEFAULT 0, \
         done boolean NOT NULL DEFAULT false, \
         key bytea NOT NULL, id text NOT NULL, headers bytea NOT NULL, payload bytea NOT NULL";
-    let storage = format!("WITH (fillfactor = 70, {VACUUM})");
+    let storage = format!("WITH (fillfactor = {FILL_FACTOR}, {VACUUM})");
     let (table, count) = (name(unquoted), config.partitions);
     let mut statements = Vec::new();
     if count == 1 {

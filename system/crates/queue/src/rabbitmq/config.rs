@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::variant::Variant;
+use super::variant::{DeliveryLimit, Variant};
 use super::{BACKEND, Rabbitmq, Secret, Tls};
 use crate::address::Address;
 use crate::client::{Client, Credentials, QueueSpec};
@@ -135,7 +135,7 @@ pub(super) fn setting(setting: &'static str, reason: &str) -> QueueError {
 
 impl Client for Rabbitmq {
     const NAME: &'static str = BACKEND;
-    const OPTIONS: &'static [&'static str] = &["client", "kind"];
+    const OPTIONS: &'static [&'static str] = &["client", DeliveryLimit::KEY, "kind"];
     const OTHER_NAMES: &'static [(&'static str, Meaning)] = &[("rabbit", Meaning::Same)];
     type Config = RabbitmqConfig;
 
@@ -148,7 +148,7 @@ impl Client for Rabbitmq {
     }
 
     fn is_option(key: &str, value: &Value) -> bool {
-        key == "client" || key == "kind" && RabbitmqKind::deserialize(value).is_err()
+        Self::OPTIONS.contains(&key) && (key != "kind" || RabbitmqKind::deserialize(value).is_err())
     }
 
     fn connect_with(
@@ -172,6 +172,14 @@ impl Client for Rabbitmq {
             gains_by_resubscribing: is_queue,
             ..Abilities::default()
         }
+    }
+
+    fn changed_defaults(config: &RabbitmqConfig) -> Vec<String> {
+        Self::changed_defaults_with(config, Options::NONE)
+    }
+
+    fn changed_defaults_with(config: &RabbitmqConfig, options: &Options) -> Vec<String> {
+        Variant::read(config, options).map(Variant::changed_defaults).unwrap_or_default()
     }
 
     fn fresh(spec: &QueueSpec<'_>) -> RabbitmqConfig {

@@ -12,7 +12,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep, tim
 
 use super::address::Route;
 use super::frame::{self, Frame, Method, Writer};
-use super::variant::Kind;
+use super::variant::{Kind, Variant};
 use super::{BACKEND, RabbitmqConfig};
 use crate::QueueError;
 use crate::wire::{self, Stream};
@@ -317,7 +317,7 @@ impl Connection {
     pub(super) async fn declare_queue(
         &mut self,
         queue: &str,
-        kind: Kind,
+        Variant { kind, delivery_limit, .. }: Variant,
         replicas: u8,
         dead_letters: Option<&str>,
     ) -> Result<(), ConnectionError> {
@@ -330,12 +330,14 @@ impl Connection {
                         .text_field("x-dead-letter-exchange", exchange.as_bytes())
                         .text_field("x-dead-letter-strategy", b"at-least-once");
                 }
+                if let (Kind::Quorum, Some(limit)) = (kind, delivery_limit.argument()) {
+                    to = to.number_field("x-delivery-limit", limit);
+                }
                 match kind {
-                    // By default the server drops a message after its 20th delivery, and the oldest at a length limit.
+                    // By default the server drops the oldest message at a length limit.
                     Kind::Quorum => to
                         .number_field("x-quorum-initial-group-size", replicas)
-                        .text_field("x-overflow", b"reject-publish")
-                        .number_field("x-delivery-limit", i32::MAX.into()),
+                        .text_field("x-overflow", b"reject-publish"),
                     Kind::Classic => to.text_field("x-overflow", b"reject-publish"),
                     Kind::Stream => to.number_field("x-initial-cluster-size", replicas),
                 }

@@ -51,7 +51,7 @@ impl Guest for Rabbitmq {
 }
 
 async fn examine(config: &RabbitmqConfig, options: &Options) -> Result<Findings, QueueError> {
-    let kind = Variant::read(config, options)?.kind;
+    let Variant { kind, delivery_limit, .. } = Variant::read(config, options)?;
     let route = Route::of(&config.address).map_err(|reason| setting("address", &reason))?;
     let (mut connection, mut findings) = (Connection::open(config).await?, Findings::of(BACKEND));
     let oldest = if kind == Kind::Stream { (3, 9) } else { (3, 8) };
@@ -97,6 +97,9 @@ async fn examine(config: &RabbitmqConfig, options: &Options) -> Result<Findings,
             findings.fact("policies", NEEDS_MANAGEMENT);
             findings.dropping_policies = None;
         }
+    }
+    if let Some(policy) = delivery_limit.policy() {
+        findings.drops(policy);
     }
     if let Some(exchanges) = list(format!("exchanges/{vhost}?columns=name")).await? {
         findings.queues(exchanges.iter().filter_map(|exchange| exchange["name"].as_str()));

@@ -1,6 +1,7 @@
 //! The backend's options: what type of queue, through which client.
 
 use serde::Deserialize;
+use serde_json::Value;
 
 use super::config::setting;
 use super::{BACKEND, RabbitmqConfig, RabbitmqKind};
@@ -40,11 +41,59 @@ impl Kind {
     }
 }
 
+/// How often a quorum queue delivers a message again before it drops it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DeliveryLimit {
+    /// Our default, because delivery at least once needs it.
+    Unlimited,
+    /// The queue is declared without a limit of its own.
+    OfServer,
+    Redeliveries(u16),
+}
+
+impl DeliveryLimit {
+    pub(super) const KEY: &str = "delivery_limit";
+
+    fn read(options: &Options, kind: Kind) -> Result<Self, QueueError> {
+        let Some(value) = options.get::<Value>(BACKEND, Self::KEY)? else { return Ok(Self::Unlimited) };
+        if kind != Kind::Quorum {
+            return Err(setting(Self::KEY, "only a quorum queue counts deliveries; remove it"));
+        }
+        match (value.as_str(), u16::deserialize(&value)) {
+            (Some("unlimited"), _) => Ok(Self::Unlimited),
+            (Some("server"), _) => Ok(Self::OfServer),
+            (_, Ok(count)) => Ok(Self::Redeliveries(count)),
+            _ => Err(setting(Self::KEY, "want \"unlimited\", \"server\" or a number from 0 to 65535")),
+        }
+    }
+
+    /// The value of `x-delivery-limit`. RabbitMQ 3 has no word for "unlimited".
+    pub(super) fn argument(self) -> Option<i64> {
+        match self {
+            Self::Unlimited => Some(i32::MAX.into()),
+            Self::OfServer => None,
+            Self::Redeliveries(count) => Some(count.into()),
+        }
+    }
+
+    /// The limit as a policy that drops messages; `None` if it drops none.
+    pub(super) fn policy(self) -> Option<String> {
+        match self {
+            Self::Unlimited => None,
+            Self::OfServer => {
+                Some("the server's delivery limit, 20 by default since RabbitMQ 4.0".to_owned())
+            }
+            Self::Redeliveries(count) => Some(format!("{} = {count}", Self::KEY)),
+        }
+    }
+}
+
 /// The options, checked and with their defaults.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Variant {
     pub(super) kind: Kind,
     pub(super) client: ClientKind,
+    pub(super) delivery_limit: DeliveryLimit,
 }
 
 impl Variant {
@@ -57,7 +106,8 @@ impl Variant {
             (Some(Kind::Classic), RabbitmqKind::Quorum) => Kind::Classic,
             (Some(_), _) => return Err(setting("kind", "is given twice")),
         };
-        let this = Self { kind, client: ClientKind::of(options, BACKEND)? };
+        let delivery_limit = DeliveryLimit::read(options, kind)?;
+        let this = Self { kind, client: ClientKind::of(options, BACKEND)?, delivery_limit };
         if kind == Kind::Classic && config.replicas > 1 {
             return Err(setting("kind", "a classic queue has no replicas; want `quorum` or `stream`"));
         }
@@ -69,6 +119,22 @@ impl Variant {
         }
         Ok(this)
     }
+
+    /// The arguments of our queues that are not the server's defaults.
+    pub(super) fn changed_defaults(self) -> Vec<String> {
+        let mut changed = Vec::new();
+        match (self.kind, self.delivery_limit) {
+            (Kind::Stream | Kind::Classic, _) | (_, DeliveryLimit::OfServer) => {}
+            (_, DeliveryLimit::Unlimited) => {
+                changed.push("delivery_limit=unlimited (RabbitMQ 4 drops a message after 20)".to_owned());
+            }
+            (_, DeliveryLimit::Redeliveries(count)) => changed.push(format!("delivery_limit={count}")),
+        }
+        if self.kind != Kind::Stream {
+            changed.push("x-overflow=reject-publish".to_owned());
+        }
+        changed
+    }
 }
 
 #[cfg(test)]
@@ -78,11 +144,23 @@ mod tests {
     use crate::QueueConfig;
 
     #[test]
+    fn a_lifted_delivery_limit_is_named() {
+        let names_limit = |settings| {
+            let config: QueueConfig = serde_json::from_value(json!({ "rabbitmq": settings })).unwrap();
+            config.changed_defaults().iter().any(|setting| setting.starts_with("delivery_limit="))
+        };
+        assert!(names_limit(json!({})));
+        assert!(!names_limit(json!({ "delivery_limit": "server" })));
+    }
+
+    #[test]
     fn a_wrong_option_is_named_with_what_is_right() {
         for (settings, wanted) in [
             (json!({ "kind": "clasic" }), "`quorum`, `stream`, `classic`"),
             (json!({ "kind": "classic", "replicas": 3 }), "no replicas"),
             (json!({ "kind": "classic", "durability": "power-loss" }), "without a flush"),
+            (json!({ "delivery_limit": -1 }), "\"server\" or a number"),
+            (json!({ "delivery_limit": 5, "kind": "stream" }), "only a quorum queue"),
             (json!({ "client": "stock", "tls": {} }), "`stock`"),
         ] {
             let config: QueueConfig = serde_json::from_value(json!({ "rabbitmq": settings })).unwrap();

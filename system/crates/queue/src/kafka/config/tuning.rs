@@ -69,6 +69,16 @@ impl KafkaConfig {
         self.without_acks(self.base(&OF_CONSUMER))
     }
 
+    /// A stock consumer in `group`. It begins at the oldest message, and commits only what was acknowledged.
+    pub(in crate::kafka) fn stock_member(&self, group: &str) -> ClientConfig {
+        let mut config = self.stock_consumer();
+        config
+            .set("group.id", group)
+            .set("auto.offset.reset", "earliest")
+            .set("enable.auto.offset.store", "false");
+        config
+    }
+
     /// The connection, and these settings. librdkafka checks the user's properties against them in every client.
     pub(super) fn base(&self, settings: &[(&str, &str)]) -> ClientConfig {
         let (mut config, values, overridden) = (self.common(), json!(self), self.overridden());
