@@ -57,7 +57,7 @@ use health::Health;
 use merge::Merge;
 use table::{Table, TableContext};
 
-const BACKEND: &str = "composite";
+pub(crate) const BACKEND: &str = "composite";
 
 /// The minimum time that a child gets to close, even if earlier children used up the deadline.
 const MIN_CLOSE_TIME: Duration = Duration::from_millis(100);
@@ -79,6 +79,17 @@ pub struct Partial {
 pub trait Partials: Send + Sync + 'static {
     /// Called once per such message, when every child has answered or timed out. Must not block.
     fn partial(&self, partial: &Partial);
+}
+
+/// Learns which child takes and which delivers each message. Children are numbered as in [`Composite::children`]. No
+/// method may block.
+#[doc(hidden)]
+pub trait CopyWatcher: Send + Sync + 'static {
+    /// Called once for each message, when every child has answered or timed out.
+    fn stored(&self, id: &MessageId, acknowledged_by: ChildSet);
+
+    /// Called for each copy that a child delivers, before the copies are merged.
+    fn delivered(&self, id: &MessageId, child: usize);
 }
 
 /// Several queues used as one.
@@ -169,6 +180,7 @@ impl<Q: Queue> Composite<Q> {
                     counters: Arc::new(Counters::default()),
                     health: Arc::new(Health::new(count, settings.retry_after)),
                     partials: Arc::new(OnceLock::new()),
+                    watcher: Arc::new(OnceLock::new()),
                 },
                 children: opened,
                 settings,
@@ -189,6 +201,18 @@ impl<Q: Queue> Composite<Q> {
     /// Registers `to` for messages that only some children have. False: a receiver is already registered.
     pub fn report_partials(&self, to: Arc<dyn Partials>) -> bool {
         self.inner.common.partials.set(to).is_ok()
+    }
+
+    /// Registers `watcher`, unless one is registered. Call it before the queue has clients.
+    #[doc(hidden)]
+    pub fn watch_copies(&self, watcher: Arc<dyn CopyWatcher>) {
+        self.inner.common.watcher.get_or_init(|| watcher);
+    }
+
+    /// The queues of the children, in order.
+    #[doc(hidden)]
+    pub fn child_queues(&self) -> impl Iterator<Item = &Q> {
+        self.inner.children.iter().map(|(_, queue)| queue)
     }
 }
 
@@ -312,6 +336,10 @@ impl<Q: Queue> Queue for Composite<Q> {
         answered.unwrap_or_else(|| Err(inner.unreachable("no child declared the group in time")))
     }
 
+    async fn assignments_at_server(&self, group: &str) -> Vec<crate::Assignment> {
+        join_all(self.child_queues().map(|queue| queue.assignments_at_server(group))).await.concat()
+    }
+
     /// The sum over the children that report their storage.
     async fn storage(&self) -> Result<Option<Storage>, QueueError> {
         let mut total = None;
@@ -325,11 +353,12 @@ impl<Q: Queue> Queue for Composite<Q> {
         Ok(total)
     }
 
-    /// Logical messages; `deduplicated` counts copies that were not delivered.
     fn client_errors(&self) -> crate::ClientErrors {
-        self.inner.children.iter().map(|(_, queue)| queue.client_errors()).sum()
+        let own = self.inner.common.counters.errors.read();
+        self.child_queues().map(Queue::client_errors).chain([own]).sum()
     }
 
+    /// Logical messages; `deduplicated` counts copies that were not delivered.
     fn statistics(&self) -> Statistics {
         let Inner { children, common, .. } = &*self.inner;
         let children: Vec<_> =

@@ -260,8 +260,8 @@ impl<P: Publisher> Sender<P> {
                     }
                 };
                 self.settlement.settle(sent, Outcome::Rejected(reason), clock::now());
-                // A full queue is a result; every other error is permanent.
-                if error == PublishError::Full { Ok(Some(due.place)) } else { Err(error) }
+                // A full queue or a child that is down is a result; every other error is permanent.
+                if error.is_temporary() { Ok(Some(due.place)) } else { Err(error) }
             }
         }
     }

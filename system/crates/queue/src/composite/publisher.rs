@@ -2,11 +2,12 @@
 
 use std::collections::VecDeque;
 use std::fmt;
+use std::pin::pin;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use futures_util::future::{join, join_all, join3};
+use futures_util::future::{join, join_all, join3, select};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
@@ -191,6 +192,8 @@ impl<Q: Queue> Publisher for CompositePublisher<Q> {
         let left_out = ChildSet::all(inner.children.len()).without(plan.tried);
         if plan.tried.is_empty() || (all_needed && !left_out.is_empty()) {
             inner.common.counters.refused.fetch_add(1, Relaxed);
+            let words = format_args!("the composite's child {} was down", inner.names(left_out));
+            inner.common.counters.errors.explain(Outcome::Rejected(RejectReason::NotSent), &words);
             return Err(PublishError::Client { backend: BACKEND, reason: inner.down_reason(left_out) });
         }
         let slot = table.reserve(token, message.id.clone(), plan).await;
@@ -226,10 +229,13 @@ impl<Q: Queue> Publisher for CompositePublisher<Q> {
         let Core { children, table, .. } = &*self.0;
         let flushing = async {
             join_all(children.iter().map(|child| child.flush(deadline))).await;
-            table.settle().await;
+            std::future::pending::<()>().await;
         };
+        // A child that is down keeps retrying messages whose outcome is decided. Nothing waits for those.
+        let flushing = pin!(flushing);
+        let settled = pin!(table.settle());
         // After a timeout, the count below reports what is left.
-        let _ = tokio::time::timeout(deadline, flushing).await;
+        let _ = tokio::time::timeout(deadline, select(settled, flushing)).await;
         table.undecided()
     }
 }

@@ -170,6 +170,9 @@ impl<Q: Queue> Puller<Q> {
 
     async fn classify(&self, delivery: ChildDelivery<Q>) {
         let id = delivery.message().id.clone();
+        if let Some(watcher) = self.inner.common.watcher.get() {
+            watcher.delivered(&id, self.child);
+        }
         if id.is_empty() {
             // Another client published this directly to the child. Without an id it cannot be deduplicated.
             self.take_permit().await;

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 
 use super::health::{Health, Plan};
 use super::strategy::{ChildOutcomes, Strategy};
-use super::{Partial, Partials};
+use super::{CopyWatcher, Partial, Partials};
 use crate::counters::Counters;
 use crate::message::MessageId;
 use crate::slot_pool::{SlotPool, split, token_of};
@@ -50,7 +50,8 @@ struct Slots {
 #[derive(Default)]
 struct Notifications {
     outcome: Option<(Token, Outcome)>,
-    partial: Option<(Token, MessageId, ChildOutcomes)>,
+    /// The message, once every child has answered.
+    answered: Option<(Token, MessageId, ChildOutcomes)>,
     freed: Option<u32>,
     settled: bool,
 }
@@ -73,6 +74,7 @@ pub(super) struct TableContext {
     pub(super) counters: Arc<Counters>,
     pub(super) health: Arc<Health>,
     pub(super) partials: Arc<OnceLock<Arc<dyn Partials>>>,
+    pub(super) watcher: Arc<OnceLock<Arc<dyn CopyWatcher>>>,
 }
 
 impl Table {
@@ -203,11 +205,8 @@ impl Table {
             notifications.outcome = Some((message.token, outcome));
         }
         if message.answers.pending.is_empty() {
-            if let Some(message) = entry.message.take()
-                && message.answers.is_partial()
-            {
-                notifications.partial = Some((message.token, message.id, message.answers));
-            }
+            notifications.answered =
+                entry.message.take().map(|message| (message.token, message.id, message.answers));
             notifications.freed = Some(index);
         }
         Some((result, notifications))
@@ -221,7 +220,13 @@ impl Table {
             self.context.counters.settle(outcome);
             self.completions.complete(token, outcome);
         }
-        if let Some((token, id, answers)) = notifications.partial {
+        if let (Some((_, id, answers)), Some(watcher)) = (&notifications.answered, self.context.watcher.get())
+        {
+            watcher.stored(id, answers.acknowledged);
+        }
+        if let Some((token, id, answers)) = notifications.answered
+            && answers.is_partial()
+        {
             self.context.counters.partial.fetch_add(1, Relaxed);
             if let Some(partials) = self.context.partials.get() {
                 partials.partial(&Partial { token, id, answers });

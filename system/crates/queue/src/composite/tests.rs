@@ -89,6 +89,9 @@ impl Publisher for ChildPublisher {
     }
 
     async fn flush(&self, deadline: Duration) -> usize {
+        if self.child.mode.load(Ordering::SeqCst) == SILENT {
+            tokio::time::sleep(deadline).await;
+        }
         self.inner.flush(deadline).await
     }
 }

@@ -258,3 +258,30 @@ async fn a_thread_without_a_runtime_can_publish_with_every_strategy() {
         assert!(children.iter().all(|child| child.queue.statistics().accepted == 1), "{strategy:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_flush_does_not_wait_for_a_child_that_is_down() {
+    let children = [10, 10].map(Child::new);
+    let queue = composite(Strategy::BestEffort, &children).await;
+    let publisher = queue.publisher(Arc::new(())).await.unwrap();
+    children[1].set(SILENT);
+    assert_eq!(publisher.publish(message("a"), Token(0)).await, Ok(Submitted::Pending));
+
+    let begin = Instant::now();
+    assert_eq!(publisher.flush(Duration::from_secs(60)).await, 0);
+    assert!(begin.elapsed() < Duration::from_secs(3), "only until the answer times out");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refusal_while_a_child_is_down_is_temporary_and_names_the_child() {
+    let (children, queue, producer) = setup(Strategy::FailFast, [10, 10]).await;
+    children[1].set(SILENT);
+    assert_eq!(outcome(&producer, "a").await, Outcome::Unknown(UnknownReason::Partial));
+
+    assert!(producer.publish(message("b")).await.unwrap_err().is_temporary());
+    let errors = queue.client_errors();
+    assert_eq!(
+        errors.rejection(crate::RejectReason::NotSent),
+        Some("the composite's child memory-2 was down")
+    );
+}
