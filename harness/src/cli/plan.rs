@@ -15,7 +15,7 @@ use crate::run::experiment::Usage;
 use crate::run::experiment::record::uuid_seed;
 use crate::run::experiment::servers::ServerOptions;
 use crate::shard::ShardSpec;
-use crate::subject::{Addresses, Deployment, SubjectRequest, configure};
+use crate::subject::{Addresses, Part, SubjectRequest, configure};
 use crate::ui::{say, warn};
 
 /// How long an external server may take to respond.
@@ -62,9 +62,9 @@ impl Plan {
             );
         }
         let mut servers: Vec<Running> = Vec::new();
-        for &server in backend.servers() {
+        for Part { server, deployment, request, .. } in request.parts() {
             let given = self.place.servers.iter().rev().find(|(of, _)| *of == server);
-            let own = Deployment::of(&request).at.and_then(|address| External::at_for(server, &address));
+            let own = deployment.at.and_then(|address| External::at_for(server, &address));
             let external = own.or(given.map(|(_, at)| at.clone())).or_else(|| External::from_env(server));
             let Some(external) = external else {
                 let message =

@@ -59,6 +59,9 @@ impl Up {
             bail!(Usage(format!("{subject} has no members: --nodes applies to stores and clusters")));
         }
         let servers = subject.servers();
+        if self.subject.name.contains('+') {
+            bail!(Usage(format!("{} is a dual write: start each child by itself", self.subject.name)));
+        }
         if self.port.is_some() && servers.len() > 1 {
             let names = servers.iter().map(|server| server.name()).collect::<Vec<_>>().join(" and ");
             bail!(Usage(format!(

@@ -62,7 +62,7 @@ pub(crate) enum Skip {
 }
 
 fn is_same(a: &SubjectRequest, b: &SubjectRequest) -> bool {
-    a.name == b.name && Deployment::of(a) == Deployment::of(b)
+    a.name == b.name && a.deployments() == b.deployments()
 }
 
 impl Site {

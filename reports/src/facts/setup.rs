@@ -10,6 +10,7 @@ const REPLICAS: &str = "durability.replicas";
 const STATED: &str = "durability.stated";
 const MESSAGE_IDS: &str = "message_ids";
 const CHANGED_DEFAULTS: &str = "harness.changed_defaults";
+const CLIENTS: &str = "harness.clients";
 const FIXED_HEAP: &str = "harness.fixed_heap_bytes";
 const FLUSH_TIME: &str = "harness.flush_us";
 const COST: [&str; 3] = ["phase_cpu_us_per_message", "disk_bytes_per_message", "network_bytes_per_message"];
@@ -22,6 +23,8 @@ pub struct Setup {
     pub has_ids: Option<bool>,
     /// Each setting that differs from its maker's default, with its value.
     pub changed_defaults: Vec<String>,
+    /// `tuned` or `stock`, or both for a composite. Empty for a client that is not one of our queues.
+    pub clients: Vec<String>,
     /// The memory that the servers reserve whatever the load.
     pub fixed_heap_bytes: Option<u64>,
 }
@@ -53,16 +56,21 @@ impl Subject {
         let facts = [
             (MESSAGE_IDS, setup.has_ids.map(|has_ids| if has_ids { "unique" } else { "none" }.into())),
             (CHANGED_DEFAULTS, (!setup.changed_defaults.is_empty()).then(|| setup.changed_defaults.into())),
+            (CLIENTS, (!setup.clients.is_empty()).then(|| setup.clients.into())),
             (FIXED_HEAP, setup.fixed_heap_bytes.map(Value::from)),
         ];
         self.settings.extend(facts.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))));
     }
 
     pub(crate) fn setup(&self) -> Setup {
-        let changed = self.settings.get(CHANGED_DEFAULTS).and_then(Value::as_array).into_iter().flatten();
+        let words = |key: &str| {
+            let list = self.settings.get(key).and_then(Value::as_array).into_iter().flatten();
+            list.filter_map(Value::as_str).map(str::to_owned).collect()
+        };
         Setup {
             has_ids: self.settings.get(MESSAGE_IDS).map(|ids| ids != "none"),
-            changed_defaults: changed.filter_map(Value::as_str).map(str::to_owned).collect(),
+            changed_defaults: words(CHANGED_DEFAULTS),
+            clients: words(CLIENTS),
             fixed_heap_bytes: self.settings.get(FIXED_HEAP).and_then(Value::as_u64),
         }
     }

@@ -10,7 +10,7 @@ use crate::{record::Subject, text::unquoted};
 #[derive(Debug)]
 pub(crate) struct Tuning {
     pub(crate) queue: QueueVariant,
-    /// `tuned` or `stock`. A composite has that of its first child.
+    /// `tuned` or `stock`, or `tuned and stock` for a composite.
     pub(crate) client: Option<String>,
     /// `None` if the client does not wait for a batch.
     pub(crate) linger_ms: Option<String>,
@@ -46,6 +46,8 @@ impl Subject {
         let kind = self.settings.get("kind").map(unquoted).filter(|kind| kind != "table");
         // A property of the client library overrides our key.
         let linger_ms = ["linger.ms", "queue.buffering.max.ms", "linger_ms"].into_iter().find_map(word);
+        // An older record has only the setting, and only where its backend has a field for it.
+        let clients = self.setup().clients;
         Tuning {
             queue: QueueVariant {
                 extension_version: kind.as_ref().and_then(|kind| word(&format!("server.{kind}_version"))),
@@ -54,7 +56,7 @@ impl Subject {
                 is_leader_only: word("acks").is_some_and(|acks| acks == "1"),
                 has_share_groups: word("group_type").is_some_and(|kind| kind == "share"),
             },
-            client: word("client"),
+            client: if clients.is_empty() { word("client") } else { Some(clients.join(" and ")) },
             linger_ms: linger_ms.filter(|ms| ms != "0"),
             batch_messages: number("batch_messages"),
             compression: word("compression").filter(|codec| codec != "none"),

@@ -250,7 +250,7 @@ async fn a_carriage_return_in_another_clients_header_does_not_stop_the_subscribe
 #[tokio::test]
 #[ignore = "needs NATS"]
 async fn a_backlog_of_large_messages_does_not_overflow_the_connection() {
-    let Some(server) = Server::start("") else { return };
+    let server = Server::start("");
     let (queue, _sink, publisher) = open_publisher(server.config("LARGE")).await;
     // Four times the server's `max_pending`, which the prefetch alone would let it send at once.
     let large = queuebench_system::message::Message::new(vec![b'x'; 512 * 1024]);

@@ -177,7 +177,7 @@ async fn both_clients_follow_a_failover() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs Redis"]
 async fn the_message_of_a_dead_consumer_is_claimed_from_behind_many_that_are_in_work() {
-    let Some(server) = server("redis", Durability::ProcessCrash).await else { return };
+    let server = server("redis", Durability::ProcessCrash).await;
     for client in ["tuned", "stock"] {
         let stream = format!("behind-{client}");
         let settings = json!({ "client": client, "stream": stream, "ack_wait_ms": 3_000 });

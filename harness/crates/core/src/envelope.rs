@@ -146,6 +146,15 @@ pub(crate) fn message_id(trial: u64, producer: u16, sequence: u64) -> [u8; ID_LE
     text
 }
 
+/// The producer and the sequence in a [`message_id`] of this trial; `None` for any other id.
+pub(crate) fn read_message_id(id: &str, trial: u64) -> Option<(u16, u64)> {
+    let number = |range| u64::from_str_radix(id.get(range)?, 16).ok();
+    if id.len() != ID_LEN || number(0..16)? != trial {
+        return None;
+    }
+    Some((u16::try_from(number(17..21)?).ok()?, number(22..36)?))
+}
+
 fn array<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
     let mut out = [0; N];
     out.copy_from_slice(&bytes[at..at + N]);

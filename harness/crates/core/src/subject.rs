@@ -8,6 +8,7 @@ use serde::de::{Deserializer, Error as _};
 use serde::{Deserialize, Serialize, Serializer};
 
 mod abilities;
+mod composite;
 mod config;
 #[doc(hidden)]
 pub mod custom;
@@ -28,7 +29,7 @@ mod settings;
 
 pub use config::SubjectConfig;
 #[doc(hidden)]
-pub use deployment::Deployment;
+pub use deployment::{Deployment, Part};
 pub use limits::longest_message;
 #[doc(hidden)]
 pub use name::BackendName;
@@ -125,7 +126,13 @@ impl Backend {
 
     /// The name used on the command line, in profiles and in records.
     pub fn name(self) -> &'static str {
-        if self.is_program() { program::NAME } else { self.0 }
+        if self.is_program() {
+            program::NAME
+        } else if self.is_composite() {
+            Self::Composite.0
+        } else {
+            self.0
+        }
     }
 
     /// Whether it runs inside the trial's process.
@@ -141,7 +148,7 @@ impl Backend {
     /// Whether a user's program added it.
     #[doc(hidden)]
     pub fn is_custom(self) -> bool {
-        !Self::ALL.contains(&self) && !self.is_program()
+        !Self::ALL.contains(&self) && !self.is_program() && !self.is_composite()
     }
 
     /// Whether it is a queue that can be replicated over several servers, or a pipeline over one.
@@ -162,7 +169,7 @@ impl Backend {
         self.is_embedded()
             || self.is_store()
             || self.has_own_processes()
-            || self == Self::Composite
+            || self.is_composite()
             || self.is_program()
     }
 
@@ -171,6 +178,7 @@ impl Backend {
         match self.of_pipeline().unwrap_or(self) {
             Self::Composite => &Server::QUEUES,
             Self::Cluster => &[],
+            named if named.is_composite() => named.servers_of_children().unwrap_or_default(),
             one => {
                 let name =
                     one.server_of_program().or_else(|| custom::find(one.0)?.server).unwrap_or(one.name());
@@ -264,22 +272,21 @@ impl SubjectRequest {
                 false => format!("{e}, or a name under [subjects] of the profile"),
             })?,
         };
-        if let Some((key, value)) = chosen.preset() {
-            overrides.entry(key).or_insert(value.into());
-        }
-        if let Some(version) = chosen.version()
-            && let Some(other) = overrides.insert(release::VERSION.to_owned(), version.into())
-            && other.as_str() != Some(version)
-        {
-            let place = profile.place_of(name, &[release::VERSION]);
-            return Err(format!("{place}: is {other}, but `{}` says {version}", chosen.name));
-        }
+        chosen
+            .add_settings(&mut overrides)
+            .map_err(|reason| format!("{}: {reason}", profile.place_of(name, &[release::VERSION])))?;
         let backend = match chosen.backend {
             program::WITHOUT_SERVER => program::on_server(&overrides)
                 .map_err(|e| format!("{}: {e}", profile.place_of(name, &["server"])))?,
             other => other,
         };
-        Ok(Self { name: name.to_owned(), backend, durability, overrides })
+        let mut request = Self { name: name.to_owned(), backend, durability, overrides };
+        if backend.is_composite() {
+            request
+                .declare_children(chosen)
+                .map_err(|error| format!("{}: {}", profile.place_of(name, &error.keys()), error.reason))?;
+        }
+        Ok(request)
     }
 
     /// Its name reduced to letters, digits and dashes, safe in file, stream and topic names.

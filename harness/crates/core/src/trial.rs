@@ -30,6 +30,7 @@ mod coordinator;
 mod delivery_limit;
 mod drain;
 mod evidence;
+mod holdings;
 mod in_flight;
 mod jobs;
 mod level_latency;

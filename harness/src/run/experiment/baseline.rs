@@ -14,7 +14,9 @@ pub(super) fn keep_durability(subjects: &mut [SubjectRequest], baseline: &Run, o
         let deployment = Deployment::of(subject);
         let is_chosen = subject.durability.is_some()
             || subject.overrides.contains_key("durability")
-            || deployment.at.is_some();
+            || deployment.at.is_some()
+            // No such baseline has a composite with a child that flushes by default.
+            || subject.backend.is_composite();
         let flushes_by_default = deployment.durability == Durability::PowerLoss
             && subject.backend.servers().iter().any(|&server| {
                 server.default_durability() == Durability::PowerLoss

@@ -82,6 +82,9 @@ pub(crate) fn check_settings(
         );
     }
     for subject in subjects {
+        for remark in subject.tables_without_effect() {
+            warn(&remark);
+        }
         let is_external = |server| Deployment::of(subject).at.is_some() || is_given(server);
         let external: Vec<_> =
             subject.backend.servers().iter().copied().filter(|server| is_external(*server)).collect();

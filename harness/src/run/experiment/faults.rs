@@ -5,7 +5,7 @@ use queuebench_testcontainers::{Disk, Release, Server};
 use super::options::ViaArg;
 use super::{Point, Usage};
 use crate::profile::{FaultTarget, Profile, ScheduledFault};
-use crate::subject::{Backend, Deployment, SubjectRequest};
+use crate::subject::{Backend, Deployment, Part, SubjectRequest};
 use crate::victim::Victim;
 
 pub(super) fn check(profile: &Profile, subjects: &[SubjectRequest], via: ViaArg) -> Result<(), Usage> {
@@ -31,8 +31,12 @@ pub(crate) struct Target {
 }
 
 pub(crate) fn targets(subject: &SubjectRequest) -> Vec<Target> {
-    let target = |&server| Target { child: None, server, deployment: Deployment::of(subject) };
-    subject.backend.servers().iter().map(target).collect()
+    let target = |part: Part| Target {
+        child: part.child().map(str::to_owned),
+        server: part.server,
+        deployment: part.deployment,
+    };
+    subject.parts().into_iter().map(target).collect()
 }
 
 impl Target {

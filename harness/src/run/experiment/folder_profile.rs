@@ -51,6 +51,14 @@ pub(crate) fn write(
             folder.write(&name, text.as_bytes())?;
             table.insert(SERVER_FILE.to_owned(), name.into());
         }
+        for (child_number, child) in (1..).zip(subject.children()) {
+            if let Some(text) = server_file(&child)? {
+                let name = format!("servers/{number}-{}-{child_number}.conf", subject.plain_name());
+                folder.write(&name, text.as_bytes())?;
+                SubjectRequest::settings_of_child(&mut table, &child.name)
+                    .insert(SERVER_FILE.to_owned(), name.into());
+            }
+        }
         profile.subjects.insert(subject.name.clone(), table);
     }
     let text = toml::to_string(&profile)?;

@@ -6,7 +6,7 @@ use super::Experiment;
 use super::probe::{held_phase, hold_profile};
 use super::room::{Space, rough_size};
 use crate::profile::{Consumers, Model, Phase, Profile};
-use crate::subject::{Deployment, SubjectRequest};
+use crate::subject::SubjectRequest;
 
 /// A closed phase is mentioned if it would fill the space at a rate below this one.
 const LIKELY_RATE_PER_S: f64 = 1e6;
@@ -20,7 +20,7 @@ pub(crate) fn warnings(experiment: &Experiment) -> Vec<String> {
             let Some((space, room)) = tightest(experiment, can.stores_in_memory) else { continue };
             let hold = point.holds.iter().find(|(name, _)| *name == subject.name).zip(held_phase(point));
             let hold = hold.map(|((_, length), phase)| hold_profile(&point.profile, phase, None, *length));
-            let copies = f64::from(Deployment::of(subject).replicas) * subject.backend.servers().len() as f64;
+            let copies: f64 = subject.parts().iter().map(|part| f64::from(part.deployment.replicas)).sum();
             for (what, load) in [("trial", Some(&point.profile)), ("hold", hold.as_ref())] {
                 found.extend(load.and_then(|load| excess(load, can.keeps_processed, copies, room)).map(|excess| {
                     format!(
@@ -40,8 +40,8 @@ fn is_started_here(Experiment { spec, .. }: &Experiment, subject: &SubjectReques
     let is_given = |server: &Server| {
         spec.servers.iter().any(|(given, _)| given == server) || External::from_env(*server).is_some()
     };
-    let is_ours = |server| spec.via != Via::Auto || !is_given(server);
-    Deployment::of(subject).at.is_none() && subject.backend.servers().iter().any(is_ours)
+    let is_ours = |server: &Server| spec.via != Via::Auto || !is_given(server);
+    subject.parts().iter().any(|part| part.deployment.at.is_none() && is_ours(&part.server))
 }
 
 /// The space that a server's messages fill first, with the bytes above its reserve.

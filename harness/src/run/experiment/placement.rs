@@ -10,7 +10,7 @@ use super::options::RunOptions;
 use super::{Task, Usage, quoted};
 use crate::profile::Profile;
 use crate::program::runtime;
-use crate::subject::{Deployment, SubjectRequest};
+use crate::subject::{Deployment, Part, SubjectRequest};
 use crate::units::Span;
 use kubectl::Kubectl;
 use manifest::JobOptions;
@@ -197,11 +197,13 @@ fn addresses(options: &RunOptions, subjects: &[SubjectRequest]) -> Result<Vec<(S
         if backend.is_store() || backend.has_own_processes() {
             return Err(Usage(format!("--on loads queues only, and {name} is none")));
         }
-        let Deployment { at: None, image, program, .. } = Deployment::of(subject) else { continue };
-        if image.is_some() || program.is_some() {
-            return Err(Usage(format!("--on starts no servers: give {name} `at`, not `image` or `program`")));
-        }
-        for &server in backend.servers() {
+        for Part { server, deployment, .. } in subject.parts() {
+            let Deployment { at: None, image, program, .. } = deployment else { continue };
+            if image.is_some() || program.is_some() {
+                return Err(Usage(format!(
+                    "--on starts no servers: give {name} `at`, not `image` or `program`"
+                )));
+            }
             let of_environment =
                 || std::env::var(server.address_variable()?).ok().filter(|it| !it.is_empty());
             let address = options.place.address_of(server).or_else(of_environment).ok_or_else(|| {

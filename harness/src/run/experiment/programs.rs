@@ -24,7 +24,9 @@ pub(crate) fn of_servers(experiment: &Experiment) -> IndexSet<String> {
 }
 
 pub(crate) fn needs_consent(subject: &SubjectRequest) -> bool {
-    subject.backend.is_program() || !configuration(subject).is_empty()
+    subject.backend.is_program()
+        || !configuration(subject).is_empty()
+        || subject.children().iter().any(needs_consent)
 }
 
 /// Refuses a run that can run commands, for a user who has not allowed them.
@@ -53,6 +55,10 @@ fn own_command(profile: &Profile, subject: &SubjectRequest) -> Option<String> {
 }
 
 fn of_server(subject: &SubjectRequest) -> Vec<String> {
+    if subject.backend.is_composite() {
+        let lines = subject.children().into_iter().flat_map(|child| of_server(&child));
+        return lines.map(|line| format!("in {}, {line}", subject.name.escape_debug())).collect();
+    }
     let Deployment { image, program, .. } = Deployment::of(subject);
     let mut facts = Vec::from_iter(image.map(|image| format!("runs the image {image:?}")));
     facts.extend(program.map(|program| format!("runs the program {program:?}")));

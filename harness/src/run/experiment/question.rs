@@ -236,7 +236,11 @@ fn headroom(
 /// Whether a server of the subject runs already, so that it may be in use by others.
 fn is_foreign(options: &RunOptions, subject: &SubjectRequest) -> bool {
     let is_given = subject.backend.servers().iter().any(|server| external_server(options, *server).is_some());
-    is_given || subject.backend.finds_own_server() || Deployment::of(subject).at.is_some()
+    let has_address = |subject: &SubjectRequest| Deployment::of(subject).at.is_some();
+    is_given
+        || subject.backend.finds_own_server()
+        || has_address(subject)
+        || subject.children().iter().any(has_address)
 }
 
 /// The subjects that get a hold, with its length.

@@ -87,7 +87,8 @@ pub(super) fn plan(
 
 /// How many sets of servers these variants of one subject need.
 pub(super) fn deployments<'s>(variants: impl Iterator<Item = &'s SubjectRequest>) -> usize {
-    let all: Vec<_> = variants.filter(|it| !it.backend.servers().is_empty()).map(Deployment::of).collect();
+    let all: Vec<_> =
+        variants.filter(|it| !it.backend.servers().is_empty()).map(SubjectRequest::deployments).collect();
     (0..all.len()).filter(|at| !all[..*at].contains(&all[*at])).count()
 }
 

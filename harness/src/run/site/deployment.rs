@@ -29,5 +29,12 @@ pub(super) async fn read_back(
     for value in deployment.server_settings.values_mut().chain(deployment.applied.values_mut()) {
         *value = secrets::masked(value);
     }
+    for child in request.children() {
+        let of_child = Box::pin(read_back(servers, &child)).await?;
+        let named = |(key, value): (String, String)| (format!("{}.{key}", child.name), value);
+        deployment.server_settings.extend(of_child.server_settings.into_iter().map(named));
+        deployment.applied.extend(of_child.applied.into_iter().map(named));
+        deployment.left_out.extend(of_child.left_out.iter().map(|line| format!("{}: {line}", child.name)));
+    }
     Ok(deployment)
 }

@@ -15,7 +15,7 @@ use crate::program::with_own_program;
 use crate::run::experiment::RunSpec;
 use crate::run::trial::limits::LimitWatch;
 use crate::run::trial::nemesis::ServerSet;
-use crate::subject::{Backend, Deployment, Endpoints, SubjectRequest};
+use crate::subject::{Backend, Deployment, Endpoints, Part, SubjectRequest};
 use crate::ui::{self, Ui};
 
 mod facts;
@@ -86,6 +86,12 @@ enum Started {
     Cluster(Box<containers::Cluster>),
 }
 
+impl Entry {
+    fn serves(&self, part: &Part) -> bool {
+        self.backend == part.server && self.deployment == part.deployment
+    }
+}
+
 impl Started {
     fn set(&self) -> ServerSet<'_> {
         match self {
@@ -151,10 +157,8 @@ impl Servers {
 
     /// Whether this machine keeps some of the subject's data.
     pub(super) fn keeps_data(&self, request: &SubjectRequest) -> bool {
-        let is_ours = |&server: &containers::Server| {
-            self.options_for(server, &Deployment::of(request), "").external.is_none()
-        };
-        request.backend == Backend::Cluster || request.backend.servers().iter().any(is_ours)
+        let is_ours = |part: &Part| self.options_for(part.server, &part.deployment, "").external.is_none();
+        request.backend == Backend::Cluster || request.parts().iter().any(is_ours)
     }
 
     /// Why this machine has no room for a load of `request`.
@@ -235,11 +239,9 @@ impl Servers {
         requests: &[SubjectRequest],
     ) -> Vec<impl Future<Output = Result<containers::Server, Box<Entry>>> + use<>> {
         let mut wanted: Vec<(containers::Server, Deployment)> = Vec::new();
-        for request in requests.iter().filter(|it| !Deployment::of(it).setup.names_release()) {
-            for &backend in request.backend.servers() {
-                if !wanted.iter().any(|(known, _)| *known == backend) {
-                    wanted.push((backend, Deployment::of(request)));
-                }
+        for Part { server, deployment, .. } in requests.iter().flat_map(SubjectRequest::parts) {
+            if !deployment.setup.names_release() && wanted.iter().all(|(known, _)| *known != server) {
+                wanted.push((server, deployment));
             }
         }
         if wanted.len() < 2 {
@@ -299,34 +301,38 @@ impl Servers {
     }
 
     async fn start_missing(&mut self, request: &SubjectRequest) -> Result<(), Failure> {
-        for &backend in request.backend.servers() {
-            if self.find(backend, request).is_none() {
-                let deployment = Deployment::of(request);
-                let server = Box::pin(self.start(backend, &deployment, request)).await;
-                self.running.push(Entry { backend, deployment, server, users: BTreeSet::new() });
-                self.named.push(backend);
+        let parts = request.parts();
+        for part in &parts {
+            if self.find(part).is_none() {
+                let server = Box::pin(self.start(part, request)).await;
+                let deployment = part.deployment.clone();
+                self.running.push(Entry { backend: part.server, deployment, server, users: BTreeSet::new() });
+                self.named.push(part.server);
             }
-            if let Some(Err(failure)) = self.find(backend, request) {
+            if let Some(Err(failure)) = self.find(part) {
                 return Err(failure.clone());
             }
         }
         let usable = async {
             self.check_age(request)?;
-            self.install_extensions(request).await
+            for part in &parts {
+                self.install_extensions(part).await?;
+            }
+            Ok(())
         };
         usable.await.map_err(|reason| Failure { reason, log: None, has_run: false })
     }
 
     /// Installs on the subject's primary the extensions that the subject needs.
-    async fn install_extensions(&self, request: &SubjectRequest) -> Result<(), String> {
-        let Some(primary) = self.of(request).next() else { return Ok(()) };
+    async fn install_extensions(&self, part: &Part) -> Result<(), String> {
+        let Some(primary) = self.first_of(part) else { return Ok(()) };
         let ui = self.ui.clone();
         let progress = containers::Progress::new(move |text| ui.say(text));
         let options = containers::StartOptions { progress, ..Default::default() };
         let installed = self
             .stop
             .run_until_cancelled(containers::Extension::install_all(
-                &request.server_extensions(),
+                &part.request.server_extensions(),
                 primary,
                 &options,
             ))
@@ -381,23 +387,24 @@ impl Servers {
         with_own_program(backend, options)
     }
 
-    async fn start(
-        &self,
-        backend: containers::Server,
-        deployment: &Deployment,
-        request: &SubjectRequest,
-    ) -> Result<Started, Failure> {
+    async fn start(&self, part: &Part, request: &SubjectRequest) -> Result<Started, Failure> {
+        let backend = part.server;
+        let deployment = &part.deployment;
         let step = self.ui.step(&format!("starting {}", deployment.setup.fork.unwrap_or(backend.name())));
+        let mut user = request.plain_name();
+        if part.child().is_some_and(|child| child != backend.name()) {
+            user = format!("{user}.{}", part.request.plain_name());
+        }
         let mut options = containers::StartOptions {
             progress: step.progress(),
-            ..self.options_for(backend, deployment, &request.plain_name())
+            ..self.options_for(backend, deployment, &user)
         };
         options.name = options.name.map(|usual| self.log_names.take(usual, backend, request));
         let nodes = match options.external {
             Some(_) => 1,
             None => deployment.replicas.into(),
         };
-        let mut needs = request.with_client_settings(self.needs());
+        let mut needs = part.request.with_client_settings(self.needs());
         needs.setup = deployment.setup.clone();
         let starting = async {
             let started = match nodes {
@@ -427,20 +434,26 @@ impl Servers {
         started
     }
 
-    fn find(
-        &self,
-        backend: containers::Server,
-        request: &SubjectRequest,
-    ) -> Option<&Result<Started, Failure>> {
-        let deployment = Deployment::of(request);
-        let entry =
-            self.running.iter().find(|entry| entry.backend == backend && entry.deployment == deployment);
-        entry.map(|entry| &entry.server)
+    fn find(&self, part: &Part) -> Option<&Result<Started, Failure>> {
+        self.running.iter().find(|entry| entry.serves(part)).map(|entry| &entry.server)
+    }
+
+    fn set_of(&self, part: &Part) -> Option<ServerSet<'_>> {
+        self.find(part)?.as_ref().ok().map(Started::set)
+    }
+
+    /// The part's server, or its first member.
+    fn first_of(&self, part: &Part) -> Option<&containers::Running> {
+        self.set_of(part)?.members().first()
+    }
+
+    /// The part's servers, if we started them.
+    fn breakable_of(&self, part: &Part) -> Option<ServerSet<'_>> {
+        self.set_of(part).filter(|set| set.members().iter().any(|member| member.external_access().is_none()))
     }
 
     fn sets<'a>(&'a self, request: &SubjectRequest) -> impl Iterator<Item = ServerSet<'a>> {
-        let backends = request.backend.servers().iter();
-        backends.filter_map(|&backend| self.find(backend, request)?.as_ref().ok()).map(Started::set)
+        request.parts().into_iter().filter_map(|part| self.set_of(&part))
     }
 
     fn of<'a>(&'a self, request: &SubjectRequest) -> impl Iterator<Item = &'a containers::Running> {
@@ -449,17 +462,13 @@ impl Servers {
 
     /// The names of the servers that `request` needs and that are not running.
     pub(crate) fn absent(&self, request: &SubjectRequest) -> impl Iterator<Item = &'static str> {
-        let backends = request.backend.servers().iter();
-        backends
-            .filter(|backend| !self.find(**backend, request).is_some_and(Result::is_ok))
-            .map(|backend| backend.name())
+        request.parts().into_iter().filter(|part| self.set_of(part).is_none()).map(|part| part.server.name())
     }
 
     /// Whether a server with the user's settings did not come up. That is an error, and no reason to skip a subject.
     pub(crate) fn refused_settings(&self, request: &SubjectRequest) -> bool {
-        let has_run =
-            |&backend| matches!(self.find(backend, request), Some(Err(Failure { has_run: true, .. })));
-        Deployment::of(request).setup.configures() && request.backend.servers().iter().any(has_run)
+        let has_run = |part: &Part| matches!(self.find(part), Some(Err(Failure { has_run: true, .. })));
+        request.parts().iter().any(|part| part.deployment.setup.configures() && has_run(part))
     }
 
     pub(crate) fn endpoints(&self, request: &SubjectRequest) -> Endpoints<'_> {
@@ -477,9 +486,7 @@ impl Servers {
 
     /// The servers that we started, and so may inject faults into.
     pub(crate) fn breakable(&self, request: &SubjectRequest) -> Vec<ServerSet<'_>> {
-        self.sets(request)
-            .filter(|set| set.members().iter().any(|member| member.external_access().is_none()))
-            .collect()
+        request.parts().iter().filter_map(|part| self.breakable_of(part)).collect()
     }
 
     /// As [`breakable`](Self::breakable), each with its name if it is the child of a composite.
@@ -487,7 +494,8 @@ impl Servers {
         &self,
         request: &SubjectRequest,
     ) -> Vec<(Option<String>, ServerSet<'_>)> {
-        self.breakable(request).into_iter().map(|set| (None, set)).collect()
+        let named = |part: &Part| Some((part.child().map(str::to_owned), self.breakable_of(part)?));
+        request.parts().iter().filter_map(named).collect()
     }
 
     /// The version that the servers report; our own for an embedded subject.
@@ -533,9 +541,9 @@ impl Servers {
     }
 
     fn started_for(&self, request: &SubjectRequest) -> impl Fn(&Entry) -> bool + use<> {
-        let ours: Vec<_> = self.breakable(request).iter().map(|set| set.server()).collect();
-        let deployment = Deployment::of(request);
-        move |entry| ours.contains(&entry.backend) && entry.deployment == deployment
+        let mut ours = request.parts();
+        ours.retain(|part| self.breakable_of(part).is_some());
+        move |entry| ours.iter().any(|part| entry.serves(part))
     }
 
     /// Stops all of them.

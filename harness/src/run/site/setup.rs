@@ -1,5 +1,6 @@
 //! Describes how the harness has set a subject up: ids, changed defaults, and a fixed heap.
 
+use queuebench_queue::{ClientKind, QueueConfig};
 use queuebench_reports::record::{DurabilityFacts, Setup, Subject};
 use serde::Deserialize as _;
 
@@ -23,8 +24,18 @@ pub(super) fn of(
     Setup {
         has_ids: ids.map(|ids| ids == MessageIds::Unique || request.abilities(profile).assigns_ids),
         changed_defaults: changed.into_iter().chain(super::shipped::changed_defaults(config)).collect(),
+        clients: queue.iter().flat_map(client_names).collect(),
         fixed_heap_bytes: servers.iter().filter_map(|server| server.fixed_heap_bytes()).reduce(|a, b| a + b),
     }
+}
+
+/// Each kind of client that the queue uses, once.
+fn client_names(queue: &QueueConfig) -> indexmap::IndexSet<String> {
+    let name = |kind| match kind {
+        ClientKind::Tuned => "tuned".to_owned(),
+        ClientKind::Stock => "stock".to_owned(),
+    };
+    queue.client_kinds().into_iter().map(name).collect()
 }
 
 /// Records the members of a store, so that a single one is not ranked as if it replicated.

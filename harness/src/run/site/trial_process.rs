@@ -132,6 +132,7 @@ async fn run(
         if let Some(meter) = meter {
             meter.finish(&mut result.record.trial, result.record.started_ns);
         }
+        name_children(&mut result.record.trial, request);
         usage.fill(&mut result.record.trial, result.record.started_ns);
         // A pipeline's client cannot see the queue behind the gateway.
         if services.is_some() && Deployment::of(request).usual_durability() == Durability::NodeLoss {
@@ -167,6 +168,15 @@ async fn run(
     // The shards' results are now in the record and the merged histograms.
     let _ = std::fs::remove_dir_all(&scratch);
     Ok(finished)
+}
+
+/// The trial knows the children of a composite only by their backends.
+fn name_children(trial: &mut record::Trial, request: &SubjectRequest) {
+    let mut holdings = trial.holdings();
+    for (holding, child) in holdings.iter_mut().zip(request.children()) {
+        holding.child = child.name;
+    }
+    trial.set_holdings(&holdings);
 }
 
 /// The subject's processes and those of the run's other servers; `None` if the subject may have more than `known`.

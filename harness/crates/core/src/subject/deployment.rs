@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use queuebench_queue::Durability;
-use queuebench_testcontainers::{External, ServerSetup};
+use queuebench_testcontainers::{External, Server, ServerSetup};
 
 use super::overrides::Source;
 use super::{Backend, SettingsError, SubjectRequest};
@@ -19,7 +19,52 @@ impl Backend {
     /// Whether `replicas` sets the number of its servers: a queue's replicas, or a store's members.
     #[doc(hidden)]
     pub fn takes_replicas(self) -> bool {
-        self.has_replicas() || self.is_store()
+        let of_a_child = self.is_composite() && self.servers().iter().any(|server| server.has_replicas());
+        self.has_replicas() || self.is_store() || of_a_child
+    }
+}
+
+/// One server of a subject, with its replicas.
+#[derive(Clone, Debug)]
+#[doc(hidden)]
+pub struct Part {
+    pub server: Server,
+    pub deployment: Deployment,
+    /// Whose settings describe the server: the subject's, or those of a composite's child.
+    pub request: SubjectRequest,
+    pub is_child: bool,
+}
+
+impl Part {
+    /// The name of the composite's child whose server this is.
+    pub fn child(&self) -> Option<&str> {
+        self.is_child.then_some(&self.request.name)
+    }
+}
+
+impl SubjectRequest {
+    /// The servers that the subject needs, in the order of a composite's children.
+    #[doc(hidden)]
+    pub fn parts(&self) -> Vec<Part> {
+        let is_child = self.backend.is_composite();
+        let requests = if is_child { self.children() } else { vec![self.clone()] };
+        let mut parts: Vec<Part> = Vec::new();
+        for request in requests {
+            for &server in request.backend.servers() {
+                let mut deployment = Deployment::of(&request);
+                while parts.iter().any(|part| part.server == server && part.deployment == deployment) {
+                    deployment.twin += 1;
+                }
+                parts.push(Part { server, deployment, request: request.clone(), is_child });
+            }
+        }
+        parts
+    }
+
+    /// The deployment of each of its [`parts`](Self::parts).
+    #[doc(hidden)]
+    pub fn deployments(&self) -> Vec<Deployment> {
+        self.parts().into_iter().map(|part| part.deployment).collect()
     }
 }
 
@@ -35,6 +80,8 @@ pub struct Deployment {
     /// The class that the server is configured for.
     pub durability: Durability,
     pub setup: ServerSetup,
+    /// Keeps apart the servers of a composite's children that are alike in all else. 0 for the first.
+    pub twin: usize,
 }
 
 impl Deployment {
@@ -64,10 +111,10 @@ impl Deployment {
             replicas: replicas.unwrap_or(if request.backend.takes_replicas() { usual } else { 1 }),
             durability: Durability::PowerLoss,
             setup: setup::of(request),
+            twin: 0,
         };
-        // Stores always flush, and a composite's servers do if one child asks for it.
-        let mut children = table.values().filter_map(toml::Value::as_table).filter_map(class);
-        if !request.backend.is_store() && !children.any(|class| class == Durability::PowerLoss) {
+        // Stores always flush.
+        if !request.backend.is_store() {
             let of_servers = request.backend.servers().iter().map(|server| server.default_durability());
             this.durability = asked.unwrap_or(of_servers.fold(this.usual_durability(), Durability::max));
         }
@@ -92,6 +139,9 @@ impl Deployment {
                 ("replicas", _) => format!("must be from 1 to {REPLICAS_MAX}"),
                 _ if value.as_str().is_none_or(str::is_empty) => "must be a non-empty string".to_owned(),
                 ("at", _) if backend.is_custom() => continue,
+                _ if backend.is_composite() => {
+                    "needs a subject with one kind of server: give it in the table of a child".to_owned()
+                }
                 _ if backend.servers().len() != 1 => {
                     format!("needs a subject with one kind of server, which {backend} is not")
                 }

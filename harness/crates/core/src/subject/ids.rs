@@ -16,6 +16,10 @@ impl SubjectRequest {
     /// any other gets `None`.
     #[doc(hidden)]
     pub fn message_ids(&self, profile: &Profile, config: &Value) -> Option<MessageIds> {
+        // A composite needs ids in any case, and the trial's own tell it what each child holds.
+        if self.backend.is_composite() {
+            return Some(MessageIds::Unique);
+        }
         let deduplicates = custom::of_config(config).is_some_and(|custom| custom.knows_ids)
             || SubjectConfig::deserialize(config).is_ok_and(|config| config.knows_ids());
         self.own_ids().or(profile.workload.message_ids).or(deduplicates.then_some(MessageIds::Unique))

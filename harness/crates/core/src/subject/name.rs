@@ -1,5 +1,5 @@
 //! Reads the words that make a subject without a profile: each backend's name, its other spellings and its presets,
-//! with or without a version.
+//! with or without a version, and several of those joined by `+`.
 
 use std::collections::BTreeSet;
 use std::str::FromStr;
@@ -14,7 +14,7 @@ use crate::profile::{Profile, did_you_mean};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[doc(hidden)]
 pub struct BackendName {
-    /// Like `nats`, `pgmq` or `nats@2.11.3`.
+    /// Like `nats`, `pgmq`, `nats@2.11.3` or `redis+kafka`.
     pub name: &'static str,
     pub backend: Backend,
 }
@@ -36,7 +36,10 @@ impl BackendName {
     }
 
     pub fn version(self) -> Option<&'static str> {
-        let (_, version) = self.name.split_once('@').filter(|_| self.name != self.backend.name())?;
+        if self.name == self.backend.name() || self.backend.is_composite() {
+            return None;
+        }
+        let (_, version) = self.name.split_once('@')?;
         Some(version)
     }
 
@@ -47,13 +50,33 @@ impl BackendName {
 
     /// The same kind of subject on this version of its server.
     pub fn with_version(self, version: &str) -> Result<Self, String> {
-        // Names are static, so each one that a user has written stays in memory once.
-        static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
         release::check_version(self, version)?;
-        let (name, mut known) = (format!("{}@{version}", self.without_version().name), NAMES.lock());
-        let name = known.get(name.as_str()).copied().unwrap_or_else(|| name.leak());
-        known.insert(name);
-        Ok(Self { name, ..self })
+        Ok(Self { name: intern(format!("{}@{version}", self.without_version().name)), ..self })
+    }
+
+    /// Reads a word like `redis+kafka`.
+    fn composite(word: &str) -> Result<Self, String> {
+        let children: Vec<Self> = word.split('+').map(str::parse).collect::<Result<_, _>>()?;
+        for child in &children {
+            child.backend.check_as_child()?;
+        }
+        let names: Vec<_> = children.iter().map(|child| child.name).collect();
+        let backend = Backend::composite_of(children.iter().map(|child| child.backend));
+        Ok(Self { name: intern(names.join("+")), backend })
+    }
+
+    /// Adds the preset and the version that the word stands for. Fails if `settings` has another version.
+    pub(super) fn add_settings(self, settings: &mut toml::Table) -> Result<(), String> {
+        if let Some((key, value)) = self.preset() {
+            settings.entry(key).or_insert(value.into());
+        }
+        if let Some(version) = self.version()
+            && let Some(other) = settings.insert(release::VERSION.to_owned(), version.into())
+            && other.as_str() != Some(version)
+        {
+            return Err(format!("is {other}, but `{}` says {version}", self.name));
+        }
+        Ok(())
     }
 
     /// The key and value of the setting that the name stands for.
@@ -68,6 +91,9 @@ impl BackendName {
 
     /// Whether the subject is of this kind, or a pipeline over it.
     pub fn covers(self, subject: &SubjectRequest) -> bool {
+        if self.backend.is_composite() && self.backend != Backend::Composite {
+            return subject.backend == self.backend;
+        }
         let has = |(key, value)| subject.overrides.get(key).and_then(toml::Value::as_str) == Some(value);
         (subject.backend.name() == self.backend.name() || subject.backend.of_pipeline() == Some(self.backend))
             && self.preset().is_none_or(has)
@@ -96,10 +122,22 @@ impl FromStr for BackendName {
         // It comes last, since a user's own backend may be called `program`.
         let known: Vec<_> = Self::all().chain([super::program::WITHOUT_SERVER.into()]).collect();
         find(word, &known).or_else(|unknown| {
+            if word.contains('+') {
+                return Self::composite(word);
+            }
             let (name, version) = word.split_once('@').ok_or(unknown)?;
             find(name, &known)?.with_version(version)
         })
     }
+}
+
+/// Names are static, so each one that a user has written stays in memory once.
+fn intern(name: String) -> &'static str {
+    static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
+    let mut known = NAMES.lock();
+    let name = known.get(name.as_str()).copied().unwrap_or_else(|| name.leak());
+    known.insert(name);
+    name
 }
 
 /// The exact name goes first, since a user's own backend may be called `pg`.

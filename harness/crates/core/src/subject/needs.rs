@@ -3,7 +3,6 @@
 use queuebench_testcontainers::{Extension, Needs};
 use serde_json::Value;
 
-use super::overrides::settings_of;
 use super::{Backend, BackendName, SubjectRequest};
 use crate::profile::Profile;
 
@@ -16,6 +15,9 @@ impl SubjectRequest {
     /// Raises `needs` to what this subject takes under `profile`.
     #[doc(hidden)]
     pub fn raise_needs(&self, profile: &Profile, needs: &mut Needs) {
+        for child in self.children() {
+            child.raise_needs(profile, needs);
+        }
         let load = &profile.workload;
         let members = profile.consumer().map_or(load.consumers.into(), |it| it.members(load.consumers).len());
         let clients = usize::from(load.producers) + members * usize::from(load.groups);
@@ -32,8 +34,7 @@ impl SubjectRequest {
     /// Adds the subject's own log-in and properties, with which the probe of a given Kafka connects.
     #[doc(hidden)]
     pub fn with_client_settings(&self, mut needs: Needs) -> Needs {
-        let of_child = self.overrides.get(Backend::Kafka.name()).and_then(toml::Value::as_table);
-        let mut own = of_child.unwrap_or(&self.overrides).clone();
+        let mut own = self.overrides.clone();
         own.retain(|key, _| ["properties", "sasl", "session_timeout_ms", "tls"].contains(&key));
         needs.kafka_client = Some(own).filter(|own| !own.is_empty()).and_then(|own| own.try_into().ok());
         needs
@@ -50,7 +51,7 @@ impl SubjectRequest {
 /// Raises the default of a client's own limit to the longest message.
 pub(super) fn fit_payload_limit(request: &SubjectRequest, profile: &Profile, config: &mut Value) {
     for server in request.backend.servers() {
-        if let Some(limit) = settings_of(config, server.name()).and_then(|it| it.get_mut("max_payload_bytes"))
+        if let Some(limit) = config.get_mut(server.name()).and_then(|it| it.get_mut("max_payload_bytes"))
             && let Some(usual) = limit.as_u64()
         {
             *limit = usual.max(profile.longest_message() as u64).into();
@@ -60,7 +61,7 @@ pub(super) fn fit_payload_limit(request: &SubjectRequest, profile: &Profile, con
 
 /// Gives each producer a connection to NATS, as the clients of the other brokers do by themselves.
 pub(super) fn fit_connections(profile: &Profile, config: &mut Value) {
-    if let Some(nats) = settings_of(config, Backend::Nats.name()) {
+    if let Some(nats) = config.get_mut(Backend::Nats.name()) {
         nats["connections"] = profile.workload.producers.max(1).into();
     }
 }

@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::ids::MESSAGE_IDS;
-use super::{Backend, Deployment, SettingsError, SubjectConfig, SubjectRequest};
+use super::{Deployment, SettingsError, SubjectConfig, SubjectRequest};
 use crate::profile::{Profile, with_suggestion};
 
 /// The subject and profile that the overrides come from, to locate errors.
@@ -15,6 +15,8 @@ use crate::profile::{Profile, with_suggestion};
 pub(super) struct Source<'a> {
     pub(super) request: &'a SubjectRequest,
     pub(super) profile: &'a Profile,
+    /// The composite whose child `request` is.
+    pub(super) parent: Option<&'a SubjectRequest>,
 }
 
 impl Source<'_> {
@@ -25,7 +27,14 @@ impl Source<'_> {
 
     /// An error about a key below the subject's table.
     pub(super) fn refuse_key(self, keys: &[&str], reason: impl std::fmt::Display) -> SettingsError {
-        let place = self.profile.place_of(&self.request.name, keys);
+        let place = match self.parent {
+            None => self.profile.place_of(&self.request.name, keys),
+            Some(parent) => {
+                let mut path = parent.path_of_child(&self.request.name);
+                path.extend(keys);
+                self.profile.place_of(&parent.name, &path)
+            }
+        };
         let mut reason = reason.to_string();
         // Serde quotes a value of the wrong type, and that may be a password.
         let is_secret = |key: &&str| ["auth", "sasl", "password", "tls", "properties"].contains(key);
@@ -56,39 +65,17 @@ impl Source<'_> {
         Ok((settings, read))
     }
 
-    /// Applies the profile's overrides to a queue's settings. In a composite's table, the `nats` and `kafka` tables
-    /// apply to its children.
+    /// Applies the profile's overrides to a queue's settings.
     pub(super) fn overlay(self, value: &mut Value) -> Result<(), SettingsError> {
-        let Self { request, .. } = self;
+        let backend = self.request.backend;
         for (key, setting) in self.settings() {
-            let child = Backend::ALL.into_iter().find(|child| child.name() == key);
-            match (request.backend, child, setting) {
-                (Backend::Composite, Some(child), toml::Value::Table(table)) => {
-                    for (inner, setting) in table {
-                        self.put(value, child, &[key, inner], setting)?;
-                    }
-                }
-                (backend, ..) => self.put(value, backend, &[key], setting)?,
-            }
+            let Some(settings) = value.get_mut(backend.name()).and_then(Value::as_object_mut) else {
+                return Err(self.refuse_key(&[key], format!("{backend} has no settings here")));
+            };
+            let setting = serde_json::to_value(setting).map_err(|e| self.refuse_key(&[key], e))?;
+            settings.insert(key.clone(), setting);
+            SubjectConfig::deserialize(&*value).map_err(|e| self.refuse_key(&[key], e))?;
         }
-        Ok(())
-    }
-
-    fn put(
-        self,
-        value: &mut Value,
-        backend: Backend,
-        keys: &[&str],
-        setting: &toml::Value,
-    ) -> Result<(), SettingsError> {
-        let (Some(key), Some(settings)) =
-            (keys.last(), settings_of(value, backend.name()).and_then(Value::as_object_mut))
-        else {
-            return Err(self.refuse_key(keys, format!("{backend} has no settings here")));
-        };
-        let setting = serde_json::to_value(setting).map_err(|e| self.refuse_key(keys, e))?;
-        settings.insert((*key).to_owned(), setting);
-        SubjectConfig::deserialize(&*value).map_err(|e| self.refuse_key(keys, e))?;
         Ok(())
     }
 
@@ -106,31 +93,18 @@ impl Source<'_> {
             .filter(|(key, _)| *key != MESSAGE_IDS && !Deployment::KEYS.contains(&key.as_str()))
             .filter(|(key, _)| !super::deployment::setup::is_key(self.request.backend, key))
             .filter(|(key, _)| !super::release::is_key(self.request.backend, key))
+            .filter(|(key, _)| !self.request.is_key_of_children(key))
     }
 
     /// Attributes a rejected setting to the profile if the profile sets it. Otherwise it came from a flag or an
     /// address.
     pub(super) fn refuse_setting(self, error: QueueError) -> SettingsError {
-        if let QueueError::Setting { backend, setting, reason } = &error {
-            let own: Vec<&str> = setting.split('.').collect();
-            let overrides = &self.request.overrides;
-            let (table, keys) = match overrides.get(*backend).and_then(toml::Value::as_table) {
-                Some(of_child) => (of_child, [&[*backend], &own[..]].concat()),
-                None => (overrides, own.clone()),
-            };
-            if table.contains_key(own[0]) {
+        if let QueueError::Setting { setting, reason, .. } = &error {
+            let keys: Vec<&str> = setting.split('.').collect();
+            if self.request.overrides.contains_key(keys[0]) {
                 return self.refuse_key(&keys, reason);
             }
         }
-        SettingsError::Queue { subject: self.request.name.clone(), source: error }
+        SettingsError::Queue { subject: self.parent.unwrap_or(self.request).name.clone(), source: error }
     }
-}
-
-/// The settings of a backend in a subject's configuration: its own, or those of a composite's child.
-pub(super) fn settings_of<'a>(value: &'a mut Value, backend: &str) -> Option<&'a mut Value> {
-    if value.get(backend).is_some() {
-        return value.get_mut(backend);
-    }
-    let children = value.get_mut("composite")?.get_mut("children")?.as_array_mut()?;
-    children.iter_mut().find_map(|child| child.get_mut(backend))
 }

@@ -1,13 +1,12 @@
 //! Builds a subject's settings from its request, the profile and the servers' addresses.
 
 use queuebench_queue::client::QueueSpec;
-use queuebench_queue::composite::CompositeConfig;
 use queuebench_queue::guest::{self, Choices};
 use queuebench_queue::{Durability, QueueConfig};
 use queuebench_testcontainers::{Running, Server};
 use serde_json::Value;
 
-use super::overrides::{Source, settings_of};
+use super::overrides::Source;
 use super::pipeline::PipelineConfig;
 use super::{Backend, Deployment, SettingsError, SubjectConfig, SubjectRequest};
 use crate::cluster::{ClusterConfig, ClusterOperation};
@@ -44,7 +43,7 @@ impl<'a> Endpoints<'a> {
     }
 
     /// Whether the run does not start one of them.
-    fn has_given(&self) -> bool {
+    pub(super) fn has_given(&self) -> bool {
         !self.external.is_empty() || self.running.iter().any(|it| it.external_access().is_some())
     }
 
@@ -84,12 +83,24 @@ pub fn configure_at(
     endpoints: &Endpoints<'_>,
     name: &str,
 ) -> Result<Value, SettingsError> {
-    let source = Source { request, profile };
+    configure_from(Source { request, profile, parent: None }, endpoints, name)
+}
+
+/// The settings of a subject, or of a composite's child.
+pub(super) fn configure_from(
+    source: Source<'_>,
+    endpoints: &Endpoints<'_>,
+    name: &str,
+) -> Result<Value, SettingsError> {
+    let Source { request, profile, .. } = source;
     let deployment = Deployment::check(source)?;
     super::deployment::setup::check(source, deployment.at.is_some() || endpoints.has_given())?;
     super::ids::check(source)?;
     if request.backend.is_program() {
         return super::program::configure(source, endpoints, name);
+    }
+    if request.backend.is_composite() {
+        return super::composite::configure(source, endpoints, name);
     }
     if request.backend.is_store() {
         return configure_store(source, &endpoints.running, name);
@@ -121,23 +132,12 @@ pub fn configure_at(
             QueueSpec { address: started.as_deref().filter(|it| !it.is_empty()).or(spec.address), ..spec };
         return Ok(serde_json::json!({ custom.name: (custom.configure)(source, &spec)? }));
     }
-    let one = |backend: Backend| queue(backend, endpoints, spec);
     let base = match request.backend {
         Backend::Null => SubjectConfig::Null,
-        Backend::Composite => {
-            let children = request.backend.servers().iter().filter_map(|server| one(Backend(server.name())));
-            SubjectConfig::Composite(CompositeConfig {
-                max_in_flight: profile.max_in_flight(),
-                ..CompositeConfig::new(children.collect())
-            })
-        }
-        single => one(single)
+        single => queue(single, endpoints, spec)
             .ok_or_else(|| source.refuse(format!("this program was built without {single}")))?
             .into(),
     };
-    if base.abilities().assigns_ids {
-        super::ids::refuse_any(source)?;
-    }
     let mut value = serde_json::to_value(&base).map_err(|e| source.refuse(e))?;
     super::needs::fit_payload_limit(request, profile, &mut value);
     super::needs::fit_connections(profile, &mut value);
@@ -149,7 +149,7 @@ pub fn configure_at(
     for running in &endpoints.running {
         let backend = running.backend().name();
         if let Some(external) = running.external_access()
-            && let Some(settings) = settings_of(&mut value, backend)
+            && let Some(settings) = value.get_mut(backend)
         {
             QueueConfig::admit(backend, settings, &external.credentials);
         }
@@ -160,15 +160,14 @@ pub fn configure_at(
 }
 
 /// Fits each backend's defaults to the load, and to the settings that the user named.
-fn complete(Source { request, profile }: Source<'_>, endpoints: &Endpoints<'_>, value: &mut Value) {
+fn complete(Source { request, profile, .. }: Source<'_>, endpoints: &Endpoints<'_>, value: &mut Value) {
     let delays = profile.consumer().is_some_and(|consumer| !consumer.delay.0.is_zero());
     for &server in request.backend.servers() {
-        let of_child = request.overrides.get(server.name()).and_then(toml::Value::as_table);
-        let mut named: Vec<_> = of_child.unwrap_or(&request.overrides).keys().map(String::as_str).collect();
+        let mut named: Vec<_> = request.overrides.keys().map(String::as_str).collect();
         named.extend(request.durability.map(|_| "durability"));
         let is_given = endpoints.external.contains(&server)
             || endpoints.of(server).any(|it| it.external_access().is_some());
-        if let Some(settings) = settings_of(value, server.name()) {
+        if let Some(settings) = value.get_mut(server.name()) {
             guest::complete(
                 server.name(),
                 settings,
@@ -195,7 +194,7 @@ fn queue(backend: Backend, endpoints: &Endpoints<'_>, spec: QueueSpec<'_>) -> Op
 
 /// The pipeline's settings. The addresses of its services are filled in when they run.
 fn pipeline(source: Source<'_>, queue: Backend) -> Result<Value, SettingsError> {
-    let Source { request, profile } = source;
+    let Source { request, profile, .. } = source;
     let promised =
         if queue.is_embedded() { Durability::Volatile } else { Deployment::of(request).usual_durability() };
     if request.durability.is_some_and(|wanted| wanted != promised) {
@@ -215,7 +214,7 @@ fn pipeline(source: Source<'_>, queue: Backend) -> Result<Value, SettingsError> 
 
 /// The settings of a store, as JSON that [`StoreConfig`] reads, under the key `store`.
 fn configure_store(source: Source<'_>, members: &[&Running], name: &str) -> Result<Value, SettingsError> {
-    let Source { request, profile } = source;
+    let Source { request, profile, .. } = source;
     if request.durability.is_some_and(|wanted| wanted != Durability::PowerLoss) {
         return Err(
             source.refuse("both stores flush before they answer: what they acknowledge survives power-loss")
@@ -244,7 +243,7 @@ fn configure_store(source: Source<'_>, members: &[&Running], name: &str) -> Resu
 /// The settings of a cluster, as JSON that [`ClusterConfig`] reads, under the key `cluster`. The nodes' addresses are
 /// filled in when they run.
 fn configure_cluster(source: Source<'_>, name: &str) -> Result<Value, SettingsError> {
-    let Source { request, profile } = source;
+    let Source { request, profile, .. } = source;
     if request.durability.is_some_and(|wanted| wanted != Durability::PowerLoss) {
         return Err(
             source.refuse("a cluster flushes before it answers: what it acknowledges survives power-loss")

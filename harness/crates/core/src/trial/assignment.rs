@@ -7,7 +7,8 @@ use queuebench_queue::Assignment;
 use tokio::time::{sleep, timeout};
 
 use super::drain::QUEUE_POLL_INTERVAL;
-use super::{Topic, TrialSpec};
+use super::{Topic, TrialSpec, subscription};
+use crate::profile::{Consumers, Profile};
 
 /// A cooperative rebalance takes two rounds, each up to a heartbeat of three seconds.
 const BALANCE_LIMIT: Duration = Duration::from_secs(15);
@@ -18,21 +19,55 @@ fn of_groups(queues: &[Arc<dyn Topic>], trial: &TrialSpec) -> Vec<Assignment> {
 
 /// Whether every partition has an owner, and no member has two more than another.
 fn is_balanced(Assignment { partitions, members }: &Assignment) -> bool {
+    if members.is_empty() {
+        return false;
+    }
     let fair = partitions / members.len()..=partitions.div_ceil(members.len());
     members.iter().sum::<usize>() >= *partitions && members.iter().all(|own| fair.contains(own))
 }
 
-/// Waits for the groups' first rebalance. False if it does not end.
+/// Waits for the groups' first rebalance. False if it does not end. `is_coordinated` says that the shards share
+/// their groups.
 ///
 /// Between its two rounds, nobody reads the partitions that move. That wait would count as the server's latency.
-pub(super) async fn until_balanced(queues: &[Arc<dyn Topic>], trial: &TrialSpec) -> bool {
+pub(super) async fn until_balanced(
+    queues: &[Arc<dyn Topic>],
+    trial: &TrialSpec,
+    is_coordinated: bool,
+) -> bool {
+    // The others start only once the first is ready, so they wait for it and not it for them.
+    let shards = if is_coordinated && trial.shard.index > 0 { trial.shard.of } else { 1 };
+    let members = first_members(&trial.profile) * usize::from(shards);
     let balanced = async {
-        // A shard sees only its own members.
+        if members > 0 {
+            until_stable_at_servers(queues, trial, members).await;
+        }
+        // The members learn of their partitions after the server. A shard sees only its own members.
         while trial.shard.of == 1 && !of_groups(queues, trial).iter().all(is_balanced) {
             sleep(QUEUE_POLL_INTERVAL).await;
         }
     };
     timeout(BALANCE_LIMIT, balanced).await.is_ok()
+}
+
+/// Only the server sees the members of other shards, of a stock client and of a composite's child.
+async fn until_stable_at_servers(queues: &[Arc<dyn Topic>], trial: &TrialSpec, members: usize) {
+    let workload = &trial.profile.workload;
+    let is_stable = |found: &Assignment| found.members.len() >= members && is_balanced(found);
+    for (topic, queue) in (0..workload.topics).zip(queues) {
+        for group in 0..workload.groups {
+            let name = subscription(trial.trial_id, trial.first_topic + topic, group).group;
+            while !queue.assignments_at_server(&name).await.iter().all(is_stable) {
+                sleep(QUEUE_POLL_INTERVAL).await;
+            }
+        }
+    }
+}
+
+/// The consumers that each group has in one shard when the load begins.
+fn first_members(profile: &Profile) -> usize {
+    let are_absent = profile.phases.first().is_some_and(|first| first.consumers == Consumers::Absent);
+    if are_absent { 0 } else { profile.workload.consumers.into() }
 }
 
 /// How many consumers have no partition, and how many there are; `None` if the backend assigns none.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use queuebench_queue::{ClientErrors, Storage};
 use queuebench_reports::record::Backlog;
@@ -16,6 +16,7 @@ use super::barrier::Barrier;
 use super::bottleneck::{self, ThreadTimes};
 use super::consumer::PREFETCH;
 use super::drain::{self, Drain, QUEUE_POLL_INTERVAL};
+use super::holdings::Holdings;
 use super::phase::{LEAD_NS, PhaseOrder, with_progress};
 use super::usage::OwnUsage;
 use super::workers::WorkerPool;
@@ -100,11 +101,11 @@ impl Coordinator<'_> {
         let profile = &self.spec.profile;
         let window_ns = profile.window_ns();
         let windows = WindowClock::new(window_ns);
+        let holdings = Holdings::watch(self.topics, self.spec);
         let pool = WorkerPool::spawn(self.topics, self.plan, self.spec, &windows, self.clocks).await?;
         let jobs = pool.jobs.clone();
-        if self.stop.run_until_cancelled(assignment::until_balanced(self.topics, self.spec)).await
-            == Some(false)
-        {
+        let balanced = assignment::until_balanced(self.topics, self.spec, barrier.is_coordinated());
+        if self.stop.run_until_cancelled(balanced).await == Some(false) {
             events(Event::Warning {
                 text: "the load began before the consumers had even shares of the partitions".to_owned(),
             });
@@ -166,11 +167,15 @@ impl Coordinator<'_> {
         };
         let deadline = profile.drain_deadline.0;
         let ending = async {
+            let begin = Instant::now();
             let passed = match deadline_passed {
                 Some(passed) => passed,
                 None => !drain.wait(deadline).await,
             };
             let doubt = drain.doubt(passed, profile).await;
+            if let Some(holdings) = &holdings {
+                holdings.drain(self.topics, deadline.saturating_sub(begin.elapsed())).await;
+            }
             (passed && doubt.is_some(), doubt)
         };
         let cut_short = self.stop.child_token();
@@ -217,6 +222,9 @@ impl Coordinator<'_> {
         }
         if let Some(limit) = super::delivery_limit::effect(&*self.topics[0], jobs.as_deref(), profile) {
             outcome.trial.set_delivery_limit(&limit);
+        }
+        if let Some(holdings) = holdings {
+            outcome.trial.set_holdings(&holdings.count());
         }
         if let Some(jobs) = jobs {
             jobs.describe(&mut outcome.trial);

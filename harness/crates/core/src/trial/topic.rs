@@ -10,8 +10,8 @@ use std::time::Duration;
 use futures_util::future::LocalBoxFuture;
 use queuebench_queue::client::QueueSpec;
 use queuebench_queue::{
-    Abilities, Assignment, ClientErrors, Depth, Producer, Promise, Queue, QueueConfig, QueueError,
-    Statistics, Storage, SubscribeOptions,
+    Abilities, AnyQueue, Assignment, ClientErrors, Composite, Depth, Producer, Promise, Queue, QueueConfig,
+    QueueError, SingleQueue, Statistics, Storage, SubscribeOptions,
 };
 
 use super::TrialError;
@@ -29,6 +29,8 @@ type Pending<'a, T, E = QueueError> = LocalBoxFuture<'a, Result<T, E>>;
 pub(crate) trait Topic: Send + Sync {
     /// The queue, if a user's program has its consumers.
     fn program(&self) -> Option<&Program>;
+    /// The queue, if it writes to several children.
+    fn composite(&self) -> Option<&Composite<SingleQueue>>;
     fn promise(&self) -> Promise;
     fn depth(&self) -> Pending<'_, Depth>;
     fn statistics(&self) -> Statistics;
@@ -39,6 +41,7 @@ pub(crate) trait Topic: Send + Sync {
     fn remove(&self) -> Pending<'_, ()>;
     fn backend(&self) -> &'static str;
     fn assignments(&self) -> Vec<Assignment>;
+    fn assignments_at_server<'a>(&'a self, group: &'a str) -> LocalBoxFuture<'a, Vec<Assignment>>;
     fn abilities(&self) -> Abilities;
     fn delay_messages(&self, delay: Duration) -> Result<(), QueueError>;
     fn set_concurrency(&self, workers: usize);
@@ -74,6 +77,13 @@ struct Erased<Q>(Arc<Q>, Abilities);
 impl<Q: Queue> Topic for Erased<Q> {
     fn program(&self) -> Option<&Program> {
         (&*self.0 as &dyn std::any::Any).downcast_ref()
+    }
+
+    fn composite(&self) -> Option<&Composite<SingleQueue>> {
+        match (&*self.0 as &dyn std::any::Any).downcast_ref()? {
+            AnyQueue::Composite(composite) => Some(composite),
+            AnyQueue::Single(_) => None,
+        }
     }
 
     fn promise(&self) -> Promise {
@@ -118,6 +128,10 @@ impl<Q: Queue> Topic for Erased<Q> {
 
     fn assignments(&self) -> Vec<Assignment> {
         self.0.assignments()
+    }
+
+    fn assignments_at_server<'a>(&'a self, group: &'a str) -> LocalBoxFuture<'a, Vec<Assignment>> {
+        Box::pin(self.0.assignments_at_server(group))
     }
 
     fn delay_messages(&self, delay: Duration) -> Result<(), QueueError> {

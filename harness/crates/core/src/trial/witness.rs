@@ -118,6 +118,13 @@ pub(crate) fn run_beside(
         evidence.messages.iter_mut().for_each(|message| message.witness = true);
         outcome.trial.add_evidence(evidence);
     }
+    let mut holdings = outcome.trial.holdings();
+    for (holding, of_witness) in holdings.iter_mut().zip(witness.holdings()) {
+        if of_witness.is_read_to_end {
+            holding.lost_of_witness = of_witness.missing;
+        }
+    }
+    outcome.trial.set_holdings(&holdings);
     let not_verified = witness.outcome().cause().map(str::to_owned);
     let before_fault = acknowledged_before_fault(&witness, &spec.profile);
     outcome.trial.set_witness(&Witness { delivery: witness.delivery, not_verified, is_apart, before_fault });

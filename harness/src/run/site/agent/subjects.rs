@@ -12,7 +12,7 @@ use crate::run::experiment::record::visible_settings;
 use crate::run::site::guest::discard_queues;
 use crate::run::site::servers::EXTERNAL_LIMIT;
 use crate::run::trial::remote::protocol::{Probed, Target};
-use crate::subject::{Deployment, Endpoints, configure_at};
+use crate::subject::{Deployment, Endpoints, Part, configure_at};
 
 /// The servers that have answered, by subject.
 #[derive(Default)]
@@ -49,9 +49,9 @@ impl Subjects {
 }
 
 async fn reach(Target { request, addresses, .. }: &Target) -> anyhow::Result<Vec<Running>> {
-    let Deployment { at, durability, .. } = Deployment::of(request);
     let mut servers = Vec::new();
-    for &server in request.backend.servers() {
+    for Part { server, deployment, request, .. } in request.parts() {
+        let Deployment { at, durability, .. } = deployment;
         let external =
             at.as_ref().or(addresses.get(server.name())).and_then(|at| External::at_for(server, at));
         let external = Some(external.with_context(|| format!("{server} has no address"))?);

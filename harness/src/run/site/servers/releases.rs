@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use queuebench_testcontainers::{self as containers, Provisioner, Server, Via};
 
 use super::{Entry, Failure, Servers};
-use crate::subject::{Deployment, SubjectRequest};
+use crate::subject::{Deployment, Part, SubjectRequest};
 
 /// What getting them has shown.
 #[derive(Default)]
@@ -19,12 +19,11 @@ impl Servers {
     /// Pulls or installs each release. Returns false at the first version that cannot be had.
     pub(crate) async fn obtain_releases(&mut self, requests: &[SubjectRequest]) -> bool {
         // The second pass installs those that had an image, if a later one had none.
-        for request in requests.iter().chain(requests) {
-            let deployment = Deployment::of(request);
-            let &[server] = request.backend.servers() else { continue };
-            if !deployment.setup.names_release() || self.find(server, request).is_some() {
+        for part in requests.iter().chain(requests).flat_map(SubjectRequest::parts) {
+            if !part.deployment.setup.names_release() || self.find(&part).is_some() {
                 continue;
             }
+            let Part { server, deployment, request, .. } = part;
             let (ui, mut needs) = (self.ui.clone(), self.needs());
             needs.setup = deployment.setup.clone();
             let progress = containers::Progress::new(move |text| ui.say(text));
@@ -63,14 +62,14 @@ impl Servers {
     /// Whether the subject's `version` could not be had, or did not start. A subject with limits may also fail to start
     /// because the machine cannot set them, which only skips it.
     pub(crate) fn lacks_version(&self, request: &SubjectRequest) -> bool {
-        let (&[server], deployment) = (request.backend.servers(), Deployment::of(request)) else {
-            return false;
+        let is_lacking = |part: Part| {
+            let setup = &part.deployment.setup;
+            let has_limits = setup.cores.is_some() || setup.memory_bytes.is_some();
+            setup.version.is_some()
+                && self.find(&part).is_some_and(Result::is_err)
+                && (!has_limits || self.releases.lacking.contains(&(part.server, part.deployment)))
         };
-        let has_limits = deployment.setup.cores.is_some() || deployment.setup.memory_bytes.is_some();
-        deployment.setup.version.is_some()
-            && !self.stop.is_cancelled()
-            && self.find(server, request).is_some_and(Result::is_err)
-            && (!has_limits || self.releases.lacking.contains(&(server, deployment)))
+        !self.stop.is_cancelled() && request.parts().into_iter().any(is_lacking)
     }
 
     /// Refuses a started server that is too old for a built-in client. Users' own clients may need less.

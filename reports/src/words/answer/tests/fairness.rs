@@ -75,7 +75,12 @@ fn the_settings_behind_a_figure_are_named() {
     let mut run = pair(3);
     let changed_defaults = vec!["linger.ms=1".to_owned()];
     run.subjects[0].set_setup(Setup { has_ids: Some(true), ..Setup::default() });
-    run.subjects[1].set_setup(Setup { has_ids: None, changed_defaults, fixed_heap_bytes: Some(1 << 30) });
+    run.subjects[1].set_setup(Setup {
+        has_ids: None,
+        changed_defaults,
+        fixed_heap_bytes: Some(1 << 30),
+        ..Setup::default()
+    });
     let page = page(&mut run);
     for wanted in [
         "nats: not flushed, does not wait for a batch, with ids.",

@@ -29,11 +29,19 @@ impl Deployment {
         {
             *path = base.join(&path).display().to_string();
         }
+        // The children of a composite have their tables within that of the subject.
+        for (key, value) in subject.iter_mut() {
+            if let (false, Value::Table(inner)) = (key == SETTINGS, value) {
+                Self::resolve_server_file(inner, base);
+            }
+        }
     }
 
     /// Whether a subject of this backend may have that one of the [`SETUP_KEYS`](Self::SETUP_KEYS).
     pub fn takes(backend: Backend, key: &str) -> bool {
-        backend.servers().len() == 1 && (backend != Backend::Kv || [CORES, MEMORY].contains(&key))
+        backend.servers().len() == 1
+            && !backend.is_composite()
+            && (backend != Backend::Kv || [CORES, MEMORY].contains(&key))
     }
 }
 

@@ -1,0 +1,38 @@
+//! What each child of a composite holds after a trial.
+
+use serde::{Deserialize, Serialize};
+
+use crate::record::Trial;
+
+const HOLDINGS: &str = "holdings";
+
+/// The messages of one child. A child holds a message if it has delivered it.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Holding {
+    pub child: String,
+    pub holds: u64,
+    /// Of these, the messages that no other child holds.
+    pub alone: u64,
+    /// The messages that it acknowledged and did not deliver. They are lost if it was read to its end.
+    pub missing: u64,
+    pub is_read_to_end: bool,
+    /// The messages of the witness queue that it acknowledged, and no longer had after the faults.
+    pub lost_of_witness: u64,
+}
+
+impl Trial {
+    /// One for each child of a composite; none for another subject.
+    #[doc(hidden)]
+    pub fn holdings(&self) -> Vec<Holding> {
+        self.note(HOLDINGS).unwrap_or_default()
+    }
+
+    #[doc(hidden)]
+    pub fn set_holdings(&mut self, holdings: &[Holding]) {
+        if !holdings.is_empty() {
+            self.set_note(HOLDINGS, holdings);
+        }
+    }
+}
