@@ -4,20 +4,17 @@
 
 use clap::{Parser, Subcommand};
 use queuebench_queue::with_causes;
-use queuebench_reports::folder::FolderError;
-use queuebench_reports::gate::GateError;
 use tokio_util::sync::CancellationToken;
 
 use crate::exit::Exit;
 use crate::own_servers;
-use crate::profile::ProfileError;
-use crate::run::experiment::{self, Usage};
 use crate::ui::say;
 use crate::units::Span;
 
 mod agent;
 mod backends;
 mod completions;
+pub(crate) mod flags;
 mod help;
 mod measure;
 mod plan;
@@ -48,7 +45,7 @@ pub struct Cli {
 #[derive(Debug, Subcommand)]
 enum Command {
     #[command(flatten)]
-    Measure(Box<experiment::Command>),
+    Measure(Box<flags::Command>),
     /// Draw a report again, compare runs, or check gates
     Report(report::Report),
     /// List the stored runs, the latest first
@@ -142,7 +139,7 @@ impl Cli {
         };
         result.unwrap_or_else(|error| {
             say(&format!("error: {}", with_causes(&*error)));
-            exit_of(&error)
+            Exit::of_error(&error)
         })
     }
 }
@@ -168,30 +165,6 @@ impl Node {
 
 fn exit_of_server(code: std::process::ExitCode) -> Exit {
     if code == std::process::ExitCode::SUCCESS { Exit::Done } else { Exit::Failed }
-}
-
-/// Bad input exits with 2, any other error with 1.
-fn exit_of(error: &anyhow::Error) -> Exit {
-    let is_usage = error.chain().any(|cause| {
-        cause.is::<Usage>()
-            || cause.is::<ProfileError>()
-            || cause.is::<GateError>()
-            || cause.is::<crate::subject::SettingsError>()
-            || cause.downcast_ref().is_some_and(is_unreadable_run)
-    });
-    if is_usage { Exit::Usage } else { Exit::Failed }
-}
-
-/// Whether the error means that the user named something that is not a readable run.
-fn is_unreadable_run(error: &FolderError) -> bool {
-    matches!(
-        error,
-        FolderError::Missing { .. }
-            | FolderError::NoRecord { .. }
-            | FolderError::Malformed { .. }
-            | FolderError::Format { .. }
-            | FolderError::Histograms { .. }
-    )
 }
 
 /// A token that the first Ctrl-C or SIGTERM cancels; the second ends the process.

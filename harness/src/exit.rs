@@ -2,6 +2,12 @@
 
 use std::process::ExitCode;
 
+use queuebench_reports::folder::FolderError;
+use queuebench_reports::gate::GateError;
+
+use crate::profile::ProfileError;
+use crate::run::experiment::Usage;
+
 /// The program's exit codes. If several apply, the order of precedence is interrupted, violated, gate, missing,
 /// failed, usage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,6 +29,18 @@ pub enum Exit {
 }
 
 impl Exit {
+    /// Bad input exits with 2, any other error with 1.
+    pub(crate) fn of_error(error: &anyhow::Error) -> Self {
+        let is_usage = error.chain().any(|cause| {
+            cause.is::<Usage>()
+                || cause.is::<ProfileError>()
+                || cause.is::<GateError>()
+                || cause.is::<crate::subject::SettingsError>()
+                || cause.downcast_ref().is_some_and(is_unreadable_run)
+        });
+        if is_usage { Self::Usage } else { Self::Failed }
+    }
+
     /// The numeric exit code.
     pub fn code(self) -> u8 {
         match self {
@@ -42,6 +60,18 @@ impl Exit {
         let reasons: Vec<_> = reasons.into_iter().collect();
         order.into_iter().find(|exit| reasons.contains(exit)).unwrap_or(Self::Done)
     }
+}
+
+/// Whether the error means that the user named something that is not a readable run.
+fn is_unreadable_run(error: &FolderError) -> bool {
+    matches!(
+        error,
+        FolderError::Missing { .. }
+            | FolderError::NoRecord { .. }
+            | FolderError::Malformed { .. }
+            | FolderError::Format { .. }
+            | FolderError::Histograms { .. }
+    )
 }
 
 impl From<Exit> for ExitCode {

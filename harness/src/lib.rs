@@ -124,7 +124,7 @@ pub mod ui;
 mod victim;
 
 pub use harness::Harness;
-pub use load_test::{Error, LoadTest, Report, SubjectReport};
+pub use load_test::{Error, ErrorKind, LoadTest, Report, SubjectReport};
 #[doc(inline)]
 pub use queuebench_harness::handler::Job;
 #[doc(inline)]

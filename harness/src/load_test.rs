@@ -1,23 +1,27 @@
-//! The builder of a load test. It collects flags, and the command line's parser reads them.
+//! The builder of a load test. Its calls fill a request, in their order.
 
 use std::ffi::{OsStr, OsString};
 use std::fmt::{self, Display};
-use std::path::Path;
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
 use std::time::Duration;
 
-use clap::Parser;
 use queuebench_harness::handler::{Function, Job};
 
+use crate::cli::flags;
 use crate::queue::Client;
-use crate::run::experiment::Command;
+use crate::run::experiment::options::parse_trials;
+use crate::run::experiment::servers::{DATA_DIR_VARIABLE, data_dir};
+use crate::run::experiment::{Kind, Request};
+use crate::subject::Backend;
 use crate::subject::custom::Custom;
-use crate::subject::{Backend, BackendName};
 
 mod error;
 mod report;
 mod runner;
 
-pub use error::Error;
+pub use error::{Error, ErrorKind};
 pub use report::{Report, SubjectReport};
 
 /// Well below the 30 s after which most brokers give an unacknowledged job to another worker.
@@ -26,17 +30,25 @@ const HANDLER_TIMEOUT: Duration = Duration::from_secs(10);
 /// A load, the systems that get it, and what must hold.
 ///
 /// A method takes the same text as the flag of the same name in `queuebench compare queues`, and has the same default.
+/// A later call overrides an earlier one, so tests can share a base. Only faults, conditions and swept keys add up.
+///
 /// [`run`](Self::run) checks all values before it starts a server. The [front page](crate) has examples.
 #[must_use = "a load test does nothing until you call `run`"]
 pub struct LoadTest {
     name: String,
-    backends: Vec<String>,
-    profile: Option<OsString>,
-    is_capacity: bool,
-    flags: Vec<OsString>,
+    /// They are read when the test runs, since only then are the names of its own clients known.
+    calls: Vec<Call>,
     clients: Vec<Custom>,
     handler: Option<Function>,
     handler_timeout: Duration,
+}
+
+/// Writes a method's value into a request, or says what is wrong with the value.
+type Change = Box<dyn FnOnce(&mut Request) -> Result<(), String> + Send + Sync>;
+
+enum Call {
+    Method(&'static str, Change),
+    Flags(Vec<OsString>),
 }
 
 impl LoadTest {
@@ -44,10 +56,7 @@ impl LoadTest {
     pub fn new(name: impl Into<String>) -> Self {
         Self {
             name: name.into(),
-            backends: Vec::new(),
-            profile: None,
-            is_capacity: false,
-            flags: Vec::new(),
+            calls: Vec::new(),
             clients: Vec::new(),
             handler: None,
             handler_timeout: HANDLER_TIMEOUT,
@@ -55,50 +64,66 @@ impl LoadTest {
     }
 
     /// The systems to load, like `["postgres", "nats@2.11.3"]`. By default they are the subjects of the profile.
-    pub fn backends(mut self, names: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
-        self.backends = names.into_iter().map(|name| name.as_ref().to_owned()).collect();
-        self
+    pub fn backends(self, names: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
+        let names: Vec<String> = names.into_iter().map(|name| name.as_ref().to_owned()).collect();
+        self.call("backends", move |request| {
+            let names = names.iter().flat_map(|list| list.split(','));
+            request.backends = names.map(str::parse).collect::<Result<_, _>>()?;
+            Ok(())
+        })
     }
 
     /// A built-in profile like `"spike"`, or a file. The other methods override its keys, and its gates apply.
-    pub fn profile(mut self, name_or_file: impl AsRef<Path>) -> Self {
-        self.profile = Some(name_or_file.as_ref().into());
-        self
+    pub fn profile(self, name_or_file: impl AsRef<Path>) -> Self {
+        let name = name_or_file.as_ref().display().to_string();
+        self.set("profile", |request| request.profile = Some(name))
     }
 
     /// How fast messages are due, like `"500/s"`.
     pub fn rate(self, rate: impl AsRef<str>) -> Self {
-        self.flag("rate", rate.as_ref())
+        self.parse("rate", rate.as_ref(), |request, rate| request.options.load.rate = Some(rate))
     }
 
     /// The length of each measured phase, like `"8s"`.
     pub fn duration(self, span: impl AsRef<str>) -> Self {
-        self.flag("duration", span.as_ref())
+        self.parse("duration", span.as_ref(), |request, span| {
+            request.options.load.shape.duration = Some(span)
+        })
     }
 
     /// The size of a message, like `"2KiB"`. A profile can take payloads from a file or a trace instead.
     pub fn payload(self, size: impl AsRef<str>) -> Self {
-        self.flag("payload", size.as_ref())
+        self.parse("payload", size.as_ref(), |request, size| request.options.load.shape.payload = Some(size))
     }
 
     /// How many consumers share the messages. By default each works on one job at a time.
     pub fn consumers(self, count: u16) -> Self {
-        self.flag("consumers", count.to_string())
+        self.call("consumers", move |request| {
+            request.options.load.shape.consumers = Some(within(count, &(1..=u16::MAX))?);
+            Ok(())
+        })
     }
 
     /// How many servers keep each message.
     pub fn replicas(self, count: u8) -> Self {
-        self.flag("replicas", count.to_string())
+        self.call("replicas", move |request| {
+            request.options.place.replicas = Some(within(count, &(1..=5))?);
+            Ok(())
+        })
     }
 
     /// How often each subject gets the load. One trial proves delivery; a comparison of speed needs three or more.
     pub fn trials(self, count: u32) -> Self {
-        self.flag("trials", count.to_string())
+        self.call("trials", move |request| {
+            request.options.trials = Some(parse_trials(&count.to_string())?);
+            Ok(())
+        })
     }
 
-    /// Injects one fault during the load, like `"kill-leader"` or `"power-cut"`. A profile can have several.
+    /// Adds a fault during the load, like `"kill-leader"` or `"power-cut"`. Several follow one another, each in an equal
+    /// part of the longest measured phase. They replace the faults of a profile.
     pub fn fault(self, name: impl AsRef<str>) -> Self {
-        self.flag("faults", name.as_ref())
+        self.parse("fault", name.as_ref(), |request, scenario| request.options.faults.push(scenario))
     }
 
     /// Adds a condition to the objective, like `"p99 < 100ms"`.
@@ -106,38 +131,52 @@ impl LoadTest {
     /// The test passes if *one* subject meets the objective. Use a [`gate`](Self::gate) for what all must meet. Without a
     /// fault, the run also searches for headroom up to ten times the rate; `flags(["--headroom=1"])` skips that.
     pub fn slo(self, condition: impl AsRef<str>) -> Self {
-        self.flag("slo", condition.as_ref())
+        self.parse("slo", condition.as_ref(), |request, slo| request.options.load.slo.push(slo))
     }
 
     /// Adds a condition that must hold, like `"*.delivery.duplicated == 0"`.
     pub fn gate(self, condition: impl AsRef<str>) -> Self {
-        self.flag("gate", condition.as_ref())
+        self.parse("gate", condition.as_ref(), |request, gate| request.options.gates.gates.push(gate))
     }
 
     /// The [folder](Report::folder) of an earlier run, for gates like `"*.*.end_to_end_p95_us <= 1.2x baseline"`.
     pub fn baseline(self, run: impl AsRef<Path>) -> Self {
-        self.flag("baseline", run.as_ref())
+        let run = run.as_ref().to_owned();
+        self.set("baseline", |request| request.options.gates.baseline = Some(run))
     }
 
     /// Repeats the load for each value of a key, like `"consumers=1,2,4"`. A test can sweep two keys.
     pub fn sweep(self, key_and_values: impl AsRef<str>) -> Self {
-        self.flag("sweep", key_and_values.as_ref())
+        self.parse("sweep", key_and_values.as_ref(), |request, sweep: String| {
+            let key = |text: &str| text.split('=').next().unwrap_or_default().trim().to_owned();
+            request.options.sweep.retain(|earlier| key(earlier) != key(&sweep));
+            request.options.sweep.push(sweep);
+        })
     }
 
     /// Adds one long trial for each subject, like `"2m"`. `"0s"` skips the one that an objective gets by default.
     pub fn hold(self, span: impl AsRef<str>) -> Self {
-        self.flag("hold", span.as_ref())
+        self.parse("hold", span.as_ref(), |request, span| request.options.hold = Some(span))
     }
 
     /// Searches between two rates for the highest that meets the [objective](Self::slo), as `queuebench capacity` does.
-    pub fn capacity(mut self, from: impl AsRef<str>, to: impl AsRef<str>) -> Self {
-        self.is_capacity = true;
-        self.flag("from", from.as_ref()).flag("to", to.as_ref())
+    pub fn capacity(self, from: impl AsRef<str>, to: impl AsRef<str>) -> Self {
+        self.parse("capacity", from.as_ref(), |request, from| request.search.from = from)
+            .parse("capacity", to.as_ref(), |request, to| request.search.to = to)
+            .set("capacity", |request| {
+                request.kind = Kind::Capacity;
+                request.options.load.rate = None;
+            })
     }
 
     /// Adds any other flags of the command, like `["--via", "native", "--concurrency", "8"]`.
     pub fn flags(mut self, words: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Self {
-        self.flags.extend(words.into_iter().map(|word| word.as_ref().to_owned()));
+        let words = words.into_iter().map(|word| word.as_ref().to_owned());
+        match self.calls.last_mut() {
+            // A flag and its value may come in two calls.
+            Some(Call::Flags(earlier)) => earlier.extend(words),
+            _ => self.calls.push(Call::Flags(words.collect())),
+        }
         self
     }
 
@@ -185,9 +224,31 @@ impl LoadTest {
         runner::run(self).await
     }
 
-    fn flag(mut self, name: &str, value: impl AsRef<OsStr>) -> Self {
-        self.flags.push(flag(name, value));
+    fn call(
+        mut self,
+        method: &'static str,
+        change: impl FnOnce(&mut Request) -> Result<(), String> + Send + Sync + 'static,
+    ) -> Self {
+        self.calls.push(Call::Method(method, Box::new(change)));
         self
+    }
+
+    fn set(self, method: &'static str, set: impl FnOnce(&mut Request) + Send + Sync + 'static) -> Self {
+        self.call(method, |request| {
+            set(request);
+            Ok(())
+        })
+    }
+
+    fn parse<T>(self, method: &'static str, text: &str, set: fn(&mut Request, T)) -> Self
+    where
+        T: FromStr<Err: Display> + 'static,
+    {
+        let text = text.to_owned();
+        self.call(method, move |request| {
+            set(request, text.parse::<T>().map_err(|error| error.to_string())?);
+            Ok(())
+        })
     }
 
     /// The name as a profile and a folder can have it.
@@ -197,56 +258,63 @@ impl LoadTest {
         if name.is_empty() { "load-test".to_owned() } else { name }
     }
 
-    /// The command that a user would type for this test. Its runs go below `root`.
-    fn words(&self, root: &Path) -> Vec<OsString> {
-        let all = |is: fn(Backend) -> bool| {
-            let is_of_kind = |name: &String| name.parse().is_ok_and(|it: BackendName| is(it.backend));
-            !self.backends.is_empty() && self.backends.iter().all(is_of_kind)
-        };
-        let command: &[&str] = match self.profile {
-            _ if self.is_capacity => &["capacity"],
-            Some(_) if self.backends.is_empty() => &["run"],
-            _ if all(Backend::is_store) => &["compare", "kv"],
-            _ if all(|backend| backend.of_pipeline().is_some()) => &["compare", "pipeline"],
-            _ => &["compare", "queues"],
-        };
-        let mut words: Vec<OsString> = command.iter().map(Into::into).collect();
-        words
-            .extend(self.profile.clone().map(|it| if command == ["run"] { it } else { flag("profile", it) }));
-        words.extend(self.backends.iter().map(|name| flag("backends", name)));
-        let has =
-            |name: &str| self.flags.iter().any(|it| it.to_string_lossy().split('=').next() == Some(name));
-        words.extend((!has("--out")).then(|| flag("out", root.join(self.plain_name()))));
-        words.extend((!has("--require")).then(|| flag("require", "all")));
-        words.extend(self.flags.iter().cloned());
-        words
-    }
-
-    fn command(&self, root: &Path) -> Result<Command, Error> {
-        #[derive(Parser)]
-        #[command(no_binary_name = true)]
-        struct Words {
-            #[command(subcommand)]
-            command: Command,
+    /// Takes the calls, and fills a request with them. Its runs go below `root`.
+    fn take_request(&mut self, root: &Path) -> Result<Request, Error> {
+        let mut request = Request::default();
+        request.options.out = root.join(self.plain_name());
+        let names_profile = self.calls.iter().any(|call| matches!(call, Call::Method("profile", _)));
+        for call in std::mem::take(&mut self.calls) {
+            match call {
+                Call::Method(method, change) => {
+                    change(&mut request).map_err(|reason| Error::of_method(method, &reason))?;
+                }
+                Call::Flags(words) => flags::read_into(&mut request, &words)
+                    .map_err(|reason| Error::of_method("flags", &reason.0))?,
+            }
         }
-        let parsed = Words::try_parse_from(self.words(root));
-        parsed.map(|words| words.command).map_err(|error| Error::of_flags(&error))
+        if request.options.require.is_empty() {
+            request.options.require.push("all".to_owned());
+        }
+        if request.options.place.data_dir.is_none() {
+            request.options.place.data_dir = data_dir_of_environment()?;
+        }
+        if request.kind != Kind::Capacity {
+            request.kind = kind_of(&request, names_profile);
+        }
+        Ok(request)
     }
 }
 
-/// One word, so that a value cannot pass for a flag.
-fn flag(name: &str, value: impl AsRef<OsStr>) -> OsString {
-    let mut word = OsString::from(format!("--{name}="));
-    word.push(value);
-    word
+/// What a request compares, as its backends tell.
+fn kind_of(request: &Request, names_profile: bool) -> Kind {
+    let mut backends = request.backends.iter().map(|name| name.backend);
+    if request.backends.is_empty() {
+        if names_profile { Kind::Profile } else { Kind::Queues }
+    } else if backends.clone().all(Backend::is_store) {
+        Kind::Stores
+    } else if backends.all(|backend| backend.of_pipeline().is_some()) {
+        Kind::Pipeline
+    } else {
+        Kind::Queues
+    }
+}
+
+fn data_dir_of_environment() -> Result<Option<PathBuf>, Error> {
+    let folder = std::env::var(DATA_DIR_VARIABLE).ok().map(|text| data_dir(&text)).transpose();
+    folder.map_err(|reason| Error::new(ErrorKind::WrongValue, format!("{DATA_DIR_VARIABLE}: {reason}")))
+}
+
+fn within<T: PartialOrd + Display>(count: T, range: &RangeInclusive<T>) -> Result<T, String> {
+    if range.contains(&count) {
+        Ok(count)
+    } else {
+        Err(format!("{count} is not a number from {} to {}", range.start(), range.end()))
+    }
 }
 
 impl fmt::Debug for LoadTest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // A flag may hold a password.
-        f.debug_struct("LoadTest")
-            .field("name", &self.name)
-            .field("backends", &self.backends)
-            .finish_non_exhaustive()
+        f.debug_struct("LoadTest").field("name", &self.name).finish_non_exhaustive()
     }
 }

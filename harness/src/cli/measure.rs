@@ -4,24 +4,26 @@ use queuebench_reports::export;
 use queuebench_reports::folder::RunFolder;
 use queuebench_reports::sweep::Sweep;
 
+use super::flags::Command;
 use super::{print, stop_on_signal};
 use crate::exit::Exit;
 use crate::profile::Profile;
 use crate::program::runtime;
-use crate::run::experiment::{Command, Resolved, forecast, placement, preview, programs};
+use crate::run::experiment::{Remarks, Resolved, forecast, placement, preview, programs};
 use crate::run::{self, RunReport};
 use crate::ui::{Ui, say};
 
 pub(super) fn run(command: Command) -> anyhow::Result<Exit> {
-    let resolved = command.resolve()?;
-    let Resolved { experiment, placement, options } = &resolved;
+    let (request, output) = command.into_request();
+    let resolved = request.resolve(Remarks(&say))?;
+    let Resolved { experiment, placement, .. } = &resolved;
     if experiment.has_load_of_flags && experiment.spec.profile.trials != Profile::AUTO_TRIALS {
         say(&preview::estimate(experiment));
     }
     if placement.is_none() {
         forecast::warnings(experiment).iter().for_each(|text| say(&format!("warning: {text}")));
     }
-    if options.dry_run {
+    if output.dry_run {
         let plan = preview::plan(experiment);
         if placement.is_some() {
             say(&plan);
@@ -30,11 +32,11 @@ pub(super) fn run(command: Command) -> anyhow::Result<Exit> {
         programs::of_experiment(experiment).iter().for_each(|line| print(line));
         return Ok(Exit::Done);
     }
-    let (ui, json) = (Ui::detect(), options.json);
+    let ui = Ui::detect();
     let report = runtime()?.block_on(async { run::run_resolved(resolved, &ui, &stop_on_signal()).await })?;
     let Some(report) = report else { return Ok(Exit::Interrupted) };
     let sweep = Sweep::open(&RunFolder::open(&report.folder)?)?;
-    show(&report, sweep.as_ref(), json)?;
+    show(&report, sweep.as_ref(), output.json)?;
     Ok(report.exit(sweep.as_ref()))
 }
 

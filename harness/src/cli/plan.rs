@@ -6,14 +6,15 @@ use clap::Args;
 use queuebench_testcontainers::{External, Needs, Running, StartOptions, start_with};
 use rustix::fs::{FileType, Mode, fchmod, fstat};
 
+use super::flags::ServerFlags;
 use super::print;
 use crate::admission;
 use crate::exit::Exit;
 use crate::profile::Profile;
 use crate::program::runtime;
-use crate::run::experiment::Usage;
 use crate::run::experiment::record::uuid_seed;
 use crate::run::experiment::servers::ServerOptions;
+use crate::run::experiment::{Remarks, Usage};
 use crate::shard::ShardSpec;
 use crate::subject::{Addresses, Part, SubjectRequest, configure};
 use crate::ui::{say, warn};
@@ -35,19 +36,20 @@ pub(super) struct Plan {
     #[arg(long, value_name = "NAME|FILE", default_value = "standard")]
     profile: String,
     #[command(flatten)]
-    place: ServerOptions,
+    place: ServerFlags,
     /// Seed for payloads, keys and arrivals
     #[arg(long, default_value_t = 1)]
     seed: u64,
 }
 
 impl Plan {
-    pub(super) fn run(mut self) -> anyhow::Result<Exit> {
+    pub(super) fn run(self) -> anyhow::Result<Exit> {
         let profile = Profile::load(&self.profile, warn)?;
         profile.check_files()?;
-        let durability = self.place.durability.map(Into::into);
-        let mut request = SubjectRequest::new(&self.subject, &profile, durability).map_err(Usage)?;
-        self.place.apply(std::slice::from_mut(&mut request))?;
+        let mut place = ServerOptions::default();
+        self.place.fill(&mut place);
+        let mut request = SubjectRequest::new(&self.subject, &profile, place.durability).map_err(Usage)?;
+        place.apply(std::slice::from_mut(&mut request), Remarks(&say))?;
         request.omit_needless_ids(&profile, &profile, None);
         if profile.consumer().is_some() {
             return Err(Usage(
@@ -63,7 +65,7 @@ impl Plan {
         }
         let mut servers: Vec<Running> = Vec::new();
         for Part { server, deployment, request, .. } in request.parts() {
-            let given = self.place.servers.iter().rev().find(|(of, _)| *of == server);
+            let given = place.servers.iter().rev().find(|(of, _)| *of == server);
             let own = deployment.at.and_then(|address| External::at_for(server, &address));
             let external = own.or(given.map(|(_, at)| at.clone())).or_else(|| External::from_env(server));
             let Some(external) = external else {

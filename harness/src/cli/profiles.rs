@@ -7,6 +7,7 @@ use clap::Subcommand;
 use super::print;
 use crate::exit::Exit;
 use crate::profile::{Profile, builtin};
+use crate::run::experiment::Remarks;
 use crate::ui::{say, warn};
 use crate::units::Span;
 
@@ -48,7 +49,7 @@ impl Profiles {
             Self::Check { file } => {
                 let profile = Profile::load(&file.display().to_string(), warn)?;
                 let (longest, trace) = profile.check_files_verbose(&mut say)?;
-                crate::run::experiment::checks::check_profile(&profile, longest)?;
+                crate::run::experiment::checks::check_profile(&profile, longest, Remarks(&say))?;
                 print(&format!("{} is a profile: {}", file.display(), profile.name));
                 let subjects = crate::run::experiment::checks::subjects_of(&profile, None)?;
                 crate::run::experiment::programs::commands(&profile, &subjects)

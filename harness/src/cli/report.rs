@@ -10,6 +10,7 @@ use queuebench_reports::folder::{FolderError, RunFolder};
 use queuebench_reports::render::{self, RenderError};
 use queuebench_reports::sweep::Sweep;
 
+use super::flags::GateFlags;
 use super::print;
 use crate::exit::Exit;
 use crate::run::experiment::gate_options::GateOptions;
@@ -27,7 +28,7 @@ pub(super) struct Report {
     #[arg(long, value_name = "FORMAT", value_parser = formats())]
     format: Option<String>,
     #[command(flatten)]
-    gates: GateOptions,
+    gates: GateFlags,
     /// Write to this file instead; for hgrm, a folder that gets one file per distribution [default for several runs:
     /// comparison.html]
     #[arg(long, value_name = "PATH")]
@@ -45,7 +46,9 @@ impl Report {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         let format =
             self.format.as_deref().map(str::parse::<Format>).transpose().map_err(|e| Usage(e.to_string()))?;
-        let gates = self.gates.read(&[])?;
+        let mut options = GateOptions::default();
+        self.gates.fill(&mut options);
+        let gates = options.read(&[])?;
         let folders = self.runs.iter().map(|path| RunFolder::open(path)).collect::<Result<Vec<_>, _>>()?;
         if !gates.is_empty() && folders.len() > 1 {
             return Err(Usage("--gate takes one run; give the other as --baseline".to_owned()).into());

@@ -9,13 +9,12 @@ use queuebench_testcontainers::{
     Extension, Needs, Provisioner, Running, Server, StartOptions, start_cluster_with, start_with,
 };
 
+use super::flags::{DurabilityArg, ViaArg};
 use super::{print, stop_on_signal};
 use crate::exit::Exit;
 use crate::program::runtime;
 use crate::program::with_own_program;
 use crate::run::experiment::Usage;
-use crate::run::experiment::options::ViaArg;
-use crate::run::experiment::servers::DurabilityArg;
 use crate::subject::BackendName;
 use crate::ui::say;
 use crate::ui::{Ui, server_line};

@@ -11,10 +11,10 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use super::{Error, LoadTest, Report};
+use super::{Error, ErrorKind, LoadTest, Report};
 use crate::program;
 use crate::run::experiment::options::Caller;
-use crate::run::experiment::{Resolved, Venue};
+use crate::run::experiment::{Remarks, Resolved, Usage, Venue};
 use crate::run::run_resolved;
 use crate::subject::custom::Custom;
 use crate::ui::{Ui, say};
@@ -33,7 +33,7 @@ pub(super) async fn run(test: LoadTest) -> Result<Report, Error> {
         running.thread = Some(program::spawn_main_thread("queuebench", work)?);
         ended.await.ok().context("the run's thread panicked")?
     };
-    result.await.map_err(|error| Error::of(&error))
+    result.await.map_err(Error::of)
 }
 
 /// The thread of a run. Dropping it waits for the servers to stop, since the process may exit right afterwards.
@@ -58,15 +58,14 @@ fn run_blocking(
     let root = target_folder().join("queuebench");
     let _turn = wait_for_turn(&root, stop).with_context(|| format!("cannot use {}", root.display()))?;
     let _clients = test.clients.iter().copied().map(Registered::new).collect::<Result<Vec<_>, _>>()?;
-    let mut command = test.command(&root)?;
+    let mut request = test.take_request(&root)?;
     let threads = test.handler.is_some().then(HandlerThreads::start).transpose()?;
     let handler = test.handler.take().zip(threads.as_ref()).map(|(function, threads)| {
         let (timeout, threads, stop) = (test.handler_timeout, threads.handle.clone(), stop.clone());
         Handler::new(Calls { function, timeout, threads, caller, stop })
     });
-    ensure!(!command.options().dry_run, "--dry-run is for the command line; a load test always runs");
-    command.options().caller = Some(Caller { name: test.plain_name(), handler: handler.clone() });
-    let mut resolved = command.resolve()?;
+    request.options.caller = Some(Caller { name: test.plain_name(), handler: handler.clone() });
+    let mut resolved = request.resolve(Remarks(&say))?;
     let venue = venue(&resolved, handler.is_some(), !test.clients.is_empty())?;
     resolved.experiment.run_for_caller(venue);
     let required = resolved.experiment.spec.require.clone();
@@ -75,13 +74,16 @@ fn run_blocking(
     let ui = if program::is_host() { Ui::detect() } else { Ui::plain() };
     let report = program::runtime()?.block_on(Box::pin(run_resolved(resolved, &ui, stop)))?;
     let report = report.context("the load test was dropped")?;
-    // A server that refuses its settings is skipped, but not missing.
     let missing =
         report.run.skipped.iter().filter(|it| required.contains(&it.subject) || report.missing.contains(it));
     let missing: Vec<_> = missing.map(|it| format!("{}: {}", it.subject, it.reason)).collect();
     let failure = handler.as_ref().and_then(Handler::failure);
     // A handler that fails in an early warm-up also interrupts the start of the other servers.
-    ensure!(missing.is_empty() || failure.is_some(), "cannot start {}", missing.join("\n"));
+    if !missing.is_empty() && failure.is_none() {
+        // Only a server that did not start is missing. One that refuses its settings has a wrong value.
+        let kind = if report.missing.is_empty() { ErrorKind::WrongValue } else { ErrorKind::MissingServer };
+        bail!(Error::new(kind, format!("cannot start {}", missing.join("\n"))));
+    }
     Report::of(&test.name, &report, handler.as_ref())
 }
 
@@ -90,7 +92,9 @@ fn venue(resolved: &Resolved, has_handler: bool, has_clients: bool) -> anyhow::R
     let Resolved { experiment, placement, .. } = resolved;
     let elsewhere = placement.as_ref().map(|_| "--on".to_owned()).or(experiment.needs_trial_processes());
     if let Some(what) = elsewhere.as_ref().filter(|_| has_handler) {
-        bail!("a handler runs in this process, and {what} needs another; leave out one of them");
+        bail!(Usage(format!(
+            "a handler runs in this process, and {what} needs another; leave out one of them"
+        )));
     }
     if !program::is_host() {
         experiment.check_without_processes()?;
@@ -98,7 +102,10 @@ fn venue(resolved: &Resolved, has_handler: bool, has_clients: bool) -> anyhow::R
     }
     ensure!(
         !has_clients,
-        "inside `Harness::host`, add your client with `Harness::with`, so that every process has it"
+        Usage(
+            "inside `Harness::host`, add your client with `Harness::with`, so that every process has it"
+                .to_owned()
+        )
     );
     Ok(if has_handler { Venue::Threads } else { Venue::Processes })
 }
@@ -134,7 +141,7 @@ struct Registered(Custom);
 
 impl Registered {
     fn new(client: Custom) -> anyhow::Result<Self> {
-        client.register().map(|()| Self(client)).map_err(anyhow::Error::msg)
+        client.register().map(|()| Self(client)).map_err(|reason| Error::of_method("with", &reason).into())
     }
 }
 

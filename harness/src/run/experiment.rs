@@ -1,4 +1,4 @@
-//! An experiment: what flags and profile resolve to before anything starts. The engine, `--dry-run` and the record all
+//! An experiment: what a request and its profile resolve to before anything starts. The engine, `--dry-run` and the record all
 //! read this one value.
 
 use std::path::PathBuf;
@@ -12,9 +12,8 @@ use crate::profile::Profile;
 use crate::subject::SubjectRequest;
 
 mod baseline;
-mod capacity;
+pub(crate) mod capacity;
 pub(crate) mod checks;
-mod command;
 pub(crate) mod compare;
 pub(crate) mod faults;
 pub(crate) mod folder_profile;
@@ -22,9 +21,9 @@ pub(crate) mod forecast;
 pub(crate) mod gate_options;
 mod gates;
 mod key;
-mod load;
+pub(crate) mod load;
 pub(crate) mod options;
-mod pipeline;
+pub(crate) mod pipeline;
 pub(crate) mod placement;
 pub(crate) mod preview;
 pub(crate) mod probe;
@@ -33,9 +32,10 @@ mod question;
 pub(crate) mod record;
 pub(crate) mod remote_servers;
 mod repeat;
+mod request;
 mod resolve;
 pub(crate) mod room;
-mod scenario;
+pub(crate) mod scenario;
 pub(crate) mod secrets;
 pub(crate) mod servers;
 mod spec;
@@ -44,9 +44,9 @@ mod sweep;
 mod systems;
 mod venue;
 
-pub(crate) use command::Command;
 pub use gates::Gates;
 pub use probe::CapacityTask;
+pub(crate) use request::{Kind, Remarks, Request};
 pub(crate) use resolve::Resolved;
 pub use spec::{RunSpec, Task};
 pub(crate) use venue::Venue;

@@ -22,8 +22,9 @@ use queuebench_reports::sweep::Sweep;
 use super::engine::Engine;
 use super::engine::journal::Journal;
 use super::experiment::record::empty_record;
-use super::experiment::{Command, Experiment, secrets};
+use super::experiment::{Experiment, Remarks, secrets};
 use super::{RunReport, begin_parts, finish, measure};
+use crate::cli::flags::Command;
 
 mod case;
 mod expect;
@@ -73,7 +74,8 @@ impl Played {
         let profile = folder.path().join("load.toml");
         std::fs::write(&profile, case.profile()).unwrap();
         let words = case.command(&profile, baseline.as_ref().map(|it| it.report.folder.as_path()));
-        let experiment = Line::try_parse_from(words).unwrap().command.resolve().unwrap().experiment;
+        let (request, _) = Line::try_parse_from(words).unwrap().command.into_request();
+        let experiment = request.resolve(Remarks(&|_| ())).unwrap().experiment;
         let (report, tried) = run(experiment, case, folder.path(), is_drawn).unwrap();
         let sweep = Sweep::open(&RunFolder::open(&report.folder).unwrap()).unwrap();
         let conclusion = Conclusion::of(&report.run, &Vec::from_iter(sweep.iter().flat_map(Sweep::runs)));

@@ -74,7 +74,8 @@ async fn what_cannot_run_is_an_error_that_says_what_to_change() {
     let test = || LoadTest::new("wrong").backends(["nats"]);
     let (absent, _folder) = short("absent", &format!("{PAYLOAD}subjects.nats.program = 'no-such-server'"));
     for (test, wanted) in [
-        (test().rate("fast"), "--rate"),
+        (test().rate("fast"), ".rate(): "),
+        (test().slo("p50 < 1s"), ".slo() needs your load: give .rate() or .profile()"),
         (test().fault("kill-leder"), "kill-leader"),
         (test().backends(["kv"]), "harness = false"),
         (test().backends(["pipeline-memory"]), "harness = false"),

@@ -3,13 +3,18 @@
 use queuebench_queue::Durability;
 use queuebench_reports::record::{self, Provisioner, Run};
 
+use super::Remarks;
 use super::compare::external_server;
 use super::options::RunOptions;
 use crate::subject::{Deployment, SubjectRequest};
-use crate::ui::say;
 
 /// Turns flushing off for a subject that did without it in the baseline, unless the user names a class or the server.
-pub(super) fn keep_durability(subjects: &mut [SubjectRequest], baseline: &Run, options: &RunOptions) {
+pub(super) fn keep_durability(
+    subjects: &mut [SubjectRequest],
+    baseline: &Run,
+    options: &RunOptions,
+    remarks: Remarks<'_>,
+) {
     for subject in subjects {
         let deployment = Deployment::of(subject);
         let is_chosen = subject.durability.is_some()
@@ -29,7 +34,7 @@ pub(super) fn keep_durability(subjects: &mut [SubjectRequest], baseline: &Run, o
         });
         if !is_chosen && flushes_by_default && did_not_flush {
             subject.durability = Some(Durability::ProcessCrash);
-            say(&format!(
+            remarks.say(&format!(
                 "{} runs in the class process-crash, as it did in the baseline; --durability chooses another",
                 subject.name
             ));

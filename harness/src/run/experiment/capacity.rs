@@ -1,75 +1,61 @@
 //! `queuebench capacity`: finds the highest rate that meets an objective.
 
-use clap::Args;
+use std::time::Duration;
+
 use queuebench_reports::gate::Slo;
 
-use super::load::ShapeOptions;
+use super::compare::or_usual;
 use super::options::{RunOptions, load_profile, trials_word};
-use super::resolve::Request;
-use super::{CapacityTask, Gates, Task, Usage, question, quoted, systems};
+use super::resolve::Draft;
+use super::{CapacityTask, Remarks, Task, Usage, question, quoted, systems};
 use crate::capacity::Bounds;
 use crate::profile::Profile;
 use crate::subject::{Backend, BackendName, SubjectRequest};
-use crate::ui::{say, warn};
 use crate::units::{Rate, Span};
 
-/// Arguments of `queuebench capacity`.
-#[derive(Debug, Args)]
-pub(crate) struct Capacity {
-    /// The objective, like `response_p99_us < 5ms`; may be given more than once. Every acknowledged message must also
-    /// arrive
-    #[arg(long, value_name = "EXPR", required = true)]
-    slo: Vec<Slo>,
-    /// Subjects, separated by commas [default: memory,nats,kafka,composite; for a profile of the pipeline, the stores
-    /// or the cluster, its own]
-    #[arg(long, value_delimiter = ',', value_name = "LIST")]
-    backends: Vec<BackendName>,
-    /// A built-in profile or a file; the search sends its messages, at rates of its own [default: standard]
-    #[arg(long, value_name = "NAME|FILE")]
-    profile: Option<String>,
-    #[command(flatten)]
-    shape: ShapeOptions,
-    /// The first rate to try
-    #[arg(long, value_name = "RATE", default_value = "1k/s")]
-    from: Rate,
-    /// The highest rate to try
-    #[arg(long, value_name = "RATE", default_value = "2M/s")]
-    to: Rate,
-    /// Factor by which the rate grows while the objective is met
-    #[arg(long, value_name = "FACTOR", default_value_t = 2.0)]
-    growth: f64,
-    /// How precisely to locate the limit
-    #[arg(long, value_name = "PERCENT", default_value_t = 5.0)]
-    precision: f64,
-    /// Length of a trial's measured phase; extended at low rates, so that there are samples beyond the objective's
-    /// percentile
-    #[arg(long, value_name = "SPAN", default_value = "3s", conflicts_with = "duration")]
-    step: Span,
-    /// Time limit of the whole search; the rate found by then is still confirmed
-    #[arg(long, value_name = "SPAN", default_value = "15m")]
-    limit: Span,
-    #[command(flatten)]
-    pub(super) options: RunOptions,
+/// How a search chooses its rates.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct SearchOptions {
+    pub(crate) from: Rate,
+    pub(crate) to: Rate,
+    pub(crate) growth: f64,
+    /// In percent.
+    pub(crate) precision: f64,
+    pub(crate) step: Span,
+    pub(crate) limit: Span,
+}
+
+impl Default for SearchOptions {
+    fn default() -> Self {
+        Self {
+            from: "1k/s".parse().expect("a rate"),
+            to: "2M/s".parse().expect("a rate"),
+            growth: 2.0,
+            precision: 5.0,
+            step: Span(Duration::from_secs(3)),
+            limit: Span(Duration::from_secs(15 * 60)),
+        }
+    }
 }
 
 /// Says what the objective means, since the user may leave out the kind of latency and the unit.
-pub(crate) fn say_how_read(objective: &[Slo]) {
+pub(crate) fn say_how_read(objective: &[Slo], remarks: Remarks<'_>) {
     for slo in objective {
-        say(&format!("objective: {}", slo.words()));
+        remarks.say(&format!("objective: {}", slo.words()));
         // A bare 10 is easily meant as milliseconds.
         if let Some(unit) = slo.assumed_unit() {
-            warn(&format!("--slo '{slo}' has no unit and is read as '{slo}{unit}'"));
+            remarks.warn(&format!("--slo '{slo}' has no unit and is read as '{slo}{unit}'"));
         }
     }
 }
 
 /// Keeps a search within what the load can show.
-pub(crate) fn fit(search: &mut CapacityTask, profile: &Profile) -> Result<(), Usage> {
+pub(crate) fn fit(search: &mut CapacityTask, profile: &Profile, remarks: Remarks<'_>) -> Result<(), Usage> {
     // No queue carries more than its workers finish, and the backlog of such a trial would take long to drain.
     if let Some(limit) = profile.worker_limit_per_s().filter(|limit| *limit < search.bounds.to_per_s) {
         search.bounds.to_per_s = limit.max(1.0);
         search.bounds.from_per_s = search.bounds.from_per_s.min(search.bounds.to_per_s);
-        say(&format!(
+        remarks.say(&format!(
             "the workers finish at most {}, so the search ends there",
             super::probe::per_second(limit)
         ));
@@ -77,96 +63,105 @@ pub(crate) fn fit(search: &mut CapacityTask, profile: &Profile) -> Result<(), Us
     question::check_metrics(&search.slo, profile)
 }
 
-impl Capacity {
-    pub(super) fn request(mut self) -> anyhow::Result<(Request, RunOptions)> {
-        self.step = self.shape.duration.unwrap_or(self.step);
-        self.options.load.shape = self.shape.clone();
-        self.options.load.is_whole_load = self.profile.is_none();
-        self.check().map_err(Usage)?;
-        let gates: Gates = self.options.gates.read(&[])?;
-        let mut profile = load_profile(self.profile.as_deref().unwrap_or("standard"), &self.options)?;
-        if !profile.faults.is_empty() || !profile.consumer_events().is_empty() {
-            say(&format!("note: a search leaves out the faults and events of profile {}", profile.name));
-            profile.clear_timeline();
-        }
-        let durability = self.options.place.durability.map(Into::into);
-        let mut subjects: Vec<SubjectRequest> = Vec::new();
-        let own = systems::own_subjects(&profile).filter(|_| self.backends.is_empty());
-        if self.backends.is_empty() && own.is_none() {
-            self.backends = Backend::COMPARED.map(BackendName::from).into();
-        }
-        let names: Vec<_> =
-            own.iter().flatten().map(String::as_str).chain(self.backends.iter().map(|b| b.name)).collect();
-        for &name in &names {
-            if subjects.iter().any(|s| s.name == name) {
-                return Err(Usage(format!("--backends names {name} twice")).into());
-            }
-            subjects.push(SubjectRequest::new(name, &profile, durability).map_err(Usage)?);
-        }
-        systems::fit_objective(&mut self.slo, &subjects);
-        say_how_read(&self.slo);
-        gates.check_names(&names, &["probe"]).map_err(|e| Usage(e.to_string()))?;
-        let task = CapacityTask {
-            slo: self.slo.clone(),
-            bounds: Bounds {
-                from_per_s: self.from.get(),
-                to_per_s: self.to.get(),
-                growth: self.growth,
-                precision: self.precision / 100.0,
-                confirmations: self
-                    .options
-                    .trials
-                    .filter(|trials| *trials != Profile::AUTO_TRIALS)
-                    .unwrap_or(3),
-            },
-            step: self.step.0,
-            time_limit: self.limit.0,
-        };
-        let command = self.command(self.profile.as_deref());
-        let folder_command = self.command(Some(super::folder_profile::FILE));
-        let (compared, task) = ("capacity".to_owned(), Task::Capacity(task));
-        Ok((Request { compared, subjects, profile, command, folder_command, gates, task }, self.options))
+/// Asks for a search. Its objective moves from the load's options into the task.
+pub(super) fn search(
+    backends: &[BackendName],
+    profile_name: Option<&str>,
+    mut search: SearchOptions,
+    options: &mut RunOptions,
+    remarks: Remarks<'_>,
+) -> anyhow::Result<Draft> {
+    search.step = options.load.shape.duration.unwrap_or(search.step);
+    check(&search, options)?;
+    options.load.is_whole_load = profile_name.is_none();
+    let mut slo = std::mem::take(&mut options.load.slo);
+    let gates = options.gates.read(&[])?;
+    let mut profile = load_profile(profile_name.unwrap_or("standard"), options, remarks)?;
+    if !profile.faults.is_empty() || !profile.consumer_events().is_empty() {
+        remarks.say(&format!("note: a search leaves out the faults and events of profile {}", profile.name));
+        profile.clear_timeline();
     }
+    let own = systems::own_subjects(&profile).filter(|_| backends.is_empty());
+    let names: Vec<&str> = match &own {
+        Some(own) => own.iter().map(String::as_str).collect(),
+        None => or_usual(backends, &Backend::COMPARED).iter().map(|backend| backend.name).collect(),
+    };
+    let mut subjects: Vec<SubjectRequest> = Vec::new();
+    for &name in &names {
+        if subjects.iter().any(|subject| subject.name == name) {
+            return Err(Usage(format!("--backends names {name} twice")).into());
+        }
+        subjects.push(SubjectRequest::new(name, &profile, options.place.durability).map_err(Usage)?);
+    }
+    systems::fit_objective(&mut slo, &subjects, remarks);
+    say_how_read(&slo, remarks);
+    gates.check_names(&names, &["probe"]).map_err(|error| Usage(error.to_string()))?;
+    let listed = own.is_none().then(|| names.join(","));
+    let folder_command =
+        command(&slo, listed.as_deref(), Some(super::folder_profile::FILE), &search, options);
+    let command = command(&slo, listed.as_deref(), profile_name, &search, options);
+    let bounds = Bounds {
+        from_per_s: search.from.get(),
+        to_per_s: search.to.get(),
+        growth: search.growth,
+        precision: search.precision / 100.0,
+        confirmations: options.trials.filter(|trials| *trials != Profile::AUTO_TRIALS).unwrap_or(3),
+    };
+    let task = Task::Capacity(CapacityTask { slo, bounds, step: search.step.0, time_limit: search.limit.0 });
+    Ok(Draft { compared: "capacity".to_owned(), subjects, profile, command, folder_command, gates, task })
+}
 
-    fn check(&self) -> Result<(), String> {
-        let rules = [
-            (
-                self.options.faults.is_none(),
-                "--faults: a capacity search injects no faults; see `compare queues`",
-            ),
-            (
-                self.options.upgrade_to.is_none(),
-                "--upgrade-to: a capacity search injects no faults; see `compare queues`",
-            ),
-            (self.from <= self.to, "--from must not be over --to"),
-            (self.growth >= 1.1 && self.growth <= 100.0, "--growth must be 1.1 to 100"),
-            (self.precision >= 0.5 && self.precision <= 50.0, "--precision must be 0.5 to 50 (percent)"),
-            (self.step.0.as_millis() >= 100 && self.step.0.as_secs() <= 3_600, "--step must be 100ms to 1h"),
-            (self.limit.0 >= self.step.0, "--limit must be at least one --step"),
-        ];
-        match rules.into_iter().find(|(kept, _)| !kept) {
-            Some((_, message)) => Err(message.to_owned()),
-            None => Ok(()),
-        }
+fn check(search: &SearchOptions, options: &RunOptions) -> Result<(), Usage> {
+    let SearchOptions { from, to, growth, precision, step, limit } = *search;
+    let load = &options.load;
+    let rules = [
+        (!load.slo.is_empty(), "a capacity search needs an objective: give --slo"),
+        (load.rate.is_none(), "--rate: a capacity search chooses its own rates"),
+        (load.headroom.is_none(), "--headroom: a capacity search ends at --to"),
+        (options.faults.is_empty(), "--faults: a capacity search injects no faults; see `compare queues`"),
+        (
+            options.upgrade_to.is_none(),
+            "--upgrade-to: a capacity search injects no faults; see `compare queues`",
+        ),
+        (from <= to, "--from must not be over --to"),
+        ((1.1..=100.0).contains(&growth), "--growth must be 1.1 to 100"),
+        ((0.5..=50.0).contains(&precision), "--precision must be 0.5 to 50 (percent)"),
+        (step.0.as_millis() >= 100 && step.0.as_secs() <= 3_600, "--step must be 100ms to 1h"),
+        (limit >= step, "--limit must be at least one --step"),
+    ];
+    match rules.into_iter().find(|(kept, _)| !kept) {
+        Some((_, message)) => Err(Usage(message.to_owned())),
+        None => Ok(()),
     }
+}
 
-    /// The command that repeats the search, without the options that all runs share.
-    fn command(&self, profile: Option<&str>) -> String {
-        let names: Vec<_> = self.backends.iter().map(|b| b.name).collect();
-        let mut command = "capacity".to_owned();
-        for slo in &self.slo {
-            command.push_str(&format!(" --slo {}", quoted(&slo.to_string())));
-        }
-        command.extend((!names.is_empty()).then(|| format!(" --backends {}", names.join(","))));
-        command.push_str(&format!(
-            " --from {} --to {} --growth {} --precision {} --limit {}",
-            self.from, self.to, self.growth, self.precision, self.limit
-        ));
-        command.extend(profile.map(|name| format!(" --profile {}", quoted(name))));
-        command.extend(self.shape.duration.is_none().then(|| format!(" --step {}", self.step)));
-        if let Some(trials) = self.options.trials {
-            command.push_str(&format!(" --trials {}", trials_word(trials)));
-        }
-        command
+/// The command that repeats the search, without the options that all runs share.
+fn command(
+    objective: &[Slo],
+    backends: Option<&str>,
+    profile: Option<&str>,
+    search: &SearchOptions,
+    options: &RunOptions,
+) -> String {
+    let SearchOptions { from, to, growth, precision, step, limit } = search;
+    let mut command = "capacity".to_owned();
+    for slo in objective {
+        command.push_str(&format!(" --slo {}", quoted(&slo.to_string())));
     }
+    if let Some(backends) = backends {
+        command.push_str(&format!(" --backends {backends}"));
+    }
+    command.push_str(&format!(
+        " --from {from} --to {to} --growth {growth} --precision {precision} --limit {limit}"
+    ));
+    if let Some(profile) = profile {
+        command.push_str(&format!(" --profile {}", quoted(profile)));
+    }
+    if options.load.shape.duration.is_none() {
+        command.push_str(&format!(" --step {step}"));
+    }
+    if let Some(trials) = options.trials {
+        command.push_str(&format!(" --trials {}", trials_word(trials)));
+    }
+    command
 }

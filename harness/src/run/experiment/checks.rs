@@ -4,23 +4,22 @@ use queuebench_queue::Durability;
 use queuebench_reports::gate::Gate;
 use queuebench_testcontainers::{External, Server};
 
-use super::{Gates, Usage};
+use super::{Gates, Remarks, Usage};
 use crate::profile::Profile;
 use crate::subject::{BackendName, Deployment, Endpoints, SubjectRequest, configure_at, longest_message};
-use crate::ui::warn;
 use crate::units::Size;
 
 /// Refuses a profile that `run` refuses. One without subjects may be meant for any `--backends`, so what only the
 /// default subjects cannot do is a warning.
-pub(crate) fn check_profile(profile: &Profile, longest: Size) -> anyhow::Result<()> {
+pub(crate) fn check_profile(profile: &Profile, longest: Size, remarks: Remarks<'_>) -> anyhow::Result<()> {
     let gates: Result<_, _> = profile.gates.iter().map(|text| text.parse::<Gate>()).collect();
     let gates = Gates { gates: gates.map_err(|e| Usage(e.to_string()))?, baseline: None };
     let subjects = subjects_of(profile, None)?;
     let settings =
-        check_settings(profile, &subjects, longest, &|server| External::from_env(server).is_some());
+        check_settings(profile, &subjects, longest, &|server| External::from_env(server).is_some(), remarks);
     if profile.subjects.is_empty() {
         if let Err(error) = settings {
-            warn(&format!("`run` refuses it for the default subjects: {error}"));
+            remarks.warn(&format!("`run` refuses it for the default subjects: {error}"));
         }
         let any = BackendName::all().filter_map(|it| SubjectRequest::new(it.name, profile, None).ok());
         return Ok(check_gates(&gates, profile, &any.collect::<Vec<_>>())?);
@@ -74,6 +73,7 @@ pub(crate) fn check_settings(
     subjects: &[SubjectRequest],
     longest: Size,
     is_given: &dyn Fn(Server) -> bool,
+    remarks: Remarks<'_>,
 ) -> anyhow::Result<()> {
     let unable = subjects.iter().map(|it| Some(format!("{}: {}", it.name, it.cannot_run(profile)?)));
     if let Some(reasons) = unable.collect::<Option<Vec<_>>>().filter(|reasons| !reasons.is_empty()) {
@@ -83,7 +83,7 @@ pub(crate) fn check_settings(
     }
     for subject in subjects {
         for remark in subject.tables_without_effect() {
-            warn(&remark);
+            remarks.warn(&remark);
         }
         let is_external = |server| Deployment::of(subject).at.is_some() || is_given(server);
         let external: Vec<_> =

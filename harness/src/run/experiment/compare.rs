@@ -1,23 +1,21 @@
 //! `queuebench compare queues` and `kv`, `queuebench run FILE`, and the code that all comparisons share.
 
-use std::path::Path;
-
 use queuebench_testcontainers::{External, Server, Via};
 
 use super::checks::{check_gates, check_pipelines, check_settings, subjects_of};
-use super::options::{RunOptions, ViaArg, load_profile};
-use super::resolve::Request;
-use super::{Task, Usage, faults, quoted};
+use super::options::{RunOptions, load_profile};
+use super::resolve::Draft;
+use super::{Remarks, Task, Usage, faults, quoted};
 use crate::profile::Profile;
 use crate::subject::{Backend, BackendName, SubjectRequest};
-use crate::ui::say;
 
 /// Compares backends under one profile.
 pub(super) fn queues(
     backends: &[BackendName],
     profile: Option<&str>,
-    mut options: RunOptions,
-) -> anyhow::Result<(Request, RunOptions)> {
+    options: &mut RunOptions,
+    remarks: Remarks<'_>,
+) -> anyhow::Result<Draft> {
     let profile = profile.map_or_else(|| options.load.choose_profile(&options.sweep), Ok)?;
     // The default saturates the queue, and a handler would never see most of that.
     let is_default = options.load.is_whole_load && profile == "standard";
@@ -27,21 +25,27 @@ pub(super) fn queues(
         _ if backend.is_store() => Err(Usage(format!("{backend} is a store, see `queuebench compare kv`"))),
         _ => Ok(()),
     };
-    compare_backends("queues", backends, queue, profile, options)
+    compare_backends("queues", &or_usual(backends, &Backend::COMPARED), queue, profile, options, remarks)
 }
 
 /// Compares stores under one profile.
 pub(super) fn stores(
     backends: &[BackendName],
     profile: Option<&str>,
-    mut options: RunOptions,
-) -> anyhow::Result<(Request, RunOptions)> {
+    options: &mut RunOptions,
+    remarks: Remarks<'_>,
+) -> anyhow::Result<Draft> {
     let store = |backend: Backend| match backend.is_store() {
         true => Ok(()),
         false => Err(Usage(format!("{backend} is not a store; the stores are kv and etcd"))),
     };
     let profile = super::systems::choose_profile("kv", profile, &mut options.load)?;
-    compare_backends("kv", backends, store, &profile, options)
+    compare_backends("kv", &or_usual(backends, &Backend::STORES), store, &profile, options, remarks)
+}
+
+/// The `named` backends, or the `usual` ones if the request names none.
+pub(super) fn or_usual(named: &[BackendName], usual: &[Backend]) -> Vec<BackendName> {
+    if named.is_empty() { usual.iter().copied().map(BackendName::from).collect() } else { named.to_vec() }
 }
 
 fn compare_backends(
@@ -49,16 +53,17 @@ fn compare_backends(
     backends: &[BackendName],
     check_kind: impl Fn(Backend) -> Result<(), Usage>,
     profile: &str,
-    options: RunOptions,
-) -> anyhow::Result<(Request, RunOptions)> {
+    options: &RunOptions,
+    remarks: Remarks<'_>,
+) -> anyhow::Result<Draft> {
     let name = profile;
-    let profile = load_profile(profile, &options)?;
+    let profile = load_profile(profile, options, remarks)?;
     if compared == "queues" && profile.phases.iter().any(|phase| phase.operation.is_some()) {
         let message =
             format!("profile {} has operations of a store: see `queuebench compare kv`", profile.name);
         return Err(Usage(message).into());
     }
-    let durability = options.place.durability.map(Into::into);
+    let durability = options.place.durability;
     let mut subjects = Vec::new();
     for &BackendName { name, backend } in backends {
         check_kind(backend)?;
@@ -77,10 +82,9 @@ fn compare_backends(
 }
 
 /// Runs a profile on the subjects that it names, or on the default subjects if it names none.
-pub(super) fn file(file: &Path, options: RunOptions) -> anyhow::Result<(Request, RunOptions)> {
-    let name = file.display().to_string();
-    let profile = load_profile(&name, &options)?;
-    let durability = options.place.durability.map(Into::into);
+pub(super) fn file(name: &str, options: &RunOptions, remarks: Remarks<'_>) -> anyhow::Result<Draft> {
+    let profile = load_profile(name, options, remarks)?;
+    let durability = options.place.durability;
     let subjects = subjects_of(&profile, durability)?;
     let all = |is: fn(Backend) -> bool| subjects.iter().all(|subject| is(subject.backend));
     let compared = if all(|backend| backend == Backend::Cluster) {
@@ -92,7 +96,7 @@ pub(super) fn file(file: &Path, options: RunOptions) -> anyhow::Result<(Request,
     } else {
         "queues"
     };
-    rounds(compared, subjects, profile, format!("run {}", quoted(&name)), options)
+    rounds(compared, subjects, profile, format!("run {}", quoted(name)), options)
 }
 
 /// Asks for rounds of the profile, with its gates and those of the flags.
@@ -101,23 +105,20 @@ pub(super) fn rounds(
     subjects: Vec<SubjectRequest>,
     profile: Profile,
     command: String,
-    options: RunOptions,
-) -> anyhow::Result<(Request, RunOptions)> {
+    options: &RunOptions,
+) -> anyhow::Result<Draft> {
     let gates = options.gates.read(&profile.gates)?;
     check_gates(&gates, &profile, &subjects)?;
     let folder_command = format!("run {}", super::folder_profile::FILE);
-    Ok((
-        Request {
-            compared: compared.to_owned(),
-            subjects,
-            profile,
-            command,
-            folder_command,
-            gates,
-            task: Task::Rounds,
-        },
-        options,
-    ))
+    Ok(Draft {
+        compared: compared.to_owned(),
+        subjects,
+        profile,
+        command,
+        folder_command,
+        gates,
+        task: Task::Rounds,
+    })
 }
 
 /// The servers of these subjects that run already.
@@ -135,13 +136,14 @@ pub(crate) fn check(
     options: &RunOptions,
     profile: &Profile,
     subjects: &[SubjectRequest],
+    remarks: Remarks<'_>,
 ) -> anyhow::Result<()> {
     faults::check(profile, subjects, options.via)?;
     check_users(profile, subjects)?;
     check_servers(options, subjects)?;
     // Find bad files and settings before any server starts.
-    let (longest, _) = profile.check_files_verbose(&mut say)?;
-    check_settings(profile, subjects, longest, &|server| external_server(options, server).is_some())
+    let (longest, _) = profile.check_files_verbose(&mut |line| remarks.say(line))?;
+    check_settings(profile, subjects, longest, &|server| external_server(options, server).is_some(), remarks)
 }
 
 /// The subjects and servers that must start: from `--require`, else from `QUEUEBENCH_REQUIRE`. Every entry of the flag
@@ -205,7 +207,7 @@ fn check_users(profile: &Profile, subjects: &[SubjectRequest]) -> Result<(), Usa
 
 /// The external server given by `--at` or the environment, if any. Its settings are not under our control.
 pub(crate) fn external_server(options: &RunOptions, server: Server) -> Option<External> {
-    let of_environment = || External::from_env(server).filter(|_| matches!(options.via, ViaArg::Auto));
+    let of_environment = || External::from_env(server).filter(|_| options.via == Via::Auto);
     let last = options.place.servers.iter().rev().find(|(given, _)| *given == server);
     last.map(|(_, at)| at.clone()).or_else(of_environment)
 }
@@ -213,7 +215,7 @@ pub(crate) fn external_server(options: &RunOptions, server: Server) -> Option<Ex
 /// Rejects an `--at` that conflicts with `--via` or that no subject uses.
 fn check_servers(options: &RunOptions, subjects: &[SubjectRequest]) -> Result<(), Usage> {
     let Some((first, _)) = options.place.servers.first() else { return Ok(()) };
-    let via: Via = options.via.into();
+    let via = options.via;
     if via != Via::Auto {
         return Err(Usage(format!("--at gives a {first} that runs already, and --via {via} starts one")));
     }

@@ -1,17 +1,16 @@
 //! Checks that this machine can inject a profile's faults, and that a subject can get each of them.
 
-use queuebench_testcontainers::{Disk, Release, Server};
+use queuebench_testcontainers::{Disk, Release, Server, Via};
 
-use super::options::ViaArg;
 use super::{Point, Usage};
 use crate::profile::{FaultTarget, Profile, ScheduledFault};
 use crate::subject::{Backend, Deployment, Part, SubjectRequest};
 use crate::victim::Victim;
 
-pub(super) fn check(profile: &Profile, subjects: &[SubjectRequest], via: ViaArg) -> Result<(), Usage> {
+pub(super) fn check(profile: &Profile, subjects: &[SubjectRequest], via: Via) -> Result<(), Usage> {
     let has_members =
         subjects.iter().any(|subject| subject.backend.is_store() || subject.backend == Backend::Cluster);
-    if matches!(via, ViaArg::Docker) && (profile.breaks_disks() || has_members && profile.degrades_links()) {
+    if via == Via::Docker && (profile.breaks_disks() || has_members && profile.degrades_links()) {
         return Err(Usage(
             "--via docker: these faults need the servers as child processes; use --via native".to_owned(),
         ));

@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::Args;
 use queuebench_reports::folder::RunFolder;
 use queuebench_reports::gate::Gate;
 use queuebench_reports::sweep::POINTS_FOLDER;
@@ -10,17 +9,11 @@ use queuebench_reports::sweep::POINTS_FOLDER;
 use super::{Gates, Usage, quoted};
 
 /// Conditions on a run.
-#[derive(Clone, Debug, Default, Args)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct GateOptions {
-    /// A condition like `kafka.steady.response_p95_us < 5ms`; may be given more than once. Exit code 3 when one fails
-    #[arg(long = "gate", value_name = "EXPR")]
-    gates: Vec<String>,
-    /// An earlier run, for gates like `*.*.response_p95_us <= 1.1x baseline`
-    #[arg(long, value_name = "RUN")]
-    baseline: Option<PathBuf>,
-    /// Accept a baseline with a different load, machine or durability
-    #[arg(long)]
-    any_baseline: bool,
+    pub(crate) gates: Vec<String>,
+    pub(crate) baseline: Option<PathBuf>,
+    pub(crate) any_baseline: bool,
 }
 
 impl GateOptions {

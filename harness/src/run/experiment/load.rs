@@ -1,8 +1,7 @@
-//! The flags that describe a load and its objective without a profile.
+//! The options that describe a load and its objective without a profile.
 
 use std::time::Duration;
 
-use clap::Args;
 use queuebench_reports::gate::Slo;
 use toml::Value;
 
@@ -18,59 +17,27 @@ const TURNS_MIN: f64 = 20.0;
 /// So much prefetched work hides the round trip to a server.
 const PREFETCHED_WORK: Duration = Duration::from_millis(10);
 
-/// Each flag of the load sets the profile's key of the same name.
-#[derive(Clone, Debug, Default, Args)]
+/// Each option of the load sets the profile's key of the same name.
+#[derive(Clone, Debug, Default)]
 pub(crate) struct LoadOptions {
-    /// Rate of every open phase, like `500/s`
-    #[arg(long, value_name = "RATE")]
     pub(crate) rate: Option<Rate>,
-    #[command(flatten)]
     pub(crate) shape: ShapeOptions,
-    /// An objective, like `p99<100ms` (end to end); may be given more than once. Exit code 3 when no subject meets it
-    #[arg(long, value_name = "EXPR")]
     pub(crate) slo: Vec<Slo>,
-    /// Search for headroom up to this multiple of the rate; 1 skips the search [default: 10, or 1 with a server that the
-    /// run did not start]
-    #[arg(long, value_name = "FACTOR", requires = "slo", value_parser = factor)]
     pub(crate) headroom: Option<f64>,
-    /// Whether the command names no profile, so that some flags follow from the others.
-    #[arg(skip)]
-    pub(crate) is_whole_load: bool,
+    /// Whether the request names no profile, so that some options follow from the others.
+    pub(super) is_whole_load: bool,
 }
 
-/// The flags of a load but for its rate.
-#[derive(Clone, Debug, Default, Args)]
+/// The options of a load but for its rate.
+#[derive(Clone, Debug, Default)]
 pub(crate) struct ShapeOptions {
-    /// Size of a message, like `2KiB`
-    #[arg(long, value_name = "SIZE")]
-    payload: Option<Size>,
-    /// A consumer's time for each message, like `20ms`
-    #[arg(long, value_name = "SPAN")]
-    work: Option<Span>,
-    /// Consumers that share the messages
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
-    consumers: Option<u16>,
-    /// Messages that each consumer works on at once
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
-    concurrency: Option<u16>,
-    /// Messages that a consumer holds at once [default: the profile's; without one, 10ms of --work and at least 1 for
-    /// each worker]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
-    prefetch: Option<u16>,
-    /// Partitions of a topic [default: the profile's; without one, as many as --consumers and at least 4]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
-    partitions: Option<u16>,
-    /// Length of each measured phase [default: the profile's; without one, 5s to 60s for --rate and --work]
-    #[arg(long, value_name = "SPAN")]
+    pub(crate) payload: Option<Size>,
+    pub(crate) work: Option<Span>,
+    pub(crate) consumers: Option<u16>,
+    pub(crate) concurrency: Option<u16>,
+    pub(crate) prefetch: Option<u16>,
+    pub(crate) partitions: Option<u16>,
     pub(crate) duration: Option<Span>,
-}
-
-fn factor(text: &str) -> Result<f64, &'static str> {
-    text.trim_end_matches(['x', 'X', '×'])
-        .parse()
-        .ok()
-        .filter(|factor| (1.0..=1_000.0).contains(factor))
-        .ok_or("want a number from 1 to 1000")
 }
 
 impl LoadOptions {

@@ -3,11 +3,9 @@
 
 use std::time::Duration;
 
-use clap::Args;
-
 use super::options::{RunOptions, load_profile};
-use super::resolve::Request;
-use super::{Usage, quoted, systems};
+use super::resolve::Draft;
+use super::{Remarks, Usage, quoted, systems};
 use crate::subject::{Backend, BackendName, SubjectRequest};
 use crate::units::Span;
 
@@ -15,16 +13,11 @@ use crate::units::Span;
 const SOAK: &str = "pipeline-soak";
 
 /// The pipeline's processor counts and soak duration.
-#[derive(Clone, Debug, Default, Args)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PipelineOptions {
-    /// Processors that share the work; several counts, separated by commas, are compared
-    #[arg(long, value_delimiter = ',', value_name = "LIST", value_parser = clap::value_parser!(u16).range(1..=64))]
-    processors: Vec<u16>,
-    /// Run a steady load for this many minutes. The run fails if memory, tasks or open files grow (exit code 3) or
-    /// messages are lost (4)
-    #[arg(long, value_name = "MINUTES", conflicts_with_all = ["profile", "duration"],
-          value_parser = clap::value_parser!(u64).range(1..=10_000))]
-    soak: Option<u64>,
+    pub(crate) processors: Vec<u16>,
+    /// In minutes.
+    pub(crate) soak: Option<u64>,
 }
 
 /// Compares the pipeline over several queues.
@@ -32,8 +25,13 @@ pub(super) fn compare(
     backends: &[BackendName],
     profile: Option<&str>,
     shape: &PipelineOptions,
-    mut options: RunOptions,
-) -> anyhow::Result<(Request, RunOptions)> {
+    options: &mut RunOptions,
+    remarks: Remarks<'_>,
+) -> anyhow::Result<Draft> {
+    if shape.soak.is_some() && (profile.is_some() || options.load.shape.duration.is_some()) {
+        return Err(Usage("--soak cannot be combined with --profile or --duration".to_owned()).into());
+    }
+    let backends = &super::compare::or_usual(backends, &Backend::COMPARED);
     let name = systems::choose_profile("pipeline", shape.soak.map(|_| SOAK).or(profile), &mut options.load)?;
     let flags = match shape.soak {
         Some(minutes) => format!(" --soak {minutes}"),
@@ -41,12 +39,12 @@ pub(super) fn compare(
         None if options.load.is_whole_load => String::new(),
         None => format!(" --profile {}", quoted(&name)),
     };
-    let mut profile = load_profile(&name, &options)?;
+    let mut profile = load_profile(&name, options, remarks)?;
     if let (Some(minutes), Some(phase)) = (shape.soak, profile.phases.last_mut()) {
         phase.duration = Span(Duration::from_secs(minutes * 60));
         profile.check()?;
     }
-    let durability = options.place.durability.map(Into::into);
+    let durability = options.place.durability;
     let mut subjects: Vec<SubjectRequest> = Vec::new();
     let mut names = Vec::new();
     for &BackendName { name: word, backend } in backends {

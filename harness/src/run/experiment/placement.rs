@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::Args;
 use queuebench_testcontainers::{Server, Via};
 
 use super::options::RunOptions;
@@ -39,48 +38,27 @@ pub(crate) enum Platform {
 
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default)]
 pub(crate) struct PlacementOptions {
-    /// Run the shards in the pods of a Job, or on these hosts. Servers need --at, with an address that the shards reach
-    #[arg(long, value_name = "kubernetes|ssh:HOST,HOST", value_parser = on)]
-    on: Option<On>,
-    /// The pods' image, with the same version of queuebench
-    #[arg(long, requires = "on")]
-    image: Option<String>,
-    /// The Kubernetes context [default: kubectl's]
-    #[arg(long, value_name = "NAME", requires = "on")]
-    context: Option<String>,
-    /// The Job's namespace [default: the context's]
-    #[arg(long, value_name = "NAME", requires = "on")]
-    namespace: Option<String>,
-    /// A Secret whose keys become the pods' variables, such as KAFKA_SASL_PASSWORD; may be given more than once
-    #[arg(long, value_name = "NAME", requires = "on")]
-    secret: Vec<String>,
-    /// A pod's `metadata` and `spec` in YAML or JSON, merged over ours; the container is named `shard`
-    #[arg(long, value_name = "FILE", requires = "on")]
-    pod_template: Option<PathBuf>,
-    /// How long pods may take to start [default: 2m]
-    #[arg(long, value_name = "SPAN", requires = "on")]
-    start_timeout: Option<Span>,
-    /// The configuration file of ssh [default: ssh's]
-    #[arg(long, value_name = "FILE", requires = "on")]
-    ssh_config: Option<PathBuf>,
-    /// The program in the image or on the hosts [default: queuebench]
-    #[arg(long, value_name = "PATH", requires = "on")]
-    remote_program: Option<String>,
-    /// If the shards' clocks are more uncertain than this, end-to-end latency covers only the messages that a shard
-    /// both sent and received [default: a tenth of the median latency]
-    #[arg(long, value_name = "SPAN", requires = "on")]
-    clock_tolerance: Option<Span>,
+    pub(crate) on: Option<On>,
+    pub(crate) image: Option<String>,
+    pub(crate) context: Option<String>,
+    pub(crate) namespace: Option<String>,
+    pub(crate) secret: Vec<String>,
+    pub(crate) pod_template: Option<PathBuf>,
+    pub(crate) start_timeout: Option<Span>,
+    pub(crate) ssh_config: Option<PathBuf>,
+    pub(crate) remote_program: Option<String>,
+    pub(crate) clock_tolerance: Option<Span>,
 }
 
 #[derive(Clone, Debug)]
-enum On {
+pub(crate) enum On {
     Kubernetes,
     Ssh(Vec<String>),
 }
 
-fn on(text: &str) -> Result<On, String> {
+pub(crate) fn parse_on(text: &str) -> Result<On, String> {
     if text == "kubernetes" {
         return Ok(On::Kubernetes);
     }
@@ -134,7 +112,12 @@ pub(crate) fn read(
     task: &Task,
 ) -> anyhow::Result<Option<Placement>> {
     let flags = &options.placement;
-    let Some(on) = &flags.on else { return Ok(None) };
+    let Some(on) = &flags.on else {
+        return match flags.given().next() {
+            Some((flag, ..)) => Err(Usage(format!("--{flag} needs --on")).into()),
+            None => Ok(None),
+        };
+    };
     let other = if matches!(on, On::Kubernetes) { "ssh" } else { "kubernetes" };
     if let Some((flag, ..)) = flags.given().find(|(.., platform)| *platform == Some(other)) {
         return Err(Usage(format!("--{flag} is for --on {other}")).into());
@@ -186,7 +169,7 @@ pub(crate) fn read(
 }
 
 fn addresses(options: &RunOptions, subjects: &[SubjectRequest]) -> Result<Vec<(Server, String)>, Usage> {
-    if Via::from(options.via) != Via::Auto {
+    if options.via != Via::Auto {
         return Err(Usage("--on starts no servers, so it takes --at and not --via".to_owned()));
     }
     let mut addresses = Vec::new();

@@ -10,11 +10,10 @@ use queuebench_reports::statistics::Metric;
 use super::compare::external_server;
 use super::options::RunOptions;
 use super::probe::{held_phase, hold_profile};
-use super::{CapacityTask, Gates, Point, Task, Usage};
+use super::{CapacityTask, Gates, Point, Remarks, Task, Usage};
 use crate::capacity::{Bounds, round_rate};
 use crate::profile::{Model, Phase, Profile, RateShape, Work};
 use crate::subject::{Deployment, SubjectRequest};
-use crate::ui::{say, warn};
 use crate::units::Span;
 
 const HEADROOM_DEFAULT: f64 = 10.0;
@@ -49,19 +48,25 @@ pub(super) fn check_flags(options: &RunOptions, gates: &Gates, task: &Task) -> R
 }
 
 /// Adds to a point what the flags ask about it. `label` has its swept values.
-pub(super) fn ask(options: &RunOptions, task: &Task, point: &mut Point, label: &str) -> Result<(), Usage> {
+pub(super) fn ask(
+    options: &RunOptions,
+    task: &Task,
+    point: &mut Point,
+    label: &str,
+    remarks: Remarks<'_>,
+) -> Result<(), Usage> {
     point.objective = objective(options, &point.profile)?;
     match impossibility(options, &point.profile).filter(|_| matches!(task, Task::Rounds)) {
-        Some(reason) if !label.is_empty() => warn(&format!("at {label}, {reason}")),
+        Some(reason) if !label.is_empty() => remarks.warn(&format!("at {label}, {reason}")),
         Some(reason) if options.load.rate.is_some() || point.objective.is_some() => {
             return Err(Usage(reason));
         }
         // A profile may overload its workers on purpose.
-        Some(reason) => say(&format!("note: {reason}")),
+        Some(reason) => remarks.say(&format!("note: {reason}")),
         None => {}
     }
     point.holds = holds(options, task, point)?;
-    point.headroom = headroom(options, point)?;
+    point.headroom = headroom(options, point, remarks)?;
     Ok(())
 }
 
@@ -184,6 +189,7 @@ pub(super) fn time_behind(profile: &Profile) -> Duration {
 fn headroom(
     options: &RunOptions,
     Point { profile, subjects, holds, .. }: &Point,
+    remarks: Remarks<'_>,
 ) -> Result<Option<CapacityTask>, Usage> {
     let (Some((phase, rate)), false) = (heaviest(profile), options.load.slo.is_empty()) else {
         return Ok(None);
@@ -207,7 +213,7 @@ fn headroom(
     if let (None, Some(SubjectRequest { name, .. })) =
         (asked, subjects.iter().find(|it| is_foreign(options, it)))
     {
-        say(&format!(
+        remarks.say(&format!(
             "the server of {name} is not ours, so it gets no higher rate; --headroom 10 searches up to 10 times the rate"
         ));
         return Ok(None);

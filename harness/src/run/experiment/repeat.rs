@@ -1,17 +1,17 @@
 //! The command line that repeats a run.
 
-use clap::ValueEnum;
-use queuebench_testcontainers::{External, Server};
+use queuebench_queue::Durability;
+use queuebench_testcontainers::{External, Server, Via};
 
 use super::compare::given_servers;
 use super::folder_profile::Repeat;
-use super::options::{RunOptions, ViaArg, trials_word};
-use super::resolve::Request;
+use super::options::{RunOptions, trials_word};
+use super::resolve::Draft;
 use super::{Task, quoted};
 use crate::subject::{Deployment, SubjectRequest};
 
 /// The whole command, but for `--sweep`.
-pub(super) fn command(request: &Request, options: &RunOptions) -> String {
+pub(super) fn command(request: &Draft, options: &RunOptions) -> String {
     // Naming the profile's number of trials would turn off the hold of an objective.
     let trials = options.trials.or(options.load.slo.is_empty().then_some(request.profile.trials));
     let is_rounds = matches!(request.task, Task::Rounds);
@@ -35,7 +35,7 @@ pub(super) fn command(request: &Request, options: &RunOptions) -> String {
 }
 
 /// The commands that repeat the run from the profiles in its folder. `swept` has the flags of a sweep.
-pub(super) fn in_folder(request: &Request, options: &RunOptions, swept: &str) -> Repeat {
+pub(super) fn in_folder(request: &Draft, options: &RunOptions, swept: &str) -> Repeat {
     // The profile has these two, but only as flags do they turn off the hold.
     let has_own_length = options.trials.is_some() || options.load.shape.duration.is_some();
     let none = (has_own_length && !options.load.slo.is_empty()).then(|| "0s".to_owned());
@@ -51,7 +51,7 @@ pub(super) fn in_folder(request: &Request, options: &RunOptions, swept: &str) ->
 }
 
 fn fault_flags(options: &RunOptions) -> String {
-    flag("faults", options.faults.and_then(|scenario| word(&scenario)))
+    flag("faults", options.faults.iter().map(|scenario| scenario.name()))
         + &flag("upgrade-to", &options.upgrade_to)
 }
 
@@ -68,8 +68,8 @@ fn outside_the_profile(options: &RunOptions, subjects: &[SubjectRequest]) -> Str
         if options.place.allow_harm { " --allow-harm".to_owned() } else { String::new() },
         if options.allow_programs { " --allow-programs".to_owned() } else { String::new() },
         flag("seed", [options.seed]),
-        flag("durability", options.place.durability.and_then(|it| word(&it))),
-        flag("via", word(&options.via).filter(|_| !matches!(options.via, ViaArg::Auto))),
+        flag("durability", options.place.durability.and_then(class_name)),
+        flag("via", Some(options.via).filter(|via| *via != Via::Auto)),
         flag("at", own.chain(shared)),
         options.placement.words(),
         options.gates.words(),
@@ -81,12 +81,13 @@ fn flag(name: &str, values: impl IntoIterator<Item = impl ToString>) -> String {
     values.into_iter().map(|value| format!(" --{name} {}", quoted(&value.to_string()))).collect()
 }
 
-fn word(value: &impl ValueEnum) -> Option<String> {
-    Some(value.to_possible_value()?.get_name().to_owned())
+/// A class as flags and profiles spell it.
+fn class_name(durability: Durability) -> Option<String> {
+    Some(serde_json::to_value(durability).ok()?.as_str()?.to_owned())
 }
 
 /// Names the program that runs. Under cargo that is the alias of this build, since another alias would compile again.
-fn with_program(Request { command, subjects, profile, .. }: &Request) -> String {
+fn with_program(Draft { command, subjects, profile, .. }: &Draft) -> String {
     if std::env::var_os("CARGO").is_none() {
         let called = std::env::args_os().next().unwrap_or_else(|| "queuebench".into());
         return format!("{} {command}", quoted(&called.to_string_lossy()));

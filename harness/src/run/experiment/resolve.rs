@@ -1,4 +1,4 @@
-//! Resolves a command's flags and profile into an experiment, once, and checks it.
+//! Resolves a request's options and profile into an experiment, once, and checks it.
 
 use queuebench_reports::sweep::label;
 use toml::Value;
@@ -7,15 +7,14 @@ use super::key::{Key, Place};
 use super::options::RunOptions;
 use super::placement::{self, Placement};
 use super::{
-    Experiment, Gates, Point, RunSpec, Task, Usage, Venue, baseline, capacity, compare, faults, question,
-    repeat, scenario, standard, sweep, systems,
+    Experiment, Gates, Point, Remarks, RunSpec, Task, Usage, Venue, baseline, capacity, compare, faults,
+    question, repeat, scenario, standard, sweep, systems,
 };
 use crate::profile::{Profile, RateShape};
 use crate::subject::SubjectRequest;
-use crate::ui::say;
 
-/// What `compare`, `run` or `capacity` asks for, before the flags that they share.
-pub(super) struct Request {
+/// What `compare`, `run` or `capacity` asks for, before the options that they share.
+pub(super) struct Draft {
     pub(super) compared: String,
     pub(super) subjects: Vec<SubjectRequest>,
     pub(super) profile: Profile,
@@ -27,7 +26,7 @@ pub(super) struct Request {
     pub(super) task: Task,
 }
 
-/// A checked command.
+/// A checked request.
 pub(crate) struct Resolved {
     pub(crate) experiment: Experiment,
     /// Present if the shards run on other machines.
@@ -35,7 +34,7 @@ pub(crate) struct Resolved {
     pub(crate) options: RunOptions,
 }
 
-impl Request {
+impl Draft {
     /// The load that the flags and the `swept` values make of the profile. Every point comes from here.
     pub(super) fn load(&self, options: &RunOptions, swept: &[(&Key, Value)]) -> anyhow::Result<Point> {
         let (mut profile, mut subjects) = (self.profile.clone(), self.subjects.clone());
@@ -48,8 +47,8 @@ impl Request {
         for (key, value) in others {
             key.set(value, &mut profile, &mut subjects).map_err(Usage)?;
         }
-        if let Some(scenario) = options.faults {
-            profile.set_timeline(vec![scenario.in_profile(&profile).into()]);
+        if !options.faults.is_empty() {
+            profile.set_timeline(scenario::in_profile(&options.faults, &profile));
         }
         if let Some(release) = &options.upgrade_to {
             profile.set_timeline(vec![scenario::upgrade(release, &profile)]);
@@ -78,41 +77,45 @@ impl Request {
     }
 
     /// Fits subjects and profile to the flags that are no keys of a load.
-    fn fit(&mut self, options: &mut RunOptions) -> anyhow::Result<()> {
+    fn fit(&mut self, options: &mut RunOptions, remarks: Remarks<'_>) -> anyhow::Result<()> {
         question::check_flags(options, &self.gates, &self.task)?;
-        options.place.apply(&mut self.subjects)?;
-        systems::warn_of_bare_queues(&self.profile, &self.subjects);
-        systems::fit_objective(&mut options.load.slo, &self.subjects);
+        options.place.apply(&mut self.subjects, remarks)?;
+        systems::warn_of_bare_queues(&self.profile, &self.subjects, remarks);
+        systems::fit_objective(&mut options.load.slo, &self.subjects, remarks);
         if let Some(baseline) = &self.gates.baseline {
-            baseline::keep_durability(&mut self.subjects, baseline, options);
+            baseline::keep_durability(&mut self.subjects, baseline, options, remarks);
         }
         let brokers = self.subjects.iter().filter(|subject| !subject.backend.is_embedded()).count();
-        let has_faults = options.faults.is_some() || options.upgrade_to.is_some();
+        let has_faults = !options.faults.is_empty() || options.upgrade_to.is_some();
         let reason = standard::reason_for_long_trials(&self.gates, has_faults);
         // A capacity search has phases of its own.
         let reason = reason.filter(|_| matches!(self.task, Task::Rounds));
         if let Some(remark) = standard::fit(&mut self.profile, brokers, options.budget, reason)? {
-            say(&remark);
+            remarks.say(&remark);
         }
         Ok(())
     }
 
-    pub(super) fn resolve(mut self, mut fitted: RunOptions) -> anyhow::Result<Resolved> {
-        self.fit(&mut fitted)?;
+    pub(super) fn resolve(
+        mut self,
+        mut fitted: RunOptions,
+        remarks: Remarks<'_>,
+    ) -> anyhow::Result<Resolved> {
+        self.fit(&mut fitted, remarks)?;
         let options = &fitted;
         let mut base = self.load(options, &[])?;
         if let Task::Capacity(search) = &mut self.task {
-            capacity::fit(search, &base.profile)?;
+            capacity::fit(search, &base.profile, remarks)?;
         }
         let placement = placement::read(options, &base.subjects, &mut base.profile, &self.task)?;
-        compare::check(options, &base.profile, &base.subjects)?;
+        compare::check(options, &base.profile, &base.subjects, remarks)?;
         let require = compare::required(&options.require, &base.subjects)?;
-        capacity::say_how_read(&options.load.slo);
+        capacity::say_how_read(&options.load.slo, remarks);
         // A clone would keep the whole trace in memory for as long as the run lasts.
         let (profile, subjects) = (toml::Table::try_from(&base.profile)?.try_into()?, base.subjects.clone());
         let (axes, mut points) = match options.sweep.is_empty() {
             true => (Vec::new(), vec![base]),
-            false => sweep::plan(options, &self, &base)?,
+            false => sweep::plan(options, &self, &base, remarks)?,
         };
         if matches!(self.task, Task::Rounds) {
             faults::check_targets(&points, &|server| compare::external_server(options, server).is_some())?;
@@ -120,7 +123,7 @@ impl Request {
         let varies =
             |it: &Profile| it.phases.iter().any(|it| !matches!(it.rate, None | Some(RateShape::Constant(_))));
         if varies(&self.profile) && !varies(&points[0].profile) {
-            say(&format!(
+            remarks.say(&format!(
                 "note: one constant rate replaces the changing rates of profile {}",
                 self.profile.name
             ));
@@ -128,7 +131,7 @@ impl Request {
         let command = repeat::command(&self, options);
         for point in &mut points {
             let label = label(&axes, &point.values);
-            question::ask(options, &self.task, point, &label)?;
+            question::ask(options, &self.task, point, &label, remarks)?;
             point.command = command.clone() + &sweep::words(&axes, &point.values);
         }
         let is_shaped =
@@ -143,7 +146,7 @@ impl Request {
             subjects,
             profile,
             seed: options.seed,
-            via: options.via.into(),
+            via: options.via,
             servers: options.place.servers.clone(),
             require,
             out: options.out.clone(),

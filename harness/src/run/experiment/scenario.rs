@@ -1,5 +1,6 @@
 //! The named faults of `--faults` and the upgrade of `--upgrade-to`, which apply to any profile.
 
+use std::str::FromStr;
 use std::time::Duration;
 
 use queuebench_testcontainers::Degradation;
@@ -10,36 +11,59 @@ use crate::units::Span;
 /// What a slow link adds to each packet, and a slow disk to each flush.
 const DELAY: Duration = Duration::from_millis(50);
 
-#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scenario {
-    /// Kill the leader and start it again
     KillLeader,
-    /// Kill a follower and start it again
     KillFollower,
-    /// Freeze the leader
     PauseLeader,
-    /// Cut the leader off from the other replicas
     CutLeader,
-    /// Delay all traffic between replicas by 50 ms
     SlowLink,
-    /// Delay each flush by 50 ms
     SlowDisk,
-    /// Fill the leader's disk
     FullDisk,
-    /// Kill all servers at once and drop what they had not flushed
     PowerCut,
-    /// Restart one server after the other
     RollingRestart,
-    /// Kill a consumer that holds unacknowledged messages
     KillConsumer,
-    /// Kill a producer while it publishes
     KillProducer,
 }
 
 impl Scenario {
-    /// Places the fault in the second quarter of the longest measured phase, preferring open phases. The first quarter
-    /// shows normal behaviour, and the second half shows the recovery.
-    pub(crate) fn in_profile(self, profile: &Profile) -> Fault {
+    pub(crate) const ALL: &[Self] = &[
+        Self::KillLeader,
+        Self::KillFollower,
+        Self::PauseLeader,
+        Self::CutLeader,
+        Self::SlowLink,
+        Self::SlowDisk,
+        Self::FullDisk,
+        Self::PowerCut,
+        Self::RollingRestart,
+        Self::KillConsumer,
+        Self::KillProducer,
+    ];
+
+    /// Its name, and what it does.
+    pub(crate) fn words(self) -> (&'static str, &'static str) {
+        match self {
+            Self::KillLeader => ("kill-leader", "Kill the leader and start it again"),
+            Self::KillFollower => ("kill-follower", "Kill a follower and start it again"),
+            Self::PauseLeader => ("pause-leader", "Freeze the leader"),
+            Self::CutLeader => ("cut-leader", "Cut the leader off from the other replicas"),
+            Self::SlowLink => ("slow-link", "Delay all traffic between replicas by 50 ms"),
+            Self::SlowDisk => ("slow-disk", "Delay each flush by 50 ms"),
+            Self::FullDisk => ("full-disk", "Fill the leader's disk"),
+            Self::PowerCut => ("power-cut", "Kill all servers at once and drop what they had not flushed"),
+            Self::RollingRestart => ("rolling-restart", "Restart one server after the other"),
+            Self::KillConsumer => ("kill-consumer", "Kill a consumer that holds unacknowledged messages"),
+            Self::KillProducer => ("kill-producer", "Kill a producer while it publishes"),
+        }
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        self.words().0
+    }
+
+    /// The fault that begins `at` this time. If it is of a kind that lasts, it is undone after `length`.
+    pub(crate) fn fault(self, at: Duration, length: Duration) -> Fault {
         let (kind, target) = match self {
             Self::KillLeader => (FaultKind::Kill, FaultTarget::Leader),
             Self::KillFollower => (FaultKind::Kill, FaultTarget::Follower),
@@ -56,26 +80,49 @@ impl Scenario {
             Self::KillConsumer => (FaultKind::KillConsumer, FaultTarget::All),
             Self::KillProducer => (FaultKind::KillProducer, FaultTarget::All),
         };
-        let (at, quarter) = second_quarter(profile);
         Fault {
-            at,
+            at: Span(at),
             kind,
             target: (!kind.hits_client()).then_some(target),
-            duration: kind.has_duration().then_some(quarter),
+            duration: kind.has_duration().then_some(Span(length)),
         }
     }
 }
 
-/// An upgrade that begins where a named fault would.
-pub(crate) fn upgrade(release: &str, profile: &Profile) -> ScheduledFault {
-    ScheduledFault::new(second_quarter(profile).0, FaultAction::Upgrade(release.to_owned()))
+impl FromStr for Scenario {
+    type Err = String;
+
+    fn from_str(name: &str) -> Result<Self, String> {
+        Self::ALL.iter().copied().find(|scenario| scenario.name() == name).ok_or_else(|| {
+            let names: Vec<_> = Self::ALL.iter().map(|scenario| scenario.name()).collect();
+            format!("`{name}` is not one of {}", names.join(", "))
+        })
+    }
 }
 
-/// Its start and its length.
-fn second_quarter(profile: &Profile) -> (Span, Span) {
+/// Places the faults in the longest measured phase. Each gets an equal part of it, and happens in that part's second
+/// quarter. The first quarter shows normal behaviour, and the second half shows the recovery.
+pub(super) fn in_profile(scenarios: &[Scenario], profile: &Profile) -> Vec<ScheduledFault> {
+    let (mut start, length) = longest_phase(profile);
+    let part = length / u32::try_from(scenarios.len().max(1)).unwrap_or(u32::MAX);
+    let mut faults = Vec::new();
+    for scenario in scenarios {
+        faults.push(scenario.fault(start + part / 4, part / 4).into());
+        start += part;
+    }
+    faults
+}
+
+/// An upgrade that begins where a named fault would.
+pub(crate) fn upgrade(release: &str, profile: &Profile) -> ScheduledFault {
+    let (start, length) = longest_phase(profile);
+    ScheduledFault::new(Span(start + length / 4), FaultAction::Upgrade(release.to_owned()))
+}
+
+/// The start and the length of the longest measured phase. Open phases come first.
+fn longest_phase(profile: &Profile) -> (Duration, Duration) {
     let phases = profile.phases.iter().enumerate().rev();
     let best = phases.max_by_key(|(_, phase)| (phase.measured, phase.model == Model::Open, phase.duration.0));
-    let (index, quarter) = best.map_or_else(Default::default, |(index, phase)| (index, phase.duration.0 / 4));
-    let start: Duration = profile.phases[..index].iter().map(|phase| phase.duration.0).sum();
-    (Span(start + quarter), Span(quarter))
+    let (index, length) = best.map_or_else(Default::default, |(index, phase)| (index, phase.duration.0));
+    (profile.phases[..index].iter().map(|phase| phase.duration.0).sum(), length)
 }

@@ -2,37 +2,25 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, ValueEnum};
 use queuebench_queue::Durability;
 use queuebench_testcontainers::{External, Server};
 
-use super::Usage;
+use super::{Remarks, Usage};
 use crate::subject::{Deployment, SubjectRequest};
-use crate::ui::warn;
+
+/// The environment variable that stands in for `--data-dir`.
+pub(crate) const DATA_DIR_VARIABLE: &str = "QUEUEBENCH_DATA_DIR";
 
 /// Server options shared by `compare`, `run`, `capacity` and `plan`.
-#[derive(Debug, Args)]
+#[derive(Debug, Default)]
 pub(crate) struct ServerOptions {
-    /// Use a running server, like `nats=nats://10.0.0.1:4222` or `kafka=a:9092,b:9092`; may be given more than once.
-    /// With a subject's name as SERVER, only that subject uses it. Credentials come from the environment (`NATS_USER`,
-    /// `KAFKA_SSL_CA`, …)
-    #[arg(long, value_name = "SERVER=ADDRESS")]
-    at: Vec<String>,
-    /// The `--at` entries that name a kind of server rather than a subject.
-    #[arg(skip)]
+    /// Each entry is `SERVER=ADDRESS` or `SUBJECT=ADDRESS`.
+    pub(crate) at: Vec<String>,
+    /// The entries of `at` that name a kind of server. [`apply`](Self::apply) fills it.
     pub(crate) servers: Vec<(Server, External)>,
-    /// Load a running server even if that can harm the data of others, for instance by making Redis evict their keys.
-    /// `backends --at` shows what a run would refuse
-    #[arg(long)]
     pub(crate) allow_harm: bool,
-    /// What an acknowledgement must survive
-    #[arg(long, value_enum, value_name = "CLASS")]
-    pub(crate) durability: Option<DurabilityArg>,
-    /// Replicas of each queue or members of each store, for subjects whose profile table sets no `replicas`
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=5))]
+    pub(crate) durability: Option<Durability>,
     pub(crate) replicas: Option<u8>,
-    /// Where the servers keep their data while they run [default: the temporary folder; /var/tmp if that is in memory]
-    #[arg(long, value_name = "DIR", env = "QUEUEBENCH_DATA_DIR", hide_env_values = true, value_parser = data_dir)]
     pub(crate) data_dir: Option<PathBuf>,
 }
 
@@ -43,9 +31,13 @@ impl ServerOptions {
         given.rfind(|(name, _)| name.parse().ok() == Some(server)).map(|(_, address)| address.to_owned())
     }
 
-    /// Parses `--at` and `--replicas` into `servers` and the subjects. Clap does not parse the addresses, because its
-    /// errors would print a password.
-    pub(crate) fn apply(&mut self, subjects: &mut [SubjectRequest]) -> Result<(), Usage> {
+    /// Parses `--at` and `--replicas` into `servers` and the subjects. The front ends leave the addresses as text, so
+    /// that their errors cannot print a password.
+    pub(crate) fn apply(
+        &mut self,
+        subjects: &mut [SubjectRequest],
+        remarks: Remarks<'_>,
+    ) -> Result<(), Usage> {
         for text in &mut self.at {
             let (name, address) = text.split_once('=').unwrap_or_default();
             match subjects.iter_mut().find(|subject| subject.name == name && name.parse::<Server>().is_err())
@@ -81,7 +73,7 @@ impl ServerOptions {
             if subject.backend.takes_replicas() {
                 subject.overrides.entry("replicas").or_insert(replicas.into());
             } else {
-                warn(&format!("--replicas does not apply to {}", subject.name));
+                remarks.warn(&format!("--replicas does not apply to {}", subject.name));
             }
         }
         Ok(())
@@ -114,29 +106,6 @@ pub(crate) fn server_at(text: &str) -> Result<(Server, External), String> {
     let external = external.ok_or_else(|| format!("the nodes of a {server} are fresh for every trial"))?;
     external.check(server).map_err(|reason| format!("the address of {server}: {reason}"))?;
     Ok((server, external))
-}
-
-#[derive(Clone, Copy, Debug, ValueEnum)]
-pub(crate) enum DurabilityArg {
-    /// Nothing: messages are only in a process's memory
-    Volatile,
-    /// A crash of the server process
-    ProcessCrash,
-    /// The loss of power
-    PowerLoss,
-    /// The loss of one node and its disk; three replicas unless --replicas is given
-    NodeLoss,
-}
-
-impl From<DurabilityArg> for Durability {
-    fn from(class: DurabilityArg) -> Self {
-        match class {
-            DurabilityArg::Volatile => Self::Volatile,
-            DurabilityArg::ProcessCrash => Self::ProcessCrash,
-            DurabilityArg::PowerLoss => Self::PowerLoss,
-            DurabilityArg::NodeLoss => Self::NodeLoss,
-        }
-    }
 }
 
 #[cfg(test)]

@@ -6,11 +6,10 @@ use toml::Value;
 
 use super::key::{Key, Place, split};
 use super::options::RunOptions;
-use super::resolve::Request;
-use super::{Point, Usage, compare, quoted, secrets};
+use super::resolve::Draft;
+use super::{Point, Remarks, Usage, compare, quoted, secrets};
 use crate::profile::Profile;
 use crate::subject::{Deployment, SubjectRequest};
-use crate::ui::say;
 use crate::units::{Rate, Size, Span};
 
 /// The trials of each point where the profile says `auto`. A fixed number lets the sweep state its time.
@@ -23,8 +22,9 @@ const OF_THE_RUN: [&str; 6] = ["name", "description", "trials", "budget", "warm_
 /// The axes and points of the sweep that the options ask for. `base` is the load without it.
 pub(super) fn plan(
     options: &RunOptions,
-    request: &Request,
+    request: &Draft,
     base: &Point,
+    remarks: Remarks<'_>,
 ) -> Result<(Vec<Axis>, Vec<Point>), Usage> {
     let Point { profile, subjects, .. } = base;
     if options.sweep.len() > AXES_MAX {
@@ -48,7 +48,7 @@ pub(super) fn plan(
     let mut points: Vec<Point> = Vec::new();
     for values in combinations(&axes) {
         let refuse = |reason: &str| Usage(format!("--sweep at {}: {reason}", label(&axes, &values)));
-        let point = point(&keys, &values, request, options).map_err(|reason| refuse(&reason))?;
+        let point = point(&keys, &values, request, options, remarks).map_err(|reason| refuse(&reason))?;
         let settings =
             |point: &Point| point.subjects.iter().map(|it| it.overrides.clone()).collect::<Vec<_>>();
         if let Some(same) =
@@ -80,7 +80,11 @@ pub(super) fn plan(
                     .for_each(|point| point.ignored_keys.push((subject.name.clone(), axis.key.clone())));
             }
         }
-        say(&format!("sweeping {} over {}", key.full_names(profile, subjects), axis.values.join(", ")));
+        remarks.say(&format!(
+            "sweeping {} over {}",
+            key.full_names(profile, subjects),
+            axis.values.join(", ")
+        ));
     }
     Ok((axes, points))
 }
@@ -191,7 +195,13 @@ fn obstacle(key: &Key, options: &RunOptions, profile: &Profile) -> Option<String
     Some(format!("--{flag} sets the same key; give only one of them"))
 }
 
-fn point(keys: &[Key], values: &[String], request: &Request, options: &RunOptions) -> Result<Point, String> {
+fn point(
+    keys: &[Key],
+    values: &[String],
+    request: &Draft,
+    options: &RunOptions,
+    remarks: Remarks<'_>,
+) -> Result<Point, String> {
     let checked = |as_text: [bool; AXES_MAX]| {
         let typed = values
             .iter()
@@ -199,7 +209,7 @@ fn point(keys: &[Key], values: &[String], request: &Request, options: &RunOption
             .map(|(text, as_text)| if as_text { text.as_str().into() } else { typed(text) });
         let swept: Vec<_> = keys.iter().zip(typed).collect();
         let Point { profile, subjects, .. } = request.load(options, &swept)?;
-        compare::check(options, &profile, &subjects)?;
+        compare::check(options, &profile, &subjects, remarks)?;
         // The checked profile holds its whole trace in memory.
         anyhow::Ok(Point { values: values.to_vec(), ..request.load(options, &swept)? })
     };

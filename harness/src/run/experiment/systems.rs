@@ -2,13 +2,12 @@
 
 use queuebench_reports::gate::Slo;
 
-use super::Usage;
 use super::load::LoadOptions;
+use super::{Remarks, Usage};
 use crate::cluster::ClusterOperation;
 use crate::profile::Profile;
 use crate::store::StoreOperation;
 use crate::subject::{Backend, SubjectRequest};
-use crate::ui::warn;
 
 fn takes_operations(subject: &SubjectRequest) -> bool {
     subject.backend.is_store() || subject.backend == Backend::Cluster
@@ -42,11 +41,11 @@ pub(super) fn own_subjects(profile: &Profile) -> Option<Vec<String>> {
 }
 
 /// Warns if a profile of the pipeline is about to measure only queues, whose figures say nothing about it.
-pub(super) fn warn_of_bare_queues(profile: &Profile, subjects: &[SubjectRequest]) {
+pub(super) fn warn_of_bare_queues(profile: &Profile, subjects: &[SubjectRequest], remarks: Remarks<'_>) {
     if let Some(own) =
         own_subjects(profile).filter(|_| subjects.iter().all(is_queue) && profile.users.is_empty())
     {
-        warn(&format!(
+        remarks.warn(&format!(
             "profile {} is for {}, but this run measures bare queues",
             profile.name,
             own.join(", ")
@@ -72,14 +71,14 @@ pub(super) fn choose_profile(
 }
 
 /// Makes `p99` mean the response time if no subject has consumers.
-pub(super) fn fit_objective(objective: &mut [Slo], subjects: &[SubjectRequest]) {
+pub(super) fn fit_objective(objective: &mut [Slo], subjects: &[SubjectRequest], remarks: Remarks<'_>) {
     let Some(first) = subjects.iter().find(|subject| takes_operations(subject)) else { return };
     for slo in objective {
         let fitted = slo.for_operations();
         if subjects.iter().all(takes_operations) {
             *slo = fitted;
         } else if fitted != *slo {
-            warn(&format!(
+            remarks.warn(&format!(
                 "--slo '{slo}' cannot judge {}, which has no consumers; '{fitted}' judges all",
                 first.name
             ));

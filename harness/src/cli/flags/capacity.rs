@@ -1,0 +1,79 @@
+//! The flags of `queuebench capacity`.
+
+use clap::Args;
+use queuebench_reports::gate::Slo;
+
+use super::load::ShapeFlags;
+use super::run::RunFlags;
+use super::{Output, set_value};
+use crate::run::experiment::Request;
+use crate::run::experiment::capacity::SearchOptions;
+use crate::subject::BackendName;
+use crate::units::{Rate, Span};
+
+/// Arguments of `queuebench capacity`.
+#[derive(Debug, Args)]
+pub(crate) struct Capacity {
+    /// The objective, like `response_p99_us < 5ms`; may be given more than once. Every acknowledged message must also
+    /// arrive
+    #[arg(long, value_name = "EXPR", required = true)]
+    slo: Vec<Slo>,
+    /// Subjects, separated by commas [default: memory,nats,kafka,composite; for a profile of the pipeline, the stores
+    /// or the cluster, its own]
+    #[arg(long, value_delimiter = ',', value_name = "LIST")]
+    backends: Vec<BackendName>,
+    /// A built-in profile or a file; the search sends its messages, at rates of its own [default: standard]
+    #[arg(long, value_name = "NAME|FILE")]
+    profile: Option<String>,
+    #[command(flatten)]
+    shape: ShapeFlags,
+    #[command(flatten)]
+    search: SearchFlags,
+    #[command(flatten)]
+    options: RunFlags,
+}
+
+impl Capacity {
+    pub(super) fn fill(self, request: &mut Request) -> Output {
+        request.backends = self.backends;
+        request.profile = self.profile;
+        request.options.load.slo = self.slo;
+        self.shape.fill(&mut request.options.load.shape);
+        self.search.fill(&mut request.search);
+        self.options.fill(&mut request.options)
+    }
+}
+
+#[derive(Debug, Args)]
+pub(super) struct SearchFlags {
+    /// The first rate to try
+    #[arg(long, value_name = "RATE", default_value = "1k/s")]
+    from: Option<Rate>,
+    /// The highest rate to try
+    #[arg(long, value_name = "RATE", default_value = "2M/s")]
+    to: Option<Rate>,
+    /// Factor by which the rate grows while the objective is met
+    #[arg(long, value_name = "FACTOR", default_value = "2")]
+    growth: Option<f64>,
+    /// How precisely to locate the limit
+    #[arg(long, value_name = "PERCENT", default_value = "5")]
+    precision: Option<f64>,
+    /// Length of a trial's measured phase; extended at low rates, so that there are samples beyond the objective's
+    /// percentile
+    #[arg(long, value_name = "SPAN", default_value = "3s", conflicts_with = "duration")]
+    step: Option<Span>,
+    /// Time limit of the whole search; the rate found by then is still confirmed
+    #[arg(long, value_name = "SPAN", default_value = "15m")]
+    limit: Option<Span>,
+}
+
+impl SearchFlags {
+    pub(super) fn fill(self, search: &mut SearchOptions) {
+        set_value(&mut search.from, self.from);
+        set_value(&mut search.to, self.to);
+        set_value(&mut search.growth, self.growth);
+        set_value(&mut search.precision, self.precision);
+        set_value(&mut search.step, self.step);
+        set_value(&mut search.limit, self.limit);
+    }
+}

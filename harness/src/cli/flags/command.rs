@@ -1,0 +1,135 @@
+//! The commands that measure.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use super::capacity::Capacity;
+use super::load::LoadFlags;
+use super::run::RunFlags;
+use super::{Output, set};
+use crate::run::experiment::pipeline::PipelineOptions;
+use crate::run::experiment::{Kind, Request};
+use crate::subject::BackendName;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Compare systems of one kind under the same load
+    #[command(subcommand)]
+    Compare(Compare),
+    /// Run a profile on the subjects that it names
+    Run {
+        /// A built-in profile or a file; also an OpenMessaging workload (.yaml) or k6 options (.json)
+        file: PathBuf,
+        #[command(flatten)]
+        options: RunFlags,
+        #[command(flatten)]
+        load: LoadFlags,
+    },
+    /// Find the highest rate that meets an objective
+    Capacity(Capacity),
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Compare {
+    /// Message queues: memory, nats, kafka, composite, postgres, pgmq, rabbitmq, redis
+    Queues {
+        /// Subjects, separated by commas
+        #[arg(
+            long,
+            value_delimiter = ',',
+            value_name = "LIST",
+            default_value = "memory,nats,kafka,composite"
+        )]
+        backends: Vec<BackendName>,
+        /// A built-in profile or a file [default: standard; steady with --rate; jobs with --work alone]
+        #[arg(long, value_name = "NAME|FILE")]
+        profile: Option<String>,
+        #[command(flatten)]
+        options: RunFlags,
+        #[command(flatten)]
+        load: LoadFlags,
+    },
+    /// The HTTP pipeline (gateway, ingest, processor) over each queue
+    Pipeline {
+        /// Queues to run the pipeline over, separated by commas
+        #[arg(
+            long,
+            value_delimiter = ',',
+            value_name = "LIST",
+            default_value = "memory,nats,kafka,composite"
+        )]
+        backends: Vec<BackendName>,
+        /// A built-in profile or a file [default: pipeline; pipeline-steady with --rate]
+        #[arg(long, value_name = "NAME|FILE")]
+        profile: Option<String>,
+        #[command(flatten)]
+        shape: PipelineFlags,
+        #[command(flatten)]
+        options: RunFlags,
+        #[command(flatten)]
+        load: LoadFlags,
+    },
+    /// Key-value stores: our own and etcd, with three members unless --replicas is given
+    Kv {
+        /// Subjects, separated by commas
+        #[arg(long, value_delimiter = ',', value_name = "LIST", default_value = "kv,etcd")]
+        backends: Vec<BackendName>,
+        /// A built-in profile or a file [default: kv; kv-steady with --rate]
+        #[arg(long, value_name = "NAME|FILE")]
+        profile: Option<String>,
+        #[command(flatten)]
+        options: RunFlags,
+        #[command(flatten)]
+        load: LoadFlags,
+    },
+}
+
+impl Command {
+    pub(crate) fn into_request(self) -> (Request, Output) {
+        let mut request = Request::default();
+        let (kind, backends, profile, options, load) = match self {
+            Self::Compare(Compare::Queues { backends, profile, options, load }) => {
+                (Kind::Queues, backends, profile, options, load)
+            }
+            Self::Compare(Compare::Pipeline { backends, profile, shape, options, load }) => {
+                shape.fill(&mut request.pipeline);
+                (Kind::Pipeline, backends, profile, options, load)
+            }
+            Self::Compare(Compare::Kv { backends, profile, options, load }) => {
+                (Kind::Stores, backends, profile, options, load)
+            }
+            Self::Run { file, options, load } => {
+                (Kind::Profile, Vec::new(), Some(file.display().to_string()), options, load)
+            }
+            Self::Capacity(capacity) => {
+                request.kind = Kind::Capacity;
+                let output = capacity.fill(&mut request);
+                return (request, output);
+            }
+        };
+        load.fill(&mut request.options.load);
+        let output = options.fill(&mut request.options);
+        (Request { kind, backends, profile, ..request }, output)
+    }
+}
+
+/// The pipeline's processor counts and soak duration.
+#[derive(Debug, Args)]
+pub(crate) struct PipelineFlags {
+    /// Processors that share the work; several counts, separated by commas, are compared
+    #[arg(long, value_delimiter = ',', value_name = "LIST", value_parser = clap::value_parser!(u16).range(1..=64))]
+    processors: Vec<u16>,
+    /// Run a steady load for this many minutes. The run fails if memory, tasks or open files grow (exit code 3) or
+    /// messages are lost (4)
+    #[arg(long, value_name = "MINUTES", conflicts_with_all = ["profile", "duration"],
+          value_parser = clap::value_parser!(u64).range(1..=10_000))]
+    soak: Option<u64>,
+}
+
+impl PipelineFlags {
+    pub(crate) fn fill(self, pipeline: &mut PipelineOptions) {
+        set(&mut pipeline.soak, self.soak);
+        pipeline.processors.extend(self.processors);
+    }
+}

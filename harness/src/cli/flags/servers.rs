@@ -1,0 +1,86 @@
+//! The flags for a subject's servers.
+
+use std::path::PathBuf;
+
+use clap::{Args, ValueEnum};
+use queuebench_queue::Durability;
+use queuebench_testcontainers::Via;
+
+use super::set;
+use crate::run::experiment::servers::{DATA_DIR_VARIABLE, ServerOptions, data_dir};
+
+/// Server flags shared by `compare`, `run`, `capacity` and `plan`.
+#[derive(Debug, Args)]
+pub(crate) struct ServerFlags {
+    /// Use a running server, like `nats=nats://10.0.0.1:4222` or `kafka=a:9092,b:9092`; may be given more than once.
+    /// With a subject's name as SERVER, only that subject uses it. Credentials come from the environment (`NATS_USER`,
+    /// `KAFKA_SSL_CA`, …)
+    #[arg(long, value_name = "SERVER=ADDRESS")]
+    at: Vec<String>,
+    /// Load a running server even if that can harm the data of others, for instance by making Redis evict their keys.
+    /// `backends --at` shows what a run would refuse
+    #[arg(long)]
+    allow_harm: bool,
+    /// What an acknowledgement must survive
+    #[arg(long, value_enum, value_name = "CLASS")]
+    durability: Option<DurabilityArg>,
+    /// Replicas of each queue or members of each store, for subjects whose profile table sets no `replicas`
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=5))]
+    replicas: Option<u8>,
+    /// Where the servers keep their data while they run [default: the temporary folder; /var/tmp if that is in memory]
+    #[arg(long, value_name = "DIR", env = DATA_DIR_VARIABLE, hide_env_values = true, value_parser = data_dir)]
+    data_dir: Option<PathBuf>,
+}
+
+impl ServerFlags {
+    pub(crate) fn fill(self, servers: &mut ServerOptions) {
+        set(&mut servers.replicas, self.replicas);
+        set(&mut servers.data_dir, self.data_dir);
+        servers.at.extend(self.at);
+        servers.allow_harm |= self.allow_harm;
+        set(&mut servers.durability, self.durability.map(Durability::from));
+    }
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum ViaArg {
+    /// An external address, else docker, else native
+    Auto,
+    /// Containers only
+    Docker,
+    /// Child processes only
+    Native,
+}
+
+impl From<ViaArg> for Via {
+    fn from(way: ViaArg) -> Self {
+        match way {
+            ViaArg::Auto => Self::Auto,
+            ViaArg::Docker => Self::Docker,
+            ViaArg::Native => Self::Native,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum DurabilityArg {
+    /// Nothing: messages are only in a process's memory
+    Volatile,
+    /// A crash of the server process
+    ProcessCrash,
+    /// The loss of power
+    PowerLoss,
+    /// The loss of one node and its disk; three replicas unless --replicas is given
+    NodeLoss,
+}
+
+impl From<DurabilityArg> for Durability {
+    fn from(class: DurabilityArg) -> Self {
+        match class {
+            DurabilityArg::Volatile => Self::Volatile,
+            DurabilityArg::ProcessCrash => Self::ProcessCrash,
+            DurabilityArg::PowerLoss => Self::PowerLoss,
+            DurabilityArg::NodeLoss => Self::NodeLoss,
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! A request: what a user asks for, as typed values. The command line and a load test each fill one.
+
+use super::capacity::SearchOptions;
+use super::options::RunOptions;
+use super::pipeline::PipelineOptions;
+use super::resolve::Resolved;
+use super::{Usage, capacity, compare, pipeline};
+use crate::subject::BackendName;
+
+#[derive(Debug, Default)]
+pub(crate) struct Request {
+    pub(crate) kind: Kind,
+    /// Empty for the usual subjects of the kind.
+    pub(crate) backends: Vec<BackendName>,
+    /// A built-in profile or a file.
+    pub(crate) profile: Option<String>,
+    pub(crate) pipeline: PipelineOptions,
+    pub(crate) search: SearchOptions,
+    pub(crate) options: RunOptions,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Kind {
+    #[default]
+    Queues,
+    Pipeline,
+    Stores,
+    /// The subjects that the profile names.
+    Profile,
+    Capacity,
+}
+
+/// Takes what the user should know about the way a request was read. The front end decides where the lines go.
+#[derive(Clone, Copy)]
+pub(crate) struct Remarks<'a>(pub(crate) &'a dyn Fn(&str));
+
+impl Remarks<'_> {
+    pub(super) fn say(self, line: &str) {
+        (self.0)(line);
+    }
+
+    pub(super) fn warn(self, text: &str) {
+        self.say(&format!("warning: {text}"));
+    }
+}
+
+impl Request {
+    /// Reads the profile and checks everything that can be checked without a server.
+    pub(crate) fn resolve(self, remarks: Remarks<'_>) -> anyhow::Result<Resolved> {
+        self.check()?;
+        let Self { kind, backends, profile, pipeline, search, mut options } = self;
+        let profile = profile.as_deref();
+        let draft = match kind {
+            Kind::Queues => compare::queues(&backends, profile, &mut options, remarks),
+            Kind::Pipeline => pipeline::compare(&backends, profile, &pipeline, &mut options, remarks),
+            Kind::Stores => compare::stores(&backends, profile, &mut options, remarks),
+            Kind::Profile => compare::file(profile.unwrap_or("standard"), &options, remarks),
+            Kind::Capacity => capacity::search(&backends, profile, search, &mut options, remarks),
+        }?;
+        draft.resolve(options, remarks)
+    }
+
+    /// Refuses options that would have no effect.
+    fn check(&self) -> Result<(), Usage> {
+        let load = &self.options.load;
+        let problem = if self.kind != Kind::Capacity && self.search != SearchOptions::default() {
+            "--from, --to, --growth, --precision, --step and --limit are for a capacity search"
+        } else if self.kind != Kind::Pipeline && self.pipeline != PipelineOptions::default() {
+            "--processors and --soak are for comparisons of the pipeline"
+        } else if self.options.upgrade_to.is_some() && !self.options.faults.is_empty() {
+            "--upgrade-to cannot be combined with --faults; a profile can have both"
+        } else if load.headroom.is_some() && load.slo.is_empty() {
+            "--headroom needs an objective: give --slo"
+        } else {
+            return Ok(());
+        };
+        Err(Usage(problem.to_owned()))
+    }
+}
