@@ -1,7 +1,7 @@
 //! What a user chooses about a server that we start: its version, its configuration and its share of the machine.
 //!
 //! A server never reads a user's file. `file` parses it in the server's `dialect`, `rules` chooses what is safe, and
-//! `settings` writes that into our own configuration.
+//! `settings` writes that into our own configuration. `read_back` checks that the started server has it.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -13,13 +13,16 @@ mod kafka;
 mod nats;
 mod postgres;
 mod rabbitmq;
+mod read_back;
 mod redis;
 mod rules;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod values;
 
 pub(crate) use dialect::{complaints, settings_in};
+pub use read_back::AppliedSettings;
 pub use settings::{Settings as ServerSettings, SetupError};
 
 /// The default is our usual server. Every replica gets the same setup.

@@ -115,7 +115,7 @@ impl Site {
         if let Err(skip) = self.servers.obtain_upgrades(cell).await {
             return Ok((Err(skip), Vec::new()));
         }
-        let deployment = match deployment::read_back(&self.servers, request).await {
+        let deployment = match deployment::read_back(&self.servers, request, &self.ui).await {
             Ok(deployment) => deployment,
             Err(reason) => return Ok((Err(Skip::Refused(reason)), Vec::new())),
         };

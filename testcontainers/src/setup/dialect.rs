@@ -7,6 +7,7 @@ use queuebench_queue::Durability;
 
 use super::rules::{Reason, Rules};
 use super::settings::Settings;
+use super::values;
 use crate::{Running, Server};
 
 /// Not `Debug`, because the value may be a password.
@@ -40,7 +41,8 @@ impl Item {
 }
 
 /// The server's value of each key that it knows.
-pub(super) type ReadBack<'a> = LocalBoxFuture<'a, Result<BTreeMap<String, String>, String>>;
+pub(super) type Reported = BTreeMap<String, String>;
+pub(super) type ReadBack<'a> = LocalBoxFuture<'a, Result<Reported, String>>;
 
 pub(super) trait Dialect: Sync {
     /// What a file should look like, for an error.
@@ -48,6 +50,11 @@ pub(super) trait Dialect: Sync {
 
     /// Fails with the number of a line.
     fn parse(&self, text: &str) -> Result<Vec<Item>, usize>;
+
+    /// The name of a file that the server reads after the main one, if it lies beside that.
+    fn companion(&self) -> Option<&'static str> {
+        None
+    }
 
     /// Does what the server does with a whole file, such as filling in variables.
     fn resolve(&self, settings: Vec<Setting>) -> Vec<Setting> {
@@ -62,6 +69,21 @@ pub(super) trait Dialect: Sync {
     /// The one spelling of a key.
     fn canonical(&self, key: &str) -> String {
         key.to_ascii_lowercase()
+    }
+
+    /// What a key sets. Keys with one meaning compete, such as the old and the new name of a setting.
+    fn meaning(&self, key: &str) -> String {
+        key.to_owned()
+    }
+
+    /// Whether the server ranks a file's competing keys itself. Otherwise the last one wins.
+    fn ranks_keys(&self) -> bool {
+        false
+    }
+
+    /// The name that a key shares with those that must be taken or left out with it.
+    fn group<'a>(&self, _key: &'a str) -> Option<&'a str> {
+        None
     }
 
     /// Spells a value of `server_settings` for the server's file.
@@ -87,8 +109,9 @@ pub(super) trait Dialect: Sync {
         &[]
     }
 
-    /// What an acknowledgement of one server survives, if these settings decide that.
-    fn durability(&self, _settings: &Settings) -> Option<Durability> {
+    /// What an acknowledgement of one server survives, if these settings decide that. `ours` is the class of our own
+    /// configuration.
+    fn durability(&self, _settings: &Settings, _ours: Durability) -> Option<Durability> {
         None
     }
 
@@ -100,6 +123,21 @@ pub(super) trait Dialect: Sync {
     /// Whether the server starts with a key that it does not know. Only `read_back` then finds a misspelt one.
     fn ignores_unknown_keys(&self) -> bool {
         false
+    }
+
+    /// Whether `read_back` tells every key that the server knows, also one that it was not given.
+    fn reports_every_key(&self) -> bool {
+        false
+    }
+
+    /// Whether later releases have dropped this key, and ignore it.
+    fn is_dropped_later(&self, _key: &str) -> bool {
+        false
+    }
+
+    /// Whether the value that the server reports proves that a setting is not in effect.
+    fn differs(&self, asked: &Setting, reported: &str) -> bool {
+        values::differ(&asked.value, reported, &[])
     }
 
     /// Words of the lines in which the server refuses a setting, if other lines would bury those.

@@ -16,6 +16,8 @@ pub(super) struct Contents {
     pub(super) settings: Vec<Setting>,
     /// Includes that this machine does not have.
     pub(super) unreadable: Vec<String>,
+    /// A file beside the main one that was read too.
+    pub(super) companion: Option<PathBuf>,
     files: usize,
 }
 
@@ -24,6 +26,13 @@ impl Contents {
         let text = text_of(path).map_err(|error| format!("{path:?} cannot be read: {error}"))?;
         let mut contents = Self::default();
         contents.add(dialect, path, &text, "")?;
+        let companion = dialect.companion().map(|name| path.with_file_name(name));
+        if let Some(companion) = companion.filter(|companion| companion != path && companion.exists()) {
+            let text =
+                text_of(&companion).map_err(|error| format!("{companion:?} cannot be read: {error}"))?;
+            contents.add(dialect, &companion, &text, "")?;
+            contents.companion = Some(companion);
+        }
         Ok(contents)
     }
 

@@ -6,7 +6,7 @@ use rdkafka::admin::{AdminClient, AdminOptions, ResourceSpecifier};
 use rdkafka::config::RDKafkaLogLevel;
 
 use super::dialect::{Dialect, Item, ReadBack, Setting, write_lines};
-use super::rules::{Reason, Rules};
+use super::rules::{Reason, Rules, is_listed};
 use super::settings::Settings;
 use crate::Running;
 
@@ -21,16 +21,25 @@ const RULES: Rules = Rules {
         (
             Reason::Peer,
             "process.roles controller.quorum.* zookeeper.* *.replication.factor *.min.isr \
-            min.insync.replicas remote.* rsm.* rlmm.* *bootstrap*",
+            min.insync.replicas remote.* rsm.* rlmm.* *bootstrap* inter.broker.protocol.version",
         ),
         // The run creates and removes its topics, and gives each its own values of the last three.
         (
             Reason::Run,
             "auto.create.topics.enable delete.topic.enable num.partitions log.cleanup.policy message.max.bytes",
         ),
-        (Reason::Program, "*reporter* *.class* config.providers* confluent.* cruise.*"),
+        (
+            Reason::Program,
+            "*reporter* *.class* config.providers* confluent.* cruise.* kafka.metrics.* kafka.csv.*",
+        ),
     ],
 };
+
+/// What Kafka 4.4 lacks of the keys of 3.3 and 3.9, unless the rules leave it out anyway.
+const DROPPED: &str = "controlled.shutdown.max.retries controlled.shutdown.retry.backoff.ms \
+    eligible.leader.replicas.enable group.share.max.groups leader.imbalance.per.broker.percentage \
+    log.message.downconversion.enable log.message.format.version log.message.timestamp.difference.max.ms \
+    offsets.commit.required.acks";
 
 const SEPARATORS: [char; 4] = ['=', ':', ' ', '\t'];
 
@@ -57,6 +66,24 @@ impl Dialect for Kafka {
         Ok(items)
     }
 
+    /// A span in milliseconds beats the same one in minutes or hours.
+    fn meaning(&self, key: &str) -> String {
+        match key.strip_suffix(".hours").or_else(|| key.strip_suffix(".minutes")) {
+            Some(span) => format!("{span}.ms"),
+            None => key.to_owned(),
+        }
+    }
+
+    fn ranks_keys(&self) -> bool {
+        true
+    }
+
+    /// Without its exceptions, a low limit would shut our clients out.
+    fn group<'a>(&self, key: &'a str) -> Option<&'a str> {
+        const LIMIT: &str = "max.connections.per.ip";
+        key.starts_with(LIMIT).then_some(LIMIT)
+    }
+
     fn literal(&self, value: &str) -> String {
         value.replace('\\', "\\\\")
     }
@@ -73,7 +100,7 @@ impl Dialect for Kafka {
         &["ConfigException"]
     }
 
-    fn durability(&self, settings: &Settings) -> Option<Durability> {
+    fn durability(&self, settings: &Settings, _: Durability) -> Option<Durability> {
         let flushes = settings.get("log.flush.interval.messages")? == "1";
         Some(if flushes { Durability::PowerLoss } else { Durability::ProcessCrash })
     }
@@ -85,13 +112,22 @@ impl Dialect for Kafka {
             let mut answers =
                 admin.describe_configs(&[ResourceSpecifier::Broker(1)], &AdminOptions::new()).await?;
             let entries = answers.pop().ok_or("an empty answer")??.entries.into_iter();
-            // The broker lists a key that it does not know as a secret, without a value.
+            // The broker lists a key that it was given and does not know as a secret, without a value.
             let ours = entries.filter(|entry| keys.contains(&entry.name.as_str()));
+            let known = ours.filter(|entry| entry.value.is_some() || !entry.is_sensitive);
             Ok::<_, Box<dyn std::error::Error>>(
-                ours.filter_map(|entry| Some((entry.name, entry.value?))).collect(),
+                known.map(|entry| (entry.name, entry.value.unwrap_or_default())).collect(),
             )
         };
         Some(Box::pin(async { ask.await.map_err(|error| error.to_string()) }))
+    }
+
+    fn reports_every_key(&self) -> bool {
+        true
+    }
+
+    fn is_dropped_later(&self, key: &str) -> bool {
+        is_listed(DROPPED, key)
     }
 
     fn ignores_unknown_keys(&self) -> bool {

@@ -1,6 +1,6 @@
 //! The configuration of nats-server. A key inside a block is written with a dot, as in `jetstream.sync_interval`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use queuebench_queue::Durability;
 use serde_json::Value;
@@ -8,9 +8,11 @@ use serde_json::Value;
 use super::dialect::{Dialect, Item, ReadBack, Setting};
 use super::rules::{Reason, Rules, is_listed, is_plain};
 use super::settings::Settings;
+use super::values::{self, GIB, KIB, MIB, TIB, Units};
 use crate::Running;
 
 mod parser;
+mod variables;
 
 const RULES: Rules = Rules {
     harmless: "jetstream.sync_interval write_timeout cluster.compression cluster.compression.mode cluster.pool_size \
@@ -31,6 +33,39 @@ const RULES: Rules = Rules {
     ],
 };
 
+/// Other names of settings, each with the main one.
+const ALIASES: [(&str, &str); 7] = [
+    ("max_conn", "max_connections"),
+    ("max_subs", "max_subscriptions"),
+    ("max_sub_tokens", "max_subscription_tokens"),
+    ("no_sublist_cache", "disable_sublist_cache"),
+    ("jetstream.max_mem", "jetstream.max_memory_store"),
+    ("jetstream.max_mem_store", "jetstream.max_memory_store"),
+    ("jetstream.max_file", "jetstream.max_file_store"),
+];
+
+/// Of a number without quotes.
+const UNITS: Units = &[
+    ("k", 1e3),
+    ("kb", KIB),
+    ("ki", KIB),
+    ("kib", KIB),
+    ("m", 1e6),
+    ("mb", MIB),
+    ("mi", MIB),
+    ("mib", MIB),
+    ("g", 1e9),
+    ("gb", GIB),
+    ("gi", GIB),
+    ("gib", GIB),
+    ("t", 1e12),
+    ("tb", TIB),
+    ("ti", TIB),
+    ("tib", TIB),
+];
+/// The monitoring page has these in nanoseconds, and a bare number in the file counts seconds.
+const SPANS: &str = "ping_interval write_deadline";
+
 pub(super) struct Nats;
 
 impl Dialect for Nats {
@@ -42,26 +77,8 @@ impl Dialect for Nats {
         parser::parse(text)
     }
 
-    /// Fills in the file's own variables, and drops their definitions. One from the environment stays text.
-    fn resolve(&self, mut settings: Vec<Setting>) -> Vec<Setting> {
-        let (mut defined, mut variables) = (BTreeMap::<String, Setting>::new(), BTreeSet::new());
-        for setting in &mut settings {
-            // A list can use variables too.
-            for after in setting.literal.clone().split('$').skip(1) {
-                let name =
-                    after.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').next().unwrap_or_default();
-                let blocks = setting.key.rmatch_indices('.').map(|(at, _)| &setting.key[..=at]).chain([""]);
-                let found = blocks.into_iter().find_map(|block| defined.get(&format!("{block}{name}")));
-                variables.insert(found.map_or(name, |it| &it.key).to_owned());
-                if let Some(found) = found.filter(|_| setting.literal.strip_prefix('$') == Some(name)) {
-                    *setting = Setting { key: setting.key.clone(), ..found.clone() };
-                }
-            }
-            defined.insert(setting.key.clone(), setting.clone());
-        }
-        // A variable can be a whole block.
-        settings.retain(|it| !variables.contains(&it.key) && !variables.contains(outermost(&it.key)));
-        settings
+    fn resolve(&self, settings: Vec<Setting>) -> Vec<Setting> {
+        variables::fill_in(settings)
     }
 
     fn is_variable(&self, key: &str) -> bool {
@@ -73,6 +90,16 @@ impl Dialect for Nats {
             key if key == "jetstream.sync" => "jetstream.sync_interval".to_owned(),
             key => key,
         }
+    }
+
+    fn meaning(&self, key: &str) -> String {
+        ALIASES.iter().find(|(alias, _)| *alias == key).map_or(key, |(_, main)| main).to_owned()
+    }
+
+    /// The mode `s2_auto` has a list of thresholds.
+    fn group<'a>(&self, key: &'a str) -> Option<&'a str> {
+        const COMPRESSION: &str = "cluster.compression";
+        key.starts_with(COMPRESSION).then_some(COMPRESSION)
     }
 
     /// A span needs quotes: without them, `2m` is two million.
@@ -97,7 +124,7 @@ impl Dialect for Nats {
         }
     }
 
-    fn durability(&self, settings: &Settings) -> Option<Durability> {
+    fn durability(&self, settings: &Settings, _: Durability) -> Option<Durability> {
         let flushes = settings.get("jetstream.sync_interval")? == "always";
         Some(if flushes { Durability::PowerLoss } else { Durability::ProcessCrash })
     }
@@ -109,9 +136,15 @@ impl Dialect for Nats {
             let page = crate::http::ask(crate::probe::host(&url), "GET", "/varz", &Value::Null).await?;
             Ok(keys
                 .iter()
-                .filter_map(|&key| Some((key.to_owned(), page[key].as_number()?.to_string())))
+                .filter_map(|&key| Some((key.to_owned(), page[Nats.meaning(key)].as_number()?.to_string())))
                 .collect())
         }))
+    }
+
+    /// Zero stands for the default.
+    fn differs(&self, asked: &Setting, reported: &str) -> bool {
+        let is_amount = values::amount(&asked.literal, UNITS).is_some_and(|amount| amount > 0.0);
+        is_amount && !is_listed(SPANS, &asked.key) && values::differ(&asked.literal, reported, UNITS)
     }
 }
 

@@ -7,6 +7,7 @@ use queuebench_queue::postgres::{Postgres as Queue, read_settings};
 use super::dialect::{Dialect, Item, ReadBack, Setting, parse_lines, unquoted, without_comment, write_lines};
 use super::rules::{Reason, Rules, is_listed};
 use super::settings::Settings;
+use super::values::{self, GIB, KIB, MIB, TIB, Units};
 use crate::Running;
 
 const RULES: Rules = Rules {
@@ -28,6 +29,21 @@ const RULES: Rules = Rules {
     ],
 };
 
+/// In bytes and in milliseconds.
+const UNITS: Units = &[
+    ("b", 1.0),
+    ("kb", KIB),
+    ("mb", MIB),
+    ("gb", GIB),
+    ("tb", TIB),
+    ("us", 1e-3),
+    ("ms", 1.0),
+    ("s", 1e3),
+    ("min", 6e4),
+    ("h", 3.6e6),
+    ("d", 8.64e7),
+];
+
 pub(super) struct Postgres;
 
 impl Dialect for Postgres {
@@ -46,6 +62,11 @@ impl Dialect for Postgres {
                 key => Item::setting(key, value),
             })
         })
+    }
+
+    /// `ALTER SYSTEM` writes it.
+    fn companion(&self) -> Option<&'static str> {
+        Some("postgresql.auto.conf")
     }
 
     fn literal(&self, value: &str) -> String {
@@ -80,7 +101,7 @@ impl Dialect for Postgres {
         &["shared_buffers", "max_wal_size"]
     }
 
-    fn durability(&self, settings: &Settings) -> Option<Durability> {
+    fn durability(&self, settings: &Settings, _: Durability) -> Option<Durability> {
         if settings.is_on("synchronous_commit") == Some(false) {
             return Some(Durability::Volatile);
         }
@@ -90,6 +111,23 @@ impl Dialect for Postgres {
     fn read_back<'a>(&self, server: &'a Running, keys: &'a [&'a str]) -> Option<ReadBack<'a>> {
         let config = Queue::fresh(&QueueSpec::new("queuebench", server.address()));
         Some(Box::pin(async move { read_settings(&config, keys).await.map_err(|error| error.to_string()) }))
+    }
+
+    fn reports_every_key(&self) -> bool {
+        true
+    }
+
+    /// The server rounds an amount to the setting's own unit, which a bare number counts too. It chooses a value itself
+    /// for -1, and for some zeros.
+    fn differs(&self, asked: &Setting, reported: &str) -> bool {
+        let has_unit = |value: &str| value.ends_with(|c: char| c.is_ascii_alphabetic());
+        let (Some(wanted), Some(found)) =
+            (values::amount(&asked.value, UNITS), values::amount(reported, UNITS))
+        else {
+            return values::differ(&asked.value, reported, UNITS);
+        };
+        let is_comparable = wanted > 0.0 && has_unit(&asked.value) == has_unit(reported);
+        is_comparable && !(0.5..=2.0).contains(&(found / wanted))
     }
 
     /// It takes any key with a dot for that of an extension.

@@ -35,6 +35,25 @@ impl Dialect for Rabbitmq {
         })
     }
 
+    /// An absolute limit beats a relative one, and a newer name the older.
+    fn meaning(&self, key: &str) -> String {
+        key.replace(".relative", ".absolute").replace("queue_master_locator", "queue_leader_locator")
+    }
+
+    fn ranks_keys(&self) -> bool {
+        true
+    }
+
+    /// A policy or a limit has a pattern that says where it holds, and `pause_if_all_down` has a list of nodes.
+    fn group<'a>(&self, key: &'a str) -> Option<&'a str> {
+        let parts = match key.split('.').next()? {
+            "default_policies" | "default_limits" => 3,
+            "cluster_partition_handling" => 1,
+            _ => return None,
+        };
+        Some(key.match_indices('.').nth(parts - 1).map_or(key, |(end, _)| &key[..end]))
+    }
+
     fn write(&self, settings: &[Setting]) -> String {
         write_lines(settings, " = ")
     }

@@ -7,6 +7,7 @@ use queuebench_queue::redis::{Redis as Queue, read_settings};
 use super::dialect::{Dialect, Item, ReadBack, Setting, parse_lines, unquoted, write_lines};
 use super::rules::{Reason, Rules};
 use super::settings::Settings;
+use super::values::{self, GIB, KIB, MIB, Units};
 use crate::Running;
 
 const RULES: Rules = Rules {
@@ -21,11 +22,24 @@ const RULES: Rules = Rules {
         ),
         (Reason::Peer, "replicaof slaveof cluster-* sentinel min-replicas-* min-slaves-*"),
         (Reason::Run, "daemonize supervised proc-title-template"),
+        // The settings of modules, which the server refuses without `loadmodule`.
+        (Reason::Program, "search-* ts-* bf-* cf-* *.*"),
     ],
 };
 
 /// Each line of these keys adds to the ones before.
 const ADDITIVE: [&str; 2] = ["save", "client-output-buffer-limit"];
+
+const UNITS: Units = &[("b", 1.0), ("k", 1e3), ("kb", KIB), ("m", 1e6), ("mb", MIB), ("g", 1e9), ("gb", GIB)];
+
+/// Parts of older names, each with its newer form. The last two are Valkey's.
+const RENAMED: [(&str, &str); 5] = [
+    ("ziplist", "listpack"),
+    ("slave", "replica"),
+    ("lua-time-limit", "busy-reply-threshold"),
+    ("slowlog-log-slower-than", "commandlog-execution-slower-than"),
+    ("slowlog-max-len", "commandlog-slow-execution-max-len"),
+];
 
 pub(super) struct Redis;
 
@@ -56,6 +70,10 @@ impl Dialect for Redis {
         settings
     }
 
+    fn meaning(&self, key: &str) -> String {
+        RENAMED.iter().fold(key.to_owned(), |key, (older, newer)| key.replace(older, newer))
+    }
+
     fn literal(&self, value: &str) -> String {
         match value {
             "true" => "yes",
@@ -82,11 +100,17 @@ impl Dialect for Redis {
         &["appendonly", "appendfsync", "save"]
     }
 
-    fn durability(&self, settings: &Settings) -> Option<Durability> {
+    fn durability(&self, settings: &Settings, ours: Durability) -> Option<Durability> {
         if !settings.is_on("appendonly").unwrap_or(!settings.has_file) {
             return Some(Durability::Volatile);
         }
-        match settings.get("appendfsync").as_deref().or(settings.has_file.then_some("everysec"))? {
+        let sync = settings.get("appendfsync");
+        let sync = sync.as_deref().or(settings.has_file.then_some("everysec"));
+        let flushes = sync.map_or(ours == Durability::PowerLoss, |sync| sync == "always");
+        if !flushes && threads_reply_early(settings) {
+            return Some(Durability::Volatile);
+        }
+        match sync? {
             "always" if settings.is_on("no-appendfsync-on-rewrite") != Some(true) => {
                 Some(Durability::PowerLoss)
             }
@@ -95,8 +119,22 @@ impl Dialect for Redis {
         }
     }
 
+    fn reports_every_key(&self) -> bool {
+        true
+    }
+
+    fn differs(&self, asked: &Setting, reported: &str) -> bool {
+        values::differ(&asked.value, reported, UNITS)
+    }
+
     fn read_back<'a>(&self, server: &'a Running, keys: &'a [&'a str]) -> Option<ReadBack<'a>> {
         let config = Queue::fresh(&QueueSpec::new("queuebench", server.address()));
         Some(Box::pin(async move { read_settings(config, keys).await.map_err(|error| error.to_string()) }))
     }
+}
+
+/// Since version 8, I/O threads send a reply while the main thread still writes the file.
+fn threads_reply_early(settings: &Settings) -> bool {
+    let has_threads = settings.get("io-threads").is_some_and(|threads| threads != "1");
+    has_threads && !settings.version.as_deref().is_some_and(|version| version.starts_with("7."))
 }

@@ -16,6 +16,8 @@ pub(super) enum Reason {
     /// Commands, modules and plugins. Like `Text`, these pass if `server_settings` names them.
     Program,
     Text,
+    /// It belongs with a setting that is left out.
+    Incomplete,
     Variable,
     Unreadable,
 }
@@ -30,6 +32,7 @@ impl Reason {
             Self::Run => "settings that the run relies on",
             Self::Program => "commands and plugins",
             Self::Text => "text that may name a host or a path",
+            Self::Incomplete => "settings that belong with one of those",
             Self::Variable => "names in capitals, taken for variables",
             Self::Unreadable => "includes that cannot be read",
         }
@@ -74,6 +77,12 @@ impl Rules {
             (None, None) => (!is_plain(value)).then_some(Reason::Text),
         }
     }
+
+    /// Whether a key that is not harmless is a slip of the finger away from one that is.
+    pub(super) fn resembles_harmless(&self, key: &str) -> bool {
+        let slips = if key.len() < 12 { 1 } else { 2 };
+        self.harmless.split_whitespace().any(|known| (1..=slips).contains(&strsim::osa_distance(key, known)))
+    }
 }
 
 pub(super) fn is_listed(list: &str, key: &str) -> bool {
@@ -91,6 +100,11 @@ pub(super) fn is_key(key: &str) -> bool {
         && key.starts_with(|c: char| c.is_ascii_alphabetic())
         && key.split('.').all(|part| !part.is_empty())
         && key.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
+}
+
+/// Whether a value is one word, like `always` or `allkeys-lru`.
+pub(super) fn is_word(value: &str) -> bool {
+    !value.is_empty() && value.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c))
 }
 
 /// Whether a value is a number, a size, a span or a switch.

@@ -1,18 +1,15 @@
-//! Lays a user's file and settings over our configuration, and reads them back from the server.
+//! Lays a user's file and settings over our configuration.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::path::{Path, PathBuf};
 
-use futures_util::future::LocalBoxFuture;
 use queuebench_queue::Durability;
 
 use super::ServerSetup;
 use super::dialect::{self, Dialect, Item, Setting};
 use super::file::Contents;
-use super::rules::{Reason, is_key, is_plain};
-use crate::{Running, Server, StartError};
-
-const READ_BACK_LIMIT: Duration = Duration::from_secs(30);
+use super::rules::{Reason, is_key, is_plain, is_word};
+use crate::{Server, StartError};
 
 /// Why a setup cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -27,10 +24,22 @@ pub enum SetupError {
 /// What a server gets of a user's file and settings.
 #[doc(hidden)]
 pub struct Settings {
-    dialect: &'static dyn Dialect,
-    taken: BTreeMap<String, Setting>,
-    left_out: BTreeMap<Reason, BTreeSet<String>>,
+    pub(super) dialect: &'static dyn Dialect,
+    pub(super) taken: BTreeMap<String, Setting>,
+    /// The keys that were taken for each meaning, so that a long file is not searched again for every line.
+    by_meaning: BTreeMap<String, Vec<String>>,
+    /// The keys that came from `server_settings`.
+    pub(super) named: BTreeSet<String>,
+    /// The file's keys that the server does not get, each with the reason.
+    withheld: BTreeMap<String, Reason>,
+    /// Those of them that we do not know, and whose value is a word. They may be misspelt.
+    pub(super) unknown_words: BTreeSet<String>,
+    /// Includes that cannot be read.
+    unreadable: Vec<String>,
+    companion: Option<PathBuf>,
     pub(super) has_file: bool,
+    /// The version that was asked for, unless it is that of a fork.
+    pub(super) version: Option<String>,
 }
 
 impl std::fmt::Debug for Settings {
@@ -51,8 +60,14 @@ impl ServerSetup {
         let mut all = Settings {
             dialect,
             taken: BTreeMap::new(),
-            left_out: BTreeMap::new(),
+            by_meaning: BTreeMap::new(),
+            named: BTreeSet::new(),
+            withheld: BTreeMap::new(),
+            unknown_words: BTreeSet::new(),
+            unreadable: Vec::new(),
+            companion: None,
             has_file: self.file.is_some(),
+            version: self.version.clone().filter(|_| self.fork.is_none()),
         };
         if let Some(path) = &self.file {
             all.take_file(Contents::read(dialect, path).map_err(SetupError::File)?);
@@ -60,6 +75,7 @@ impl ServerSetup {
         for (key, value) in &self.settings {
             all.take(key, value).map_err(|reason| SetupError::Setting { key: key.clone(), reason })?;
         }
+        all.leave_out_incomplete_groups()?;
         Ok(Some(all))
     }
 
@@ -111,27 +127,63 @@ fn parse(dialect: &dyn Dialect, text: &str) -> Option<Vec<Setting>> {
 
 impl Settings {
     fn take_file(&mut self, contents: Contents) {
-        for path in &contents.unreadable {
-            self.leave_out(Reason::Unreadable, path);
-        }
+        self.unreadable = contents.unreadable;
+        self.companion = contents.companion;
         for setting in self.dialect.resolve(contents.settings) {
             if self.dialect.is_variable(&setting.key) {
-                self.leave_out(Reason::Variable, self.dialect.shown(&setting.key));
+                self.withheld.insert(setting.key, Reason::Variable);
                 continue;
             }
             let key = self.dialect.canonical(&setting.key);
-            match self.dialect.objection(&key, &setting.value).or((!is_key(&key)).then_some(Reason::Text)) {
+            if !self.dialect.ranks_keys() {
+                self.remove_rivals(&key);
+            }
+            self.taken.remove(&key);
+            self.withheld.remove(&key);
+            match self.dialect.objection(&key, &setting.value) {
+                None if is_key(&key) => self.insert(Setting { key, ..setting }),
+                None => _ = self.withheld.insert(key, Reason::Text),
                 Some(reason) => {
-                    self.taken.remove(&key);
-                    self.leave_out(reason, self.dialect.shown(&key));
+                    if reason == Reason::Text && is_key(&key) && is_word(&setting.value) {
+                        self.unknown_words.insert(key.clone());
+                    }
+                    self.withheld.insert(key, reason);
                 }
-                None => drop(self.taken.insert(key.clone(), Setting { key, ..setting })),
             }
         }
     }
 
-    fn leave_out(&mut self, reason: Reason, name: &str) {
-        self.left_out.entry(reason).or_default().insert(name.escape_debug().to_string());
+    fn insert(&mut self, setting: Setting) {
+        self.by_meaning.entry(self.dialect.meaning(&setting.key)).or_default().push(setting.key.clone());
+        self.taken.insert(setting.key.clone(), setting);
+    }
+
+    /// Removes the settings that set the same as `key`, under any name.
+    fn remove_rivals(&mut self, key: &str) {
+        for rival in self.by_meaning.remove(&self.dialect.meaning(key)).unwrap_or_default() {
+            self.taken.remove(&rival);
+        }
+    }
+
+    /// A part of a group means something else without the rest, as a policy's limit does without its pattern.
+    fn leave_out_incomplete_groups(&mut self) -> Result<(), SetupError> {
+        let dialect = self.dialect;
+        let missing: BTreeMap<_, _> = self
+            .withheld
+            .keys()
+            .filter_map(|key| Some((dialect.group(key)?.to_owned(), key.clone())))
+            .collect();
+        for key in Vec::from_iter(self.taken.keys().cloned()) {
+            let Some(other) = dialect.group(&key).and_then(|group| missing.get(group)) else { continue };
+            if self.named.contains(&key) {
+                let reason =
+                    format!("belongs with the file's {other:?}, which is left out; set that here too");
+                return Err(SetupError::Setting { key, reason });
+            }
+            self.taken.remove(&key);
+            self.withheld.insert(key, Reason::Incomplete);
+        }
+        Ok(())
     }
 
     /// Refuses what a file's setting is only left out for: a comparison of a setting without effect would mislead.
@@ -150,8 +202,16 @@ impl Settings {
             }
             Some(reason) => return Err(format!("cannot be set, because the run chooses {}", reason.words())),
         }
+        let meaning = self.dialect.meaning(&key);
+        if let Some(other) = self.named.iter().find(|other| self.dialect.meaning(other) == meaning) {
+            return Err(format!("sets the same as {other:?}; keep one of them"));
+        }
+        self.remove_rivals(&key);
+        self.withheld.remove(&key);
+        self.unknown_words.remove(&key);
+        self.named.insert(key.clone());
         let literal = self.dialect.literal(value);
-        self.taken.insert(key.clone(), Setting { key, value: value.to_owned(), literal });
+        self.insert(Setting { key, value: value.to_owned(), literal });
         Ok(())
     }
 
@@ -166,10 +226,16 @@ impl Settings {
 
     /// The file's keys that the server does not get, in one line for each reason. It has no values.
     pub fn left_out(&self) -> Vec<String> {
-        let line = |(reason, keys): (&Reason, &BTreeSet<String>)| {
-            format!("{}: {}", reason.words(), Vec::from_iter(keys.iter().map(String::as_str)).join(", "))
+        let mut by_reason = BTreeMap::<Reason, BTreeSet<String>>::new();
+        let keys = self.withheld.iter().map(|(key, reason)| (*reason, self.dialect.shown(key)));
+        let includes = self.unreadable.iter().map(|path| (Reason::Unreadable, path.as_str()));
+        for (reason, name) in keys.chain(includes) {
+            by_reason.entry(reason).or_default().insert(name.escape_debug().to_string());
+        }
+        let line = |(reason, names): (Reason, BTreeSet<String>)| {
+            format!("{}: {}", reason.words(), Vec::from_iter(names).join(", "))
         };
-        self.left_out.iter().map(line).collect()
+        by_reason.into_iter().map(line).collect()
     }
 
     /// The settings that the server gets, as a file in its own language.
@@ -177,36 +243,14 @@ impl Settings {
         self.dialect.write(&Vec::from_iter(self.taken.values().cloned()))
     }
 
-    /// What an acknowledgement of one server survives, if these settings decide that.
-    pub fn durability(&self) -> Option<Durability> {
-        self.dialect.durability(self)
+    /// A file beside the user's that was read too, because the server would read it.
+    pub fn companion(&self) -> Option<&Path> {
+        self.companion.as_deref()
     }
 
-    /// Each setting with the value that `server` reports, or else with the one that it accepted. Fails for a key that
-    /// the server ignored. `server` is the first of its cluster.
-    pub fn read_back<'a>(
-        &'a self,
-        server: &'a Running,
-    ) -> LocalBoxFuture<'a, Result<BTreeMap<String, String>, String>> {
-        Box::pin(async move {
-            let mut values: BTreeMap<_, _> =
-                self.taken.iter().map(|(key, it)| (key.clone(), it.value.clone())).collect();
-            let keys: Vec<_> = self.taken.keys().map(String::as_str).collect();
-            let Some(asking) = self.dialect.read_back(server, &keys) else { return Ok(values) };
-            let answer =
-                tokio::time::timeout(READ_BACK_LIMIT, asking).await.unwrap_or(Err("no answer".to_owned()));
-            let reported = answer.map_err(|error| format!("its settings cannot be read back: {error}"))?;
-            let unknown: Vec<_> = keys.iter().copied().filter(|key| !reported.contains_key(*key)).collect();
-            if self.dialect.ignores_unknown_keys() && !unknown.is_empty() {
-                return Err(format!(
-                    "{} {} has no setting `{}`",
-                    server.backend(),
-                    server.version(),
-                    unknown.join("`, `")
-                ));
-            }
-            values.extend(reported);
-            Ok(values)
-        })
+    /// What an acknowledgement of one server survives, if these settings decide that. `ours` is the class that the
+    /// server would have without them.
+    pub fn durability(&self, ours: Durability) -> Option<Durability> {
+        self.dialect.durability(self, ours)
     }
 }

@@ -2,8 +2,8 @@ use std::fs;
 
 use queuebench_queue::Durability;
 
-use super::ServerSetup;
 use super::rules::is_plain;
+use super::{ServerSettings, ServerSetup};
 use crate::Server;
 use crate::server::sample;
 
@@ -35,6 +35,22 @@ fn setup(file: Option<&str>, settings: &[(&str, &str)]) -> (ServerSetup, tempfil
     fs::write(&path, file.unwrap_or_default()).unwrap();
     let settings = settings.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
     (ServerSetup { file: file.map(|_| path), settings, ..ServerSetup::default() }, folder)
+}
+
+/// An empty `file` stands for none.
+fn read(server: &str, file: &str, settings: &[(&str, &str)]) -> ServerSettings {
+    let (setup, _folder) = setup((!file.is_empty()).then_some(file), settings);
+    setup.settings_for(server.parse().unwrap()).unwrap().unwrap()
+}
+
+/// All that the server gets, as `key=value`.
+fn taken(settings: &ServerSettings) -> String {
+    Vec::from_iter(settings.taken.values().map(|setting| format!("{}={}", setting.key, setting.value)))
+        .join(" ")
+}
+
+fn compared(settings: &ServerSettings, reported: &[(&str, &str)]) -> Result<super::AppliedSettings, String> {
+    settings.compare("it", &reported.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect())
 }
 
 fn written(server: &str, setup: &ServerSetup) -> Result<String, String> {
@@ -140,10 +156,160 @@ fn the_settings_decide_the_class() {
         ("redis", Some("hz 5"), &[], Some(Durability::Volatile)),
         ("redis", Some("appendonly yes"), &[], Some(Durability::Volatile)),
         ("redis", None, &[("appendfsync", "always")], Some(Durability::PowerLoss)),
+        ("redis", None, &[("io-threads", "1")], None),
+        ("redis", None, &[("io-threads", "4")], Some(Durability::Volatile)),
+        ("redis", Some("appendonly yes\nappendfsync no\nio-threads 2"), &[], Some(Durability::Volatile)),
+        ("redis", None, &[("io-threads", "4"), ("appendfsync", "always")], Some(Durability::PowerLoss)),
         ("postgres", None, &[("fsync", "false")], Some(Durability::ProcessCrash)),
         ("postgres", Some("synchronous_commit = off"), &[], Some(Durability::Volatile)),
     ] {
         let settings = setup(file, settings).0.settings_for(server.parse().unwrap()).unwrap().unwrap();
-        assert_eq!(settings.durability(), class, "{settings:?}");
+        assert_eq!(settings.durability(Durability::ProcessCrash), class, "{settings:?}");
     }
+    assert_eq!(read("redis", "", &[("io-threads", "4")]).durability(Durability::PowerLoss), None);
+}
+
+#[test]
+fn a_setting_replaces_the_files_under_any_of_its_names() {
+    for (server, file, key) in [
+        ("redis", "hash-max-ziplist-entries 512", "hash-max-listpack-entries"),
+        ("redis", "slave-priority 5", "replica-priority"),
+        ("nats", "max_conn: 5", "max_connections"),
+        ("nats", "jetstream { max_mem: 1G }", "jetstream.max_memory_store"),
+        ("rabbitmq", "disk_free_limit.absolute = 2GB", "disk_free_limit.relative"),
+        ("kafka", "log.retention.ms=5\nlog.retention.minutes=5", "log.retention.hours"),
+        ("etcd", "experimental-max-learners: 2", "max-learners"),
+    ] {
+        assert_eq!(taken(&read(server, file, &[(key, "7")])), format!("{key}=7"));
+    }
+    let both = setup(None, &[("max_conn", "1"), ("max_connections", "2")]).0;
+    assert!(written("nats", &both).unwrap_err().contains("sets the same as \"max_conn\""));
+}
+
+#[test]
+fn within_a_file_the_servers_own_rule_chooses_between_two_names() {
+    let redis = read("redis", "hash-max-ziplist-entries 1\nhash-max-listpack-entries 2", &[]);
+    assert_eq!(taken(&redis), "hash-max-listpack-entries=2");
+    let kafka = read("kafka", "log.roll.ms=1\nlog.roll.hours=2", &[]);
+    assert_eq!(taken(&kafka), "log.roll.hours=2 log.roll.ms=1");
+}
+
+#[test]
+fn a_reported_value_may_differ_only_in_its_spelling() {
+    for (server, key, asked, same, other) in [
+        ("redis", "maxmemory", "2gb", "2147483648", "2000000000"),
+        ("redis", "activedefrag", "true", "yes", "no"),
+        ("redis", "hz", "1000", "1000", "500"),
+        ("nats", "max_conn", "1K", "1000", "1024"),
+        ("kafka", "log.cleaner.min.cleanable.ratio", "0.50", "0.5", "0.6"),
+        ("postgres", "shared_buffers", "1024MB", "1GB", "128MB"),
+        ("postgres", "temp_buffers", "900kB", "896kB", "8MB"),
+        ("postgres", "jit", "false", "off", "on"),
+    ] {
+        let settings = read(server, "", &[(key, asked)]);
+        assert_eq!(compared(&settings, &[(key, same)]).unwrap().values[key], same);
+        let error = compared(&settings, &[(key, other)]).unwrap_err();
+        assert!(error.contains(&format!("`{key}` is {other}, and not {asked}")), "{error}");
+    }
+    for (server, key, asked, reported) in [
+        ("postgres", "wal_buffers", "-1", "4MB"),
+        ("postgres", "checkpoint_timeout", "300", "5min"),
+        ("postgres", "wal_compression", "on", "pglz"),
+        ("nats", "max_connections", "0", "65536"),
+        ("nats", "ping_interval", "20", "20000000000"),
+    ] {
+        compared(&read(server, "", &[(key, asked)]), &[(key, reported)]).unwrap();
+    }
+}
+
+#[test]
+fn a_misspelt_key_is_an_error_also_with_a_word_as_its_value() {
+    for (server, file, key) in [
+        ("redis", "appendfsnyc always", "appendfsnyc"),
+        ("postgres", "timezoen = 'UTC'", "timezoen"),
+        ("kafka", "compresion.type=lz4", "compresion.type"),
+        ("nats", "jetstream { sync_intreval: always }", "jetstream.sync_intreval"),
+        ("rabbitmq", "default_queue_typ = quorum", "default_queue_typ"),
+        ("etcd", "auto-compaction-mdoe: periodic", "auto-compaction-mdoe"),
+    ] {
+        assert_eq!(
+            compared(&read(server, file, &[]), &[]).unwrap_err(),
+            format!("it has no setting `{key}`")
+        );
+    }
+    let known = compared(&read("postgres", "timezone = 'UTC'", &[]), &[("timezone", "GMT")]).unwrap();
+    assert!(known.values.is_empty(), "{known:?}");
+    compared(&read("rabbitmq", "mirroring_sync_mode = automatic", &[]), &[]).unwrap();
+}
+
+#[test]
+fn settings_that_belong_together_are_taken_or_left_out_together() {
+    const PATTERN: &str = "default_policies.operator.a.vhost_pattern";
+    const LENGTH: &str = "default_policies.operator.a.max_length";
+    let policy = format!("{PATTERN} = ^a\n{LENGTH} = 5\nchannel_max = 9");
+    let settings = read("rabbitmq", &policy, &[]);
+    assert_eq!(taken(&settings), "channel_max=9");
+    assert!(settings.left_out().join("\n").contains(LENGTH));
+    assert_eq!(
+        taken(&read("rabbitmq", &policy, &[(PATTERN, "^b")])),
+        format!("channel_max=9 {LENGTH}=5 {PATTERN}=^b")
+    );
+    assert!(written("rabbitmq", &setup(Some(&policy), &[(LENGTH, "6")]).0).unwrap_err().contains(PATTERN));
+
+    assert_eq!(taken(&read("redis", "loadmodule search.so\nsearch-workers 2", &[])), "");
+    let limit = "max.connections.per.ip=0\nmax.connections.per.ip.overrides=prod:10";
+    assert_eq!(taken(&read("kafka", limit, &[])), "");
+}
+
+#[test]
+fn a_key_that_a_later_kafka_dropped_is_listed_unless_it_was_named() {
+    const KEY: &str = "offsets.commit.required.acks";
+    let of_file = read("kafka", &format!("{KEY}=-1\ninter.broker.protocol.version=3.5"), &[]);
+    assert_eq!(compared(&of_file, &[(KEY, "-1")]).unwrap().dropped, None);
+    assert_eq!(
+        compared(&of_file, &[]).unwrap().dropped.unwrap(),
+        format!("keys that it no longer has: {KEY}")
+    );
+    compared(&read("kafka", "", &[(KEY, "-1")]), &[]).unwrap_err();
+}
+
+#[test]
+fn the_file_of_etcd_is_yaml() {
+    for (file, wanted) in [
+        ("cipher-suites: [\n  A,\n  B\n]\nmax-wals: 5", "max-wals=5"),
+        ("auto-compaction-mode:\nmetrics: ''\nmax-wals: ~\npre-vote: yes\ndebug: false", "pre-vote=true"),
+        ("{\"max-wals\": 5,\n \"log-outputs\": [\"a\"]}", "max-wals=5"),
+        (
+            "max-wals: &n 1_0\nmax-snapshots: *n\nquota-backend-bytes: 8e+09",
+            "max-snapshots=10 max-wals=10 quota-backend-bytes=8000000000",
+        ),
+        ("max-wals:\n  5 # five\n---\nmax-wals: 6", "max-wals=5"),
+        ("# nothing\n---\n", ""),
+    ] {
+        assert_eq!(taken(&read("etcd", file, &[])), wanted, "{file}");
+    }
+    assert!(
+        written("etcd", &setup(Some("# variables\nETCD_NAME=a"), &[]).0).unwrap_err().contains("line 2:")
+    );
+}
+
+#[test]
+fn what_alter_system_wrote_beats_the_main_file() {
+    let (team, folder) = setup(Some("work_mem = 1MB\njit = off"), &[]);
+    let companion = folder.path().join("postgresql.auto.conf");
+    fs::write(&companion, "work_mem = '2MB'").unwrap();
+    let settings = team.settings_for("postgres".parse().unwrap()).unwrap().unwrap();
+    assert_eq!(taken(&settings), "jit=off work_mem=2MB");
+    assert_eq!(settings.companion(), Some(&*companion));
+}
+
+#[test]
+fn a_variable_of_nats_can_be_a_block_or_a_setting() {
+    let block =
+        "SIZE = 1G\nstreams = { max_file: $SIZE, sync: always, store_dir: /prod }\njetstream: $streams";
+    assert_eq!(taken(&read("nats", block, &[])), "jetstream.max_file=1G jetstream.sync_interval=always");
+    let setting = "max_payload: 2MB\nmax_pending: $max_payload";
+    assert_eq!(taken(&read("nats", setting, &[])), "max_payload=2MB max_pending=2MB");
+    let doubling: String = (0..64).map(|n| format!("V{} = {{ a: $V{n}, b: $V{n} }}\n", n + 1)).collect();
+    assert_eq!(taken(&read("nats", &format!("V0 = 1\n{doubling}"), &[])), "");
 }

@@ -122,7 +122,7 @@ pub(crate) fn is_listening(address: &str) -> bool {
 
 /// Whether this process exists and is not a zombie.
 pub(crate) fn is_alive(pid: i32) -> bool {
-    procfs::process::Process::new(pid).and_then(|process| process.stat()).is_ok_and(|stat| stat.state != 'Z')
+    Process::new(pid).and_then(|process| process.stat()).is_ok_and(|stat| stat.state != 'Z')
 }
 
 /// One server through its whole life: written to, killed, started again with its data, frozen, stopped.

@@ -25,7 +25,7 @@ async fn applied(name: &str, via: Via, more: &[&str]) -> Result<BTreeMap<String,
     let settings = needs.setup.settings_for(kind).unwrap().unwrap();
 
     let server = start_with(kind, options(via), needs).await.map_err(|error| error.to_string())?;
-    let applied = settings.read_back(&server).await;
+    let applied = settings.read_back(&server).await.map(|applied| applied.values);
     server.stop(STOP).await.unwrap();
 
     listener.set_nonblocking(true).unwrap();

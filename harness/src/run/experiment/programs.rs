@@ -63,8 +63,10 @@ fn of_server(subject: &SubjectRequest) -> Vec<String> {
     let mut facts = Vec::from_iter(image.map(|image| format!("runs the image {image:?}")));
     facts.extend(program.map(|program| format!("runs the program {program:?}")));
     facts.extend(configuration(subject));
-    let left_out = subject.server_settings().ok().flatten().map(|it| it.left_out()).unwrap_or_default();
-    facts.extend(left_out.iter().map(|line| format!("leaves out {line}")));
+    if let Ok(Some(settings)) = subject.server_settings() {
+        facts.extend(settings.companion().map(|file| format!("also takes those of {file:?}")));
+        facts.extend(settings.left_out().iter().map(|line| format!("leaves out {line}")));
+    }
     facts.iter().map(|fact| format!("{} {fact}", subject.name.escape_debug())).collect()
 }
 

@@ -58,7 +58,50 @@ pub(crate) fn masked(setting: &str) -> String {
             _ => piece.to_owned(),
         }
     };
-    setting.split_inclusive(ends_word).map(mask).collect()
+    let mut shown = String::new();
+    let mut start = 0;
+    while start < setting.len() {
+        let end = end_of_piece(setting, start);
+        shown.push_str(&mask(&setting[start..end]));
+        start = end;
+    }
+    shown
+}
+
+/// Where the word at `start` ends, with the character that ends it. A secret goes on through quotes and escapes.
+fn end_of_piece(text: &str, start: usize) -> usize {
+    let mut is_secret = false;
+    let mut skip_to = start;
+    for (offset, c) in text[start..].char_indices() {
+        let at = start + offset;
+        match c {
+            _ if at < skip_to => {}
+            '=' if !is_secret => {
+                let name = text[start..at].to_lowercase();
+                is_secret = SECRET_WORDS.iter().any(|word| name.contains(word));
+            }
+            '\\' if is_secret && text[at + 1..].starts_with(' ') => skip_to = at + 2,
+            '\'' | '"' if is_secret => skip_to = end_of_quotes(text, at, c).unwrap_or(at),
+            _ if ends_word(c) => return at + c.len_utf8(),
+            _ => {}
+        }
+    }
+    text.len()
+}
+
+/// The end of the text that the quote at `at` opens. `None` if it closes one, or if a shell would run a part of the text.
+fn end_of_quotes(text: &str, at: usize, quote: char) -> Option<usize> {
+    let before = &text[..at];
+    let open = before.chars().fold(None, |open, c| match open {
+        None if c == '\'' || c == '"' => Some(c),
+        Some(opener) if opener == c => None,
+        same => same,
+    });
+    let closes = open == Some(quote) || before.matches(quote).count() % 2 == 1;
+    let (inside, _) = text[at + 1..].split_once(quote)?;
+    let is_literal = quote == '\'' && open.is_none();
+    let runs = !is_literal && (inside.contains("$(") || inside.contains('`'));
+    (!closes && !runs).then_some(at + inside.len() + 2)
 }
 
 fn ends_word(c: char) -> bool {
@@ -104,6 +147,25 @@ mod tests {
     #[test]
     fn a_command_is_shown_without_its_passwords() {
         assert_eq!(masked("PGPASSWORD='x';put %p ftp://me:x@a/%f"), "PGPASSWORD=***;put %p ftp://***@a/%f");
+    }
+
+    #[test]
+    fn a_password_with_a_space_is_hidden_whole() {
+        for (command, shown) in [
+            ("PGPASSWORD='a b;c' put", "PGPASSWORD=*** put"),
+            (r#"put --password="a b" é"#, "put --password=*** é"),
+            (r"PGPASSWORD=a\ b put", "PGPASSWORD=*** put"),
+            (r#"psql "host=a password='b c' port=1""#, r#"psql "host=a password=*** port=1""#),
+        ] {
+            assert_eq!(masked(command), shown);
+        }
+    }
+
+    #[test]
+    fn quotes_cannot_hide_what_a_shell_would_run() {
+        for command in [r#"PASSWORD="a $(run) b""#, "echo 'password='; run; echo ''", "PASSWORD='a run"] {
+            assert!(masked(command).contains("run"), "{command}");
+        }
     }
 
     #[test]

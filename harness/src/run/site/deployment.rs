@@ -5,11 +5,13 @@ use queuebench_reports::record;
 use super::servers::Servers;
 use crate::run::experiment::secrets;
 use crate::subject::{Deployment, SubjectRequest};
+use crate::ui::Ui;
 
-/// Fails for a setting that the server ignored.
+/// Fails for a setting that is not in effect.
 pub(super) async fn read_back(
     servers: &Servers,
     request: &SubjectRequest,
+    ui: &Ui,
 ) -> Result<record::Deployment, String> {
     let setup = Deployment::of(request).setup;
     let mut deployment = record::Deployment {
@@ -23,8 +25,14 @@ pub(super) async fn read_back(
     if let Some(settings) = request.server_settings().map_err(|error| error.to_string())?
         && let Some(first) = servers.endpoints(request).running.first()
     {
-        deployment.applied = settings.read_back(first).await?;
+        let applied = settings.read_back(first).await?;
+        deployment.applied = applied.values;
         deployment.left_out = settings.left_out();
+        // The run began by listing the others.
+        if let Some(dropped) = applied.dropped {
+            ui.say(&format!("{} leaves out {dropped}", request.name));
+            deployment.left_out.push(dropped);
+        }
     }
     for value in deployment.server_settings.values_mut().chain(deployment.applied.values_mut()) {
         *value = secrets::masked(value);

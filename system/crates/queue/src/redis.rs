@@ -12,6 +12,7 @@
 //! | `no` | nothing |
 //! | `yes`, `everysec` (the usual) | nothing for sure: the server may reply up to two seconds before it writes |
 //! | `yes`, `no` | a server crash: the server writes before it replies |
+//! | `yes`, `no`, with several `io-threads` | nothing for sure: since version 8, a thread may reply before the write |
 //! | `yes`, `always` | a power loss |
 //!
 //! If the connection breaks before the reply, the message's outcome is unknown. It is not resent, because the server

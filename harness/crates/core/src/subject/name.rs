@@ -50,6 +50,7 @@ impl BackendName {
 
     /// The same kind of subject on this version of its server.
     pub fn with_version(self, version: &str) -> Result<Self, String> {
+        let version = release::without_v(version);
         release::check_version(self, version)?;
         Ok(Self { name: intern(format!("{}@{version}", self.without_version().name)), ..self })
     }
@@ -72,7 +73,7 @@ impl BackendName {
         }
         if let Some(version) = self.version()
             && let Some(other) = settings.insert(release::VERSION.to_owned(), version.into())
-            && other.as_str() != Some(version)
+            && other.as_str().map(release::without_v) != Some(version)
         {
             return Err(format!("is {other}, but `{}` says {version}", self.name));
         }

@@ -35,6 +35,12 @@ impl BackendName {
     }
 }
 
+/// Tags and release pages write `v2.11.3`.
+pub(super) fn without_v(version: &str) -> &str {
+    let number = version.strip_prefix(['v', 'V']);
+    number.filter(|number| number.starts_with(|c: char| c.is_ascii_digit())).unwrap_or(version)
+}
+
 /// Checks the version in a word of `--backends`.
 pub(super) fn check_version(name: BackendName, version: &str) -> Result<(), String> {
     if !Deployment::takes(name.backend, VERSION) {
@@ -102,6 +108,7 @@ mod tests {
     fn a_word_or_a_key_chooses_the_release() {
         for (name, subjects, fork, version) in [
             ("nats@2.11.1", "nats.version = '2.12.0'", None, Some("2.11.1")),
+            ("nats@v2.11.3", "", None, Some("2.11.3")),
             ("old", "old.backend = 'pgmq@16'", None, Some("16")),
             ("valkey", "redis.version = '7.2'", Some("Valkey"), None),
             ("valkey@9.0.3", "", Some("Valkey"), Some("9.0.3")),

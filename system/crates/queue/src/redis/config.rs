@@ -30,7 +30,7 @@ pub struct RedisConfig {
     pub stream: String,
     /// What an acknowledgement must survive; checked against the server's `appendonly` and `appendfsync`.
     /// `process-crash` needs `appendfsync no` or `always`: with `everysec` the server may answer up to two seconds
-    /// before it writes.
+    /// before it writes. With several `io-threads` it needs `always`.
     pub durability: Durability,
     /// Remove messages that all groups have processed, so that the server's memory does not fill. A group created later
     /// receives only the remaining messages.

@@ -12,8 +12,15 @@ use super::{BACKEND, RedisConfig, failed};
 use crate::{Depth, QueueError};
 
 /// Server settings that determine durability and the memory limit.
-pub(super) const EVIDENCE: [&str; 6] =
-    ["appendonly", "appendfsync", "no-appendfsync-on-rewrite", "save", "maxmemory", "maxmemory-policy"];
+pub(super) const EVIDENCE: [&str; 7] = [
+    "appendonly",
+    "appendfsync",
+    "no-appendfsync-on-rewrite",
+    "io-threads",
+    "save",
+    "maxmemory",
+    "maxmemory-policy",
+];
 
 /// Reads a server's durability and memory settings, version and process title, without opening a queue.
 ///

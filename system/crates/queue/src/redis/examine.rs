@@ -113,32 +113,45 @@ pub(super) async fn durability(
     config: &RedisConfig,
     findings: &mut Findings,
 ) -> Result<Durability, QueueError> {
-    let mut settings = control.settings(&EVIDENCE[..3]).await?;
+    let mut settings = control.settings(&EVIDENCE[..4]).await?;
     if settings.is_empty() && control.info().await?.get("aof_enabled").is_some_and(|enabled| enabled == "0") {
         settings.insert("appendonly".to_owned(), "no".to_owned());
     }
     let of = |name: &str| settings.get(name).map_or("unknown", String::as_str);
     let (file, sync) = (of("appendonly"), of("appendfsync"));
     let skips = of("no-appendfsync-on-rewrite") == "yes";
+    let threads = settings.get("io-threads").filter(|threads| *threads != "1");
+    let replies_early = threads.is_some() && sync == "no" && !threads_wait_for_the_file(control).await?;
     let flushing = match (file, sync) {
         ("unknown", _) | ("yes", "unknown") => Flushing::Unread,
         ("yes", "always") if !skips => Flushing::Flushed,
-        ("yes", "always" | "no") => Flushing::Written,
+        ("yes", "always" | "no") if !replies_early => Flushing::Written,
         _ => Flushing::InMemory,
     };
-    let has = format!(
+    let mut has = format!(
         "`appendonly {file}`, `appendfsync {sync}`{}",
         if skips { ", `no-appendfsync-on-rewrite yes`" } else { "" }
     );
+    if let Some(threads) = threads.filter(|_| replies_early) {
+        has = format!("{has}, `io-threads {threads}`");
+    }
     let needed = match config.durability {
         Durability::PowerLoss => {
             "power-loss needs `appendonly yes` and `appendfsync always`, also during a rewrite"
         }
+        _ if replies_early => "process-crash needs `appendfsync always`, or `io-threads 1`",
         _ => "process-crash needs `appendonly yes` and `appendfsync no` or `always`",
     };
     findings.fact("flushing", if flushing == Flushing::Unread { UNREAD } else { &has });
     findings.proof = Proof { flushing, asked: Some(config.durability), ..Proof::default() };
     findings.proof.require(BACKEND, format!("{needed}; the server has {has}: change that, or set volatile"))
+}
+
+/// From version 8 on, the I/O threads of Redis and Valkey may send a reply before the main thread has written the file.
+async fn threads_wait_for_the_file(control: &Control) -> Result<bool, QueueError> {
+    let info = control.info().await?;
+    let version = info.get("valkey_version").or_else(|| info.get("redis_version"));
+    Ok(version.is_some_and(|version| version.starts_with("7.")))
 }
 
 /// The server checks the rights to a command when a transaction queues it. The transaction is never executed.

@@ -54,7 +54,7 @@ impl SubjectRequest {
 
     /// What an acknowledgement of one of its servers survives, if those two keys decide that.
     pub(in crate::subject) fn configured_durability(&self) -> Option<Durability> {
-        self.server_settings().ok()??.durability()
+        self.server_settings().ok()??.durability(Deployment::of(self).durability)
     }
 }
 
@@ -94,7 +94,7 @@ pub(in crate::subject) fn check(source: Source<'_>, is_given: bool) -> Result<()
     }
     release::check(source, is_given)?;
     match source.request.server_settings() {
-        Ok(settings) => check_durability(source, settings.and_then(|it| it.durability())),
+        Ok(_) => check_durability(source, source.request.configured_durability()),
         Err(SetupError::File(reason)) => Err(source.refuse_key(&[FILE], reason)),
         Err(SetupError::Setting { key, reason }) => {
             Err(source.refuse_key(&[SETTINGS, &key.escape_debug().to_string()], reason))
@@ -119,7 +119,10 @@ fn check_durability(source: Source<'_>, configured: Option<Durability>) -> Resul
 fn read(key: &str, value: &Value, setup: &mut ServerSetup) -> Result<(), String> {
     let text = value.as_str().filter(|text| !text.is_empty());
     match key {
-        VERSION => setup.version = Some(text.ok_or("want a version in quotes, like \"2.11.3\"")?.to_owned()),
+        VERSION => {
+            let version = text.ok_or("want a version in quotes, like \"2.11.3\"")?;
+            setup.version = Some(release::without_v(version).to_owned());
+        }
         FILE => setup.file = Some(text.ok_or("want the path of a file")?.into()),
         SETTINGS => flatten(
             "",
@@ -132,11 +135,17 @@ fn read(key: &str, value: &Value, setup: &mut ServerSetup) -> Result<(), String>
             setup.cores = Some(count.ok_or("want a whole number of cores, 1 or more")?);
         }
         _ => {
-            let size = text.and_then(|text| text.parse::<Size>().ok()).filter(|size| size.0 > 0);
+            let size = text.and_then(memory_size).filter(|size| size.0 > 0);
             setup.memory_bytes = Some(size.ok_or("want a size, like \"512MiB\"")?.0);
         }
     }
     Ok(())
+}
+
+/// Also takes Docker's `512m` and `1G`, which are powers of 1,024.
+fn memory_size(text: &str) -> Option<Size> {
+    let is_dockers = text.ends_with(['k', 'K', 'm', 'M', 'g', 'G']);
+    if is_dockers { format!("{text}iB").parse().ok() } else { text.parse().ok() }
 }
 
 /// To TOML, `num.io.threads = 8` is a table in a table. A key in one piece, as a sweep sets it, overrides that form.
@@ -179,6 +188,27 @@ mod tests {
         let keys = "server_settings = { 'num.io.threads' = 2, num.io.threads = 8, log.preallocate = true }";
         let settings = configured("kafka", keys).unwrap().0.settings;
         assert_eq!([&settings["num.io.threads"], &settings["log.preallocate"]], ["2", "true"]);
+    }
+
+    #[test]
+    fn a_version_and_a_size_may_be_typed_as_for_docker() {
+        for (size, bytes) in [("1G", 1 << 30), ("512m", 512 << 20), ("1.5g", 3 << 29), ("1GB", 1_000_000_000)]
+        {
+            assert_eq!(
+                configured("nats", &format!("memory = '{size}'")).unwrap().0.memory_bytes,
+                Some(bytes)
+            );
+        }
+        assert_eq!(configured("nats", "version = 'v2.11.3'").unwrap().0.version.unwrap(), "2.11.3");
+    }
+
+    #[test]
+    fn redis_with_io_threads_is_volatile_unless_it_flushes() {
+        let class = |keys: &str| configured("redis", &format!("server_settings.io-threads = 4\n{keys}"));
+        assert_eq!(class("").unwrap().1["redis"]["durability"], "volatile");
+        assert_eq!(class("durability = 'power-loss'").unwrap().1["redis"]["durability"], "power-loss");
+        assert_eq!(class("version = '7.2'").unwrap().1["redis"]["durability"], "process-crash");
+        assert!(class("durability = 'process-crash'").unwrap_err().contains("class volatile"));
     }
 
     #[test]
