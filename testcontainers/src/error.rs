@@ -129,6 +129,17 @@ pub enum StartError {
         /// What is wrong and what was expected.
         reason: String,
     },
+    /// The container engine does not see the folder for the server's files.
+    #[error(
+        "the container engine does not see {}, as Docker's snap does not see /tmp; choose a folder that it sees with \
+         `--data-dir`",
+        .folder.display()
+    )]
+    #[non_exhaustive]
+    FolderHidden {
+        /// Which folder.
+        folder: PathBuf,
+    },
     /// A file or process could not be created.
     #[error("{what}: {source}")]
     Io {

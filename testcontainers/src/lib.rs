@@ -69,6 +69,8 @@ pub use cluster::{Cluster, start_cluster, start_cluster_with};
 #[doc(hidden)]
 pub use confine::Cores;
 pub use docker::engine_socket;
+#[doc(hidden)]
+pub use docker::engine_version;
 pub use ending::Ending;
 pub use error::{FaultError, LogTail, StartError};
 #[doc(hidden)]
@@ -88,7 +90,7 @@ pub use running::{Running, ServerInfo};
 pub use server::{MAX_PAYLOAD_BYTES, Server};
 pub use service::{Service, ServiceError, ServiceSpec};
 #[doc(hidden)]
-pub use setup::{ServerSettings, ServerSetup, SetupError};
+pub use setup::{AppliedSettings, ServerSettings, ServerSetup, SetupError};
 pub use start::{prepare, prepare_with, start, start_with, sweep};
 pub use storage::Storage;
 pub use survey::{Availability, ProvisionerStatus, survey};

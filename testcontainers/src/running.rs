@@ -115,6 +115,12 @@ impl Running {
         self.direct.as_deref().unwrap_or(&self.address)
     }
 
+    /// Whether its load passes through a port that the container engine publishes.
+    #[doc(hidden)]
+    pub fn is_published(&self) -> bool {
+        matches!(&self.inner, Inner::Docker(server) if server.is_published())
+    }
+
     /// The monitoring URL of a NATS server that this process started (`http://…/varz`).
     pub fn monitoring_url(&self) -> Option<String> {
         let port = match &self.inner {

@@ -96,8 +96,16 @@ pub(crate) async fn with_first_available<T>(
     docker: impl Future<Output = Result<T, StartError>>,
     native: impl Future<Output = Result<T, StartError>>,
 ) -> Result<(T, Option<String>), StartError> {
-    if options.via == Via::Native || options.via == Via::Auto && options.breakable_disk {
+    if options.via == Via::Native {
         return Ok((native.await?, None));
+    }
+    if options.via == Via::Auto && options.breakable_disk {
+        return match native.await {
+            Err(error) if error.is_unavailable() => {
+                Err(no_way(backend, "disk faults need the server as a child process".to_owned(), &error))
+            }
+            other => Ok((other?, None)),
+        };
     }
     let of_docker = match docker.await {
         Err(error) if options.via == Via::Auto && may_try_another(&error, options) => error,
@@ -111,12 +119,14 @@ pub(crate) async fn with_first_available<T>(
     }
     match native.await {
         Err(error) if error.is_unavailable() && failure.is_some() => Err(of_docker),
-        Err(error) if error.is_unavailable() => Err(StartError::NoWay {
-            backend,
-            reasons: vec![(Provisioner::Docker, reason), (Provisioner::Native, error.to_string())],
-        }),
+        Err(error) if error.is_unavailable() => Err(no_way(backend, reason, &error)),
         other => Ok((other?, failure)),
     }
+}
+
+fn no_way(backend: Server, of_docker: String, of_native: &StartError) -> StartError {
+    let reasons = vec![(Provisioner::Docker, of_docker), (Provisioner::Native, of_native.to_string())];
+    StartError::NoWay { backend, reasons }
 }
 
 /// Whether to fall back to another provisioner. An image that the user asked for is never silently replaced.
@@ -124,7 +134,7 @@ fn may_try_another(error: &StartError, options: &StartOptions) -> bool {
     match error {
         StartError::Image { .. } | StartError::PrepareLimit { .. } => options.image.is_none(),
         // A server of another version must not get the caller's data.
-        StartError::Exited { .. } | StartError::NotReady { .. } => {
+        StartError::Exited { .. } | StartError::NotReady { .. } | StartError::FolderHidden { .. } => {
             options.image.is_none() && options.data_dir.is_none()
         }
         other => other.is_unavailable(),

@@ -2,18 +2,12 @@
 
 use std::fs;
 use std::path::Path;
-use std::time::Duration;
 
 use procfs::{Current as _, CurrentSI as _};
 use queuebench_reports::record::{ContainerEngine, Environment};
 use queuebench_testcontainers::Storage;
-use tokio::process::Command;
-use tokio::time::timeout;
 
 mod cpu_name;
-
-/// How long the container engine's client may take to report its version. The load waits for it.
-const ENGINE_LIMIT: Duration = Duration::from_secs(5);
 
 /// Collects what can be read about this machine without privileges, and leaves the rest empty.
 pub async fn gather(out: &Path) -> Environment {
@@ -78,17 +72,8 @@ fn os_release() -> String {
 }
 
 async fn container_engine() -> Option<ContainerEngine> {
-    let mut client = Command::new("docker");
-    client.args(["version", "--format", "{{.Server.Version}}"]);
-    let version = output_of(client, ENGINE_LIMIT).await?;
-    Some(ContainerEngine { name: "docker".to_owned(), version })
-}
-
-/// A program's output; `None` if it fails, prints nothing or does not finish within `limit`.
-async fn output_of(mut program: Command, limit: Duration) -> Option<String> {
-    let output = timeout(limit, program.kill_on_drop(true).output()).await.ok()?.ok()?;
-    let text = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-    (output.status.success() && !text.is_empty()).then_some(text)
+    let (name, version) = queuebench_testcontainers::engine_version().await?;
+    Some(ContainerEngine { name: name.to_owned(), version })
 }
 
 fn virtualization(cpu: Option<&procfs::CpuInfo>) -> Option<String> {
@@ -103,24 +88,4 @@ fn virtualization(cpu: Option<&procfs::CpuInfo>) -> Option<String> {
     } else {
         format!("virtual machine ({product})")
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn a_client_without_an_answer_is_not_waited_for() {
-        let shell = |script: &str| {
-            let mut shell = Command::new("sh");
-            shell.args(["-c", script]);
-            shell
-        };
-        let minute = Duration::from_secs(60);
-        assert_eq!(output_of(shell("echo 27.3.1"), minute).await.as_deref(), Some("27.3.1"));
-        assert_eq!(output_of(shell("echo 27.3.1; exit 1"), minute).await, None);
-        let asked = std::time::Instant::now();
-        assert_eq!(output_of(shell("exec sleep 60"), Duration::from_millis(50)).await, None);
-        assert!(asked.elapsed() < minute / 2);
-    }
 }

@@ -26,8 +26,8 @@ impl MemoryGroup {
         Self::create(unique_name, bytes).map_err(|error| StartError::Option {
             option: "memory",
             reason: format!(
-                "a native server needs a cgroup, and none could be made ({error}); use `--via docker`, or start \
-                 the run with `systemd-run --user --scope -p Delegate=yes`"
+                "a native server needs a cgroup, and none could be made ({error}); start the run with \
+                 `systemd-run --user --scope -p Delegate=yes`"
             ),
         })
     }

@@ -37,7 +37,8 @@ impl ClientNetwork {
         run: &str,
         wanted: ContainerNetwork,
     ) -> Result<Self, StartError> {
-        if engine.network(wanted) != ContainerNetwork::Host {
+        // The bridges of a rootless engine cannot be reached from here.
+        if engine.rootless || engine.network(wanted) != ContainerNetwork::Host {
             return Ok(Self(None));
         }
         let network = OwnNetwork::named(engine, format!("{host}-clients"));

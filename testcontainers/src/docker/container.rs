@@ -3,7 +3,8 @@
 use std::collections::HashMap;
 use std::path::Path;
 
-use bollard::models::{HostConfig, PortBinding};
+use bollard::models::{HostConfig, PortBinding, ResourcesUlimits};
+use rustix::process::{Resource, getrlimit};
 use testcontainers::core::{ContainerPort, IntoContainerPort};
 use testcontainers::{ContainerRequest, GenericImage, ImageExt};
 
@@ -20,6 +21,9 @@ use crate::workspace::Workspace;
 /// Where a container sees its configuration and its data.
 pub(crate) const CONFIG_DIR: &str = "/queuebench/config";
 pub(crate) const DATA_DIR: &str = "/queuebench/data";
+
+/// systemd's usual hard limit. A rootless engine cannot give more than it has.
+const OPEN_FILES_MAX: u64 = 524_288;
 
 /// Whether the container uses the host's network. A member with an `endpoint` on the peer network never does.
 pub(crate) fn is_on_host_network(
@@ -42,7 +46,7 @@ pub(crate) async fn request(
 ) -> Result<ContainerRequest<GenericImage>, StartError> {
     let program = image.program.as_ref();
     let ContainerSpec { entrypoint, arguments, environment } = contained;
-    let mut image = image::generic(&image.name);
+    let mut image = image::generic(&image.reference);
     if let Some(entrypoint) = entrypoint {
         image = image.with_entrypoint(entrypoint);
     }
@@ -63,9 +67,7 @@ pub(crate) async fn request(
     }
     let published = workspace.backend.recipe().published(layout);
     let is_host = is_on_host_network(engine, endpoint, options);
-    if is_host {
-        request = request.with_network("host");
-    } else {
+    if !is_host {
         for &port in &published {
             request = request.with_mapped_port(port, port.tcp());
         }
@@ -88,17 +90,22 @@ pub(crate) async fn request(
     }
     let cores = Cores::of(layout)?.map(|cores| cores.to_string());
     let memory = layout.needs.setup.memory_bytes.map(|bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
-    let peers = endpoint.map(|endpoint| endpoint.network().to_owned());
+    // Podman gives all that it can. One limit in a request would also cancel the others of its `containers.conf`.
+    let ulimits = (!engine.is_podman).then(|| vec![open_files()]);
+    // `with_network` would create a network called `host` where the engine lists none, as Podman does.
+    let network = if is_host { Some("host") } else { endpoint.map(NetworkEndpoint::network) };
+    let network = network.map(str::to_owned);
     let request =
         request.with_user(user(engine)).with_host_config_modifier(move |config: &mut HostConfig| {
             config.binds = Some(binds.clone());
-            // The second limit is for memory and swap together.
-            (config.memory, config.memory_swap, config.cpuset_cpus) = (memory, memory, cores.clone());
-            if let Some(peers) = &peers {
-                config.network_mode = Some(peers.clone());
-            }
+            config.memory = memory;
+            // This limit is for memory and swap together.
+            config.memory_swap = memory;
+            config.cpuset_cpus.clone_from(&cores);
+            config.ulimits.clone_from(&ulimits);
+            config.network_mode.clone_from(&network);
+            config.publish_all_ports = Some(false);
             if !is_host {
-                config.publish_all_ports = Some(false);
                 config.port_bindings = Some(on_loopback(&published));
             }
         });
@@ -127,6 +134,13 @@ pub(crate) async fn check_limits(engine: &Engine, id: &str, layout: &Layout) -> 
         option,
         reason: "the container engine cannot set this limit; try `--via native`".to_owned(),
     })
+}
+
+/// As many open files as a child process gets. Docker 29 would allow 1,024, and RabbitMQ never raises that.
+fn open_files() -> ResourcesUlimits {
+    let ours = getrlimit(Resource::Nofile).maximum.unwrap_or(OPEN_FILES_MAX);
+    let limit = i64::try_from(ours.min(OPEN_FILES_MAX)).ok();
+    ResourcesUlimits { name: Some("nofile".to_owned()), soft: limit, hard: limit }
 }
 
 fn on_loopback(ports: &[u16]) -> HashMap<String, Option<Vec<PortBinding>>> {

@@ -5,6 +5,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use bollard::Docker;
+use futures_util::future::BoxFuture;
 use queuebench_queue::address::elsewhere;
 use queuebench_queue::with_causes;
 use testcontainers::core::client::docker_client_instance;
@@ -32,6 +33,14 @@ pub(crate) struct Engine {
     /// The engine remaps user ids; our containers must opt out to own their files.
     pub(crate) remaps_users: bool,
     pub(crate) is_podman: bool,
+}
+
+/// The name and version of the engine that a start would use, if one answers.
+pub fn engine_version() -> BoxFuture<'static, Option<(&'static str, String)>> {
+    Box::pin(async {
+        let engine = Engine::connect().await.ok()?;
+        Some((if engine.is_podman { "podman" } else { "docker" }, engine.version))
+    })
 }
 
 impl Engine {
@@ -67,7 +76,8 @@ impl Engine {
         Ok(Self {
             docker,
             version: info.server_version.unwrap_or_default(),
-            shares_host: !rootless && is_here,
+            // Rootless Docker runs in a network of its own, and calls that one `host`. Rootless Podman does not.
+            shares_host: is_here && (is_podman || !rootless),
             rootless,
             remaps_users: has("name=userns"),
             is_podman,

@@ -9,11 +9,10 @@ use std::time::Duration;
 use bollard::errors::Error;
 use queuebench_queue::with_causes;
 use testcontainers::GenericImage;
-use testcontainers::runners::AsyncRunner;
 use tokio::time::timeout;
 
 use super::engine::Engine;
-use super::own;
+use super::{own, pull};
 use crate::error::StartError;
 use crate::native::Program;
 use crate::options::{Request, StartOptions};
@@ -38,13 +37,23 @@ pub(crate) enum Choice {
 #[derive(Clone, Debug)]
 pub(crate) struct Image {
     pub(crate) name: String,
+    /// What a container's request calls it.
+    pub(super) reference: String,
     /// The program to mount, if the image does not contain the server.
     pub(crate) program: Option<Program>,
 }
 
 impl Image {
-    fn whole(name: String) -> Self {
-        Self { name, program: None }
+    /// The testcontainers crate pulls an image that the engine does not find by its name. The names of the images that
+    /// we make are not ours in any registry, so those go by their id.
+    async fn present(engine: &Engine, name: String, program: Option<Program>) -> Result<Self, StartError> {
+        let mut reference = name.clone();
+        if name.trim_start_matches("localhost/").starts_with("queuebench/") {
+            let found = engine.docker.inspect_image(&name).await;
+            let found = found.map_err(|error| StartError::Engine { reason: with_causes(&error) })?;
+            reference = found.id.unwrap_or(reference);
+        }
+        Ok(Self { name, reference, program })
     }
 }
 
@@ -77,8 +86,8 @@ pub(crate) async fn choose(
     let unreachable = |reason: String| StartError::Image { image: image.clone(), reason };
     match timeout(REGISTRY_LIMIT, engine.docker.inspect_registry_image(&image, None)).await {
         Ok(Ok(_)) => Ok(Choice::Pull(image)),
-        // A private image may be hidden from anonymous requests; the pull sends the user's credentials.
-        Ok(Err(Error::DockerResponseServerError { status_code: 401 | 403, .. })) => Ok(Choice::Pull(image)),
+        // This request is anonymous, and the pull sends the user's credentials.
+        Ok(Err(error)) if pull::needs_login(&error) => Ok(Choice::Pull(image)),
         Ok(Err(error)) => Err(unreachable(with_causes(&error))),
         Err(_) => Err(unreachable(format!("the registry did not answer within {REGISTRY_LIMIT:?}"))),
     }
@@ -86,20 +95,15 @@ pub(crate) async fn choose(
 
 /// Makes sure that the image is present.
 pub(crate) async fn obtain(engine: &Engine, server: Server, options: &Request) -> Result<Image, StartError> {
-    let image = match choose(engine, server, options, &options.needs.setup).await? {
-        Choice::Present(image) => return Ok(Image::whole(image)),
+    match choose(engine, server, options, &options.needs.setup).await? {
+        Choice::Present(name) => Image::present(engine, name, None).await,
         Choice::Mounted(program) => {
-            return Ok(Image { name: own::image(engine).await?, program: Some(program) });
+            Image::present(engine, own::image(engine).await?.to_owned(), Some(program)).await
         }
-        Choice::Pull(image) => image,
-    };
-    let step = format!("pulling {image}, once");
-    options.progress.say(&step);
-    let waited = options.prepare_limit;
-    match timeout(waited, generic(&image).pull_image()).await {
-        Ok(Ok(_)) => Ok(Image::whole(image)),
-        Ok(Err(error)) => Err(StartError::Image { image, reason: with_causes(&error) }),
-        Err(_) => Err(StartError::PrepareLimit { what: step, waited }),
+        Choice::Pull(name) => {
+            pull::pull(engine, &name, options).await?;
+            Image::present(engine, name, None).await
+        }
     }
 }
 
@@ -111,7 +115,7 @@ pub(crate) fn generic(image: &str) -> GenericImage {
 
 /// Name and tag. A colon before the last slash belongs to a registry's port; of `name@sha256:…` the part
 /// after the colon is treated as the tag, so that both halves joined by a colon give the reference back.
-fn split(image: &str) -> (&str, &str) {
+pub(super) fn split(image: &str) -> (&str, &str) {
     match image.rsplit_once(':') {
         Some((name, tag)) if !tag.contains('/') => (name, tag),
         _ => (image, "latest"),

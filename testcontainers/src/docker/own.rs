@@ -8,30 +8,33 @@ use bytes::Bytes;
 use futures_util::TryStreamExt;
 use queuebench_queue::with_causes;
 use tokio::process::Command;
+use tokio::sync::Mutex;
 
 use super::engine::Engine;
 use crate::error::StartError;
 
-/// An image without a file.
-pub(crate) const EMPTY: &str = "queuebench/empty";
-const EMPTY_TAG: &str = "1";
+/// An image without a file. Its name belongs to no registry, so nobody else's image can have been pulled under it.
+const EMPTY: &str = "localhost/queuebench/empty:1";
 /// Where a container sees the program.
 pub(crate) const PROGRAM: &str = "/queuebench/program";
 /// An empty tar archive: two blocks of zeros, padded to a full record.
 const EMPTY_ARCHIVE: [u8; 10_240] = [0; 10_240];
 
 /// Makes sure that the empty image is there; returns its name.
-pub(crate) async fn image(engine: &Engine) -> Result<String, StartError> {
-    let name = format!("{EMPTY}:{EMPTY_TAG}");
-    if engine.docker.inspect_image(&name).await.is_ok() {
-        return Ok(name);
+pub(crate) async fn image(engine: &Engine) -> Result<&'static str, StartError> {
+    // The members of a cluster start together. Each further import would leave an image without a name.
+    static IMPORTING: Mutex<()> = Mutex::const_new(());
+    let _alone = IMPORTING.lock().await;
+    if engine.docker.inspect_image(EMPTY).await.is_ok() {
+        return Ok(EMPTY);
     }
-    let options = CreateImageOptionsBuilder::new().from_src("-").repo(EMPTY).tag(EMPTY_TAG).build();
+    // Podman 4 ignores a tag that is given apart from the name.
+    let options = CreateImageOptionsBuilder::new().from_src("-").repo(EMPTY).build();
     let archive = bollard::body_full(Bytes::from_static(&EMPTY_ARCHIVE));
     let made = engine.docker.create_image(Some(options), Some(archive), None).try_collect::<Vec<_>>().await;
     match made {
-        Ok(_) => Ok(name),
-        Err(error) => Err(StartError::Image { image: name, reason: with_causes(&error) }),
+        Ok(_) => Ok(EMPTY),
+        Err(error) => Err(StartError::Image { image: EMPTY.to_owned(), reason: with_causes(&error) }),
     }
 }
 

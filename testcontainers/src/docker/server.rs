@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::engine::Engine;
 use super::logs::LogCopy;
 use super::peers::NetworkEndpoint;
-use super::{container, image, ownership, sweep};
+use super::{container, folder, image, ownership, sweep};
 use crate::cgroup::Cgroup;
 use crate::confine::{Cores, MemoryKills, at_limit};
 use crate::ending::{Ending, Endings};
@@ -82,6 +82,7 @@ impl DockerServer {
         link: Option<MemberLinks>,
     ) -> Result<Running, StartError> {
         let image = image::obtain(engine, backend, options).await?;
+        let options = &Box::pin(folder::with_shared_root(engine, &image, options)).await?;
         let workspace = Workspace::new(backend, Provisioner::Docker, options)?;
         // A member has a network of its own for its peers, and another one for clients.
         let is_host = container::is_on_host_network(engine, endpoint.as_ref(), options);
@@ -207,6 +208,11 @@ impl DockerServer {
     pub(crate) fn direct_address(&self) -> Option<String> {
         let own = self.endpoint.as_ref()?.clients.address()?;
         Some(format!("{own}:{}", self.layout.port))
+    }
+
+    /// Whether its load passes through a published port.
+    pub(crate) fn is_published(&self) -> bool {
+        self.layout.bind != "127.0.0.1" && self.direct_address().is_none()
     }
 
     pub(crate) fn pids(&self) -> Vec<i32> {

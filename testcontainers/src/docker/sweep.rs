@@ -5,12 +5,15 @@
 //! machine, whose processes are not visible from here.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use bollard::Docker;
 use bollard::query_parameters::{ListContainersOptions, ListNetworksOptionsBuilder, RemoveContainerOptions};
 use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::engine::Engine;
+use super::server::{ENGINE_LIMIT, block_on_cleanup};
 use crate::orphans::{ProcessId, host};
 
 /// Label: the run.
@@ -19,6 +22,10 @@ pub(crate) const RUN: &str = "queuebench.run";
 pub(crate) const OWNER: &str = "queuebench.owner";
 /// Label: unique per start.
 pub(crate) const SERVER: &str = "queuebench.server";
+
+/// How long an interrupted start looks for the container that the engine may still be creating.
+const CREATION_LIMIT: Duration = Duration::from_secs(3);
+const CREATION_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Owner {
@@ -70,10 +77,48 @@ fn labelled_with(label: &str) -> HashMap<String, Vec<String>> {
     HashMap::from([("label".to_owned(), vec![label.to_owned()])])
 }
 
-/// Removes every container of one start: for a start that failed half-way.
-pub(crate) async fn remove_server(docker: &Docker, unique_name: &str) {
-    for (id, _, _) in labelled(docker, &format!("{SERVER}={unique_name}")).await {
-        remove(docker, &id).await;
+/// Removes every container of one start: for a start that failed half-way. Returns whether it removed any.
+pub(crate) async fn remove_server(docker: &Docker, unique_name: &str) -> bool {
+    let mut has_removed = false;
+    for (id, labels, _) in labelled(docker, &format!("{SERVER}={unique_name}")).await {
+        if labels.contains_key(super::ownership::LENT) {
+            super::ownership::restore(docker, &id).await;
+        }
+        has_removed |= remove(docker, &id).await;
+    }
+    has_removed
+}
+
+/// Owns a container while the engine creates and starts it. If the start is dropped, as on Ctrl-C, this removes it.
+pub(super) struct UnfinishedStart {
+    docker: Docker,
+    /// The value of the label [`SERVER`]; `None` once the container has another owner.
+    unique_name: Option<String>,
+}
+
+impl UnfinishedStart {
+    pub(super) fn new(docker: &Docker, unique_name: &str) -> Self {
+        Self { docker: docker.clone(), unique_name: Some(unique_name.to_owned()) }
+    }
+
+    pub(super) fn finish(mut self) {
+        self.unique_name = None;
+    }
+}
+
+impl Drop for UnfinishedStart {
+    fn drop(&mut self) {
+        let Some(unique_name) = self.unique_name.take() else { return };
+        let docker = self.docker.clone();
+        block_on_cleanup("container-removal", async move {
+            let deadline = Instant::now() + CREATION_LIMIT;
+            let removal = async {
+                while !remove_server(&docker, &unique_name).await && Instant::now() < deadline {
+                    sleep(CREATION_INTERVAL).await;
+                }
+            };
+            let _ = timeout(ENGINE_LIMIT, Box::pin(removal)).await;
+        });
     }
 }
 

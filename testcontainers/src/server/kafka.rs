@@ -281,6 +281,8 @@ impl Recipe for Kafka {
                 ("KAFKA_HEAP_OPTS", jvm::heap()),
                 ("KAFKA_JVM_PERFORMANCE_OPTS", jvm::performance()),
                 ("KAFKA_LOG4J_OPTS", format!("-Dlog4j2.configurationFile={CONFIG_DIR}/{LOG_CONFIG_FILE}")),
+                // If this is empty, the distribution's script starts JMX, which listens on every interface.
+                ("KAFKA_JMX_OPTS", "-Dqueuebench.jmx=off".to_owned()),
                 ("CLASSPATH", CONFIG_DIR.to_owned()),
                 // The distribution's script writes its GC log there.
                 ("LOG_DIR", "/tmp/kafka-logs".to_owned()),
@@ -296,7 +298,7 @@ impl Installer for Kafka {
 
     fn tool(&self, options: &StartOptions) -> Result<PathBuf, StartError> {
         java(options)?;
-        let hint = "install Maven, or put a Kafka distribution's bin on PATH, or use docker";
+        let hint = "install Maven, or put a Kafka distribution's bin on PATH";
         build::tool("kafka", "mvn", options, hint)
     }
 

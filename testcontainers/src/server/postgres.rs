@@ -32,6 +32,10 @@ const PROGRAM: &str = "postgres";
 /// The official image.
 const IMAGE: &str = "postgres:18";
 const CONFIG_FILE: &str = "postgresql.conf";
+/// Sets `as` to a command that runs another as `nobody`. The official images have `gosu`, older Alpine ones `su-exec`.
+/// The `setpriv` of Alpine cannot change the user.
+const AS_NOBODY: &str = "if tool=$(command -v gosu || command -v su-exec); then as=\"$tool 65534:65534\"; \
+    else as='setpriv --reuid=65534 --regid=65534 --clear-groups'; fi";
 
 /// The server.
 #[derive(Debug)]
@@ -202,7 +206,7 @@ impl Recipe for Postgres {
     /// The image's own entrypoint wants a password and keeps its data elsewhere.
     fn contained(&self, layout: &Layout, _: Option<&Program>) -> ContainerSpec {
         let script = format!(
-            "if [ \"$(id -u)\" = 0 ]; then chown -R 65534 $1; as='setpriv --reuid=65534 --regid=65534 --clear-groups'; fi; \
+            "if [ \"$(id -u)\" = 0 ]; then chown -R 65534 $1; {AS_NOBODY}; fi; \
              if ! test -s $1/PG_VERSION; then \
              $as sh -c '{initialise}' sh $1 && echo 'host all all all trust' >> $1/pg_hba.conf || exit 1; \
              fi; exec $as postgres --config-file={CONFIG_DIR}/{CONFIG_FILE}",
@@ -293,6 +297,20 @@ mod tests {
         assert!(config(&layout).contains("fsync = off\n"));
         layout.durability = Durability::PowerLoss;
         assert!(config(&layout).contains("fsync = on\n"));
+    }
+
+    #[test]
+    fn a_container_becomes_nobody_with_the_tool_that_its_image_has() {
+        for (tool, wanted) in
+            [("gosu", "gosu 65534:65534"), ("su-exec", "su-exec 65534:65534"), ("setpriv", "--reuid")]
+        {
+            let bin = tempfile::tempdir().unwrap();
+            std::os::unix::fs::symlink("/bin/sh", bin.path().join(tool)).unwrap();
+            let script = format!("{AS_NOBODY}; echo $as");
+            let output =
+                Command::new("/bin/sh").args(["-c", &script]).env("PATH", bin.path()).output().unwrap();
+            assert!(String::from_utf8_lossy(&output.stdout).contains(wanted), "{output:?}");
+        }
     }
 
     #[test]

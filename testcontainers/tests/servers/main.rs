@@ -8,6 +8,7 @@ mod cluster;
 mod common;
 mod death;
 mod docker;
+mod engines;
 mod external;
 mod failures;
 mod limits;

@@ -58,7 +58,19 @@ pub(crate) fn of(servers: &Servers, cell: &Cell) -> Vec<Warning> {
         .chain(shrunk)
         .chain(disk)
         .chain(crowded(servers, cell))
+        .chain(published(servers, cell))
         .collect()
+}
+
+fn published(servers: &Servers, Cell { request, .. }: &Cell) -> Option<Warning> {
+    let name = &request.name;
+    servers.endpoints(request).running.iter().any(|server| server.is_published()).then(|| {
+        let text = format!(
+            "{name} was reached through a port that the container engine published. The engine's proxy adds latency and \
+             takes CPU, so the figures are worse than those of the server alone."
+        );
+        warning("published-ports", Some(name), text)
+    })
 }
 
 /// A machine may have too few cores to keep servers with `cores` apart from each other, or from the load.

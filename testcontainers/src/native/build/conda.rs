@@ -34,7 +34,7 @@ impl Installer for CondaPackage {
                 program: self.name,
                 tool: "a cache without a space in its path",
                 cache: options.cache_dir.clone(),
-                hint: "set XDG_CACHE_HOME to such a folder, or use docker",
+                hint: "set XDG_CACHE_HOME to such a folder",
             });
         }
         let found = ["micromamba", "mamba", "conda"].into_iter().find_map(on_path);
@@ -42,7 +42,7 @@ impl Installer for CondaPackage {
             program: self.name,
             tool: "micromamba or conda",
             cache: options.cache_dir.clone(),
-            hint: "install one of them, or the server itself, or use docker",
+            hint: "install one of them, or the server itself",
         })
     }
 

@@ -39,7 +39,7 @@ impl Installer for GoPackage {
     }
 
     fn tool(&self, options: &StartOptions) -> Result<PathBuf, StartError> {
-        tool(self.program, "go", options, "install Go 1.25 or newer, or the server itself, or use docker")
+        tool(self.program, "go", options, "install Go 1.25 or newer, or the server itself")
     }
 
     fn install<'a>(
