@@ -440,11 +440,13 @@ async fn create(
     let command = contained.entrypoint.map(str::to_owned).into_iter();
     let command = command.chain(contained.arguments.iter().cloned()).collect();
     let request = container::request(engine, workspace, layout, image, contained, endpoint, options).await?;
+    let unfinished = sweep::UnfinishedStart::new(&engine.docker, &workspace.unique_name);
     let container = match request.start().await {
         Ok(container) => container,
         Err(error) => {
             // The testcontainers crate leaks a container that it created but could not start.
             sweep::remove_server(&engine.docker, &workspace.unique_name).await;
+            unfinished.finish();
             let reason = with_causes(&error);
             workspace.note(&reason);
             return Err(match error {
@@ -455,6 +457,7 @@ async fn create(
             });
         }
     };
+    unfinished.finish();
     Ok((container, command))
 }
 

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use async_nats::jetstream;
+use procfs::net::TcpState;
+use procfs::process::{FDTarget, Process};
 use queuebench_testcontainers::{Running, Server, StartOptions, Via, start};
 use rdkafka::ClientConfig;
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
@@ -125,9 +127,28 @@ pub(crate) fn is_alive(pid: i32) -> bool {
     Process::new(pid).and_then(|process| process.stat()).is_ok_and(|stat| stat.state != 'Z')
 }
 
+/// Fails if one of the server's processes listens on another of this machine's addresses than loopback.
+pub(crate) fn assert_listens_on_loopback(running: &Running) {
+    let mut sockets = Vec::new();
+    for process in running.pids().into_iter().filter_map(|pid| Process::new(pid).ok()) {
+        for file in process.fd().into_iter().flatten().flatten() {
+            if let FDTarget::Socket(inode) = file.target {
+                sockets.push(inode);
+            }
+        }
+    }
+    let all = procfs::net::tcp().unwrap().into_iter().chain(procfs::net::tcp6().unwrap_or_default());
+    let listening = all.filter(|socket| socket.state == TcpState::Listen && sockets.contains(&socket.inode));
+    let addresses: Vec<_> = listening.map(|socket| socket.local_address).collect();
+    assert!(!addresses.is_empty() || running.is_published(), "no socket of {} was found", running.backend());
+    let is_local = addresses.iter().all(|address| address.ip().to_canonical().is_loopback());
+    assert!(is_local, "{} listens on {addresses:?}", running.backend());
+}
+
 /// One server through its whole life: written to, killed, started again with its data, frozen, stopped.
 pub(crate) async fn survives_its_faults(running: &Running) {
     write(running, "first").await;
+    assert_listens_on_loopback(running);
     let before = running.pids();
     assert!(!before.is_empty() && before.iter().all(|&pid| is_alive(pid)), "{before:?}");
 

@@ -34,7 +34,7 @@ async fn published_ports_stay_the_same_and_on_loopback() {
         let options =
             StartOptions { container_network: ContainerNetwork::Published, ..common::options(Via::Docker) };
         let server = common::open(backend, options).await;
-        assert!(server.address().starts_with("127.0.0.1:"));
+        assert!(server.address().starts_with("127.0.0.1:") && server.is_published());
         common::write(&server, "first").await;
         server.restart().await.unwrap();
         assert_eq!(common::read(&server).await, ["first"]);

@@ -143,6 +143,9 @@ async fn nothing_is_here() {
         let text = error.to_string();
         assert!(matches!(error, StartError::NoWay { .. }), "{text}");
         assert!(text.contains("docker: no container engine answers") && text.contains(tool), "{text}");
+        let options = StartOptions { breakable_disk: true, ..common::options(Via::Auto) };
+        let text = start(backend, options).await.unwrap_err().to_string();
+        assert!(text.contains("docker: disk faults need") && !text.contains("use docker"), "{text}");
         for way in survey(backend, &common::options(Via::Auto)).await {
             assert!(matches!(way.availability, Availability::Closed { .. }), "{way:?}");
         }

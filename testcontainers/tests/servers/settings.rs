@@ -6,7 +6,7 @@ use std::net::TcpListener;
 
 use queuebench_testcontainers::{Needs, Server, Via, start_with};
 
-use crate::common::{STOP, options};
+use crate::common::{STOP, assert_listens_on_loopback, options};
 
 /// Starts a server with its file from `tests/production`, in which a listener and a folder stand for production.
 /// Returns the settings as they were read back.
@@ -26,6 +26,7 @@ async fn applied(name: &str, via: Via, more: &[&str]) -> Result<BTreeMap<String,
 
     let server = start_with(kind, options(via), needs).await.map_err(|error| error.to_string())?;
     let applied = settings.read_back(&server).await.map(|applied| applied.values);
+    assert_listens_on_loopback(&server);
     server.stop(STOP).await.unwrap();
 
     listener.set_nonblocking(true).unwrap();

@@ -38,7 +38,7 @@ pub(super) async fn read_back(
         *value = secrets::masked(value);
     }
     for child in request.children() {
-        let of_child = Box::pin(read_back(servers, &child)).await?;
+        let of_child = Box::pin(read_back(servers, &child, ui)).await?;
         let named = |(key, value): (String, String)| (format!("{}.{key}", child.name), value);
         deployment.server_settings.extend(of_child.server_settings.into_iter().map(named));
         deployment.applied.extend(of_child.applied.into_iter().map(named));
