@@ -5,6 +5,7 @@ use std::time::Duration;
 use queuebench_queue::QueueConfig;
 use queuebench_queue::guest::{self, Findings, Flushing, Proof, Replication};
 use queuebench_reports::record::{Durability, DurabilityFacts, Settings, Subject, Warning};
+use queuebench_reports::statistics::WarningCode;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -80,7 +81,7 @@ pub(crate) async fn admit(
             admission.unused.push(name.to_owned());
             if request.overrides.contains_key(name) {
                 admission.warn(
-                    "server-caution",
+                    WarningCode::ServerCaution,
                     request,
                     &format!("the setting `{name}` has no effect here"),
                 );
@@ -139,11 +140,11 @@ impl Admission {
         let allows_harm = Deployment::allows_harm(request);
         self.refusal = self.refusal.take().or_else(|| refusal(findings, allows_harm));
         for text in findings.cautions.iter().chain(findings.hazards.iter().filter(|_| allows_harm)) {
-            self.warn("server-caution", request, text);
+            self.warn(WarningCode::ServerCaution, request, text);
         }
         if let Some(names) = leftovers(findings) {
             self.warn(
-                "leftovers",
+                WarningCode::Leftovers,
                 request,
                 &format!("a run that was killed, or is still under way, left {names} on the server"),
             );
@@ -172,14 +173,14 @@ impl Admission {
                 "whether it flushes"
             };
             self.warn(
-                "durability-stated",
+                WarningCode::DurabilityStated,
                 request,
                 &format!("the durability class is as stated by you, since the server does not show {hidden}"),
             );
         }
     }
 
-    pub(crate) fn warn(&mut self, code: &str, request: &SubjectRequest, text: &str) {
+    pub(crate) fn warn(&mut self, code: WarningCode, request: &SubjectRequest, text: &str) {
         let warning = warning(code, &request.name, text);
         if !self.warnings.contains(&warning) {
             self.warnings.push(warning);
@@ -207,7 +208,7 @@ pub(crate) fn explain_loss(subject: &mut Subject) -> Option<Warning> {
     let trial = subject.trials.last_mut().filter(|trial| trial.delivery.lost + trial.not_received() > 0)?;
     if policies == UNKNOWN {
         let text = "the server's policies could not be read, and a limit on length, age or memory may have dropped the missing messages";
-        return Some(warning("server-policy", &subject.name, text));
+        return Some(warning(WarningCode::ServerPolicy, &subject.name, text));
     }
     let cause = format!("messages are missing, and the server has a policy that drops them ({policies})");
     if trial.delivery.lost > 0 {
@@ -215,9 +216,9 @@ pub(crate) fn explain_loss(subject: &mut Subject) -> Option<Warning> {
         trial.withdraw_loss();
     }
     trial.set_not_verified(&cause);
-    Some(warning("server-policy", &subject.name, &cause))
+    Some(warning(WarningCode::ServerPolicy, &subject.name, &cause))
 }
 
-fn warning(code: &str, subject: &str, text: &str) -> Warning {
-    Warning { code: code.to_owned(), subject: Some(subject.to_owned()), text: format!("{subject}: {text}.") }
+fn warning(code: WarningCode, subject: &str, text: &str) -> Warning {
+    Warning { code: code.to_string(), subject: Some(subject.to_owned()), text: format!("{subject}: {text}.") }
 }

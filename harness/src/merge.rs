@@ -10,6 +10,7 @@ use anyhow::{Context as _, bail, ensure};
 use indexmap::IndexMap;
 use queuebench_reports::histograms::Histograms;
 use queuebench_reports::record::{self, Provisioner, Run, Subject, Warning};
+use queuebench_reports::statistics::WarningCode;
 
 use crate::evidence;
 use crate::ledger::Ledger;
@@ -68,7 +69,7 @@ impl Merged {
         }
         ledger.shift(-overlap.start_s());
         for text in overlap.finish(&mut whole.result.record.trial) {
-            whole.warn("shards-apart", text);
+            whole.warn(WarningCode::ShardsApart, text);
         }
         let ShardResult { shard, record, promise, groups, .. } = &mut whole.result;
         // An operated subject has no ledger, and its counts are summed already.
@@ -142,12 +143,12 @@ impl Merged {
         if let Some(bound) =
             run.warnings.into_iter().find(|it| it.code == queuebench_reports::merge::WINDOW_BOUND)
         {
-            self.warn(&bound.code, bound.text);
+            self.warn(WarningCode::WindowPercentilesAreUpperBounds, bound.text);
         }
         let (Some(ours), Some(theirs)) = (&mut self.origin, shard.origin) else {
             let text = "Shards of an earlier version record neither their plan nor their start. The rates are right \
                         only if all shards ran at the same time.";
-            self.warn("shards-unchecked", text.to_owned());
+            self.warn(WarningCode::ShardsUnchecked, text.to_owned());
             return Ok(());
         };
         ours.started_at = ours.started_at.min(theirs.started_at);
@@ -156,13 +157,13 @@ impl Merged {
         if let Some(key) = keys.find(|key| ours.settings.get(*key) != theirs.settings.get(*key)).cloned() {
             let text =
                 format!("The shards differ in the setting `{key}`. The report shows that of the first.");
-            self.warn("shard-settings-differ", text);
+            self.warn(WarningCode::ShardSettingsDiffer, text);
         }
         Ok(())
     }
 
-    fn warn(&mut self, code: &str, text: String) {
-        let warning = Warning { code: code.to_owned(), subject: None, text };
+    fn warn(&mut self, code: WarningCode, text: String) {
+        let warning = Warning { code: code.to_string(), subject: None, text };
         if !self.warnings.contains(&warning) {
             self.warnings.push(warning);
         }

@@ -11,9 +11,13 @@ use crate::{
 };
 
 pub(crate) mod caveats;
+mod concluded;
 pub(crate) mod consumers;
+pub(crate) mod finding;
+mod findings;
 pub mod gate;
 pub(crate) mod groups;
+pub(crate) mod jobs;
 pub(crate) mod main_figures;
 pub(crate) mod objective;
 pub(crate) mod ranking;
@@ -23,7 +27,10 @@ pub(crate) mod sweep;
 pub(crate) mod warnings;
 
 pub use crate::facts::{HoldResult, Stage, Verdict};
+pub(crate) use concluded::Concluded;
+pub use finding::{Finding, FindingKind};
 pub use subject::{Counts, StageCounts, SubjectConclusion};
+pub(crate) use subject::{DeliveryState, ReadCount};
 pub use summarize::summarize;
 
 /// The words of each verdict, the worst first.
@@ -34,10 +41,14 @@ const GATE: [&str; 2] = ["failed", "passed"];
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Conclusion {
     pub ending: Ending,
+    /// The gravest first. A sweep has those of all its points.
+    pub findings: Vec<Finding>,
     /// In the order of the record. A sweep has its subjects in its points.
     pub subjects: Vec<SubjectConclusion>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub points: Vec<Conclusion>,
+    #[serde(skip)]
+    objective: Option<Objective>,
 }
 
 /// How a run ended, the worst first. The exit code and the list of stored runs both say this.
@@ -58,28 +69,65 @@ pub enum Ending {
 impl Conclusion {
     /// `points` are those of a sweep, and none for another run. The statistics must be filled in.
     pub fn of(whole: &Run, points: &[&Run]) -> Self {
-        let objective = Objective::of(whole);
-        let subjects: Vec<_> =
-            whole.subjects.iter().map(|it| SubjectConclusion::of(whole, it, objective.as_ref())).collect();
         let is_measured = points.iter().copied().chain([whole]).any(|run| run.trials().next().is_some());
-        let points: Vec<_> = points.iter().map(|point| Self::of(point, &[])).collect();
-        let all = subjects.iter().chain(points.iter().flat_map(|point| &point.subjects));
-        let has = |verdict| all.clone().any(|it| it.verdict == Some(verdict));
-        let missed = has(Verdict::Missed).then_some(Ending::ObjectiveNotMet);
-        let not_judged = has(Verdict::NotJudged).then_some(Ending::ObjectiveNotJudged);
-        // A search must find a rate for every subject. An objective needs one subject that meets it.
-        let unmet = if whole.capacity.is_some() {
-            missed.or(not_judged)
-        } else {
-            not_judged.or(missed).filter(|_| is_measured && !has(Verdict::Met) && !has(Verdict::CutShort))
+        let points: Vec<Self> = points.iter().map(|point| Self::of(point, &[])).collect();
+        let objective = Objective::of(whole);
+        let subjects: Vec<_> = whole
+            .subjects
+            .iter()
+            .map(|subject| SubjectConclusion::of(whole, subject, objective.as_ref()))
+            .collect();
+
+        let mut findings = findings::of_run(whole, &subjects);
+        for (index, point) in points.iter().enumerate() {
+            findings.extend(
+                point.findings.iter().map(|finding| Finding { point: Some(index), ..finding.clone() }),
+            );
+        }
+        findings.sort_by_key(Finding::kind);
+
+        let all_subjects = subjects.iter().chain(points.iter().flat_map(|point| &point.subjects));
+        let verdicts: Vec<Verdict> = all_subjects.filter_map(|subject| subject.verdict).collect();
+        let unmet = unmet_objective(whole, &verdicts, is_measured);
+        // The stored verdicts know neither of a fault that never came nor of a value that has become unreadable.
+        let is_unproven = findings
+            .iter()
+            .any(|finding| matches!(finding.kind, FindingKind::NotVerified | FindingKind::NoFaultInjected));
+        let ending = match Ending::of(&whole.verdicts, whole.partial, unmet) {
+            Ending::Done if is_unproven => Ending::NotVerified,
+            ending => ending,
         };
-        Self { ending: Ending::of(&whole.verdicts, whole.partial, unmet), subjects, points }
+        Self { ending, findings, subjects, points, objective }
+    }
+
+    pub(crate) fn subject(&self, name: &str) -> Option<&SubjectConclusion> {
+        self.subjects.iter().find(|subject| subject.name == name)
+    }
+
+    pub(crate) fn has(&self, kind: FindingKind) -> bool {
+        self.findings.iter().any(|finding| finding.kind == kind)
+    }
+
+    /// The lost messages of all subjects.
+    pub(crate) fn lost(&self) -> u64 {
+        self.subjects.iter().map(|subject| subject.counts.lost).sum()
     }
 
     /// Whether the run is complete and all its verdicts hold.
     pub fn passed(&self) -> bool {
         self.ending == Ending::Done
     }
+}
+
+/// A search must find a rate for every subject. An objective needs one subject that meets it.
+fn unmet_objective(whole: &Run, verdicts: &[Verdict], is_measured: bool) -> Option<Ending> {
+    let missed = verdicts.contains(&Verdict::Missed).then_some(Ending::ObjectiveNotMet);
+    let not_judged = verdicts.contains(&Verdict::NotJudged).then_some(Ending::ObjectiveNotJudged);
+    if whole.capacity.is_some() {
+        return missed.or(not_judged);
+    }
+    let may_be_met = verdicts.contains(&Verdict::Met) || verdicts.contains(&Verdict::CutShort);
+    not_judged.or(missed).filter(|_| is_measured && !may_be_met)
 }
 
 impl Ending {
@@ -125,7 +173,7 @@ impl Verdict {
 }
 
 /// `violated` if any promise was broken, `None` when nothing was measured or a subject is not verified.
-pub(crate) fn delivery_verdict(run: &Run) -> Option<DeliveryVerdict> {
+fn delivery_verdict(run: &Run) -> Option<DeliveryVerdict> {
     // Before 0.1.2, only the probe itself recorded its violation.
     let mut probes = run.capacity.iter().flat_map(|search| &search.subjects).flat_map(|found| &found.probes);
     if probes.any(|probe| !probe.violations.is_empty()) {

@@ -23,6 +23,7 @@ mod setup;
 mod shared_server;
 mod stages;
 mod tuning;
+mod unreadable;
 mod upgrade;
 mod warning_code;
 

@@ -46,6 +46,14 @@ pub mod answer {
     pub use crate::words::answer::{Answer, answer};
 }
 
+/// What a run shows, as typed values.
+pub mod finding {
+    pub use crate::{
+        conclusion::finding::{Finding, FindingKind},
+        facts::Stage,
+    };
+}
+
 /// The folder of a run. Its files are written whole or not at all, and the folder of a killed run still opens.
 pub mod folder {
     pub use crate::record::folder::{

@@ -17,6 +17,7 @@ mod changes;
 mod comparison;
 mod difference;
 pub(crate) mod drift;
+mod failed_requests;
 mod failover;
 mod fault_set;
 pub(crate) mod hold;
@@ -38,6 +39,7 @@ pub(crate) use calm::is_busy;
 #[doc(hidden)]
 pub use calm::{behind_in_calm_trials, short_of_calm_trials};
 pub(crate) use changes::changes;
+pub(crate) use failed_requests::failed_shares;
 pub(crate) use failover::{FailoverFigure, failover_median, failovers};
 pub(crate) use fault_set::{FaultSet, fault_set};
 pub(crate) use queuebench_numerics::bootstrap::{self, median};
@@ -167,7 +169,9 @@ impl Subject {
     /// many short trials, some end during a pause of the server. A trial without its server or queue says nothing of speed.
     pub(crate) fn fell_behind(&self, phase: &str) -> bool {
         let behind = self.counted(phase).filter(|(trial, it)| {
-            it.load_verdict == LoadVerdict::OfferedRateNotReached && !trial.lost_server_or_queue()
+            it.load_verdict == LoadVerdict::OfferedRateNotReached
+                && !trial.lost_server_or_queue()
+                && !it.is_short_by_failures()
         });
         behind.count() * 5 >= self.counted(phase).count().max(1)
     }

@@ -3,10 +3,12 @@
 pub(crate) mod answer;
 pub(crate) mod change;
 pub(crate) mod columns;
+mod findings;
 pub(crate) mod hold;
 pub(crate) mod key_settings;
 pub(crate) mod objective;
 mod scaling;
+pub(crate) mod summary;
 pub(crate) mod summary_table;
 mod sweep;
 pub(crate) mod variants;

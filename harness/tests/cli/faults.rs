@@ -30,7 +30,8 @@ fn a_power_cut_takes_what_nats_had_not_flushed_and_that_breaks_no_promise() {
         |subject: usize| record["subjects"][subject]["trials"][0]["delivery"]["lost"].as_u64().unwrap();
     assert!(lost(0) > 100, "two seconds of messages were only in the page cache: {output}");
     assert_eq!(lost(1), 0);
-    assert!(output.contains("In a power cut, nats lost acknowledged messages; flush lost none."), "{output}");
+    assert!(output.contains(&format!("In a power cut, nats lost {} of ", lost(0))), "{output}");
+    assert!(output.contains("acknowledged messages, as allowed; flush lost none."), "{output}");
 }
 
 /// `QUEUEBENCH_POWER_CUTS` overrides the default of five power cuts.

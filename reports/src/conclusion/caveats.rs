@@ -5,13 +5,11 @@
 use indexmap::IndexMap;
 use serde::Serialize;
 
+use super::{Concluded, warnings::bottleneck::what_to_raise};
 use crate::{
-    conclusion::{
-        groups::Conditions,
-        objective::{Objective, SPARED},
-    },
-    facts::WarningCode,
-    record::{Provisioner, Run, Skipped, Subject, Warning},
+    conclusion::groups::Conditions,
+    facts::{Verdict, WarningCode},
+    record::{Provisioner, Run, Subject, Warning},
     statistics::{
         Direction, Metric, Rule, TRIALS_MIN, by_round, is_busy, is_limited, leading::ranking_metrics,
         load::headline_phase, measured_phases, median,
@@ -36,30 +34,41 @@ pub(crate) struct Placed<'r> {
 }
 
 /// Places the warnings of a run. `is_open` says that more trials may change its answer.
-pub(crate) fn place<'r>(run: &'r Run, is_open: bool) -> Placed<'r> {
+pub(crate) fn place<'r>(run: &Concluded<'r>, is_open: bool) -> Placed<'r> {
     let question = Question::of(run);
-    let mut by_code = IndexMap::<_, (String, Vec<&Warning>)>::new();
-    for warning in &run.warnings {
-        if let Some(text) = question.caveat(warning) {
-            // One subject may need more threads, and another a larger window. The last sentence says which.
-            let is_limit = warning.code == WarningCode::GeneratorLimited.as_str();
-            let remedy = warning.text.rsplit(". ").next().filter(|_| is_limit);
-            by_code.entry((warning.code.as_str(), remedy)).or_insert((text, Vec::new())).1.push(warning);
+    let mut alike = IndexMap::<_, (String, Vec<&Warning>)>::new();
+    let mut notes = Vec::new();
+    for warning in &run.record().warnings {
+        let Some(text) = question.caveat(warning) else {
+            // The answer itself names these subjects.
+            if !warning.is(WarningCode::Skipped) && !warning.is(WarningCode::NotVerified) {
+                notes.push(warning);
+            }
+            continue;
+        };
+        let (_, warnings) =
+            alike.entry((&warning.code, question.remedy(warning))).or_insert((text, Vec::new()));
+        // A caveat quotes only its first warning.
+        if warnings.first().is_some_and(|first| first.text != warning.text) {
+            notes.push(warning);
         }
+        warnings.push(warning);
     }
-    let caveat = |((code, _), (text, warnings)): ((&str, _), (String, Vec<&Warning>))| {
-        let mut others: Vec<&str> = warnings.iter().filter_map(|it| it.subject.as_deref()).collect();
+    let caveats = alike.into_values().map(|(text, warnings)| Caveat::of(&text, &warnings));
+    Placed { caveats: caveats.chain(undecided(run, is_open)).collect(), notes }
+}
+
+impl Caveat {
+    /// `text` is about the first of `warnings`, which are alike.
+    fn of(text: &str, warnings: &[&Warning]) -> Self {
+        let mut others: Vec<&str> =
+            warnings.iter().filter_map(|warning| warning.subject.as_deref()).collect();
         others.retain(|name| Some(*name) != warnings[0].subject.as_deref());
         others.dedup();
         let also =
             if others.is_empty() { String::new() } else { format!(" This applies to {} too.", and(&others)) };
-        Caveat { title: WarningCode::title_of(code), text: format!("{text}{also}") }
-    };
-    let caveats: Vec<_> = by_code.into_iter().map(caveat).chain(undecided(run, is_open)).collect();
-    let is_quoted = |warning: &Warning| caveats.iter().any(|caveat| caveat.text.contains(&warning.text));
-    // The answer itself names skipped subjects.
-    let notes = run.warnings.iter().filter(|it| it.code != Skipped::WARNING && !is_quoted(it)).collect();
-    Placed { caveats, notes }
+        Self { title: warnings[0].title(), text: format!("{text}{also}") }
+    }
 }
 
 /// The caveat of an answer that more trials may change.
@@ -74,30 +83,31 @@ pub(crate) fn undecided(run: &Run, is_open: bool) -> Option<Caveat> {
     })
 }
 
-/// Whether ordinary runs have this note, so that a short summary only names it.
-pub(crate) fn is_routine(note: &Warning) -> bool {
-    match note.code.parse() {
-        Ok(WarningCode::DeliveryViolated | WarningCode::ErrorsSeen | WarningCode::OfferedRateNotReached) => {
-            false
+/// Whether a short summary only names this note: ordinary runs have it, or the answer gives its figures.
+pub(crate) fn is_routine(run: &Concluded<'_>, note: &Warning) -> bool {
+    match note.known_code() {
+        Some(WarningCode::ErrorsSeen) => {
+            let concluded = note.subject.as_deref().and_then(|name| run.conclusion().subject(name));
+            concluded.is_some_and(|subject| subject.counts.unknown == 0)
         }
-        Ok(_) => true,
-        Err(()) => [
-            "budget-spent",
-            "disturbed-trials",
-            "handler",
-            "memory-shared",
-            "not-warm",
-            "other-processes",
-            "rare-stalls",
-            "shared-process",
-        ]
-        .contains(&note.code.as_str()),
+        Some(WarningCode::DeliveryViolated | WarningCode::OfferedRateNotReached) | None => false,
+        Some(
+            WarningCode::BudgetSpent
+            | WarningCode::DisturbedTrials
+            | WarningCode::Handler
+            | WarningCode::MemoryShared
+            | WarningCode::NotWarm
+            | WarningCode::OtherProcesses
+            | WarningCode::RareStalls
+            | WarningCode::SharedProcess,
+        ) => true,
+        Some(code) => WarningCode::ALL.contains(&code),
     }
 }
 
 /// What a run was asked.
 struct Question<'r> {
-    run: &'r Run,
+    run: &'r Concluded<'r>,
     /// The figures that the answer rests on, each with its phase.
     figures: Vec<(Metric, String)>,
     /// Whether figures are judged against a limit, and not only against each other.
@@ -105,8 +115,8 @@ struct Question<'r> {
 }
 
 impl<'r> Question<'r> {
-    fn of(run: &'r Run) -> Self {
-        let objective = Objective::of(run);
+    fn of(run: &'r Concluded<'r>) -> Self {
+        let objective = run.objective();
         let (events, usual) = ranking_metrics(run);
         let mut figures = [events, usual].concat();
         for condition in objective.iter().flat_map(|it| &it.conditions) {
@@ -131,55 +141,69 @@ impl<'r> Question<'r> {
     /// The warning with its advice, if it could change the answer.
     fn caveat(&self, warning: &Warning) -> Option<String> {
         const QUIET: &str = "Run it again on a quiet machine.";
+        const LOWER_RATE: &str = "Lower the rate to measure latency without a backlog.";
         let run = self.run;
         let subject = warning.subject.as_deref().and_then(|name| run.subject(name));
-        // A warning names its phase only in its text.
-        let is_about = |phase: &str| warning.text.contains(phase);
+        let is_about = |phase: &str| warning.is_about_phase(phase);
         let is_metered = run.subjects.iter().any(Subject::is_metered);
-        let advice = match warning.code.as_str() {
+        let advice = match warning.known_code()? {
             // These texts end with their own advice.
-            "data-in-memory" | "too-few-cores" | "unoptimised-build" => "",
-            "not-warm" if self.gains_when_warm(subject?) => "",
-            "generator-limited" if self.phases().any(|it| is_about(it) && self.is_held_back(subject, it)) => {
+            WarningCode::DataInMemory | WarningCode::TooFewCores | WarningCode::UnoptimisedBuild => "",
+            WarningCode::NotWarm if self.gains_when_warm(subject?) => "",
+            WarningCode::GeneratorLimited
+                if self.phases().any(|it| is_about(it) && self.is_held_back(subject, it)) =>
+            {
                 ""
             }
 
-            "too-few-trials" if run.capacity.is_none() && !run.partial => "Use `--trials 3` or more.",
-            "machine-busy" if self.phases().any(|phase| is_busy(run, phase)) => {
+            WarningCode::TooFewTrials if run.capacity.is_none() && !run.partial => {
+                "Use `--trials 3` or more."
+            }
+            WarningCode::MachineBusy if self.phases().any(|phase| is_busy(run, phase)) => {
                 return Some(format!(
                     "There were too few calm rounds, so the figures include disturbed ones. {QUIET}"
                 ));
             }
             // Where each trial was metered, the figures leave the disturbed ones out.
-            "machine-busy" | "cpu-stolen" | "other-processes" if !is_metered => QUIET,
+            WarningCode::MachineBusy | WarningCode::CpuStolen | WarningCode::OtherProcesses
+                if !is_metered =>
+            {
+                QUIET
+            }
             // A search follows every one of its trials.
-            "other-processes" if run.capacity.is_some() => QUIET,
-            "stalls" if self.phases().any(is_about) => {
+            WarningCode::OtherProcesses if run.capacity.is_some() => QUIET,
+            WarningCode::Stalls if self.phases().any(is_about) => {
                 "Use longer phases, so that every trial meets the stalls."
             }
-            "rare-stalls" if self.has_limit && subject?.hold().is_none() => {
+            WarningCode::RareStalls if self.has_limit && subject?.hold().is_none() => {
                 "Add `--hold 2m` to measure across the stalls."
             }
-            "offered-rate-not-reached" | "consumers-fell-behind"
-                if self.steady_phase().is_some_and(|it| is_about(&it)) =>
-            {
-                "Lower the rate to measure latency without a backlog."
-            }
-            "provisioner-differs" => "Start all in one way, with `--via`.",
-            "drain-deadline-passed" => "Raise `drain_deadline` in the profile.",
-            "trial-failed" => "Look for the cause in the run's log.txt and logs/.",
-            "server-policy" => "Exempt the run's queues from the server's policies.",
-            "one-shard-only" if run.subjects.len() > 1 => "Use `--shards 1` for an equal load.",
-            "shards-apart" => "Start the shards together.",
-            "shards-unchecked" => "Run the shards again with this version.",
-            "shard-settings-differ" => "Give every shard the same profile.",
-            "clock-tolerance-exceeded" => "Run the shards on machines that are closer to this one.",
-            SPARED if subject?.provisioner != Provisioner::Embedded => {
+            WarningCode::OfferedRateNotReached if subject?.fell_behind(&self.steady_phase()?) => LOWER_RATE,
+            WarningCode::ConsumersFellBehind if is_about(&self.steady_phase()?) => LOWER_RATE,
+            WarningCode::ProvisionerDiffers => "Start all in one way, with `--via`.",
+            WarningCode::DrainDeadlinePassed => "Raise `drain_deadline` in the profile.",
+            WarningCode::TrialFailed => "Look for the cause in the run's log.txt and logs/.",
+            WarningCode::ServerPolicy => "Exempt the run's queues from the server's policies.",
+            WarningCode::OneShardOnly if run.subjects.len() > 1 => "Use `--shards 1` for an equal load.",
+            WarningCode::ShardsApart => "Start the shards together.",
+            WarningCode::ShardsUnchecked => "Run the shards again with this version.",
+            WarningCode::ShardSettingsDiffer => "Give every shard the same profile.",
+            WarningCode::ClockToleranceExceeded => "Run the shards on machines that are closer to this one.",
+            WarningCode::FaultNotApplied if subject?.provisioner != Provisioner::Embedded => {
                 "Let the run start its server, and check the fault's target."
             }
             _ => return None,
         };
         Some(format!("{}. {advice}", warning.text.trim_end_matches('.')).trim_end().to_owned())
+    }
+
+    /// What helps against a limit of the harness. One subject may need more threads, and another a larger window.
+    fn remedy(&self, warning: &Warning) -> Option<&'static str> {
+        let subject = self
+            .run
+            .subject(warning.subject.as_deref()?)
+            .filter(|_| warning.is(WarningCode::GeneratorLimited))?;
+        what_to_raise(subject, self.phases().find(|phase| warning.is_about_phase(phase))?)
     }
 
     /// The phase whose latency is the answer. Under a limit or a fault, falling behind is a result.
@@ -199,14 +223,14 @@ impl<'r> Question<'r> {
     fn is_held_back(&self, subject: Option<&Subject>, phase: &str) -> bool {
         subject.is_some_and(|it| {
             let is_usual = it.provisioner == Provisioner::Embedded && self.rivals(it, phase).is_empty();
-            let is_compared = Objective::of(self.run).is_none() && !is_usual;
+            let is_compared = self.run.objective().is_none() && !is_usual;
             is_limited(it, phase) && (is_compared || self.falls_short(it))
         })
     }
 
     /// Whether a better figure could change a verdict against a limit.
     fn falls_short(&self, subject: &Subject) -> bool {
-        let misses = Objective::of(self.run).is_some_and(|it| !it.met_by(self.run).contains(&&*subject.name));
+        let misses = self.run.about(subject).verdict.is_some_and(|verdict| verdict != Verdict::Met);
         let fails = self.run.gates.iter().any(|gate| gate.subject == subject.name && !gate.holds);
         misses || fails || self.run.capacity.is_some()
     }

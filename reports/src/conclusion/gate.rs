@@ -14,10 +14,15 @@
 use std::{fmt, str::FromStr};
 
 use crate::{
-    record::{Count, Run, Subject},
+    record::{Run, Subject},
     statistics::{Metric, Unit, measured_phases, ratio_across, scale::Scale, spelling},
-    text::{figures::significant, ratio},
+    text::{
+        figures::{significant, whole},
+        ratio,
+    },
 };
+
+use reading::Reading;
 
 mod baseline;
 mod growth;
@@ -26,12 +31,11 @@ mod reading;
 mod slo;
 
 pub use crate::record::{AgainstBaseline, GateResult};
-pub(crate) use baseline::canonical_load;
 pub use baseline::differences;
+pub(crate) use baseline::{canonical_load, counterpart};
 #[doc(hidden)]
 pub use growth::judge_growth;
 pub use parse::ParseGateError;
-use reading::Reading;
 pub use slo::Slo;
 
 /// A parsed gate.
@@ -65,15 +69,19 @@ fn matches_pair(pattern: &str, subject: &str, phase: &str) -> bool {
     })
 }
 
+/// Sums one count over all stages of a subject.
+type Total = fn(&Subject) -> u64;
+
 /// The counts of the ledger that a gate can name.
-const DELIVERY_COUNTS: [(&str, Count); 7] = [
-    ("lost", |delivery| delivery.lost),
-    ("duplicated", |delivery| delivery.duplicated),
-    ("reordered", |delivery| delivery.reordered),
-    ("corrupted", |delivery| delivery.corrupted),
-    ("stray", |delivery| delivery.stray),
-    ("unknown", |delivery| delivery.unknown),
-    ("rejected", |delivery| delivery.rejected),
+const DELIVERY_COUNTS: [(&str, Total); 8] = [
+    ("lost", |subject| subject.total(|ledger| ledger.lost) + subject.in_witness(|ledger| ledger.lost)),
+    ("duplicated", |subject| subject.total(|ledger| ledger.duplicated)),
+    ("reordered", |subject| subject.total(|ledger| ledger.reordered)),
+    ("corrupted", |subject| subject.total(|ledger| ledger.corrupted)),
+    ("stray", |subject| subject.total(|ledger| ledger.stray)),
+    ("unknown", |subject| subject.total(|ledger| ledger.unknown)),
+    ("rejected", |subject| subject.total(|ledger| ledger.rejected)),
+    ("consumer_restarts", |subject| subject.ledgers().iter().map(|ledger| ledger.consumer_restarts).sum()),
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -144,12 +152,24 @@ impl GateResult {
         }
     }
 
+    /// Whether the gate holds only because the ratio to the baseline is too uncertain to break it.
+    pub(super) fn is_undecided(&self) -> bool {
+        let Some(baseline) = self.baseline.as_ref().filter(|_| self.holds) else { return false };
+        match (self.gate.parse(), baseline.ci95) {
+            (Ok(Gate { operator, limit: Limit::Baseline(times), .. }), Some(ci95)) => {
+                !operator.must_hold(ci95, times)
+            }
+            _ => !baseline.decided,
+        }
+    }
+
     /// Formats the value and the limit, each in its own unit.
     pub(crate) fn figures(&self) -> [String; 2] {
         let metric: Option<Metric> = self.metric.parse().ok();
         [self.value, self.limit].map(|value| match (value, metric) {
             (None, _) => "nothing".to_owned(),
             (Some(value), Some(metric)) => Scale::alone(metric.unit(), value),
+            (Some(value), None) if value.fract() == 0.0 => whole(value),
             (Some(value), None) => significant(value, 6),
         })
     }
@@ -265,13 +285,14 @@ impl Gate {
         let phases = measured_phases(run);
         let names: Vec<&str> = run.subjects.iter().map(|subject| subject.name.as_str()).collect();
         self.check_names(&names, &phases.iter().map(String::as_str).collect::<Vec<_>>())?;
+        let before = |subject: &Subject| counterpart(run, subject, baseline?);
         Ok(match &self.target {
             Target::Delivery(pattern, index) => {
                 let (key, count) = DELIVERY_COUNTS[*index];
                 let matching = run.subjects.iter().filter(|subject| matches_name(pattern, &subject.name));
                 matching
                     .map(|subject| {
-                        self.judge(subject, "delivery", key, baseline, |it| {
+                        self.judge(subject, "delivery", key, before(subject), |it| {
                             Reading::of_ledger(it, key, count)
                         })
                     })
@@ -281,7 +302,7 @@ impl Gate {
                 let all =
                     run.subjects.iter().flat_map(|subject| phases.iter().map(move |phase| (subject, phase)));
                 all.filter(|(subject, phase)| matches_pair(pattern, &subject.name, phase))
-                    .map(|(subject, phase)| self.judge_phase(subject, phase, *metric, baseline))
+                    .map(|(subject, phase)| self.judge_phase(subject, phase, *metric, before(subject)))
                     .collect()
             }
         })
@@ -292,16 +313,15 @@ impl Gate {
         subject: &Subject,
         phase: &str,
         metric: Metric,
-        baseline: Option<&Run>,
+        before: Option<&Subject>,
     ) -> GateResult {
         let metric = if subject.takes_operations() { metric.for_operations() } else { metric };
         let is_error_metric = matches!(metric, Metric::Errors | Metric::ErrorShare);
         let read = if is_error_metric { Reading::of_errors } else { Reading::of_phase };
-        let mut result = self.judge(subject, phase, metric.key(), baseline, |it| read(it, phase, metric));
+        let mut result = self.judge(subject, phase, metric.key(), before, |it| read(it, phase, metric));
         // The interval of a ratio gives the subject the benefit of the doubt, which a mere bound does not deserve.
         let is_exact = read(subject, phase, metric).is_some_and(|it| !it.is_lower_bound);
-        if let (Limit::Baseline(times), Some(other), false) =
-            (self.limit, baseline.and_then(|run| run.subject(&subject.name)), is_error_metric)
+        if let (Limit::Baseline(times), Some(other), false) = (self.limit, before, is_error_metric)
             && is_exact
             && let Some((ratio, ci95)) = ratio_across(other, subject, phase, metric)
         {
@@ -316,15 +336,12 @@ impl Gate {
         subject: &Subject,
         phase: &str,
         metric: &str,
-        baseline: Option<&Run>,
+        before: Option<&Subject>,
         figure: impl Fn(&Subject) -> Option<Reading>,
     ) -> GateResult {
         let limit = match self.limit {
             Limit::Value(limit) => Some(limit),
-            Limit::Baseline(times) => baseline
-                .and_then(|run| run.subject(&subject.name))
-                .and_then(&figure)
-                .map(|figure| figure.value * times),
+            Limit::Baseline(times) => before.and_then(&figure).map(|figure| figure.value * times),
         };
         // A bound is a value only if every higher one gives the same result.
         let decides = |bound: f64, limit: f64| {

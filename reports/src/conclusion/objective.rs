@@ -24,13 +24,11 @@ const WORKER_LIMIT: &str = "objective.worker_limit_per_s";
 const HIGHEST: &str = "objective.highest_per_s";
 const LIMITED_BY: &str = "objective.limited_by";
 
-/// The code of the warning about a subject that a fault of the profile could not hit.
-pub const SPARED: &str = "fault-not-applied";
 /// The folder, within the run's, of the search for headroom.
 pub const HEADROOM_FOLDER: &str = "headroom";
 
 /// What every subject of a run should meet.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Objective {
     /// All must hold.
     pub conditions: Vec<Slo>,
@@ -43,7 +41,7 @@ pub struct Objective {
 
 /// A verdict with its causes.
 #[derive(Debug)]
-pub struct Finding {
+pub struct Assessment {
     pub verdict: Verdict,
     /// Why the objective is not met.
     pub reasons: Vec<String>,
@@ -51,7 +49,7 @@ pub struct Finding {
 }
 
 /// What a subject missed first, and where.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Miss {
     /// Like `in burst` or `in its hold`; `None` if there is only one place.
     pub(crate) place: Option<String>,
@@ -62,10 +60,9 @@ pub struct Miss {
 }
 
 /// How one subject did.
-#[derive(Debug)]
-pub struct Judgement<'r> {
-    pub subject: &'r Subject,
-    pub verdict: Verdict,
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Judgement {
+    pub(crate) verdict: Verdict,
     /// Why the objective is not met.
     pub(crate) reasons: Vec<String>,
     pub(crate) miss: Miss,
@@ -73,18 +70,14 @@ pub struct Judgement<'r> {
     pub(crate) highest_per_s: Option<f64>,
     /// The trials in which all conditions held, and all that count.
     pub(crate) trials: [usize; 2],
-    /// The judged phases, the objective's own first.
-    phases: Vec<String>,
+    /// For each condition, the phase in which its metric is worst, with that figure.
+    pub(crate) worst: Vec<Option<(String, Interval)>>,
 }
 
-impl Judgement<'_> {
-    /// The phase in which a condition's metric is worst, with its figure.
-    pub(crate) fn worst(&self, condition: &Slo) -> Option<(&str, Interval)> {
-        let figures = phases_of(condition, &self.phases)
-            .iter()
-            .filter_map(|phase| Some((phase.as_str(), self.subject.figure(phase, condition.metric())?)));
-        figures.max_by(|a, b| a.1.median.total_cmp(&b.1.median))
-    }
+/// Of the `judged` phases, the one in which a condition's metric is worst, with its figure.
+fn worst(subject: &Subject, condition: &Slo, judged: &[String]) -> Option<(String, Interval)> {
+    let figure = |phase: &String| Some((phase.clone(), subject.figure(phase, condition.metric())?));
+    phases_of(condition, judged).iter().filter_map(figure).max_by(|a, b| a.1.median.total_cmp(&b.1.median))
 }
 
 /// Those of the judged phases that a condition applies to. A lighter phase cannot reach a least rate.
@@ -106,7 +99,7 @@ pub(crate) fn headroom(subject: &Subject) -> Option<(Option<f64>, CapacityLimit)
 
 impl Objective {
     /// The objective of a run, if it has one.
-    pub fn of(run: &Run) -> Option<Self> {
+    pub(super) fn of(run: &Run) -> Option<Self> {
         let settings = &run.subjects.first()?.settings;
         let conditions = settings.get(CONDITIONS)?.as_array()?.iter().map(|text| text.as_str()?.parse().ok());
         Some(Self {
@@ -117,6 +110,12 @@ impl Objective {
         })
     }
 
+    /// Whether the run has an objective that does not decode.
+    pub(super) fn is_unreadable(run: &Run) -> bool {
+        let is_stored = run.subjects.first().is_some_and(|subject| subject.settings.contains_key(CONDITIONS));
+        is_stored && Self::of(run).is_none()
+    }
+
     /// Records it for a subject.
     pub fn describe(&self, subject: &mut Subject) {
         let conditions: Value = self.conditions.iter().map(ToString::to_string).collect();
@@ -125,40 +124,33 @@ impl Objective {
         subject.settings.extend(facts.into_iter().chain(limit).map(|(key, value)| (key.to_owned(), value)));
     }
 
-    /// Judges every subject, those that meet it first. The run's statistics must be filled in.
-    pub fn judge<'r>(&self, run: &'r Run) -> Vec<Judgement<'r>> {
-        let mut all: Vec<_> = run.subjects.iter().map(|subject| self.judge_subject(run, subject)).collect();
-        all.sort_by_key(|judgement| judgement.verdict);
-        all
-    }
-
-    pub(crate) fn judge_subject<'r>(&self, run: &Run, subject: &'r Subject) -> Judgement<'r> {
+    /// The run's statistics must be filled in.
+    pub(super) fn judge(&self, run: &Run, subject: &Subject) -> Judgement {
         let phases = self.phases(run);
-        let Finding { verdict, reasons, miss } = self.verdict(run, subject, &phases);
+        let Assessment { verdict, reasons, miss } = self.verdict(run, subject, &phases);
         let highest_per_s = headroom(subject)
             .and_then(|(highest, _)| highest)
             .filter(|highest| verdict == Verdict::Met && *highest >= self.rate_per_s);
         Judgement {
-            subject,
             verdict,
             reasons,
             miss,
             highest_per_s,
             trials: self.trials_held(subject, &phases),
-            phases,
+            worst: self.conditions.iter().map(|condition| worst(subject, condition, &phases)).collect(),
         }
     }
 
     /// Judges a probe or a hold by the rules of any run. `alone` has one subject with that one trial.
-    pub fn judge_trial(&self, mut alone: Run) -> Finding {
+    pub fn judge_trial(&self, mut alone: Run) -> Assessment {
         summarize(&mut alone);
         self.verdict_of_trials(&alone, &alone.subjects[0], &self.phases(&alone))
     }
 
     /// The names of the subjects that meet it.
     pub fn met_by<'r>(&self, run: &'r Run) -> Vec<&'r str> {
-        let met = self.judge(run).into_iter().filter(|judgement| judgement.verdict == Verdict::Met);
-        met.map(|judgement| judgement.subject.name.as_str()).collect()
+        let met = run.subjects.iter().filter(|subject| self.judge(run, subject).verdict == Verdict::Met);
+        met.map(|subject| subject.name.as_str()).collect()
     }
 
     pub(crate) fn words(&self) -> String {

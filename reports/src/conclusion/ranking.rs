@@ -10,7 +10,8 @@ use crate::{
     record::{Comparison, ComparisonVerdict, Interval, Run, Subject},
     sort::sort_by,
     statistics::{
-        Direction, Metric, is_decided, is_limited, leading::ranking_metrics, load::load_of, unsent_share,
+        Direction, Metric, failed_shares, is_decided, is_limited, leading::ranking_metrics, load::load_of,
+        unsent_share,
     },
 };
 
@@ -204,5 +205,5 @@ fn pairs(run: &Run, find: fn(&Run, &str, Metric) -> Vec<[usize; 2]>) -> Vec<Unde
 
 /// Whether more than 1 % of the requests have no response time. A full queue must not win by rejecting quickly.
 pub(crate) fn has_high_error_share(subject: &Subject, phase: &str) -> bool {
-    subject.figure(phase, Metric::ErrorShare).is_some_and(|share| share.median > MAX_ERROR_SHARE)
+    failed_shares(subject, phase).all > MAX_ERROR_SHARE
 }

@@ -2,11 +2,15 @@
 
 use serde::Serialize;
 
-use super::{HoldResult, Stage, Verdict};
+use super::{
+    HoldResult, Stage, Verdict,
+    jobs::{ProgramJobs, dropped_at_limit},
+};
 use crate::{
     conclusion::objective::{Judgement, Objective},
-    facts::{Incident, Outcome, capacity::is_unfinished},
-    record::{Capacity, CapacityLimit, Count, Delivery, DeliveryVerdict, Run, Subject},
+    facts::{Incident, Outcome, WarningCode, capacity::is_unfinished},
+    record::{Capacity, CapacityLimit, Count, Delivery, DeliveryVerdict, Promise, Run, Subject, Trial},
+    text::distinct,
 };
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -29,6 +33,38 @@ pub struct SubjectConclusion {
     pub holds: Vec<HoldResult>,
     /// Why it did not get all of its load.
     pub cut_short: Option<String>,
+    /// Over the trials that give its figures. Only these have faults and events.
+    #[serde(skip)]
+    pub(crate) in_trials: Counts,
+    #[serde(skip)]
+    pub(crate) state: DeliveryState,
+    /// `None` if it had no trial.
+    #[serde(skip)]
+    pub(crate) promise: Option<Promise>,
+    /// Each way in which it broke its promise.
+    #[serde(skip)]
+    pub(crate) violations: Vec<String>,
+    #[serde(skip)]
+    pub(crate) program_jobs: Option<ProgramJobs>,
+    /// The lost jobs that a server's limit on deliveries explains.
+    #[serde(skip)]
+    pub(crate) dropped_at_limit: u64,
+    /// `None` unless the run has an objective.
+    #[serde(skip)]
+    pub(super) judgement: Option<Judgement>,
+}
+
+/// What a table says about a subject's delivery.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DeliveryState {
+    NotMeasured,
+    Broken,
+    NotVerified,
+    /// The history of a store could not be decided.
+    Undecided,
+    /// Messages are missing, and that breaks no promise.
+    Missing,
+    NoneLost,
 }
 
 /// The counts of [`Delivery`], summed.
@@ -44,6 +80,10 @@ pub struct Counts {
     pub reordered: u64,
     pub corrupted: u64,
     pub stray: u64,
+    #[serde(skip)]
+    pub(crate) reordered_redelivered: u64,
+    #[serde(skip)]
+    pub(crate) resurrected: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -56,59 +96,133 @@ pub struct StageCounts {
     pub counts: Counts,
     /// Acknowledged messages that did not arrive and are not proven lost.
     pub not_received: u64,
+    /// Whether the lost messages may have been on their way when a trial ended.
+    #[serde(skip)]
+    pub(super) may_be_late: bool,
+    #[serde(skip)]
+    pub(super) consumer_restarts: u64,
 }
+
+/// Reads one of the counts.
+pub(crate) type ReadCount = fn(&Counts) -> u64;
 
 impl Counts {
     fn of(ledgers: &[Delivery]) -> Self {
         let sum = |count: Count| ledgers.iter().map(count).sum();
         Self {
-            attempted: sum(|it| it.attempted),
-            acknowledged: sum(|it| it.acknowledged),
-            rejected: sum(|it| it.rejected),
-            unknown: sum(|it| it.unknown),
-            received: sum(|it| it.received),
-            lost: sum(|it| it.lost),
-            duplicated: sum(|it| it.duplicated),
-            reordered: sum(|it| it.reordered),
-            corrupted: sum(|it| it.corrupted),
-            stray: sum(|it| it.stray),
+            attempted: sum(|ledger| ledger.attempted),
+            acknowledged: sum(|ledger| ledger.acknowledged),
+            rejected: sum(|ledger| ledger.rejected),
+            unknown: sum(|ledger| ledger.unknown),
+            received: sum(|ledger| ledger.received),
+            lost: sum(|ledger| ledger.lost),
+            duplicated: sum(|ledger| ledger.duplicated),
+            reordered: sum(|ledger| ledger.reordered),
+            corrupted: sum(|ledger| ledger.corrupted),
+            stray: sum(|ledger| ledger.stray),
+            reordered_redelivered: sum(|ledger| ledger.reordered_redelivered),
+            resurrected: sum(|ledger| ledger.resurrected),
+        }
+    }
+}
+
+impl DeliveryState {
+    fn of(run: &Run, subject: &Subject, outcome: Option<&Outcome>, lost: u64) -> Self {
+        match outcome {
+            Some(Outcome::Broken) => Self::Broken,
+            _ if subject.trials.is_empty() => Self::NotMeasured,
+            Some(Outcome::NotVerified(_)) => Self::NotVerified,
+            _ if run.has_warning(WarningCode::ConsistencyUndecided, subject) => Self::Undecided,
+            _ if lost > 0 || subject.in_witness(|ledger| ledger.lost) > 0 => Self::Missing,
+            _ => Self::NoneLost,
         }
     }
 }
 
 impl SubjectConclusion {
-    pub(crate) fn of(run: &Run, subject: &Subject, objective: Option<&Objective>) -> Self {
+    pub(super) fn of(run: &Run, subject: &Subject, objective: Option<&Objective>) -> Self {
         let ledgers = subject.ledgers();
-        let stages = ledgers.iter().map(|it| StageCounts {
-            stage: it.stage,
-            overload: it.overload,
-            trials: it.trials,
-            counts: Counts::of(std::slice::from_ref(&it.delivery)),
-            not_received: it.not_received,
-        });
+        let stages = ledgers
+            .iter()
+            .map(|ledger| StageCounts {
+                stage: ledger.stage,
+                overload: ledger.overload,
+                trials: ledger.trials,
+                counts: Counts::of(std::slice::from_ref(&ledger.delivery)),
+                not_received: ledger.not_received,
+                consumer_restarts: ledger.consumer_restarts,
+                may_be_late: ledger.delivery.drain_deadline_passed,
+            })
+            .collect();
+        let counts = Counts::of(&Vec::from_iter(ledgers.into_iter().map(|ledger| ledger.counted())));
+        let outcome = if Objective::is_unreadable(run) {
+            let unreadable = Outcome::NotVerified("the record's objective cannot be read".to_owned());
+            run.outcome_of(subject).max(Some(unreadable))
+        } else {
+            run.outcome_of(subject)
+        };
+        let in_trials: Vec<Delivery> = subject.trials.iter().map(|trial| trial.delivery.clone()).collect();
+        let violations = distinct(in_trials.iter().flat_map(|ledger| &ledger.violations));
         let mut found = Self {
             name: subject.name.clone(),
-            stages: stages.collect(),
-            counts: Counts::of(&Vec::from_iter(ledgers.into_iter().map(|it| it.counted()))),
-            outcome: run.outcome_of(subject),
+            stages,
+            counts,
+            state: DeliveryState::of(run, subject, outcome.as_ref(), counts.lost),
+            outcome,
             verdict: None,
             reasons: Vec::new(),
             highest_per_s: None,
             headroom: None,
             holds: subject.holds(),
             cut_short: subject.cut_short(),
+            in_trials: Counts::of(&in_trials),
+            promise: in_trials.first().map(|ledger| ledger.promise.clone()),
+            violations: violations
+                .into_iter()
+                .chain(subject.incident(Incident::Broken))
+                .map(str::to_owned)
+                .collect(),
+            program_jobs: ProgramJobs::of(subject),
+            dropped_at_limit: dropped_at_limit(subject),
+            judgement: None,
         };
         let mut searched = run.capacity.iter().flat_map(|search| &search.subjects);
         if let Some(objective) = objective {
-            let Judgement { verdict, reasons, highest_per_s, .. } = objective.judge_subject(run, subject);
-            (found.verdict, found.reasons, found.highest_per_s) = (Some(verdict), reasons, highest_per_s);
-            found.headroom = highest_per_s.map(|highest| highest / objective.rate_per_s);
+            found.take_judgement(objective.judge(run, subject), objective.rate_per_s);
         } else if let Some((verdict, reason)) = subject.open_search() {
-            (found.verdict, found.reasons) = (Some(verdict), vec![reason]);
-        } else if let Some(capacity) = searched.find(|it| it.subject == subject.name) {
+            found.verdict = Some(verdict);
+            found.reasons = vec![reason];
+        } else if let Some(capacity) = searched.find(|capacity| capacity.subject == subject.name) {
             found.take_capacity(capacity, run.partial);
         }
         found
+    }
+
+    pub(crate) fn is_broken(&self) -> bool {
+        self.outcome == Some(Outcome::Broken)
+    }
+
+    /// Why it is not verified, if that is its outcome.
+    pub(crate) fn not_verified(&self) -> Option<&str> {
+        self.outcome.as_ref()?.cause()
+    }
+
+    /// Whether nothing puts its delivery in doubt, so that its figures may be compared.
+    pub(crate) fn is_sound(&self) -> bool {
+        !self.is_broken() && self.not_verified().is_none()
+    }
+
+    /// Acknowledged messages that did not arrive and are not proven lost, over all stages.
+    pub(crate) fn not_received(&self) -> u64 {
+        self.stages.iter().map(|stage| stage.not_received).sum()
+    }
+
+    fn take_judgement(&mut self, judgement: Judgement, rate_per_s: f64) {
+        self.verdict = Some(judgement.verdict);
+        self.reasons.clone_from(&judgement.reasons);
+        self.highest_per_s = judgement.highest_per_s;
+        self.headroom = judgement.highest_per_s.map(|highest| highest / rate_per_s);
+        self.judgement = Some(judgement);
     }
 
     fn take_capacity(&mut self, capacity: &Capacity, is_partial: bool) {
@@ -124,19 +238,35 @@ impl SubjectConclusion {
             _ => (Verdict::Missed, Vec::from_iter(capacity.probes.last().and_then(|it| it.reason.clone()))),
         };
         self.highest_per_s = capacity.highest_per_s.filter(|_| verdict == Verdict::Met);
-        (self.verdict, self.reasons) = (Some(verdict), reasons);
+        self.verdict = Some(verdict);
+        self.reasons = reasons;
     }
 }
 
 impl Subject {
-    /// A count of the ledger, summed over the trials that give its figures. Only these have faults and events.
-    pub(crate) fn total_in_trials(&self, count: Count) -> u64 {
-        self.trials.iter().map(|trial| count(&trial.delivery)).sum()
+    /// A count of the witness queues whose messages are in no other count.
+    pub(super) fn in_witness(&self, count: Count) -> u64 {
+        let witnesses = self.trials.iter().filter_map(Trial::witness).filter(|witness| witness.is_apart);
+        witnesses.map(|witness| count(&witness.delivery)).sum()
     }
 
     /// Whether any trial violated a guarantee.
-    pub(crate) fn broke_promise(&self) -> bool {
+    pub(super) fn broke_promise(&self) -> bool {
         self.trials.iter().any(|trial| trial.delivery.verdict == DeliveryVerdict::Violated)
             || self.incident(Incident::Broken).is_some()
+    }
+}
+
+impl Subject {
+    /// A count of the ledger, summed over all stages.
+    pub(super) fn total(&self, count: Count) -> u64 {
+        self.ledgers().into_iter().map(|it| count(&it.counted())).sum()
+    }
+}
+
+impl Run {
+    /// Why a subject is not verified, if that is its outcome.
+    pub(super) fn not_verified(&self, subject: &Subject) -> Option<String> {
+        self.outcome_of(subject)?.cause().map(str::to_owned)
     }
 }

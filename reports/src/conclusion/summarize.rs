@@ -1,13 +1,13 @@
 //! Fills in all that a record leaves to its reader.
 
-use super::{delivery_verdict, warnings};
+use super::warnings;
 use crate::{
     facts::WarningCode,
     record::{
         Run,
         folder::{FolderError, HOLD_FOLDER, RECORD_FILE, RunFolder, read_record},
     },
-    statistics::{calm, fill_in},
+    statistics::fill_in,
 };
 
 impl RunFolder {
@@ -40,16 +40,12 @@ impl RunFolder {
 
 /// Fills summaries, comparisons, warnings and the delivery verdict of a record.
 ///
-/// Recomputes the warnings that have a [`WarningCode`] and keeps others, which the runner may have added.
+/// Recomputes the warnings that follow from the trials, and keeps those that the runner has added.
 pub fn summarize(run: &mut Run) {
     fill_in(run);
-    run.warnings.retain(|known| {
-        known.code.parse::<WarningCode>().is_err()
-            && ![calm::DISTURBED_TRIALS, warnings::NOT_VERIFIED, warnings::CONSUMERS_FELL_BEHIND]
-                .contains(&known.code.as_str())
-    });
+    run.warnings.retain(|known| !known.known_code().is_some_and(WarningCode::is_derived));
     run.warnings.splice(0..0, warnings::not_verified(run));
     let found = warnings::find(run);
     run.warnings.splice(0..0, found);
-    run.verdicts.delivery = delivery_verdict(run);
+    run.verdicts.delivery = super::delivery_verdict(run);
 }

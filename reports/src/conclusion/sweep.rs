@@ -3,10 +3,11 @@
 //! Each combination is a *point*, and is stored as a complete run in `points/N`. `sweep.json` lists the keys and their
 //! values. The sweep's own record has the machine, the command and the verdicts, and no subjects.
 
-use std::path::Path;
+use std::{borrow::Cow, path::Path, sync::OnceLock};
 
 use serde::{Deserialize, Serialize};
 
+use super::{Concluded, Conclusion, SubjectConclusion};
 use crate::{
     conclusion::objective::Objective,
     record::{
@@ -98,12 +99,15 @@ pub struct Sweep {
     pub(crate) axes: Vec<Axis>,
     /// In the order of [`combinations`].
     pub(crate) points: Vec<Point>,
+    conclusion: OnceLock<Conclusion>,
 }
 
 #[derive(Debug)]
 pub(crate) struct Point {
     /// One for each axis.
     pub(crate) values: Vec<String>,
+    /// Its place among the points.
+    pub(crate) index: usize,
     /// Relative to the sweep's folder.
     pub(crate) folder: String,
     pub(crate) run: Run,
@@ -152,12 +156,26 @@ impl Sweep {
                 format!("{POINTS_FOLDER}/{number}")
             };
             points.push(Point {
+                index: points.len(),
                 values,
                 run: RunFolder::open(&folder.path().join(&name))?.record()?,
                 folder: name,
             });
         }
-        Ok(Some(Self { whole: folder.record()?, axes, points }))
+        Ok(Some(Self { whole: folder.record()?, axes, points, conclusion: OnceLock::new() }))
+    }
+
+    pub fn conclusion(&self) -> &Conclusion {
+        self.conclusion.get_or_init(|| Conclusion::of(&self.whole, &Vec::from_iter(self.runs())))
+    }
+
+    pub(crate) fn concluded<'s>(&'s self, point: &'s Point) -> Concluded<'s> {
+        Concluded { run: &point.run, conclusion: Cow::Borrowed(&self.conclusion().points[point.index]) }
+    }
+
+    /// What is concluded about a subject at a point; `None` if it was skipped there.
+    pub(crate) fn about(&self, point: &Point, name: &str) -> Option<&SubjectConclusion> {
+        self.conclusion().points[point.index].subject(name)
     }
 
     /// The record of each point.
@@ -184,8 +202,8 @@ impl Sweep {
         slices.map(|points| Slice { label: label(&self.axes[1..], &points[0].values[1..]), points })
     }
 
-    pub(crate) fn objective(&self) -> Option<Objective> {
-        self.runs().find_map(Objective::of)
+    pub(crate) fn objective(&self) -> Option<&Objective> {
+        self.conclusion().points.iter().find_map(|point| point.objective.as_ref())
     }
 
     /// What the answer ranks by. All points share it, so that a line shows one thing.

@@ -12,7 +12,7 @@ use crate::{
     text::{and, capitalized, distinct, figures::rate, plural},
 };
 
-mod bottleneck;
+pub(super) mod bottleneck;
 
 /// Trials of one subject whose highest figure exceeds the lowest by more than this factor are unstable.
 const UNSTABLE_SPREAD: f64 = 1.5;
@@ -23,21 +23,15 @@ const STOLEN_SHARE: f64 = 0.05;
 /// With fewer cores, subject, load generator and consumers compete for CPU.
 const CORES_TO_SHARE: u32 = 4;
 
-/// The code of the warning about a subject that is not verified.
-pub(super) const NOT_VERIFIED: &str = "not-verified";
-
-/// The code of the warning about a growing backlog.
-pub(super) const CONSUMERS_FELL_BEHIND: &str = "consumers-fell-behind";
-
 /// A warning for each subject that is not verified.
-pub(crate) fn not_verified(run: &Run) -> Vec<Warning> {
+pub(super) fn not_verified(run: &Run) -> Vec<Warning> {
     let warning = |subject: &Subject| {
         let text = format!(
             "{} is not verified: {}.",
             subject.name,
             run.not_verified(subject)?.trim_end_matches('.')
         );
-        Some(Warning { code: NOT_VERIFIED.to_owned(), subject: Some(subject.name.clone()), text })
+        Some(Warning::new(WarningCode::NotVerified, Some(&subject.name), text))
     };
     run.subjects.iter().filter_map(warning).collect()
 }
@@ -64,8 +58,8 @@ struct Warnings {
 
 impl Warnings {
     fn push(&mut self, code: WarningCode, subject: Option<&Subject>, text: String) {
-        let subject = subject.map(|subject| subject.name.clone());
-        self.warnings.push((code, Warning { code: code.as_str().to_owned(), subject, text }));
+        let name = subject.map(|subject| subject.name.as_str());
+        self.warnings.push((code, Warning::new(code, name, text)));
     }
 
     fn about_run(&mut self, run: &Run) {
@@ -123,9 +117,9 @@ impl Warnings {
     fn about_disturbance(&mut self, run: &Run) {
         let Some(text) = calm::describe(run) else { return };
         let is_busy = measured_phases(run).iter().any(|phase| calm::is_busy(run, phase));
-        let code = if is_busy { WarningCode::MachineBusy.as_str() } else { calm::DISTURBED_TRIALS };
+        let code = if is_busy { WarningCode::MachineBusy } else { WarningCode::DisturbedTrials };
         // It is as serious as stolen CPU time.
-        self.warnings.push((WarningCode::CpuStolen, Warning { code: code.to_owned(), subject: None, text }));
+        self.warnings.push((WarningCode::CpuStolen, Warning::new(code, None, text)));
     }
 
     fn about_cpu_steal(&mut self, run: &Run) {
@@ -254,8 +248,7 @@ impl Warnings {
                 rate(median(Metric::Received) / run.consumer_groups() as f64),
                 rate(median(Metric::Throughput))
             );
-            let warning =
-                Warning { code: CONSUMERS_FELL_BEHIND.to_owned(), subject: Some(subject.name.clone()), text };
+            let warning = Warning::new(WarningCode::ConsumersFellBehind, Some(&subject.name), text);
             // It is as serious as producers that fall behind.
             self.warnings.push((WarningCode::OfferedRateNotReached, warning));
         }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::record::{LoadVerdict, Phase};
 
-const BOTTLENECK: &str = "bottleneck";
+pub(super) const BOTTLENECK: &str = "bottleneck";
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::record::Trial;
 
-const QUEUE_GONE: &str = "queue_gone";
-const ENDED_SERVERS: &str = "ended_servers";
-const SERVER_LIMITS: &str = "server_limits";
+pub(super) const QUEUE_GONE: &str = "queue_gone";
+pub(super) const ENDED_SERVERS: &str = "ended_servers";
+pub(super) const SERVER_LIMITS: &str = "server_limits";
 /// The reason follows. Each key has a plain count, so that merging shards adds them.
 const REJECTED: &str = "rejected: ";
 

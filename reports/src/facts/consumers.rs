@@ -6,8 +6,8 @@ use serde_json::json;
 
 use crate::record::{Latency, Phase, Skipped, Subject, Trial};
 
-const FIGURES: &str = "consumers";
-const PERIODS: &str = "consumer_periods";
+pub(super) const FIGURES: &str = "consumers";
+pub(super) const PERIODS: &str = "consumer_periods";
 /// Plain counts, so that merging shards adds them.
 const UNASSIGNED: [&str; 2] = ["consumers_without_partition", "consumers_in_groups"];
 
@@ -134,8 +134,4 @@ impl Skipped {
     pub(crate) fn is_unable(&self) -> bool {
         self.reason.starts_with(Self::UNABLE)
     }
-
-    /// The code of the warning that puts a skipped subject into the headline.
-    #[doc(hidden)]
-    pub const WARNING: &str = "skipped";
 }

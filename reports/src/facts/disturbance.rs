@@ -5,7 +5,7 @@ use serde_json::json;
 
 use crate::record::{Phase, Subject, Trial};
 
-const DISTURBANCE: &str = "disturbance";
+pub(super) const DISTURBANCE: &str = "disturbance";
 const LEFT_OUT: &str = "left_out";
 
 /// Signals that a subject cannot cause, over some stretch of time. One that could not be measured is `None`.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::record::Trial;
 
-const EVIDENCE: &str = "evidence";
+pub(super) const EVIDENCE: &str = "evidence";
 
 /// What became of a message, the gravest first.
 #[doc(hidden)]

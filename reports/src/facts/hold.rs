@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::stages::{RELEASED_HOLDS, STAGES};
 use crate::record::Subject;
 
-const HOLD: &str = "hold";
+pub(super) const HOLD: &str = "hold";
 
 /// The figures of one long trial after the rounds.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -17,7 +17,7 @@ impl Incident {
     pub const ALL: [Self; 2] = [Self::Broken, Self::NotVerified];
 
     /// Its key in `Subject::settings`.
-    fn key(self) -> &'static str {
+    pub(super) const fn key(self) -> &'static str {
         match self {
             Self::Broken => "verdict.broken",
             Self::NotVerified => "verdict.not_verified",

@@ -5,17 +5,19 @@
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::json;
 
+use super::WarningCode;
 use crate::{
     record::{Delivery, DeliveryVerdict, Run, Subject, Trial},
     text::figures::count,
 };
 
-const NOT_VERIFIED: &str = "not_verified";
-const NOT_RECEIVED: &str = "not_received";
-const DOUBT: &str = "doubt";
-const DELIVERY_LIMIT: &str = "delivery_limit";
-const WITNESS: &str = "witness";
-const CLIENT_ERRORS: &str = "client_errors";
+pub(super) const NOT_VERIFIED: &str = "not_verified";
+pub(super) const NOT_RECEIVED: &str = "not_received";
+pub(super) const DOUBT: &str = "doubt";
+pub(super) const DELIVERY_LIMIT: &str = "delivery_limit";
+pub(super) const CONSUMER_RESTARTS: &str = "consumer_restarts";
+pub(super) const WITNESS: &str = "witness";
+pub(super) const CLIENT_ERRORS: &str = "client_errors";
 const CLIENT_ERROR: &str = "client_error";
 
 /// What the evidence says about a promise. A worse outcome is greater.
@@ -174,6 +176,19 @@ impl Trial {
         self.set_note(WITNESS, witness);
     }
 
+    /// How often a consumer ended by itself and was started again.
+    #[doc(hidden)]
+    pub fn consumer_restarts(&self) -> u64 {
+        self.note(CONSUMER_RESTARTS).unwrap_or(0)
+    }
+
+    #[doc(hidden)]
+    pub fn set_consumer_restarts(&mut self, count: u64) {
+        if count > 0 {
+            self.set_note(CONSUMER_RESTARTS, count);
+        }
+    }
+
     /// The number of errors that the client went on after, and the most frequent one.
     pub fn client_errors(&self) -> Option<(u64, String)> {
         self.note(CLIENT_ERRORS).zip(self.note(CLIENT_ERROR))
@@ -202,22 +217,37 @@ impl Run {
     pub fn outcome_of(&self, subject: &Subject) -> Option<Outcome> {
         // A record from before 0.1.2 has no incidents. Only the text of a warning names the subject of a failed trial.
         let prefix = format!("{} trial ", subject.name);
-        let mut failures = self.warnings.iter().filter(|warning| warning.code == "trial-failed");
+        let mut failures = self.warnings.iter().filter(|warning| warning.is(WarningCode::TrialFailed));
         let failed = failures.find_map(|warning| {
             // Further lines quote a log.
             let (number, cause) = warning.text.strip_prefix(&prefix)?.lines().next()?.split_once(": ")?;
             Some(Outcome::NotVerified(format!("trial {number} failed: {cause}")))
         });
-        subject.trials.iter().map(Trial::outcome).chain(subject.outcome_of_incidents().or(failed)).max()
+        let unreadable = subject.unreadable_evidence().map(Outcome::NotVerified);
+        let of_trials = subject.trials.iter().map(Trial::outcome);
+        of_trials.chain(subject.outcome_of_incidents().or(failed)).chain(unreadable).max()
     }
 
     /// The worst outcome of all subjects; `None` if no trial was begun.
     pub fn outcome(&self) -> Option<Outcome> {
         self.subjects.iter().filter_map(|subject| self.outcome_of(subject)).max()
     }
+}
 
-    /// Why a subject is not verified, if that is its outcome.
-    pub(crate) fn not_verified(&self, subject: &Subject) -> Option<String> {
-        self.outcome_of(subject)?.cause().map(str::to_owned)
+/// How the ledger's violations end that are not about a loss. The record keeps violations only as sentences.
+const VIOLATIONS_WITHOUT_LOSS: [&str; 4] = [
+    "arrived more than once",
+    "arrived after a later one of their key",
+    "arrived altered",
+    "arrived although they had been refused",
+];
+
+impl Delivery {
+    /// Whether a loss may be among its violations. One that is not known here counts as a loss.
+    pub(crate) fn may_be_broken_by_loss(&self) -> bool {
+        let is_other =
+            |violation: &String| VIOLATIONS_WITHOUT_LOSS.iter().any(|end| violation.ends_with(end));
+        let has_only_others = !self.violations.is_empty() && self.violations.iter().all(is_other);
+        self.verdict == DeliveryVerdict::Violated && !has_only_others
     }
 }

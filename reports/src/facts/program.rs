@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::record::{Trial, Usage};
 
-const PROGRAM: &str = "program";
+pub(super) const PROGRAM: &str = "program";
 
 /// What the producers and workers of a program did, beyond the ledger's counts.
 #[doc(hidden)]

@@ -13,6 +13,7 @@ const CHANGED_DEFAULTS: &str = "harness.changed_defaults";
 const CLIENTS: &str = "harness.clients";
 const FIXED_HEAP: &str = "harness.fixed_heap_bytes";
 const FLUSH_TIME: &str = "harness.flush_us";
+pub(super) const UNSENT: &str = "unsent";
 const COST: [&str; 3] = ["phase_cpu_us_per_message", "disk_bytes_per_message", "network_bytes_per_message"];
 
 /// What the harness knows about how it has set a subject up.
@@ -134,7 +135,7 @@ impl Subject {
 impl Phase {
     /// The scheduled sends that still waited when the phase gave up.
     pub(crate) fn unsent(&self) -> u64 {
-        self.extra.get("unsent").and_then(Value::as_u64).unwrap_or(0)
+        self.extra.get(UNSENT).and_then(Value::as_u64).unwrap_or(0)
     }
 
     /// Takes over the further figures of another shard. Counts add up.
@@ -158,7 +159,7 @@ impl Phase {
     }
 }
 
-const DISK_WRITES: &str = "disk_bytes_by_window";
+pub(super) const DISK_WRITES: &str = "disk_bytes_by_window";
 
 impl Trial {
     /// Records the bytes that the subject wrote to disk in each window, from the first on.

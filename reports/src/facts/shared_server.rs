@@ -1,5 +1,6 @@
 //! Which subjects used one server. A server seldom returns memory, so each of them shows what the others left.
 
+use super::WarningCode;
 use crate::{
     record::{Subject, Warning},
     text::and,
@@ -17,7 +18,7 @@ impl Subject {
             self.name,
             and(others)
         );
-        Warning { code: "memory-shared".to_owned(), subject: Some(self.name.clone()), text }
+        Warning::new(WarningCode::MemoryShared, Some(&self.name), text)
     }
 
     pub(crate) fn shares_server(&self) -> bool {

@@ -6,23 +6,27 @@
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::Fate;
-use crate::record::{Count, Delivery, DeliveryVerdict, Subject, Trial};
+use super::{Fate, ServerLimit};
+use crate::record::{Delivery, DeliveryVerdict, Subject, Trial};
 
 pub(super) const STAGES: &str = "stages";
 /// The judged holds, as 0.1.2 wrote them. It is still written, and read only from a record without [`STAGES`].
 pub(super) const RELEASED_HOLDS: &str = "objective.holds";
-const CUT_SHORT: &str = "cut_short";
+pub(super) const CUT_SHORT: &str = "cut_short";
 
+/// A part of a run that tries the subjects in its own way.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[doc(hidden)]
+#[non_exhaustive]
 pub enum Stage {
+    /// The load that lets a server settle before it is measured.
     WarmUp,
+    /// The trials of the user's own load.
     #[default]
     Rounds,
     /// The trials of a search for capacity or headroom.
     Probes,
+    /// The long trials at the end.
     Holds,
 }
 
@@ -64,12 +68,14 @@ pub(crate) struct StageLedger {
     pub(crate) overload: bool,
     pub(crate) trials: usize,
     pub(crate) not_received: u64,
+    #[serde(default)]
+    pub(crate) consumer_restarts: u64,
     pub(crate) delivery: Delivery,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-struct Stages {
+pub(super) struct Stages {
     /// The stage that `Subject::trials` are from. Unless it is the rounds, `ledgers` count those trials too.
     figures_from: Stage,
     ledgers: Vec<StageLedger>,
@@ -82,9 +88,18 @@ struct Stages {
     /// The gravest fate of a message in these stages, and a file of evidence that has it.
     #[serde(skip_serializing_if = "Option::is_none")]
     evidence: Option<(Fate, String)>,
+    /// The limits of its own that a server reached in these stages.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    server_limits: Vec<(Stage, ServerLimit)>,
 }
 
 impl Stages {
+    fn add_server_limit(&mut self, stage: Stage, limit: ServerLimit) {
+        if !self.server_limits.iter().any(|(_, known)| known.is_same(&limit)) {
+            self.server_limits.push((stage, limit));
+        }
+    }
+
     fn add(&mut self, more: StageLedger) {
         match self.ledgers.iter_mut().find(|it| (it.stage, it.overload) == (more.stage, more.overload)) {
             Some(known) => known.add(&more),
@@ -96,12 +111,20 @@ impl Stages {
 impl StageLedger {
     fn of(stage: Stage, overload: bool, trial: &Trial) -> Self {
         let delivery = Delivery { violations: Vec::new(), ..trial.delivery.clone() };
-        Self { stage, overload, trials: 1, not_received: trial.not_received(), delivery }
+        Self {
+            stage,
+            overload,
+            trials: 1,
+            not_received: trial.not_received(),
+            consumer_restarts: trial.consumer_restarts(),
+            delivery,
+        }
     }
 
     fn add(&mut self, more: &Self) {
         self.trials += more.trials;
         self.not_received += more.not_received;
+        self.consumer_restarts += more.consumer_restarts;
         let (sum, more) = (&mut self.delivery, &more.delivery);
         sum.attempted += more.attempted;
         sum.acknowledged += more.acknowledged;
@@ -152,6 +175,9 @@ impl Subject {
                 stages.figures_from = stage;
             }
             stages.add(StageLedger::of(stage, is_overload, trial));
+            for limit in trial.server_limits() {
+                stages.add_server_limit(stage, limit);
+            }
             let found = trial.evidence().and_then(|it| it.gravest().zip(it.file));
             // An overload leaves a backlog by design.
             let found = found.filter(|(fate, _)| !is_overload || !matches!(fate, Fate::Held | Fate::Missing));
@@ -165,6 +191,9 @@ impl Subject {
         self.change_stages(|stages| {
             later.ledgers().into_iter().for_each(|it| stages.add(it));
             stages.failed_trials += later.stages().failed_trials;
+            for (stage, limit) in later.stages().server_limits {
+                stages.add_server_limit(stage, limit);
+            }
             let found = later.stages().evidence.map(|(fate, file)| (fate, format!("{folder}/{file}")));
             stages.evidence = stages.evidence.take().into_iter().chain(found).min();
         });
@@ -197,6 +226,18 @@ impl Subject {
         self.stages().failed_trials > 0 || self.cut_short().is_some()
     }
 
+    /// Each limit of its own that a server reached, with the first stage in which it did.
+    pub(crate) fn server_limits(&self) -> Vec<(Stage, ServerLimit)> {
+        let stored = self.stages();
+        let mut all = Stages::default();
+        let in_trials =
+            self.trials.iter().flat_map(Trial::server_limits).map(|limit| (stored.figures_from, limit));
+        for (stage, limit) in in_trials.chain(stored.server_limits) {
+            all.add_server_limit(stage, limit);
+        }
+        all.server_limits
+    }
+
     pub(crate) fn evidence_of_stages(&self) -> Option<(Fate, String)> {
         self.stages().evidence
     }
@@ -217,11 +258,6 @@ impl Subject {
         let rounds = rounds.map(|trial| StageLedger::of(Stage::Rounds, false, trial));
         rounds.chain(stored.ledgers).for_each(|it| all.add(it));
         all.ledgers
-    }
-
-    /// A count of the ledger, summed over all stages.
-    pub(crate) fn total(&self, count: Count) -> u64 {
-        self.ledgers().into_iter().map(|it| count(&it.counted())).sum()
     }
 
     /// Its holds. Their rates fall, and only the last can have met the objective.

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::EndedServer;
 use crate::record::Trial;
 
-const UPGRADES: &str = "upgrades";
+pub(super) const UPGRADES: &str = "upgrades";
 const OVERTIME: &str = "overtime_s";
 
 /// One change of release, of all members of one kind of server.

@@ -1,47 +1,163 @@
-//! Warning codes, in order of severity.
+//! The code of every warning that a record can have.
 
 use std::{fmt, str::FromStr};
 
-/// Stable codes of the warnings that [`summarize`](crate::conclusion::summarize) finds, the most serious first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[non_exhaustive]
-pub enum WarningCode {
+use crate::{
+    record::{Run, Subject, Warning},
+    text::capitalized,
+};
+
+/// Declares each code once: its meaning, its variant, its spelling in the record, and its heading.
+macro_rules! warning_codes {
+    ($(#[doc = $meaning:literal] $variant:ident: $code:literal, $title:literal;)*) => {
+        /// The stable code of a [`Warning`].
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[non_exhaustive]
+        pub enum WarningCode {
+            $(#[doc = $meaning] $variant,)*
+        }
+
+        impl WarningCode {
+            /// Every code.
+            pub fn all() -> impl Iterator<Item = Self> {
+                [$(Self::$variant),*].into_iter()
+            }
+
+            /// As written in the record.
+            pub fn as_str(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $code,)*
+                }
+            }
+
+            /// A heading of a few words.
+            pub fn title(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $title,)*
+                }
+            }
+
+            /// Its sentence in the manual.
+            #[doc(hidden)]
+            pub fn meaning(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $meaning.trim(),)*
+                }
+            }
+        }
+    };
+}
+
+// The first sixteen keep their places, the most serious first. A new code may go anywhere after them.
+warning_codes! {
     /// The run ended early, or a part of it failed.
-    Partial,
+    Partial: "partial", "Incomplete";
     /// A promise was broken.
-    DeliveryViolated,
+    DeliveryViolated: "delivery-violated", "Broken promise";
     /// The subjects have different durability classes.
-    DurabilityDiffers,
+    DurabilityDiffers: "durability-differs", "Not the same promise";
     /// Subjects were started in different ways.
-    ProvisionerDiffers,
-    /// Fewer trials than an interval needs.
-    TooFewTrials,
+    ProvisionerDiffers: "provisioner-differs", "Not started the same way";
+    /// A subject has fewer trials than an interval needs.
+    TooFewTrials: "too-few-trials", "Too few trials";
     /// The harness, not the subject, was the limit.
-    GeneratorLimited,
+    GeneratorLimited: "generator-limited", "Limited by the harness";
     /// The subject did not keep up with the plan.
-    OfferedRateNotReached,
+    OfferedRateNotReached: "offered-rate-not-reached", "Did not keep up";
     /// Trials of one subject differ widely.
-    UnstableTrials,
+    UnstableTrials: "unstable-trials", "Trials disagree";
     /// A hypervisor gave much of the machine's CPU time to others.
-    CpuStolen,
+    CpuStolen: "cpu-stolen", "Stolen CPU time";
     /// Consumers were still waiting when the deadline passed.
-    DrainDeadlinePassed,
+    DrainDeadlinePassed: "drain-deadline-passed", "Missing messages may only be late";
     /// Messages were rejected or stayed without an answer.
-    ErrorsSeen,
-    /// Percentiles of a closed phase.
-    ClosedModelPercentiles,
+    ErrorsSeen: "errors-seen", "Rejected or unanswered requests";
+    /// The latencies of a closed phase depend on the number in flight.
+    ClosedModelPercentiles: "closed-model-percentiles", "Latency at full load";
     /// Subject and harness share few cores.
-    CoresShared,
+    CoresShared: "cores-shared", "Shared cores";
     /// CPU and memory of the subject could not be observed.
-    SubjectUnobserved,
+    SubjectUnobserved: "subject-unobserved", "Cost unknown";
     /// CPU and memory contain the harness's.
-    EmbeddedResources,
+    EmbeddedResources: "embedded-resources", "Cost includes the harness";
     /// Something else kept the machine busy.
-    MachineBusy,
+    MachineBusy: "machine-busy", "Busy machine";
+    /// The run proves neither that a subject kept its promise nor that it broke it.
+    NotVerified: "not-verified", "Not verified";
+    /// Consumers got clearly less than was acknowledged.
+    ConsumersFellBehind: "consumers-fell-behind", "Consumers fell behind";
+    /// The machine was disturbed during some trials.
+    DisturbedTrials: "disturbed-trials", "Disturbed trials";
+    /// Other processes used much of the CPU.
+    OtherProcesses: "other-processes", "Other processes";
+    /// The median trial hides stalls that reach the p95.
+    Stalls: "stalls", "Stalls";
+    /// The median trial hides stalls that reach the p99.
+    RareStalls: "rare-stalls", "Rare stalls";
+    /// A server had not settled when its warm-up ended.
+    NotWarm: "not-warm", "Not warm";
+    /// The time for trials ran out before every comparison was decided.
+    BudgetSpent: "budget-spent", "Budget spent";
+    /// A trial gave no result.
+    TrialFailed: "trial-failed", "Trial failed";
+    /// A subject that the user expects was skipped.
+    Skipped: "skipped", "Skipped";
+    /// A client or a trial had a remark on one subject.
+    Subject: "subject", "Notes on subjects";
+    /// A subject broke its promise in the search for headroom.
+    BrokenAboveTheLoad: "broken-above-the-load", "Broken above the load";
+    /// The history of a store is not linearizable.
+    ConsistencyViolated: "consistency-violated", "Consistency violated";
+    /// The history of a store could not be decided.
+    ConsistencyUndecided: "consistency-undecided", "Consistency undecided";
+    /// A fault of the profile could not hit this subject.
+    FaultNotApplied: "fault-not-applied", "Fault not applied";
+    /// The servers kept their data on a file system in user space.
+    SimulatedDisk: "simulated-disk", "Simulated disk";
+    /// The servers kept their data in memory, where a flush costs nothing.
+    DataInMemory: "data-in-memory", "Data in memory";
+    /// The durability class is the user's word, since the server does not show it.
+    DurabilityStated: "durability-stated", "Durability stated";
+    /// A policy of the server may drop messages.
+    ServerPolicy: "server-policy", "Server policy";
+    /// A setting or the state of a given server may affect the figures.
+    ServerCaution: "server-caution", "Server caution";
+    /// Another run has left names on a given server.
+    Leftovers: "leftovers", "Leftovers";
+    /// A server ran as a native process, because its container failed.
+    ContainerFailed: "container-failed", "Container failed";
+    /// Several subjects used one server, so its memory is not that of one.
+    MemoryShared: "memory-shared", "Memory shared";
+    /// The load ran on the cores of a server that has `cores`.
+    TooFewCores: "too-few-cores", "Too few cores";
+    /// The harness was built without optimisation.
+    UnoptimisedBuild: "unoptimised-build", "Unoptimised build";
+    /// The trials ran in the caller's process.
+    SharedProcess: "shared-process", "Shared process";
+    /// The caller's runtime had its clock paused.
+    PausedClock: "paused-clock", "Paused clock";
+    /// A handler worked on each message.
+    Handler: "handler", "Handler";
+    /// A subject can be loaded from one process only.
+    OneShardOnly: "one-shard-only", "One shard only";
+    /// The merged shards did not start together.
+    ShardsApart: "shards-apart", "Shards apart";
+    /// The merged shards record neither their plan nor their start.
+    ShardsUnchecked: "shards-unchecked", "Shards unchecked";
+    /// The merged shards differ in a setting.
+    ShardSettingsDiffer: "shard-settings-differ", "Shard settings differ";
+    /// A window of merged shards has the highest percentile of any shard.
+    WindowPercentilesAreUpperBounds: "window-percentiles-are-upper-bounds", "Window percentiles are upper bounds";
+    /// End-to-end latencies are as uncertain as the offsets between the shards' clocks.
+    ClockUncertainty: "clock-uncertainty", "Clock uncertainty";
+    /// End-to-end latency covers only the messages that one shard both sent and received.
+    OwnMessagesTimed: "own-messages-timed", "Own messages timed";
+    /// The offsets between the shards' clocks are less certain than `--clock-tolerance` asks.
+    ClockToleranceExceeded: "clock-tolerance-exceeded", "Clock tolerance exceeded";
 }
 
 impl WarningCode {
-    /// Every code.
+    /// The first 16 codes, the most serious first. [`all`](Self::all) lists every one.
     pub const ALL: [Self; 16] = [
         Self::Partial,
         Self::DeliveryViolated,
@@ -61,62 +177,15 @@ impl WarningCode {
         Self::MachineBusy,
     ];
 
-    /// As written in the record.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Partial => "partial",
-            Self::DeliveryViolated => "delivery-violated",
-            Self::DurabilityDiffers => "durability-differs",
-            Self::ProvisionerDiffers => "provisioner-differs",
-            Self::TooFewTrials => "too-few-trials",
-            Self::GeneratorLimited => "generator-limited",
-            Self::OfferedRateNotReached => "offered-rate-not-reached",
-            Self::UnstableTrials => "unstable-trials",
-            Self::CpuStolen => "cpu-stolen",
-            Self::DrainDeadlinePassed => "drain-deadline-passed",
-            Self::ErrorsSeen => "errors-seen",
-            Self::ClosedModelPercentiles => "closed-model-percentiles",
-            Self::CoresShared => "cores-shared",
-            Self::SubjectUnobserved => "subject-unobserved",
-            Self::EmbeddedResources => "embedded-resources",
-            Self::MachineBusy => "machine-busy",
-        }
-    }
-
-    /// A heading of a few words.
-    pub fn title(self) -> &'static str {
-        match self {
-            Self::Partial => "Incomplete",
-            Self::DeliveryViolated => "Broken promise",
-            Self::DurabilityDiffers => "Not the same promise",
-            Self::ProvisionerDiffers => "Not started the same way",
-            Self::TooFewTrials => "Too few trials",
-            Self::GeneratorLimited => "Limited by the harness",
-            Self::OfferedRateNotReached => "Did not keep up",
-            Self::UnstableTrials => "Trials disagree",
-            Self::CpuStolen => "Stolen CPU time",
-            Self::DrainDeadlinePassed => "Missing messages may only be late",
-            Self::ErrorsSeen => "Not all requests were accepted",
-            Self::ClosedModelPercentiles => "Latency at full load",
-            Self::CoresShared => "Shared cores",
-            Self::SubjectUnobserved => "Cost unknown",
-            Self::EmbeddedResources => "Cost includes the harness",
-            Self::MachineBusy => "Busy machine",
-        }
-    }
-
-    /// The heading of any code, also of one that the runner has added.
-    pub(crate) fn title_of(code: &str) -> String {
-        match code.parse::<Self>() {
-            Ok(known) => known.title().to_owned(),
-            Err(_) if code == "subject" => "Notes on subjects".to_owned(),
-            Err(_) => crate::text::capitalized(&code.replace('-', " ")),
-        }
-    }
-
     /// Whether the warning can limit the comparison itself.
     pub fn limits_comparison(self) -> bool {
         self <= Self::DrainDeadlinePassed || self == Self::MachineBusy
+    }
+
+    /// Whether the warning follows from the trials alone. Only the runner can know the others.
+    pub(crate) fn is_derived(self) -> bool {
+        Self::ALL.contains(&self)
+            || matches!(self, Self::NotVerified | Self::ConsumersFellBehind | Self::DisturbedTrials)
     }
 }
 
@@ -130,6 +199,54 @@ impl FromStr for WarningCode {
     type Err = ();
 
     fn from_str(code: &str) -> Result<Self, ()> {
-        Self::ALL.into_iter().find(|known| known.as_str() == code).ok_or(())
+        Self::all().find(|known| known.as_str() == code).ok_or(())
+    }
+}
+
+impl Warning {
+    #[doc(hidden)]
+    pub fn new(code: WarningCode, subject: Option<&str>, text: String) -> Self {
+        Self { code: code.as_str().to_owned(), subject: subject.map(str::to_owned), text }
+    }
+
+    /// `None` for a code of a later version.
+    pub(crate) fn known_code(&self) -> Option<WarningCode> {
+        self.code.parse().ok()
+    }
+
+    pub(crate) fn is(&self, code: WarningCode) -> bool {
+        self.code == code.as_str()
+    }
+
+    pub(crate) fn title(&self) -> String {
+        match self.known_code() {
+            Some(code) => code.title().to_owned(),
+            None => capitalized(&self.code.replace('-', " ")),
+        }
+    }
+
+    /// Whether the warning is about this phase. The record has no key for that, so the texts of these codes begin
+    /// with the subject and the phase.
+    pub(crate) fn is_about_phase(&self, phase: &str) -> bool {
+        let name = self.subject.as_deref().unwrap_or_default();
+        let beginning = match self.known_code() {
+            Some(WarningCode::GeneratorLimited) => format!("{name} in {phase}: "),
+            Some(WarningCode::ConsumersFellBehind) => {
+                format!("The consumers of {name} fell behind in {phase}: ")
+            }
+            Some(WarningCode::Stalls | WarningCode::RareStalls) => {
+                format!("{name} was far slower in some calm trials of {phase}: ")
+            }
+            _ => return false,
+        };
+        self.text.starts_with(&beginning)
+    }
+}
+
+impl Run {
+    pub(crate) fn has_warning(&self, code: WarningCode, subject: &Subject) -> bool {
+        self.warnings
+            .iter()
+            .any(|warning| warning.is(code) && warning.subject.as_ref() == Some(&subject.name))
     }
 }

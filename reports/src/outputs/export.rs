@@ -6,9 +6,11 @@
 use std::{fmt, str::FromStr};
 
 use crate::{
+    conclusion::Concluded,
     histograms::Histograms,
     record::{Interval, Run, Subject},
     statistics::{Direction, Metric},
+    words::summary::Summary,
 };
 
 mod bencher;
@@ -136,11 +138,11 @@ pub fn to_string(run: &Run, histograms: &Histograms, format: Format) -> Result<S
     match format {
         Format::Html => crate::outputs::render::html(run, histograms)
             .map_err(|error| ExportError::Render(error.to_string())),
-        Format::Markdown => Ok(markdown::summary(run)),
+        Format::Markdown => Ok(markdown::of(&Summary::of_run(&Concluded::of(run)))),
         Format::Csv => csv::summary(run),
-        Format::Json => json::summary(run),
+        Format::Json => json::summary(&Concluded::of(run)),
         Format::Hgrm => Ok(hgrm::all(histograms)),
-        Format::OpenMetrics => Ok(openmetrics::exposition(run, histograms)),
+        Format::OpenMetrics => Ok(openmetrics::exposition(&Concluded::of(run), histograms)),
         Format::DashboardSmaller => dashboard::entries(run, Direction::Lower),
         Format::DashboardBigger => dashboard::entries(run, Direction::Higher),
         Format::Bencher => bencher::metrics(run),

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     conclusion::{
-        Conclusion, Ending,
+        Concluded, Ending,
         gate::canonical_load,
         sweep::{self, Sweep},
     },
@@ -32,13 +32,13 @@ use crate::{
     sort::sort_by,
     statistics::bootstrap::seed_of,
     text::{and, distinct, plural},
-    words::answer::answer,
+    words::answer::Answer,
 };
 
 /// Name of the cache file in a folder of runs.
 pub const CACHE_FILE: &str = ".runs.json";
 /// A cache of another version is rebuilt.
-const CACHE_VERSION: u32 = 3;
+const CACHE_VERSION: u32 = 4;
 
 /// A stored run without its trials.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -142,12 +142,17 @@ impl StoredRun {
             };
             sweep.points.iter().map(stored).collect()
         });
+        let (ending, answer) = match sweep {
+            Some(sweep) => (sweep.conclusion().ending, sweep.answer()),
+            None => {
+                let run = Concluded::of(&run);
+                (run.conclusion().ending, Answer::of(&run))
+            }
+        };
         Self {
             points: points.unwrap_or_else(|| vec![StoredPoint::of(&run, None)]),
-            conclusion: Some(
-                Conclusion::of(&run, &Vec::from_iter(sweep.into_iter().flat_map(Sweep::runs))).ending,
-            ),
-            headline: sweep.map_or_else(|| answer(&run), Sweep::answer).headline,
+            conclusion: Some(ending),
+            headline: answer.headline,
             subjects: subjects_of(&run),
             profile: ProfileName { name: run.profile_name().to_owned() },
             format: run.format,
@@ -355,7 +360,8 @@ mod tests {
         let days: Vec<&str> = found.runs.iter().map(|run| &run.started_at[..10]).collect();
         assert_eq!(days, ["2026-11-09", "2026-11-05", "2026-11-01"]);
         let headline =
-            answer(&RunFolder::open(&root.path().join("latest")).unwrap().record().unwrap()).headline;
+            crate::answer::answer(&RunFolder::open(&root.path().join("latest")).unwrap().record().unwrap())
+                .headline;
         assert_eq!((&found.runs[0].headline, found.runs[0].profile()), (&headline, "standard"));
         assert!(found.unreadable.len() == 1);
         let matching = |filter: Filter| found.runs.iter().filter(|run| filter.matches(run)).count();

@@ -3,14 +3,11 @@
 use std::{fmt::Write as _, path::Path};
 
 use crate::{
-    conclusion::caveats::{self, Caveat, is_routine},
-    facts::WarningCode,
-    record::{Run, Warning},
-    statistics::Metric,
+    conclusion::Concluded,
+    record::Run,
     text::distinct,
     words::{
-        answer::{Line, Sentences, sentences},
-        hold,
+        summary::{Summary, Weight, narrowing_tables},
         summary_table::SummaryTable,
     },
 };
@@ -21,6 +18,9 @@ const LINES: usize = 30;
 const NOTE_LINES: usize = 7;
 /// Width at which sentences are wrapped, unless a terminal is narrower.
 const WIDTH: usize = 100;
+/// A sweep leaves further findings and settings to the page.
+const SWEEP_SENTENCES_MAX: usize = 6;
+const INCOMPLETE: &str = "△ incomplete: what was measured is kept\n";
 
 /// The summary as plain text that ends in a line break. Includes the `report` path, if given.
 pub fn summary(run: &Run, report: Option<&Path>) -> String {
@@ -29,59 +29,99 @@ pub fn summary(run: &Run, report: Option<&Path>) -> String {
 
 /// The summary for a terminal of `width` columns.
 pub fn summary_within(run: &Run, report: Option<&Path>, width: usize) -> String {
-    let sentences = sentences(run);
-    let mut out = String::new();
-    let lines = sentences.lines();
-    let placed = caveats::place(run, lines.iter().any(|line| line.is_open));
-    push_answer(&mut out, width, &lines, &placed.caveats);
+    let run = Concluded::of(run);
+    of_run(&Summary::of_run(&run), &narrowing_tables(&run), report, width)
+}
+
+/// Shows the first of `tables` that fits.
+fn of_run(summary: &Summary, tables: &[SummaryTable], report: Option<&Path>, width: usize) -> String {
+    let mut out = top(summary, width);
     out.push('\n');
     let path = report.map(|report| format!("report: {}\n", report.display())).unwrap_or_default();
-    // Caveats come on top, so that a doubtful run does not lose its findings.
-    let most = LINES + 3 * placed.caveats.len();
+    // Caveats and logs come on top, so that a doubtful run does not lose its findings.
+    let quoted: usize = summary.logs.iter().map(|log| 2 + log.lines.len()).sum();
+    let most = LINES + 3 * summary.caveats.len() + quoted;
     let left = |out: &str| most.saturating_sub(out.lines().count() + path.lines().count());
-    out += &table(run, width, left(&out).saturating_sub(NOTE_LINES));
-    if let Some(note) = hold::burst_note(run) {
-        push_wrapped(&mut out, width, "  ", &note);
+    out += &fitting_table(tables, width, left(&out).saturating_sub(NOTE_LINES));
+    if let Some(note) = &summary.burst_note {
+        push_wrapped(&mut out, width, "  ", note);
     }
-    for skipped in &run.skipped {
-        let text = format!("– {} was skipped: {}", skipped.subject, skipped.reason);
-        push_wrapped(&mut out, width, "  ", &text);
+    for (subject, reason) in &summary.skipped {
+        push_wrapped(&mut out, width, "  ", &format!("– {subject} was skipped: {reason}"));
     }
     out.push('\n');
-    if run.partial {
-        out.push_str("△ incomplete: what was measured is kept\n");
+    if summary.is_partial {
+        out.push_str(INCOMPLETE);
     }
-    out += &notes(&placed.notes, &sentences, width, left(&out));
+    out += &notes(summary, width, left(&out));
     out + &path
 }
 
-pub(crate) fn push_answer(out: &mut String, width: usize, lines: &[Line], caveats: &[Caveat]) {
-    lines.iter().for_each(|line| push_wrapped(out, width, "", &line.to_string()));
-    if !caveats.is_empty() {
+pub(super) fn of_sweep(summary: &Summary, report: &Path, width: usize) -> String {
+    let mut out = top(summary, width);
+    for (heading, table) in &summary.tables {
+        out.push('\n');
+        push_wrapped(&mut out, width, "  ", heading.as_deref().unwrap_or_default());
+        push_table(&mut out, &without_intervals(table.clone()), width);
+    }
+    out.push('\n');
+    if summary.is_partial {
+        out.push_str(INCOMPLETE);
+    }
+    let findings = summary.findings.iter().take(SWEEP_SENTENCES_MAX);
+    for text in findings.chain(summary.settings.iter().take(SWEEP_SENTENCES_MAX)) {
+        push_wrapped(&mut out, width, "  ", text);
+    }
+    push_wrapped(&mut out, width, "  ", "More in the report: intervals, notes, and each point");
+    out + &format!("report: {}\n", report.display())
+}
+
+/// The lines of the answer, its caveats, and the logs that it quotes.
+fn top(summary: &Summary, width: usize) -> String {
+    let mut out = String::new();
+    for line in &summary.lines {
+        push_wrapped(&mut out, width, "", &line.to_string());
+    }
+    if !summary.caveats.is_empty() {
         out.push('\n');
     }
-    caveats.iter().for_each(|it| push_wrapped(out, width, "", &format!("△ {}: {}", it.title, it.text)));
+    for caveat in &summary.caveats {
+        push_wrapped(&mut out, width, "", &format!("△ {}: {}", caveat.title, caveat.text));
+    }
+    for log in &summary.logs {
+        out.push('\n');
+        push_wrapped(&mut out, width, "", &format!("{}:", log.title));
+        // A line of a log stays whole, so that it can be searched for.
+        for line in &log.lines {
+            let _ = writeln!(out, "  | {}", line.replace(char::is_control, " "));
+        }
+    }
+    out
 }
 
 /// As many findings, warnings and settings as fit `lines`, the most important first. A last line names the others.
-fn notes(warnings: &[&Warning], sentences: &Sentences, width: usize, lines: usize) -> String {
-    let (routine, warnings): (Vec<&Warning>, Vec<_>) = warnings.iter().partition(|it| is_routine(it));
+fn notes(summary: &Summary, width: usize, lines: usize) -> String {
     let mut notes: Vec<(u8, String, String)> = Vec::new();
-    notes.extend(sentences.findings.iter().map(|text| (1, "findings".to_owned(), text.clone())));
-    notes.extend(sentences.changes.iter().map(|line| (3, "changes".to_owned(), line.to_string())));
-    notes.extend(sentences.settings.iter().map(|text| (3, "settings".to_owned(), text.clone())));
-    notes.extend(warnings.iter().map(|Warning { code, text, .. }| {
-        let importance = if code == WarningCode::DeliveryViolated.as_str() { 0 } else { 2 };
-        (importance, code.clone(), format!("· {code}: {text}"))
-    }));
+    notes.extend(summary.findings.iter().map(|text| (1, "findings".to_owned(), text.clone())));
+    notes.extend(summary.changes.iter().map(|line| (3, "changes".to_owned(), line.to_string())));
+    notes.extend(summary.settings.iter().map(|text| (3, "settings".to_owned(), text.clone())));
+    let mut routine = Vec::new();
+    for note in &summary.notes {
+        let name = note.title.to_lowercase().replace("cpu", "CPU");
+        let text = format!("· {}: {}", note.title, note.text);
+        match note.weight {
+            Weight::Grave => notes.push((0, name, text)),
+            Weight::Usual => notes.push((2, name, text)),
+            Weight::Routine => routine.push(name),
+        }
+    }
     notes.sort_by_key(|(importance, ..)| *importance);
     // Subjects that share a server have the same warning about it.
     notes.dedup();
     let with_first = |count: usize| {
         let mut out = String::new();
         notes[..count].iter().for_each(|(.., text)| push_wrapped(&mut out, width, "  ", text));
-        let others =
-            distinct(notes[count..].iter().map(|(_, name, _)| name).chain(routine.iter().map(|it| &it.code)));
+        let others = distinct(notes[count..].iter().map(|(_, name, _)| name).chain(&routine));
         if !others.is_empty() {
             push_wrapped(&mut out, width, "  ", &format!("More in the report: {}", others.join(", ")));
         }
@@ -91,28 +131,23 @@ fn notes(warnings: &[&Warning], sentences: &Sentences, width: usize, lines: usiz
     choices.find(|text| text.lines().count() <= lines).unwrap_or_else(|| with_first(0))
 }
 
-/// The fullest table that fits `lines`, or else the shortest. Memory goes first, then CPU, then the intervals.
-/// After a hold, memory stays.
-fn table(run: &Run, width: usize, lines: usize) -> String {
-    let columns: [fn(Metric) -> bool; 3] = [
-        |metric| metric != Metric::EndToEndP99,
-        |metric| !matches!(metric, Metric::EndToEndP99 | Metric::RssPeak),
-        |metric| metric != Metric::EndToEndP99 && !metric.is_cost(),
-    ];
-    let held: [fn(Metric) -> bool; 2] = [columns[0], |metric| {
-        metric == Metric::RssPeak || metric != Metric::EndToEndP99 && !metric.is_cost()
-    }];
-    let columns = if hold::held(run).is_some() { &held[..] } else { &columns };
+fn without_intervals(mut table: SummaryTable) -> SummaryTable {
+    for (_, below) in table.rows.iter_mut().flat_map(|row| &mut row[table.intervals_from..]) {
+        below.clear();
+    }
+    table
+}
+
+/// The fullest table that fits `lines`, or else the shortest. Columns go first, and then the intervals.
+fn fitting_table(tables: &[SummaryTable], width: usize, lines: usize) -> String {
     let mut choices = Vec::new();
     for has_intervals in [true, false] {
-        for &is_shown in columns {
-            let mut table = SummaryTable::with(run, is_shown);
+        for table in tables {
+            let mut table = if has_intervals { table.clone() } else { without_intervals(table.clone()) };
             for row in &mut table.rows {
-                // The version takes much width. The capacity keeps its second line, which may say "at least".
+                // The version takes much width.
                 row[0].1.clear();
                 table.secondary.iter().for_each(|at| row[*at].1.clear());
-                let figures = row.iter_mut().skip(1 + usize::from(run.capacity.is_some()));
-                figures.filter(|_| !has_intervals).for_each(|(_, below)| below.clear());
             }
             let mut text = String::new();
             push_table(&mut text, &table, width);
@@ -126,7 +161,7 @@ fn table(run: &Run, width: usize, lines: usize) -> String {
     choices.into_iter().min_by_key(|(drawbacks, _)| *drawbacks).map(|(_, text)| text).unwrap_or_default()
 }
 
-pub(crate) fn push_table(out: &mut String, table: &SummaryTable, width: usize) {
+fn push_table(out: &mut String, table: &SummaryTable, width: usize) {
     if table.rows.is_empty() {
         return;
     }
@@ -228,7 +263,7 @@ fn push_lines(out: &mut String, cells: &[Vec<String>], widths: &[usize], right_a
     }
 }
 
-pub(crate) fn push_wrapped(out: &mut String, width: usize, indent: &str, text: &str) {
+fn push_wrapped(out: &mut String, width: usize, indent: &str, text: &str) {
     // Control characters from a record must not reach the terminal.
     let clean: String = text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
     // Indent continuation lines by two more columns.

@@ -9,9 +9,6 @@ use crate::{
     text::{and, plural},
 };
 
-/// The code of the warning that counts the disturbed trials.
-pub(crate) const DISTURBED_TRIALS: &str = "disturbed-trials";
-
 /// So many calm trials suffice, however many others were disturbed. Fewer give too wide an interval to replace a
 /// majority.
 const CALM_ENOUGH: usize = 5;

@@ -59,8 +59,10 @@ pub(crate) struct Law {
 pub(crate) fn scalings(run: &Run) -> Vec<Scaling> {
     let Some(phase) = crate::statistics::load::throughput_phase(run) else { return Vec::new() };
     let backends = distinct(run.subjects.iter().map(|subject| &subject.backend));
-    let disturbing = [WarningCode::MachineBusy, WarningCode::CpuStolen].map(WarningCode::as_str);
-    let disturbed = run.warnings.iter().any(|warning| disturbing.contains(&warning.code.as_str()));
+    let disturbed = run
+        .warnings
+        .iter()
+        .any(|warning| warning.is(WarningCode::MachineBusy) || warning.is(WarningCode::CpuStolen));
     backends
         .into_iter()
         .filter_map(|backend| {

@@ -4,26 +4,23 @@ use hdrhistogram::Histogram;
 
 use super::{Metric, calm, measured_phases};
 use crate::{
+    facts::WarningCode,
     histograms::{Histograms, Kind},
     record::{Model, Run, Subject, Warning},
     text::figures::millis,
 };
 
-/// The code of the warning about stalls that reach the p95, by which subjects are ranked.
-const STALLS: &str = "stalls";
-/// The code of the warning about stalls that reach only the p99.
-const RARE_STALLS: &str = "rare-stalls";
 /// A median hides stalls if the percentile of all messages is this many times higher.
 const HIDDEN_FACTOR: f64 = 3.0;
 /// A smaller difference is no stall: one time slice of another thread explains it.
 const STALL_MIN_US: f64 = 4_000.0;
 
 /// The most serious first.
-const TAILS: [(&str, Metric, Kind, f64); 4] = [
-    (STALLS, Metric::EndToEndP95, Kind::EndToEnd, 0.95),
-    (STALLS, Metric::ResponseP95, Kind::Response, 0.95),
-    (RARE_STALLS, Metric::EndToEndP99, Kind::EndToEnd, 0.99),
-    (RARE_STALLS, Metric::ResponseP99, Kind::Response, 0.99),
+const TAILS: [(WarningCode, Metric, Kind, f64); 4] = [
+    (WarningCode::Stalls, Metric::EndToEndP95, Kind::EndToEnd, 0.95),
+    (WarningCode::Stalls, Metric::ResponseP95, Kind::Response, 0.95),
+    (WarningCode::RareStalls, Metric::EndToEndP99, Kind::EndToEnd, 0.99),
+    (WarningCode::RareStalls, Metric::ResponseP99, Kind::Response, 0.99),
 ];
 
 /// The latencies of all trials that count, in one histogram.
@@ -40,14 +37,16 @@ pub(crate) fn pooled(
 /// A warning for each subject whose medians hide stalls on a calm machine. The run's statistics must be filled in.
 pub fn stall_warnings(run: &Run, histograms: &Histograms) -> Vec<Warning> {
     let phases: Vec<String> = measured_phases(run).into_iter().filter(|it| calm::is_calm(run, it)).collect();
-    let find = |subject: &Subject, phase: &str, (code, metric, kind, quantile): (&str, Metric, Kind, f64)| {
+    let find = |subject: &Subject,
+                phase: &str,
+                (code, metric, kind, quantile): (WarningCode, Metric, Kind, f64)| {
         subject
             .counted(phase)
             .find(|(trial, phase)| trial.faults.is_empty() && phase.model == Model::Open)?;
         let median_us = subject.figure(phase, metric)?.median;
         let pooled_us = pooled(histograms, subject, phase, kind)?.value_at_quantile(quantile) as f64 / 1e3;
         (pooled_us > (HIDDEN_FACTOR * median_us).max(median_us + STALL_MIN_US)).then(|| Warning {
-            code: code.to_owned(),
+            code: code.to_string(),
             subject: Some(subject.name.clone()),
             text: format!(
                 "{} was far slower in some calm trials of {phase}: its {} is {} ms over all of them, and {} ms in \

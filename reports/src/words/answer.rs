@@ -2,20 +2,21 @@
 //!
 //! The headline depends on the load: recovery after a fault, drain time after a backlog, the limit after a capacity
 //! search, otherwise what consumers get. It states a difference only if the interval's verdict supports it.
-//! Every subject appears, with its figure or the reason why it has none. Broken promises come first: a fast queue that
-//! loses messages has not won.
+//! Every subject appears, with its figure or the reason why it has none. The gravest findings come first: a fast
+//! queue that loses messages has not won.
 
 use crate::{
-    conclusion::{objective::Objective, ranking::has_high_error_share},
-    facts::Counted,
-    record::{DeliveryVerdict, Run, Subject},
+    conclusion::{Concluded, FindingKind, ranking::has_high_error_share},
+    facts::WarningCode,
+    record::{Run, Subject},
     statistics::{
         leading::ranking_metrics,
         load::{headline_phase, load_of},
         measured_phases,
     },
-    text::{and, figures::count},
+    text::and,
     words::{
+        findings::Worded,
         key_settings::key_settings,
         variants::{families, label},
     },
@@ -51,7 +52,7 @@ pub struct Answer {
     pub details: Vec<String>,
 }
 
-/// The most sentences in a headline, besides its comparisons and those on recovery and drift.
+/// The most sentences in a headline, besides its findings, its comparisons and those on recovery and drift.
 const HEADLINE_SENTENCES: usize = 2;
 
 /// Changes stand at the top only if the comparisons there take no more lines than this.
@@ -60,8 +61,12 @@ pub(crate) const COMPARISONS_MAX: usize = 4;
 /// The sentences of an answer by their role, so that a short summary can choose among them.
 #[derive(Debug, Default)]
 pub(crate) struct Sentences {
-    /// The verdicts, which open the answer.
+    /// The gravest findings, which open the answer.
+    pub(crate) first: Vec<Line>,
+    /// The verdicts on an objective or a capacity, and what faults did.
     pub(crate) headline: Vec<String>,
+    /// The gates that failed or are not decided.
+    pub(crate) gates: Vec<Line>,
     /// A line for each question and group of equals.
     pub(crate) comparisons: Vec<Line>,
     /// What those lines leave out: drift, and missing subjects.
@@ -80,7 +85,14 @@ impl Sentences {
     /// The top of every output.
     pub(crate) fn lines(&self) -> Vec<Line> {
         let plain = |sentences: &[String]| sentences.iter().cloned().map(Line::from).collect();
-        [plain(&self.headline), self.comparisons.clone(), plain(&self.reservations)].concat()
+        [
+            self.first.clone(),
+            plain(&self.headline),
+            self.gates.clone(),
+            self.comparisons.clone(),
+            plain(&self.reservations),
+        ]
+        .concat()
     }
 
     /// All other sentences.
@@ -92,19 +104,27 @@ impl Sentences {
 
 /// Builds the answer. The run's statistics must be filled in.
 pub fn answer(run: &Run) -> Answer {
-    let all = sentences(run);
-    Answer { headline: joined(&all.lines()), details: all.details(run) }
+    Answer::of(&Concluded::of(run))
 }
 
-pub(crate) fn sentences(run: &Run) -> Sentences {
+impl Answer {
+    pub(crate) fn of(run: &Concluded<'_>) -> Self {
+        let all = sentences(run);
+        Self { headline: joined(&all.lines()), details: all.details(run) }
+    }
+}
+
+pub(crate) fn sentences(run: &Concluded<'_>) -> Sentences {
     let mut all =
         run.capacity.as_ref().map_or_else(|| of_trials(run), |search| capacity::answer(run, search));
-    if let Some(objective) = Objective::of(run) {
+    if let Some(objective) = run.objective() {
         objective.lead(run, &mut all);
     }
-    all.headline.splice(0..0, broken_promises(run).into_iter().chain(evidence::not_verified(run)));
+    let worded = Worded::of(&run.conclusion().findings, &|_| String::new(), faults::spared(run).as_deref());
+    all.first = worded.first;
+    all.gates = worded.gates;
     let overflow = all.headline.split_off(HEADLINE_SENTENCES.min(all.headline.len()));
-    all.findings.splice(0..0, program::jobs(run).into_iter().chain(overflow).chain(evidence::causes(run)));
+    all.findings.splice(0..0, worded.details.into_iter().chain(program::jobs(run)).chain(overflow));
     // No limit on the headline's length may drop these.
     all.headline.extend(faults::unrecovered(run));
     all.reservations.extend(drift::headline(run));
@@ -119,7 +139,7 @@ pub(crate) fn sentences(run: &Run) -> Sentences {
     all
 }
 
-fn of_trials(run: &Run) -> Sentences {
+fn of_trials(run: &Concluded<'_>) -> Sentences {
     if !run.subjects.iter().any(|subject| subject.summary.values().any(|phase| !phase.is_empty())) {
         return Sentences {
             headline: vec!["Nothing was measured.".to_owned()],
@@ -128,11 +148,10 @@ fn of_trials(run: &Run) -> Sentences {
         };
     }
     let (events, usual) = ranking_metrics(run);
-    let losses = faults::power_cut(run)
-        .or_else(|| program::allowed_loss(run))
-        .or_else(|| faults::outage(run).filter(|_| events.is_empty()));
-    let mut all = Sentences { headline: Vec::from_iter(losses), ..Sentences::default() };
-    let is_broken = run.subjects.iter().any(Subject::broke_promise)
+    let effect =
+        faults::nothing_lost_in_power_cut(run).or_else(|| faults::outage(run).filter(|_| events.is_empty()));
+    let mut all = Sentences { headline: Vec::from_iter(effect), ..Sentences::default() };
+    let is_broken = run.conclusion().has(FindingKind::PromiseBroken)
         || events.is_empty() && faults::unrecovered(run).is_some();
     all.findings.extend(run.subjects.iter().filter_map(|subject| faults::sentence(run, subject)));
     for metrics in [events, usual] {
@@ -144,7 +163,7 @@ fn of_trials(run: &Run) -> Sentences {
         let covers_all = families(run).len() == 1
             && changes.len() == metrics.len() * (run.subjects.len() - 1)
             && changes.len() <= COMPARISONS_MAX;
-        let is_answered = is_broken || !all.lines().is_empty() || Objective::of(run).is_some();
+        let is_answered = is_broken || !all.lines().is_empty() || run.objective().is_some();
         if !is_answered && !covers_all {
             all.comparisons.append(&mut ranks);
         }
@@ -175,29 +194,6 @@ fn settings(run: &Run, subject: &Subject) -> Option<String> {
     (!key.is_empty()).then(|| format!("{}{label}: {key}{changed}.", subject.name))
 }
 
-fn broken_promises(run: &Run) -> Option<String> {
-    let mut sentences = Vec::new();
-    for subject in run.subjects.iter().filter(|subject| subject.broke_promise()) {
-        let broken =
-            subject.trials.iter().filter(|trial| trial.delivery.verdict == DeliveryVerdict::Violated);
-        let lost: u64 = broken.map(|trial| trial.delivery.lost).sum();
-        let acknowledged = subject.total(|delivery| delivery.acknowledged);
-        sentences.push(if lost > 0 {
-            format!(
-                "{} lost {} of {} acknowledged {}",
-                subject.name,
-                count(lost),
-                count(acknowledged),
-                Counted::of(run).many()
-            )
-        } else {
-            let place = subject.incident(crate::facts::Incident::Broken).map(|text| format!(" {text}"));
-            format!("{} broke its {}{}", subject.name, Counted::of(run).promise(), place.unwrap_or_default())
-        });
-    }
-    (!sentences.is_empty()).then(|| format!("{}.", sentences.join("; ")))
-}
-
 fn fell_behind(run: &Run, phase: &str) -> Option<String> {
     let names = names_where(run, &|subject| subject.fell_behind(phase))?;
     Some(format!("{names} did not keep up {}.", load_of(run, phase)))
@@ -226,7 +222,7 @@ fn unmeasured(run: &Run) -> Vec<String> {
 
 /// Names the skipped subjects that the user expects.
 pub(crate) fn missing(run: &Run) -> Option<String> {
-    let warnings = run.warnings.iter().filter(|warning| warning.code == crate::record::Skipped::WARNING);
+    let warnings = run.warnings.iter().filter(|warning| warning.is(WarningCode::Skipped));
     let texts: Vec<_> = warnings.map(|warning| warning.text.as_str()).collect();
     (!texts.is_empty()).then(|| format!("{}.", texts.join("; ")))
 }

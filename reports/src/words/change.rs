@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::{
-    conclusion::ranking::has_high_error_share,
+    conclusion::{gate::counterpart, ranking::has_high_error_share},
     facts::{AckPromise, Counted},
     record::{ComparisonVerdict, Run, Subject},
     statistics::{
@@ -50,7 +50,7 @@ pub struct SubjectChange {
 /// The changes of every subject that both runs have. Their statistics must be filled in.
 pub fn since(baseline: &Run, new: &Run) -> Vec<SubjectChange> {
     let of_subject = |to: &Subject| {
-        let pair = Pair { run: new, from: baseline.subject(&to.name)?, to };
+        let pair = Pair { run: new, from: counterpart(new, to, baseline)?, to };
         let highest = throughput_phase(new).or_else(|| latency_phase(new));
         Some(SubjectChange {
             subject: to.name.clone(),
@@ -138,6 +138,7 @@ impl Pair<'_> {
             result: format!("{} {amount}", short_noun(metric, Counted::of(self.run))),
             rest: format!("{doubt}, from {from} to {to} {}", brief_load(self.run, phase)),
             is_open,
+            kind: None,
         };
         Some(Change { ratio, ci95, words })
     }

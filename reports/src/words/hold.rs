@@ -1,7 +1,7 @@
 //! The figures of a hold in the table of the answer, and the note on how long its figures were measured.
 
 use crate::{
-    conclusion::objective::Objective,
+    conclusion::Concluded,
     facts::{Hold, Quantity},
     record::{Run, Subject},
     statistics::{
@@ -70,10 +70,10 @@ pub(crate) fn cell(
 }
 
 /// Says that a comparison's throughput and memory are those of short bursts, if they are.
-pub(crate) fn burst_note(run: &Run) -> Option<String> {
+pub(crate) fn burst_note(run: &Concluded<'_>) -> Option<String> {
     let has_events = !run.work().events.is_empty()
         || run.trials().any(|trial| !trial.faults.is_empty() || trial.backlog.is_some());
-    if run.compared != "queues" || run.capacity.is_some() || has_events || Objective::of(run).is_some() {
+    if run.compared != "queues" || run.capacity.is_some() || has_events || run.objective().is_some() {
         return None;
     }
     let phase = throughput_phase(run).or_else(|| headline_phase(run))?;

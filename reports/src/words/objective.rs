@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use crate::{
     conclusion::{
+        Concluded,
         gate::Slo,
         objective::{Judgement, Miss, Objective, Verdict, headroom},
     },
@@ -28,37 +29,35 @@ pub(super) struct Usage {
     pub(super) disk_bytes_per_s: Option<f64>,
 }
 
-impl Judgement<'_> {
-    /// `in 4 of 5 trials`, if the trials disagree.
-    fn split(&self) -> Option<String> {
-        let [held, all] = self.trials;
-        let agreeing = if self.verdict == Verdict::Met { held } else { all - held };
-        (self.verdict <= Verdict::Missed && (1..all).contains(&held))
-            .then(|| format!("in {agreeing} of {all} trials"))
-    }
+/// A subject with how it did.
+type Judged<'r> = (&'r Subject, &'r Judgement);
 
-    fn name(&self) -> String {
-        let name = &self.subject.name;
-        self.split().map_or_else(|| name.clone(), |split| format!("{name} ({split})"))
+/// The subject's name, with `in 4 of 5 trials` if the trials disagree.
+fn name((subject, judgement): Judged<'_>) -> String {
+    let [held, all] = judgement.trials;
+    let agreeing = if judgement.verdict == Verdict::Met { held } else { all - held };
+    if judgement.verdict <= Verdict::Missed && (1..all).contains(&held) {
+        format!("{} (in {agreeing} of {all} trials)", subject.name)
+    } else {
+        subject.name.clone()
     }
 }
 
 impl Objective {
     /// Puts the verdicts in front of a run's answer. The ranking becomes a detail.
-    pub(crate) fn lead(&self, run: &Run, sentences: &mut Sentences) {
-        let all = self.judge(run);
+    pub(crate) fn lead(&self, run: &Concluded<'_>, sentences: &mut Sentences) {
+        let all = run.judgements();
         let ranking = std::mem::replace(&mut sentences.headline, vec![self.headline(run, &all)]);
         sentences.figures.splice(0..0, ranking);
         sentences.findings.splice(0..0, self.explanations(run));
     }
 
-    fn headline(&self, run: &Run, all: &[Judgement<'_>]) -> String {
+    fn headline(&self, run: &Run, all: &[Judged<'_>]) -> String {
         let mut groups = IndexMap::<_, Vec<String>>::new();
-        for it in all {
-            groups
-                .entry((it.verdict, self.what(it, all[0].verdict == Verdict::Met)))
-                .or_default()
-                .push(it.name());
+        let is_met_by_any = all.iter().any(|(_, judgement)| judgement.verdict == Verdict::Met);
+        for &(subject, judgement) in all {
+            let what = self.what(subject, judgement, is_met_by_any);
+            groups.entry((judgement.verdict, what)).or_default().push(name((subject, judgement)));
         }
         let clause = |((verdict, what), names): (&(Verdict, String), &Vec<String>)| {
             let (one, many) = match verdict {
@@ -75,7 +74,7 @@ impl Objective {
                 format!("At {} {}/s", rate(self.rate_per_s), Counted::of(run).many())
             }
             // Each miss names its own phase.
-            [_, _, ..] if all.iter().all(|it| it.verdict != Verdict::Met) => return clauses + ".",
+            [_, _, ..] if !is_met_by_any => return clauses + ".",
             few @ ([_] | [_, _]) => format!("In {}", and(few)),
             many => format!("In {} phases", many.len()),
         };
@@ -83,33 +82,33 @@ impl Objective {
     }
 
     /// What follows the verb of a subject's verdict. `is_named` says that the sentence has the objective already.
-    fn what(&self, it: &Judgement<'_>, is_named: bool) -> String {
+    fn what(&self, subject: &Subject, judgement: &Judgement, is_named: bool) -> String {
         let whole = if is_named { "it".to_owned() } else { self.words() };
-        let Miss { place, conditions, reason } = &it.miss;
+        let Miss { place, conditions, reason } = &judgement.miss;
         let place = place.as_ref().map(|place| format!(" {place}")).unwrap_or_default();
-        match it.verdict {
+        match judgement.verdict {
             Verdict::Met => self.words(),
             Verdict::Missed if conditions.is_empty() => format!("the objective{place} ({reason})"),
             Verdict::Missed if conditions.len() < self.conditions.len() => and(conditions) + &place,
             Verdict::Missed => whole + &place,
             Verdict::NotJudged => whole,
             Verdict::CutShort => {
-                let cause = it.subject.cut_short().map(|cause| format!(" ({cause})")).unwrap_or_default();
+                let cause = subject.cut_short().map(|cause| format!(" ({cause})")).unwrap_or_default();
                 format!("before a verdict on {whole}{cause}")
             }
         }
     }
 
     /// Why each of the others does not meet it, how long it was held, and what bounds the headroom of all.
-    pub(crate) fn explanations(&self, run: &Run) -> Vec<String> {
-        let why = |it: &Judgement<'_>| {
-            let verb = match it.verdict {
+    pub(crate) fn explanations(&self, run: &Concluded<'_>) -> Vec<String> {
+        let why = |&(subject, judgement): &Judged<'_>| {
+            let verb = match judgement.verdict {
                 Verdict::Met => return None,
                 Verdict::Missed => "misses the objective",
                 Verdict::NotJudged => "could not be judged",
                 Verdict::CutShort => "was cut short",
             };
-            Some(format!("{} {verb}: {}.", it.subject.name, it.reasons.join("; ")))
+            Some(format!("{} {verb}: {}.", subject.name, judgement.reasons.join("; ")))
         };
         let workers = self.worker_limit_per_s.map(|limit| {
             format!(
@@ -118,8 +117,12 @@ impl Objective {
                 self.multiple(limit)
             )
         });
-        let all = self.judge(run);
-        let met: Vec<_> = all.iter().filter(|it| it.verdict == Verdict::Met).map(|it| it.subject).collect();
+        let all = run.judgements();
+        let met: Vec<_> = all
+            .iter()
+            .filter(|(_, judgement)| judgement.verdict == Verdict::Met)
+            .map(|(subject, _)| *subject)
+            .collect();
         let unheld = Vec::from_iter(self.conditions.iter().filter(|it| it.needs_event()).map(Slo::words));
         let unheld = (!unheld.is_empty() && met.iter().any(|it| hold::held(it).is_some())).then(|| {
             format!("A hold has no faults or pauses, so only the short trials show {}.", and(&unheld))
@@ -147,8 +150,8 @@ impl Objective {
         }
     }
 
-    pub(super) fn headroom_cell(&self, judgement: &Judgement<'_>) -> (String, String) {
-        let (word, why) = match headroom(judgement.subject).filter(|_| judgement.verdict == Verdict::Met) {
+    pub(super) fn headroom_cell(&self, subject: &Subject, judgement: &Judgement) -> (String, String) {
+        let (word, why) = match headroom(subject).filter(|_| judgement.verdict == Verdict::Met) {
             Some((Some(highest), limit)) if highest > self.rate_per_s => {
                 let at_least = if limit == CapacityLimit::Slo { "" } else { "≥ " };
                 return (format!("{at_least}{}", self.multiple(highest)), format!("{}/s", rate(highest)));
@@ -162,22 +165,22 @@ impl Objective {
         (word.to_owned(), why.to_owned())
     }
 
-    pub(crate) fn json(&self, run: &Run) -> Value {
-        let subject = |it: &Judgement<'_>| {
-            let (usage, found) = (self.usage(it.subject), headroom(it.subject));
-            let highest = it.highest_per_s;
+    pub(crate) fn json(&self, run: &Concluded<'_>) -> Value {
+        let of_subject = |&(subject, judgement): &Judged<'_>| {
+            let (usage, found) = (self.usage(subject), headroom(subject));
+            let highest = judgement.highest_per_s;
             json!({
-                "subject": it.subject.name,
-                "verdict": it.verdict,
-                "reasons": it.reasons,
-                "trials_held": it.trials[0],
-                "trials": it.trials[1],
+                "subject": subject.name,
+                "verdict": judgement.verdict,
+                "reasons": judgement.reasons,
+                "trials_held": judgement.trials[0],
+                "trials": judgement.trials[1],
                 "highest_per_s": highest,
                 "headroom": highest.map(|highest| highest / self.rate_per_s),
                 "limited_by": found.map(|(_, limit)| limit),
-                "holds": Vec::from_iter(it.subject.holds().into_iter().filter(|hold| hold.length_s > 0.0)),
+                "holds": Vec::from_iter(subject.holds().into_iter().filter(|hold| hold.length_s > 0.0)),
                 "cpu_cores": usage.cpu_cores,
-                "client_cpu_cores": self.client_cores(it.subject),
+                "client_cpu_cores": self.client_cores(subject),
                 "rss_peak_bytes": usage.rss_peak_bytes,
                 "disk_bytes_per_s": usage.disk_bytes_per_s,
             })
@@ -187,7 +190,7 @@ impl Objective {
             "phase": self.phase,
             "rate_per_s": self.rate_per_s,
             "worker_limit_per_s": self.worker_limit_per_s,
-            "subjects": self.judge(run).iter().map(subject).collect::<Value>(),
+            "subjects": run.judgements().iter().map(of_subject).collect::<Value>(),
         })
     }
 }

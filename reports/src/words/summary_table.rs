@@ -1,9 +1,13 @@
 //! The table of the answer in plain cells, for Markdown and terminals.
 
+use std::fmt;
+
+use serde::Serialize;
+
 use crate::{
-    conclusion::{groups::groups, objective::Objective},
+    conclusion::{Concluded, DeliveryState, Finding, FindingKind, groups::groups},
     facts::{AckPromise, Counted, promise::provisioner},
-    record::{Run, Subject},
+    record::Subject,
     statistics::{Metric, Unit, is_limited, leading::is_leading, load::load_of, scale::column_scale},
     text::figures::{count, with_unit},
     words::{
@@ -21,16 +25,18 @@ pub(crate) struct SummaryTable {
     pub(crate) secondary: Vec<usize>,
     /// A cell's text, and the smaller one below it.
     pub(crate) rows: Vec<Vec<(String, String)>>,
+    /// The first column whose smaller text is only an interval or a hint.
+    pub(crate) intervals_from: usize,
 }
 
 impl SummaryTable {
-    pub(crate) fn of(run: &Run) -> Self {
-        Self::with(run, |_| true)
+    pub(crate) fn of(run: &Concluded<'_>) -> Self {
+        Self::with(run, &|_| true)
     }
 
     /// The table with only some of its metrics. A run with an objective has a table of its own.
-    pub(crate) fn with(run: &Run, is_shown: fn(Metric) -> bool) -> Self {
-        if let Some(objective) = Objective::of(run) {
+    pub(crate) fn with(run: &Concluded<'_>, is_shown: &dyn Fn(Metric) -> bool) -> Self {
+        if let Some(objective) = run.objective() {
             return objective.table(run);
         }
         let counted = Counted::of(run);
@@ -72,11 +78,12 @@ impl SummaryTable {
             .flat_map(|group| &group.subjects)
             .map(|(_, subject)| row(run, subject, &columns))
             .collect();
-        Self { head, right_aligned, secondary, rows }
+        // A capacity keeps its smaller text, which may say "at least".
+        Self { head, right_aligned, secondary, rows, intervals_from: 1 + usize::from(run.capacity.is_some()) }
     }
 }
 
-fn row(run: &Run, subject: &Subject, columns: &[(Metric, String)]) -> Vec<(String, String)> {
+fn row(run: &Concluded<'_>, subject: &Subject, columns: &[(Metric, String)]) -> Vec<(String, String)> {
     let how = provisioner(subject.provisioner);
     let mut cells = vec![(subject.name.clone(), with_unit(how, &subject.version))];
     if let Some(CapacityCell { value, interval, is_lower_bound, .. }) = CapacityCell::of(run, subject) {
@@ -103,27 +110,62 @@ fn row(run: &Run, subject: &Subject, columns: &[(Metric, String)]) -> Vec<(Strin
     let of_program = ProgramColumn::of(run).iter().map(|it| crate::text::or_dash(it.cell(subject)));
     cells.extend(of_program.map(|text| (text, String::new())));
     cells.push((AckPromise::of(subject).brief(), String::new()));
-    cells.push((delivery(run, subject), String::new()));
+    cells.push((delivery(run, subject).to_string(), String::new()));
     cells
 }
 
-fn delivery(run: &Run, subject: &Subject) -> String {
-    let lost = subject.total(|delivery| delivery.lost);
-    match (subject.trials.is_empty(), subject.broke_promise(), lost) {
-        (true, ..) => "not measured".to_owned(),
-        _ if run.not_verified(subject).is_some() => "? not verified".to_owned(),
-        (_, true, 0) => "✗ promise broken".to_owned(),
-        (_, true, lost) => format!("✗ {} lost", count(lost)),
-        (_, false, 0) => "✓ none lost".to_owned(),
-        (_, false, lost) => format!("△ {}", describe_permitted_loss(subject, lost)),
+/// What became of a subject's messages, as every table says it.
+pub(crate) fn delivery(run: &Concluded<'_>, subject: &Subject) -> State {
+    let concluded = run.about(subject);
+    match concluded.state {
+        DeliveryState::NotMeasured => State::plain("–", "not measured"),
+        DeliveryState::Broken => {
+            match run.finding(subject, FindingKind::PromiseBroken).and_then(Finding::count) {
+                Some(lost) => State::bad(format!("{} lost", count(lost))),
+                None => State::bad("promise broken"),
+            }
+        }
+        DeliveryState::NotVerified => State::plain("?", "not verified"),
+        DeliveryState::Undecided => State::plain("?", "undecided"),
+        DeliveryState::NoneLost => State::good("none lost"),
+        DeliveryState::Missing => {
+            let kinds = [
+                (FindingKind::AllowedLoss, "lost, as allowed"),
+                (FindingKind::AllowedWitnessLoss, "lost in the witness queue, as allowed"),
+                (FindingKind::Undelivered, "not yet received"),
+            ];
+            let part = |(kind, words): (FindingKind, &str)| {
+                Some(format!("{} {words}", count(run.finding(subject, kind)?.count()?)))
+            };
+            State::plain("△", kinds.into_iter().filter_map(part).collect::<Vec<_>>().join("; "))
+        }
     }
 }
 
-/// Describes acknowledged messages that are missing although no guarantee was violated.
-pub(crate) fn describe_permitted_loss(subject: &Subject, lost: u64) -> String {
-    // They may have been in transit when the trial stopped.
-    let late =
-        subject.trials.iter().any(|trial| trial.delivery.lost > 0 && trial.delivery.drain_deadline_passed);
-    let why = if late { "not yet received" } else { "lost, as allowed" };
-    format!("{} {why}", count(lost))
+/// A status, shown as a symbol and a word.
+#[derive(Debug, Serialize)]
+pub(crate) struct State {
+    sign: &'static str,
+    word: String,
+    class: &'static str,
+}
+
+impl State {
+    pub(crate) fn good(word: impl Into<String>) -> Self {
+        Self { sign: "✓", word: word.into(), class: "good" }
+    }
+
+    pub(crate) fn bad(word: impl Into<String>) -> Self {
+        Self { sign: "✗", word: word.into(), class: "bad" }
+    }
+
+    pub(crate) fn plain(sign: &'static str, word: impl Into<String>) -> Self {
+        Self { sign, word: word.into(), class: "plain" }
+    }
+}
+
+impl fmt::Display for State {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.sign, self.word)
+    }
 }

@@ -4,21 +4,24 @@ use indexmap::IndexMap;
 
 use crate::{
     conclusion::{
-        consumers,
+        DeliveryState, consumers,
         groups::groups,
-        objective::{Objective, Verdict},
+        objective::Verdict,
         ranking::leaders::{Lead, leads},
         sweep::{Measure, Point, Slice, Sweep, ignores, label},
     },
     facts::Counted,
-    record::{Run, Subject},
     statistics::{Direction, load::load_of, measured_phases, median, scale::Scale},
     text::{and, capitalized, distinct},
-    words::answer::{Answer, COMPARISONS_MAX, Line, joined},
+    words::{
+        answer::{Answer, COMPARISONS_MAX, Line, joined},
+        findings::Worded,
+    },
 };
 
 pub(crate) mod caveats;
-pub(crate) mod changes;
+mod changes;
+mod summary;
 
 /// A figure within this factor of the best counts as level with it.
 const LEVEL: f64 = 1.1;
@@ -28,7 +31,6 @@ const HEADLINE_CHARS_MAX: usize = 260;
 /// What a sentence is about, the most important first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Topic {
-    Promise,
     Objective,
     Change,
     Lead,
@@ -47,11 +49,44 @@ impl Sweep {
 
     /// The lines at the top of every output, and the other sentences.
     pub(crate) fn sentences(&self) -> (Vec<Line>, Vec<String>) {
+        let worded = Worded::of(
+            &self.conclusion().findings,
+            &|points| self.name_points(points),
+            self.spared().as_deref(),
+        );
+        let (speed, details) = self.on_speed();
+        // The sentence on the objective opens the others.
+        let (objective, speed) = speed.split_at(usize::from(self.objective().is_some()).min(speed.len()));
+        ([&worded.first, objective, &worded.gates, speed].concat(), [worded.details, details].concat())
+    }
+
+    /// Like ` at consumers = 4 to 16`.
+    fn name_points(&self, points: &[usize]) -> String {
+        self.places(|point| points.contains(&point.index)).map(|at| format!(" {at}")).unwrap_or_default()
+    }
+
+    /// Where the subjects with an allowed loss lost nothing.
+    fn spared(&self) -> Option<String> {
+        let mut clauses = Vec::new();
+        for name in self.subjects() {
+            let is_in =
+                |point: &Point, state| self.about(point, name).is_some_and(|subject| subject.state == state);
+            if self.points.iter().any(|point| is_in(point, DeliveryState::Missing))
+                && let Some(at) = self.places(|point| is_in(point, DeliveryState::NoneLost))
+            {
+                clauses.push(format!("{name} lost none {at}"));
+            }
+        }
+        (!clauses.is_empty()).then(|| clauses.join("; "))
+    }
+
+    /// The lines on the objective and on speed, and the other sentences on them.
+    fn on_speed(&self) -> (Vec<Line>, Vec<String>) {
         if !self.points.iter().any(Point::is_measured) {
             return (vec!["Nothing was measured.".to_owned().into()], Vec::new());
         }
-        let mut all = self.promises();
-        all.extend(self.objectives());
+        let mut all = self.objectives();
+
         all.extend(self.limits());
         for measure in self.ranked() {
             for slice in self.slices() {
@@ -93,29 +128,13 @@ impl Sweep {
         (headline, details)
     }
 
-    fn promises(&self) -> Vec<(Topic, String)> {
-        let mut clauses = Vec::new();
-        for name in self.subjects() {
-            let broken = self.places(|point| point.run.subject(name).is_some_and(Subject::broke_promise));
-            clauses.extend(
-                broken.map(|at| format!("{name} broke its {} {at}", Counted::of(&self.whole).promise())),
-            );
-            let open = self
-                .places(|Point { run, .. }| run.subject(name).and_then(|it| run.not_verified(it)).is_some());
-            clauses.extend(open.map(|at| format!("{name} is not verified {at}")));
-        }
-        Vec::from_iter((!clauses.is_empty()).then(|| (Topic::Promise, format!("{}.", clauses.join("; ")))))
-    }
-
     fn objectives(&self) -> Vec<(Topic, String)> {
         let Some(objective) = self.objective() else { return Vec::new() };
-        let verdict =
-            |run: &Run, name: &str| Some(Objective::of(run)?.judge_subject(run, run.subject(name)?).verdict);
+        let verdict = |point: &Point, name: &str| self.about(point, name)?.verdict;
         let [mut met, mut open, mut cut]: [IndexMap<_, Vec<&str>>; 3] = Default::default();
         for name in self.subjects() {
-            let places = |wanted| {
-                self.places(|point| point.is_measured() && verdict(&point.run, name) == Some(wanted))
-            };
+            let places =
+                |wanted| self.places(|point| point.is_measured() && verdict(point, name) == Some(wanted));
             met.entry(places(Verdict::Met).unwrap_or_else(|| "at no point".to_owned()))
                 .or_default()
                 .push(name);

@@ -3,6 +3,7 @@
 use queuebench_reports::hold::{HOLD_FOLDER, attach};
 use queuebench_reports::objective::{HEADROOM_FOLDER, set_headroom};
 use queuebench_reports::record::{Capacity, HoldResult, Incident, Run, Verdict};
+use queuebench_reports::statistics::WarningCode;
 
 use super::journal::summarized;
 use super::schedule::{Holds, Ladder, Schedule, Searches, lasted};
@@ -105,7 +106,7 @@ async fn search_headroom(
     let search = stage(engine, part, point, HEADROOM_FOLDER, &mut schedule).await?;
     part.journal.warn(search.subjects.iter().filter_map(|it| {
         let text = format!("{} broke its promise {}.", it.name, it.incident(Incident::Broken)?);
-        Some(warning("broken-above-the-load", Some(&it.name), text))
+        Some(warning(WarningCode::BrokenAboveTheLoad, Some(&it.name), text))
     }));
     Ok(search.capacity.into_iter().flat_map(|it| it.subjects).filter(|it| !it.probes.is_empty()).collect())
 }

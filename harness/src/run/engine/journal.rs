@@ -167,7 +167,13 @@ impl Journal {
         if store.consistency != Verdict::Linearizable {
             let findings = store.findings.join("; ");
             let text = format!("of {} operations on {} keys: {findings}", store.operations, store.keys);
-            self.warn([warning(&format!("consistency-{}", store.consistency.word()), Some(name), text)]);
+            let is_violated = store.consistency == Verdict::Violated;
+            let code = if is_violated {
+                WarningCode::ConsistencyViolated
+            } else {
+                WarningCode::ConsistencyUndecided
+            };
+            self.warn([warning(code, Some(name), text)]);
         }
     }
 
@@ -182,7 +188,9 @@ impl Journal {
         }
         subject.trials.push(result.record.trial);
         let policy = admission::explain_loss(subject);
-        self.warn(warnings.into_iter().map(|text| warning("subject", Some(name), text)).chain(policy));
+        self.warn(
+            warnings.into_iter().map(|text| warning(WarningCode::Subject, Some(name), text)).chain(policy),
+        );
         let begun_s = clock::seconds(result.record.started_ns.saturating_sub(self.started_ns));
         for known in [&mut self.histograms, &mut self.unsaved] {
             known.merge_at(begun_s, &histograms).expect("all of a run's histograms have the same range");
@@ -227,7 +235,9 @@ impl Journal {
         self.record.finished_at = Some(jiff::Timestamp::now().to_string());
         let is_cut = self.record.subjects.iter().any(|subject| subject.cut_short().is_some());
         self.record.partial = has_ended_early || is_cut || !self.failures.is_empty();
-        self.warn(self.failures.clone().into_iter().map(|text| warning("trial-failed", None, text)));
+        self.warn(
+            self.failures.clone().into_iter().map(|text| warning(WarningCode::TrialFailed, None, text)),
+        );
     }
 
     /// Fills in statistics and verdicts.
@@ -308,7 +318,7 @@ impl Journal {
                 "{name} had not settled after {took_s:.0} s of load, so its first trials may be slower than \
                  the others: a longer warm_up in the profile gives it more time."
             );
-            self.warn([warning("not-warm", Some(name), text)]);
+            self.warn([warning(WarningCode::NotWarm, Some(name), text)]);
         }
     }
 }

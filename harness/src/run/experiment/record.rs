@@ -1,6 +1,7 @@
 //! The parts of a record that need no measurement.
 
 use queuebench_reports::record::{self, Run, Warning};
+use queuebench_reports::statistics::WarningCode;
 
 use super::secrets;
 use crate::clock;
@@ -72,6 +73,6 @@ pub(crate) fn uuid_seed() -> u64 {
 }
 
 /// A warning about one subject or about the whole run.
-pub(crate) fn warning(code: &str, subject: Option<&str>, text: String) -> Warning {
-    Warning { code: code.to_owned(), subject: subject.map(str::to_owned), text }
+pub(crate) fn warning(code: WarningCode, subject: Option<&str>, text: String) -> Warning {
+    Warning::new(code, subject, text)
 }

@@ -1,6 +1,7 @@
 //! Where trials run. It is all that differs between the command line and the library.
 
 use queuebench_reports::record::Warning;
+use queuebench_reports::statistics::WarningCode;
 use queuebench_testcontainers::{External, Server, Via};
 
 use super::record::warning;
@@ -65,19 +66,19 @@ impl Experiment {
         let notes = [
             (
                 option_env!("QUEUEBENCH_UNOPTIMISED").is_some(),
-                "unoptimised-build",
+                WarningCode::UnoptimisedBuild,
                 "The clients are from an unoptimised build. The counts are exact, but latencies are higher and rates \
                  lower than the servers allow. Add --release to measure speed.",
             ),
             (
                 venue == Venue::Threads,
-                "shared-process",
+                WarningCode::SharedProcess,
                 "The trials ran in the caller's process. The CPU and memory of the harness include all else that it did, \
                  and the trials agree more closely than fresh processes would.",
             ),
             (
                 has_handler,
-                "handler",
+                WarningCode::Handler,
                 "A handler worked on each message. The time from end to end includes it, \
                  and the command in this report repeats the load without it.",
             ),

@@ -1,7 +1,7 @@
 //! Warnings for a subject that runs under other conditions than the reader would assume.
 
-use queuebench_reports::objective::SPARED;
 use queuebench_reports::record::{Phase, Run, Trial, Warning};
+use queuebench_reports::statistics::WarningCode;
 use queuebench_testcontainers::Cores;
 
 use super::cell::Cell;
@@ -25,7 +25,7 @@ fn other_processes(shares: &[f64]) -> Option<Warning> {
     let disturbed: Vec<f64> = shares.iter().copied().filter(|share| *share > OTHERS_SHARE_MAX).collect();
     let most = disturbed.iter().copied().reduce(f64::max).filter(|_| disturbed.len() * 5 > shares.len())?;
     Some(Warning {
-        code: "other-processes".to_owned(),
+        code: WarningCode::OtherProcesses.to_string(),
         subject: None,
         text: format!(
             "Other processes used up to {:.0} % of the CPU during {} of {} trials: figures are lower, and differ \
@@ -46,11 +46,11 @@ pub(crate) fn of_machine(run: &Run, shares_of_others: &[f64]) -> Option<Warning>
 
 pub(crate) fn of(servers: &Servers, cell: &Cell) -> Vec<Warning> {
     let shrunk = servers.breakable(&cell.request).into_iter().filter_map(|set| set.server().shrunk());
-    let shrunk = shrunk.map(|text| warning("subject", Some(&cell.request.name), text));
+    let shrunk = shrunk.map(|text| warning(WarningCode::Subject, Some(&cell.request.name), text));
     let disk = cell.profile.breaks_disks().then(|| {
         let text = "The servers kept their data on a file system in user space, so that it could be broken. Their \
                     latencies are higher than on the plain disk.";
-        warning("simulated-disk", None, text.to_owned())
+        warning(WarningCode::SimulatedDisk, None, text.to_owned())
     });
     faults_left_out(servers, cell)
         .into_iter()
@@ -82,7 +82,7 @@ fn crowded(servers: &Servers, Cell { request, .. }: &Cell) -> Option<Warning> {
             "{name} had all of this machine's cores, so the load ran on them too{replicas}. Lower `cores`, or use a \
              larger machine."
         );
-        warning("too-few-cores", Some(name), text)
+        warning(WarningCode::TooFewCores, Some(name), text)
     })
 }
 
@@ -94,7 +94,7 @@ fn one_shard(Cell { request, profile, .. }: &Cell) -> Option<Warning> {
             "{name} can be loaded from one process only, so it had one shard where {shards} were asked for, \
              each with all of the profile's producers and consumers."
         );
-        warning("one-shard-only", Some(name), text)
+        warning(WarningCode::OneShardOnly, Some(name), text)
     })
 }
 
@@ -111,7 +111,7 @@ fn faults_left_out(servers: &Servers, Cell { request, profile, .. }: &Cell) -> O
         let text = format!(
             "{name} ran its trials without {left_out} of {all} faults: this run started no server that they target."
         );
-        warning(SPARED, Some(name), text)
+        warning(WarningCode::FaultNotApplied, Some(name), text)
     })
 }
 

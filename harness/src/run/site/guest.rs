@@ -10,6 +10,8 @@ use queuebench_queue::guest::{RUN_PREFIX, discard};
 use queuebench_testcontainers::{External, StartOptions};
 use xxhash_rust::xxh3::xxh3_64;
 
+use queuebench_reports::statistics::WarningCode;
+
 use super::Site;
 use super::cell::Cell;
 use crate::admission::{self, Admission};
@@ -41,7 +43,7 @@ pub(super) async fn examine(
         let server = format!("{:016x}", xxh3_64(given.concat().as_bytes()));
         for prefix in Visit::abandoned(&folder, &server) {
             admission.warn(
-                "leftovers",
+                WarningCode::Leftovers,
                 request,
                 &format!("a killed run may have left names that begin with {prefix} on the server"),
             );

@@ -1,6 +1,6 @@
 use super::*;
 use crate::{
-    conclusion::summarize,
+    conclusion::{objective::Objective, summarize},
     facts::Bottleneck,
     histograms::Histograms,
     outputs::{
@@ -14,7 +14,7 @@ use crate::{
 
 fn titles(run: &mut Run) -> Vec<String> {
     summarize(run);
-    place(run, sentences(run).lines().iter().any(|line| line.is_open))
+    place(&Concluded::of(run), sentences(&Concluded::of(run)).lines().iter().any(|line| line.is_open))
         .caveats
         .into_iter()
         .map(|caveat| caveat.title)
@@ -122,5 +122,9 @@ fn subjects_share_a_caveat_only_if_the_same_remedy_helps() {
         trial.phases[3].set_bottleneck(Bottleneck::Linger { linger_ms: 5.0 });
     }
     assert_eq!(titles(&mut run).len(), 2);
-    assert!(place(&run, false).caveats[1].text.ends_with("`linger_ms`. This applies to composite too."));
+    assert!(
+        place(&Concluded::of(&run), false).caveats[1]
+            .text
+            .ends_with("`linger_ms`. This applies to composite too.")
+    );
 }

@@ -90,8 +90,7 @@ pub fn differences(run: &Run, baseline: &Run) -> Vec<String> {
         found.push(format!("it was made on another machine ({}, here {})", machine(there), machine(here)));
     }
     for subject in run.subjects.iter().filter(|subject| !subject.trials.is_empty()) {
-        let other =
-            baseline.subjects.iter().find(|other| other.name == subject.name && !other.trials.is_empty());
+        let other = counterpart(run, subject, baseline).filter(|other| !other.trials.is_empty());
         if let Some(other) = other.filter(|other| !is_as_durable(other, subject)) {
             found.push(format!(
                 "acknowledgements of {} survived: {}, here: {}",
@@ -165,6 +164,30 @@ fn meaning_of_absence(table: &str, key: &str) -> Value {
         ("fault", "target") => json!("all"),
         _ => Value::Null,
     }
+}
+
+/// The subject of `baseline` that `subject` of `run` is compared with.
+///
+/// It has the same name. Since a version is part of a name, the only subject of the same backend will do too, unless
+/// the run has that one as well under its own name.
+pub(crate) fn counterpart<'b>(run: &Run, subject: &Subject, baseline: &'b Run) -> Option<&'b Subject> {
+    if let Some(namesake) = baseline.subject(&subject.name) {
+        return Some(namesake);
+    }
+    let of_backend = || baseline.subjects.iter().filter(|other| other.backend == subject.backend);
+    let of_name = of_backend().filter(|other| without_version(other) == without_version(subject));
+    // Two programs have nothing in common but the way they are started.
+    let is_program = subject.trials.iter().any(|trial| trial.program().is_some());
+    only(of_name)
+        .or_else(|| only(of_backend()).filter(|other| !is_program && run.subject(&other.name).is_none()))
+}
+
+fn without_version(subject: &Subject) -> &str {
+    subject.name.split_once('@').map_or(&subject.name, |(name, _)| name)
+}
+
+fn only<T>(mut items: impl Iterator<Item = T>) -> Option<T> {
+    items.next().filter(|_| items.next().is_none())
 }
 
 #[cfg(test)]

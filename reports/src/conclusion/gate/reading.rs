@@ -1,8 +1,9 @@
 //! The value that a gate judges, and how well it is known.
 
+use super::Total;
 use crate::{
     facts::{Incident, Stage},
-    record::{Count, Subject},
+    record::Subject,
     statistics::{Metric, by_round, is_lower_bound, unsent_share},
 };
 
@@ -15,19 +16,19 @@ pub(super) struct Reading {
 
 impl Reading {
     /// A count of the ledger, over all stages; `None` if the subject was not measured.
-    pub(super) fn of_ledger(subject: &Subject, key: &str, count: Count) -> Option<Self> {
+    pub(super) fn of_ledger(subject: &Subject, key: &str, total: Total) -> Option<Self> {
         subject.trials.first()?;
         let is_unread = || {
             subject.incident(Incident::NotVerified).is_some()
                 || subject.trials.iter().any(|it| it.not_received() > 0)
         };
         let is_open = match key {
-            // The producers count these, whatever the consumers get.
-            "rejected" | "unknown" => false,
+            // These are known whatever the consumers get.
+            "rejected" | "unknown" | "consumer_restarts" => false,
             "lost" => is_unread() || subject.trials.iter().any(|trial| trial.outcome().cause().is_some()),
             _ => is_unread(),
         };
-        Some(Self { value: subject.total(count) as f64, is_lower_bound: is_open || subject.lacks_trials() })
+        Some(Self { value: total(subject) as f64, is_lower_bound: is_open || subject.lacks_trials() })
     }
 
     /// The errors of the worst trial, the hold included. A median would hide those of a single trial.

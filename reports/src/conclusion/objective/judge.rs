@@ -3,14 +3,14 @@
 //! In every measured open phase the median over the trials decides, as it does for a gate. A subject must also carry the
 //! whole load and keep its promise.
 
-use super::{Finding, Miss, Objective, SPARED, Verdict, phases_of};
+use super::{Assessment, Miss, Objective, Verdict, phases_of};
 use crate::{
     conclusion::{consumers, gate::Slo},
-    facts::{Counted, HoldResult},
+    facts::{Counted, HoldResult, WarningCode},
     record::{Model, Phase, Run, Subject, Trial},
     statistics::{
-        Metric, Unit, backlog_growth, by_round, is_limited, is_lower_bound, load, measured_phases,
-        scale::Scale,
+        Metric, Unit, backlog_growth, by_round, failed_shares, is_limited, is_lower_bound, load,
+        measured_phases, scale::Scale,
     },
     text::figures::{rate, span},
 };
@@ -24,7 +24,7 @@ fn in_most_trials(subject: &Subject, phase: &str, applies: impl Fn(&Trial, &Phas
         > subject.counted(phase).count()
 }
 
-impl Finding {
+impl Assessment {
     fn of(verdict: Verdict, reason: String) -> Self {
         Self { verdict, reasons: vec![reason.clone()], miss: Miss { reason, ..Miss::default() } }
     }
@@ -42,7 +42,7 @@ impl Objective {
     }
 
     /// The verdict of the short trials. If they met the objective, the last hold decides.
-    pub(super) fn verdict(&self, run: &Run, subject: &Subject, phases: &[String]) -> Finding {
+    pub(super) fn verdict(&self, run: &Run, subject: &Subject, phases: &[String]) -> Assessment {
         let short = self.verdict_of_trials(run, subject, phases);
         // A hold that missed has shown enough, even if its delivery is not verified.
         let decides = |last: &HoldResult| {
@@ -56,11 +56,14 @@ impl Objective {
         let but = match verdict {
             Verdict::Met => return short,
             Verdict::CutShort => {
-                return Finding::of(verdict, format!("it passed short trials, but its {}", last.how_cut()));
+                return Assessment::of(
+                    verdict,
+                    format!("it passed short trials, but its {}", last.how_cut()),
+                );
             }
             // Only 0.1.2 ended on such a hold, when it was interrupted.
             _ if last.rate_per_s > Some(self.rate_per_s) && run.partial => {
-                return Finding::of(
+                return Assessment::of(
                     Verdict::CutShort,
                     "the run ended before its hold at this rate".to_owned(),
                 );
@@ -69,16 +72,16 @@ impl Objective {
             Verdict::NotJudged => format!("its hold of {length} proves nothing"),
         };
         let reason = last.reasons.first().cloned().unwrap_or_default();
-        Finding {
+        Assessment {
             verdict,
             reasons: [vec![format!("it passed short trials, but {but}")], last.reasons].concat(),
             miss: Miss { place: Some("in its hold".to_owned()), conditions: last.missed, reason },
         }
     }
 
-    pub(super) fn verdict_of_trials(&self, run: &Run, subject: &Subject, phases: &[String]) -> Finding {
+    pub(super) fn verdict_of_trials(&self, run: &Run, subject: &Subject, phases: &[String]) -> Assessment {
         if let Some((verdict, reason)) = self.verdict_before_figures(run, subject) {
-            return Finding::of(verdict, reason);
+            return Assessment::of(verdict, reason);
         }
         let (mut reasons, mut miss) = (Vec::new(), None);
         for phase in phases {
@@ -102,7 +105,7 @@ impl Objective {
             let whole = subject.trials.iter().filter(|trial| trial.cut_short().is_none()).count();
             if miss.is_none() || whole * 2 <= subject.trials.len() {
                 reasons.insert(0, cause);
-                return Finding { verdict: Verdict::CutShort, reasons, miss: Miss::default() };
+                return Assessment { verdict: Verdict::CutShort, reasons, miss: Miss::default() };
             }
         }
         if reasons.is_empty() {
@@ -118,12 +121,11 @@ impl Objective {
             None if reasons.is_empty() => Verdict::Met,
             None => Verdict::NotJudged,
         };
-        Finding { verdict, reasons, miss: miss.unwrap_or_default() }
+        Assessment { verdict, reasons, miss: miss.unwrap_or_default() }
     }
 
     fn verdict_before_figures(&self, run: &Run, subject: &Subject) -> Option<(Verdict, String)> {
-        let is_spared =
-            run.warnings.iter().any(|it| it.code == SPARED && it.subject.as_ref() == Some(&subject.name));
+        let is_spared = run.has_warning(WarningCode::FaultNotApplied, subject);
         let planned = run.profile["phase"].as_array().map_or(0, Vec::len);
         let is_cut_short = run.partial && subject.trials.iter().all(|trial| trial.phases.len() < planned);
         // A trial that is cut short does not wait for the messages on their way.
@@ -166,15 +168,15 @@ impl Objective {
         }
         let median = |metric| median(subject, phase, metric).unwrap_or_default();
         let limits = |metrics: &[Metric]| self.conditions.iter().any(|it| metrics.contains(&it.metric()));
-        // Requests that were refused were offered all the same.
-        let falls_short = |it: &Phase| {
-            let refused_per_s = (it.errors + it.unknown) as f64 / (it.end_s - it.start_s);
-            Phase::falls_short(it.offered_per_s, it.achieved_per_s + refused_per_s)
-        };
-        if median(Metric::ErrorShare) > 0.0 && !limits(&[Metric::Errors, Metric::ErrorShare]) {
-            let share = Scale::alone(Unit::Share, median(Metric::ErrorShare));
+        let failed = failed_shares(subject, phase);
+        let is_limited_by_user = limits(&[Metric::Errors, Metric::ErrorShare]);
+        if failed.rejected > 0.0 && !is_limited_by_user {
+            let share = Scale::alone(Unit::Share, failed.rejected);
             found.push(format!("it did not accept {share} of the requests"));
-        } else if in_most_trials(subject, phase, |_, it| falls_short(it)) {
+        } else if failed.all > 0.0 && !is_limited_by_user {
+            let share = Scale::alone(Unit::Share, failed.all);
+            found.push(format!("{share} of the requests got no answer"));
+        } else if in_most_trials(subject, phase, |_, phase| phase.left_requests_waiting()) {
             found.push(format!("it acknowledged only {}/s", rate(median(Metric::Throughput))));
         }
         // A burst may leave a backlog. A limit on the end-to-end latency says how much.

@@ -31,7 +31,7 @@ fn run(change: impl Fn(&mut Trial)) -> Run {
 #[track_caller]
 fn assert_kafka(verdict: Verdict, reason: &str, change: impl Fn(&mut Trial)) {
     let run = run(change);
-    let kafka = Objective::of(&run).unwrap().judge(&run).remove(1);
+    let kafka = Objective::of(&run).unwrap().judge(&run, &run.subjects[1]);
     assert!(
         kafka.verdict == verdict && kafka.reasons.concat().contains(reason),
         "{:?}: {:?}",
@@ -118,7 +118,10 @@ fn headroom_is_a_lower_bound_unless_the_objective_ended_the_search() {
             probes: Vec::new(),
         };
         set_headroom(&mut run.subjects[0], &found);
-        assert_eq!(Objective::of(&run).unwrap().table(&run).rows[0][3].0, shown);
+        assert_eq!(
+            Objective::of(&run).unwrap().table(&crate::conclusion::Concluded::of(&run)).rows[0][3].0,
+            shown
+        );
     }
 }
 
@@ -131,13 +134,13 @@ fn every_measured_open_phase_is_judged() {
 }
 
 fn verdict_of_kafka(run: &Run) -> Verdict {
-    Objective::of(run).unwrap().judge(run).iter().find(|it| it.subject.name == "kafka").unwrap().verdict
+    Objective::of(run).unwrap().judge(run, &run.subjects[1]).verdict
 }
 
 #[test]
 fn a_subject_that_was_spared_the_fault_is_not_judged() {
     let mut run = run(|_| ());
-    let (code, subject) = (SPARED.to_owned(), Some("kafka".to_owned()));
+    let (code, subject) = (crate::facts::WarningCode::FaultNotApplied.to_string(), Some("kafka".to_owned()));
     run.warnings.push(crate::record::Warning { code, subject, text: String::new() });
     assert_eq!(verdict_of_kafka(&run), Verdict::NotJudged);
 }

@@ -26,15 +26,15 @@ fn sweep(axes: &[(&str, &str)], rates: &[[f64; 2]]) -> Sweep {
         numbers: values.split(',').map(|value| value.parse().ok()).collect(),
     };
     let axes: Vec<_> = axes.iter().map(axis).collect();
-    let point = |(values, rates): (Vec<String>, &[f64; 2])| {
+    let point = |(index, (values, rates)): (usize, (Vec<String>, &[f64; 2]))| {
         let mut run = run(*rates);
         if axes[0].key == "consumers" {
             run.profile["workload"]["consumers"] = values[0].parse::<u32>().unwrap().into();
         }
-        Point { values, folder: String::new(), run }
+        Point { values, index, folder: String::new(), run }
     };
-    let points = combinations(&axes).into_iter().zip(rates).map(point).collect();
-    Sweep { whole: Run { subjects: Vec::new(), ..run([1.0; 2]) }, axes, points }
+    let points = combinations(&axes).into_iter().zip(rates).enumerate().map(point).collect();
+    Sweep { whole: Run { subjects: Vec::new(), ..run([1.0; 2]) }, axes, points, conclusion: OnceLock::new() }
 }
 
 fn crossing() -> Sweep {

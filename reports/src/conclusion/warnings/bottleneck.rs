@@ -17,7 +17,7 @@ fn usual(subject: &Subject, phase: &str) -> Option<Bottleneck> {
 }
 
 /// What the user can do, if the harness [was the limit](is_limited).
-fn what_to_raise(subject: &Subject, phase: &str) -> Option<&'static str> {
+pub(in crate::conclusion) fn what_to_raise(subject: &Subject, phase: &str) -> Option<&'static str> {
     is_limited(subject, phase).then(|| usual(subject, phase).map_or(MORE_CPU, Bottleneck::remedy))
 }
 

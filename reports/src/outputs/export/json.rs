@@ -3,18 +3,14 @@
 use serde_json::{Map, Value, json};
 
 use super::ExportError;
-use crate::{
-    conclusion::{Conclusion, objective::Objective},
-    facts::Outcome,
-    record::Run,
-    words::answer::answer,
-};
+use crate::{conclusion::Concluded, facts::Outcome, words::answer::Answer};
 
-pub(crate) fn summary(run: &Run) -> Result<String, ExportError> {
+pub(crate) fn summary(run: &Concluded<'_>) -> Result<String, ExportError> {
     // Parsed from the record's own encoding, so that keys and spellings cannot drift from it. `to_value` would compile
     // every record type for one more serializer.
-    let mut summary: Map<String, Value> = serde_json::from_str(&serde_json::to_string(run)?)?;
-    let (answer, conclusion) = (answer(run), Conclusion::of(run, &[]));
+    let mut summary: Map<String, Value> = serde_json::from_str(&serde_json::to_string(run.record())?)?;
+    let answer = Answer::of(run);
+    let conclusion = run.conclusion();
     if let Some(Value::Array(subjects)) = summary.get_mut("subjects") {
         for ((value, subject), found) in subjects.iter_mut().zip(&run.subjects).zip(&conclusion.subjects) {
             let Value::Object(fields) = value else { continue };
@@ -22,13 +18,13 @@ pub(crate) fn summary(run: &Run) -> Result<String, ExportError> {
             delivery["verdict"] = json!(found.outcome.as_ref().and_then(Outcome::verdict));
             if let Some(Outcome::NotVerified(cause)) = &found.outcome {
                 delivery["not_verified"] = json!(cause);
-                delivery["not_received"] = found.stages.iter().map(|it| it.not_received).sum::<u64>().into();
+                delivery["not_received"] = found.not_received().into();
             }
             fields.insert("trials".to_owned(), json!(subject.trials.len()));
             fields.insert("delivery".to_owned(), delivery);
         }
     }
-    summary.extend(Objective::of(run).map(|objective| ("objective".to_owned(), objective.json(run))));
+    summary.extend(run.objective().map(|objective| ("objective".to_owned(), objective.json(run))));
     let mut drift = Vec::new();
     for trends in crate::statistics::drift::trends(run) {
         for (subject, trend) in &trends.subjects {

@@ -2,70 +2,58 @@
 
 use std::fmt::Write as _;
 
-use crate::{
-    conclusion::caveats::{self, Caveat},
-    record::Run,
-    words::{
-        answer::{Line, sentences},
-        summary_table::SummaryTable,
-    },
+use crate::words::{
+    summary::{Note, Summary},
+    summary_table::SummaryTable,
 };
 
-pub(super) fn summary(run: &Run) -> String {
-    let said = sentences(run);
-    let lines = said.lines();
-    let placed = caveats::place(run, lines.iter().any(|line| line.is_open));
-    let mut out = String::new();
-    let compared =
-        if run.compared.is_empty() { String::new() } else { format!("compare {} · ", run.compared) };
-    let _ = writeln!(out, "# {}{}\n", escape(&compared), escape(run.profile_name()));
-    for failed in run.gates.iter().filter(|result| !result.holds) {
-        let _ = writeln!(out, "> **Gate failed:** {}\n", escape(&failed.to_string()));
-    }
-    push_answer(&mut out, &lines, &placed.caveats);
-    let _ = writeln!(
-        out,
-        "{} cores · seed {} · {}{}\n",
-        run.environment.cores,
-        run.seed,
-        escape(&run.started_at),
-        if run.partial { " · **incomplete**" } else { "" }
-    );
-    push_table(&mut out, &SummaryTable::of(run));
-    if let Some(note) = crate::words::hold::burst_note(run) {
-        let _ = writeln!(out, "\n{note}");
-    }
-    if !run.gates.is_empty() {
-        out.push_str("\n## Gates\n\n");
-        for result in &run.gates {
-            let _ = writeln!(out, "- {}", escape(&result.to_string()));
-        }
-    }
-    push_list(&mut out, "In words", said.details(run));
-    if !placed.notes.is_empty() {
-        out.push_str("\n## Notes on this run\n\n");
-        for warning in placed.notes {
-            let _ = writeln!(out, "- `{}`: {}", warning.code.replace('`', ""), escape(&warning.text));
-        }
-    }
-    if !run.skipped.is_empty() {
-        out.push_str("\n## Not measured\n\n");
-        for skipped in &run.skipped {
-            let _ = writeln!(out, "- {}: {}", escape(&skipped.subject), escape(&skipped.reason));
-        }
-    }
-    push_command(&mut out, run);
-    out
-}
-
-pub(crate) fn push_answer(out: &mut String, lines: &[Line], caveats: &[Caveat]) {
-    for line in lines {
+pub(crate) fn of(summary: &Summary) -> String {
+    let mut out = format!("# {}\n\n", escape(&summary.title));
+    for line in &summary.lines {
         let _ = writeln!(out, "- {}", escape(&line.to_string()));
     }
     out.push('\n');
-    for Caveat { title, text } in caveats {
-        let _ = writeln!(out, "> **{}:** {}\n", escape(title), with_code(text));
+    for caveat in &summary.caveats {
+        let _ = writeln!(out, "> **{}:** {}\n", escape(&caveat.title), with_code(&caveat.text));
     }
+    for log in &summary.logs {
+        let _ = writeln!(out, "{}:\n\n{}\n", escape(&log.title), fenced(&log.lines.join("\n")));
+    }
+    if let Some(meta) = &summary.meta {
+        let _ =
+            writeln!(out, "{}{}\n", escape(meta), if summary.is_partial { " · **incomplete**" } else { "" });
+    }
+    for (heading, table) in &summary.tables {
+        if let Some(heading) = heading {
+            let _ = writeln!(out, "\n## {}\n", escape(heading));
+        }
+        push_table(&mut out, table);
+    }
+    if let Some(note) = &summary.burst_note {
+        let _ = writeln!(out, "\n{note}");
+    }
+    push_list(&mut out, "Gates", summary.gates.iter().map(|result| escape(result)));
+    push_list(&mut out, "In words", summary.details.iter().map(|sentence| escape(sentence)));
+    push_list(&mut out, "Notes on this run", summary.notes.iter().map(note));
+    let skipped = summary.skipped.iter().map(|(subject, reason)| escape(&format!("{subject}: {reason}")));
+    push_list(&mut out, "Not measured", skipped);
+    let _ = writeln!(out, "\n## Run it again\n\n{}", fenced(&summary.command));
+    out
+}
+
+fn note(note: &Note) -> String {
+    let name = match &note.code {
+        Some(code) => format!("`{}`", code.replace('`', "")),
+        None => escape(&note.title),
+    };
+    format!("{name}: {}", escape(&note.text))
+}
+
+/// A block of code. Its fence is longer than any run of backticks in the text, so the text cannot close it.
+fn fenced(text: &str) -> String {
+    let longest = text.split(|c| c != '`').map(str::len).max().unwrap_or(0);
+    let fence = "`".repeat(longest.max(2) + 1);
+    format!("{fence}\n{text}\n{fence}")
 }
 
 /// Escapes a text, but keeps the flags and keys that it has between backticks as code.
@@ -78,17 +66,17 @@ fn with_code(text: &str) -> String {
         .collect()
 }
 
-/// A list under a heading, or nothing if it has no items.
-pub(crate) fn push_list(out: &mut String, heading: &str, items: impl IntoIterator<Item = String>) {
+/// A list of escaped items under a heading, or nothing if it has no items.
+fn push_list(out: &mut String, heading: &str, items: impl IntoIterator<Item = String>) {
     for (index, item) in items.into_iter().enumerate() {
         if index == 0 {
             let _ = writeln!(out, "\n## {heading}\n");
         }
-        let _ = writeln!(out, "- {}", escape(&item));
+        let _ = writeln!(out, "- {item}");
     }
 }
 
-pub(crate) fn push_table(out: &mut String, table: &SummaryTable) {
+fn push_table(out: &mut String, table: &SummaryTable) {
     let head: Vec<String> = table.head.iter().map(|cell| escape(cell)).collect();
     let _ = writeln!(out, "| {} |", head.join(" | "));
     let rule: Vec<&str> =
@@ -106,15 +94,8 @@ pub(crate) fn push_table(out: &mut String, table: &SummaryTable) {
     }
 }
 
-pub(crate) fn push_command(out: &mut String, run: &Run) {
-    // The fence is longer than any run of backticks in the command, so the command cannot close it.
-    let longest = run.command.split(|c| c != '`').map(str::len).max().unwrap_or(0);
-    let fence = "`".repeat(longest.max(2) + 1);
-    let _ = writeln!(out, "\n## Run it again\n\n{fence}\n{}\n{fence}", run.command);
-}
-
 /// Names from a record must neither break the table nor become markup.
-pub(crate) fn escape(text: &str) -> String {
+fn escape(text: &str) -> String {
     text.chars().fold(String::with_capacity(text.len()), |mut out, c| {
         match c {
             '|' | '\\' | '`' | '*' | '_' | '[' | ']' | '#' => {

@@ -6,8 +6,9 @@ use hdrhistogram::Histogram;
 
 use super::figures;
 use crate::{
+    conclusion::{Concluded, ReadCount},
     histograms::{Histograms, Kind},
-    record::{Count, Run},
+    record::Run,
     statistics::Metric,
 };
 
@@ -34,7 +35,7 @@ const BUCKETS_NS: [u64; 19] = [
     10_000_000_000,
 ];
 
-pub(super) fn exposition(run: &Run, histograms: &Histograms) -> String {
+pub(super) fn exposition(run: &Concluded<'_>, histograms: &Histograms) -> String {
     let mut out = String::new();
     family(&mut out, "queuebench_run", "info", None, "What was measured.");
     for subject in &run.subjects {
@@ -70,8 +71,8 @@ fn labels(pairs: &[(&str, &str)]) -> String {
     format!("{{{}}}", pairs.join(","))
 }
 
-fn ledger(out: &mut String, run: &Run) {
-    let families: [(&str, &str, &str, Count); 7] = [
+fn ledger(out: &mut String, run: &Concluded<'_>) {
+    let families: [(&str, &str, &str, ReadCount); 7] = [
         ("queuebench_messages_sent", "counter", "Messages tried.", |d| d.attempted),
         ("queuebench_messages_acknowledged", "counter", "Messages acknowledged.", |d| d.acknowledged),
         ("queuebench_messages_received", "counter", "Messages received.", |d| d.received),
@@ -83,8 +84,8 @@ fn ledger(out: &mut String, run: &Run) {
     for (name, kind, help, field) in families {
         let suffix = if kind == "counter" { "_total" } else { "" };
         family(out, name, kind, None, help);
-        for subject in &run.subjects {
-            let sum = subject.total(field);
+        for subject in &run.conclusion().subjects {
+            let sum = field(&subject.counts);
             let _ = writeln!(out, "{name}{suffix}{} {sum}", labels(&[("system", &subject.name)]));
         }
     }

@@ -1,24 +1,26 @@
 //! The template context for the report of a single run.
 
+use indexmap::IndexMap;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::{EXPLORE, RenderError, curves::Width, sections, sheet::Caption, tables};
 use crate::{
-    conclusion::{
-        caveats::{self, Caveat},
-        objective::Objective,
-    },
-    facts::{Counted, WarningCode, counted::only_operation},
+    conclusion::{Concluded, FindingKind},
+    facts::{Counted, counted::only_operation},
     histograms::Histograms,
     outputs::render::palette::Palette,
-    record::{DeliveryVerdict, Provisioner, Run, Warning},
+    record::{Provisioner, Run},
     statistics::load::throughput_phase,
-    text::{distinct, figures::span, plural, unquoted},
+    text::{
+        distinct,
+        figures::{count, span},
+        plural, unquoted,
+    },
     words::{
-        answer::{Line, describe_fault, sentences},
+        answer::describe_fault,
         columns::work_words,
-        hold,
+        summary::{Note, Summary},
     },
 };
 
@@ -27,30 +29,29 @@ use crate::{
 pub(super) struct Page {
     title: String,
     crumbs: Vec<String>,
-    lines: Vec<Line>,
+    summary: Summary,
     /// The load, in one line.
     load: String,
-    changes: Vec<Line>,
-    details: Vec<String>,
+
     meta: Vec<String>,
-    partial: bool,
+
     /// What the run was asked.
     pub(super) first: Option<Section>,
     pub(super) overview: Option<Chart>,
     /// Whether the subjects could differ in throughput.
     is_saturated: bool,
-    burst_note: Option<String>,
+
     /// The search for headroom and the hold.
     pub(super) stages: Vec<minijinja::Value>,
     objective: Option<minijinja::Value>,
     answer_table: tables::AnswerTable,
     consumers_compete: bool,
     interval_note: String,
-    caveats: Vec<Caveat>,
-    notes: Vec<Note>,
+
+    notes: Vec<Notes>,
     pub(super) sections: Vec<Section>,
     gates: Vec<tables::GateRow>,
-    failed_gates: Vec<(String, String)>,
+
     pairs: tables::Pairs,
     ledger: tables::Ledger,
     /// Whether the load consists of operations rather than messages.
@@ -61,21 +62,20 @@ pub(super) struct Page {
     settings: Vec<tables::Settings>,
     environment: Vec<(String, String)>,
     harness_overhead: Vec<(String, String)>,
-    skipped: Vec<(String, String)>,
+
     trials: tables::Trials,
     profile: String,
-    command: String,
+
     record: String,
     /// Each subject's palette index, for the script.
     places: String,
     explore: &'static str,
 }
 
-/// A warning as shown.
+/// The notes of one title.
 #[derive(Debug, Serialize)]
-pub(super) struct Note {
+struct Notes {
     title: String,
-    code: String,
     /// One for each subject or phase that it is about.
     texts: Vec<String>,
 }
@@ -148,9 +148,9 @@ impl Table {
 impl Page {
     pub(super) fn of(run: &Run, histograms: &Histograms) -> Result<Self, RenderError> {
         let palette = Palette::of([run]);
-        let said = sentences(run);
-        let lines = said.lines();
-        let placed = caveats::place(run, lines.iter().any(|line| line.is_open));
+        let run = &Concluded::of(run);
+        let summary = Summary::of_run(run);
+
         let name = run.profile_name();
         let compared =
             if run.compared.is_empty() { "run".to_owned() } else { format!("compare {}", run.compared) };
@@ -158,26 +158,25 @@ impl Page {
         Ok(Self {
             title: format!("{compared} · {name} · queuebench"),
             crumbs: vec!["queuebench".to_owned(), compared, name.to_owned()],
-            lines,
             load: load(run),
-            changes: said.changes.clone(),
-            details: said.details(run),
+
             meta: meta(run),
-            partial: run.partial,
+
             first,
             is_saturated: throughput_phase(run).is_some(),
-            burst_note: hold::burst_note(run),
+
             stages: Vec::new(),
-            objective: Objective::of(run).map(|objective| tables::objective(run, &objective, &palette)),
+            objective: run.objective().map(|objective| tables::objective(run, objective, &palette)),
             answer_table: tables::answer(run, &palette),
             overview: sections::overview(run, &palette),
             consumers_compete: run.consumers_compete(),
             interval_note: interval_note(run),
-            caveats: placed.caveats,
-            notes: notes(&placed.notes),
+
+            notes: notes(&summary.notes),
+            summary,
             sections,
             gates: tables::gates(run),
-            failed_gates: tables::failed_gates(run),
+
             pairs: tables::pairs(run, &palette),
             ledger: tables::ledger(run, &palette),
             operations: Counted::of(run) == Counted::Operations,
@@ -187,10 +186,10 @@ impl Page {
             settings: tables::settings(run, &palette),
             environment: tables::environment(run),
             harness_overhead: tables::harness_overhead(run),
-            skipped: run.skipped.iter().map(|s| (s.subject.clone(), s.reason.clone())).collect(),
+
             trials: tables::trials(run, &palette),
             profile: serde_json::to_string_pretty(&run.profile)?,
-            command: run.command.clone(),
+
             record: embedded(run)?,
             places: run
                 .subjects
@@ -209,19 +208,12 @@ pub(super) fn embedded(run: &Run) -> Result<String, RenderError> {
     Ok(json.replace('<', "\\u003c").replace('>', "\\u003e").replace('&', "\\u0026"))
 }
 
-fn notes(warnings: &[&Warning]) -> Vec<Note> {
-    let mut notes = Vec::new();
-    for warning in warnings {
-        match notes.iter_mut().find(|note: &&mut Note| note.code == warning.code) {
-            Some(note) => note.texts.push(warning.text.clone()),
-            None => notes.push(Note {
-                title: WarningCode::title_of(&warning.code),
-                code: warning.code.clone(),
-                texts: vec![warning.text.clone()],
-            }),
-        }
+fn notes(notes: &[Note]) -> Vec<Notes> {
+    let mut by_title = IndexMap::<_, Vec<String>>::new();
+    for note in notes {
+        by_title.entry(note.title.clone()).or_default().push(note.text.clone());
     }
-    notes
+    by_title.into_iter().map(|(title, texts)| Notes { title, texts }).collect()
 }
 
 /// Describes payload, keys, consumers, work, rates and faults from the profile; empty for a record without a profile.
@@ -294,7 +286,7 @@ fn trial_counts(run: &Run) -> (usize, usize, String) {
     (fewest, most, if fewest == most { most.to_string() } else { format!("{fewest} to {most}") })
 }
 
-fn meta(run: &Run) -> Vec<String> {
+fn meta(run: &Concluded<'_>) -> Vec<String> {
     let trials = match trial_counts(run) {
         (_, most @ 0..2, _) => plural(most, "trial"),
         (.., trials) => format!("{trials} interleaved trials"),
@@ -307,22 +299,26 @@ fn meta(run: &Run) -> Vec<String> {
     meta
 }
 
-fn delivery_in_words(run: &Run) -> String {
-    let lost: u64 = run.subjects.iter().map(|subject| subject.total(|delivery| delivery.lost)).sum();
+fn delivery_in_words(run: &Concluded<'_>) -> String {
+    let conclusion = run.conclusion();
+    let counted = Counted::of(run);
+    let is_broken = conclusion.has(FindingKind::PromiseBroken);
     if run.trials().next().is_none() {
         return "nothing was measured".to_owned();
     }
-    if run.outcome().is_some_and(|outcome| outcome.cause().is_some()) {
-        let checked = if Counted::of(run) == Counted::Messages { "delivery" } else { "consistency" };
+    if conclusion.has(FindingKind::NotVerified) && !is_broken {
+        let checked = if counted == Counted::Messages { "delivery" } else { "consistency" };
         return format!("{checked} is not verified");
     }
-    if lost == 0 {
-        return "nothing acknowledged was lost".to_owned();
+    let outcome = if conclusion.has(FindingKind::Undelivered) { "not received" } else { "lost" };
+    match conclusion.lost() {
+        0 if is_broken => "a promise was broken".to_owned(),
+        0 if conclusion.has(FindingKind::AllowedWitnessLoss) => {
+            "messages of a witness queue were lost".to_owned()
+        }
+        0 => "nothing acknowledged was lost".to_owned(),
+        lost => format!("{} acknowledged {} were {outcome}", count(lost), counted.many()),
     }
-    // If no guarantee was violated, the messages may only be late, or their loss was allowed.
-    let violated = run.verdicts.delivery == Some(DeliveryVerdict::Violated);
-    let outcome = if violated { "lost" } else { "not received" };
-    format!("{} acknowledged {} were {outcome}", crate::text::figures::count(lost), Counted::of(run).many())
 }
 
 /// `20 Nov 2026 10:42 UTC`, or the text as recorded if it is not a timestamp.
@@ -379,9 +375,9 @@ mod tests {
     #[test]
     fn subjects_with_different_numbers_of_trials_are_described_as_such() {
         let (mut run, _) = crate::sample::run();
-        assert_eq!(meta(&run)[0], "3 interleaved trials");
+        assert_eq!(meta(&Concluded::of(&run))[0], "3 interleaved trials");
         run.subjects[1].trials.extend_from_within(..);
-        assert_eq!(meta(&run)[0], "3 to 6 interleaved trials");
+        assert_eq!(meta(&Concluded::of(&run))[0], "3 to 6 interleaved trials");
         let note = interval_note(&run);
         assert!(note.starts_with("Medians over 3 to 6 trials") && note.contains("bootstrap"), "{note}");
     }

@@ -23,11 +23,12 @@ use crate::{
         scale::{Figure, Scale},
     },
     text::{and, distinct, ratio},
+    words::summary_table::State,
 };
 
-mod differences;
-
 use differences::{differences, unmatched};
+
+mod differences;
 
 /// Labels of the runs, in page order; more than four are hard to tell apart in a chart.
 const LETTERS: [&str; 4] = ["A", "B", "C", "D"];
@@ -77,7 +78,7 @@ struct Row {
     second: Figure,
     ratio: String,
     interval: Option<String>,
-    state: tables::State,
+    state: State,
 }
 
 /// A run under its letter.

@@ -8,11 +8,14 @@ use super::{
     sheet::Caption,
 };
 use crate::{
-    conclusion::groups::{Group, groups},
+    conclusion::{
+        Concluded,
+        groups::{Group, groups},
+    },
     facts::Counted,
     histograms::Histograms,
     outputs::render::palette::Palette,
-    record::{Interval, Model, Run, Subject},
+    record::{Interval, Model, Subject},
     statistics::{
         Metric, NOISE_THRESHOLD, Unit, consumers_fell_behind,
         leading::{cost_columns, latency_metric},
@@ -46,7 +49,11 @@ pub(super) use overview::overview;
 type Tick = fn(f64) -> String;
 
 /// The charts of the first screen, and the other sections.
-pub(super) fn all(run: &Run, histograms: &Histograms, palette: &Palette) -> (Option<Section>, Vec<Section>) {
+pub(super) fn all(
+    run: &Concluded<'_>,
+    histograms: &Histograms,
+    palette: &Palette,
+) -> (Option<Section>, Vec<Section>) {
     let sections = Sections { run, counted: Counted::of(run), histograms, palette, groups: groups(run) };
     let mut drawn: Vec<Section> = Vec::new();
     drawn.extend(sections.capacity());
@@ -76,14 +83,14 @@ pub(super) fn all(run: &Run, histograms: &Histograms, palette: &Palette) -> (Opt
 }
 
 /// The charts of a search or of events, for a run within a run. They need no histograms.
-pub(super) fn of_stage(run: &Run, palette: &Palette) -> Option<Section> {
+pub(super) fn of_stage(run: &Concluded<'_>, palette: &Palette) -> Option<Section> {
     let histograms = &Histograms::default();
     let sections = Sections { run, counted: Counted::of(run), histograms, palette, groups: groups(run) };
     sections.capacity().or_else(|| sections.events())
 }
 
 struct Sections<'a> {
-    run: &'a Run,
+    run: &'a Concluded<'a>,
     counted: Counted,
     histograms: &'a Histograms,
     palette: &'a Palette,

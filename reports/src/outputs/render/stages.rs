@@ -6,7 +6,7 @@ use minijinja::{Value, context};
 
 use super::{page, sections, tables};
 use crate::{
-    conclusion::objective::HEADROOM_FOLDER,
+    conclusion::{Concluded, objective::HEADROOM_FOLDER},
     outputs::render::palette::Palette,
     record::{
         Run,
@@ -24,7 +24,8 @@ pub(super) fn follow_ups(folder: &RunFolder, run: &Run) -> Result<Vec<Value>, Fo
     {
         let path = folder.path().join(id);
         if path.join(RECORD_FILE).is_file() {
-            let stage = RunFolder::open(&path)?.record()?;
+            let record = RunFolder::open(&path)?.record()?;
+            let stage = Concluded::of(&record);
             stages.push(context! {
                 id,
                 title,
@@ -38,7 +39,7 @@ pub(super) fn follow_ups(folder: &RunFolder, run: &Run) -> Result<Vec<Value>, Fo
 }
 
 /// One point of a sweep.
-pub(super) fn point(id: &str, title: &str, run: &Run, palette: &Palette) -> Value {
+pub(super) fn point(id: &str, title: &str, run: &Concluded<'_>, palette: &Palette) -> Value {
     let said = sentences(run);
     context! {
         id,
@@ -52,7 +53,7 @@ pub(super) fn point(id: &str, title: &str, run: &Run, palette: &Palette) -> Valu
 }
 
 /// The charts of a search or of events. Their ids begin with the stage's, since the page has several of a kind.
-fn lead(id: &str, run: &Run, palette: &Palette) -> Option<page::Section> {
+fn lead(id: &str, run: &Concluded<'_>, palette: &Palette) -> Option<page::Section> {
     let mut section = sections::of_stage(run, palette)?;
     for variant in section.charts.iter_mut().flat_map(|chart| &mut chart.variants) {
         variant.svg = variant.svg.replace(&variant.id, &format!("{id}-{}", variant.id));

@@ -19,7 +19,7 @@ use crate::{
     outputs::render::palette::Palette,
     statistics::{Direction, Unit, is_limited},
     text::{capitalized, figures::bounds, plural},
-    words::key_settings::key_settings,
+    words::{key_settings::key_settings, summary_table::SummaryTable},
 };
 
 /// The share of the x axis that stays free at each end.
@@ -30,7 +30,8 @@ const SPREAD: f64 = 0.03;
 const LOG_SPAN: f64 = 8.0;
 
 pub(super) fn context(sweep: &Sweep) -> Value {
-    let (whole, palette, (lines, details)) = (&sweep.whole, Palette::of(sweep.runs()), sweep.sentences());
+    let whole = &sweep.whole;
+    let palette = Palette::of(sweep.runs());
     let trials = sweep.runs().flat_map(crate::record::Run::trials).count();
     let meta = [
         plural(sweep.points.len(), "point"),
@@ -54,7 +55,7 @@ pub(super) fn context(sweep: &Sweep) -> Value {
         stages::point(
             &format!("point-{number}"),
             &sweep::label(&sweep.axes, &point.values),
-            &point.run,
+            &sweep.concluded(point),
             &palette,
         )
     });
@@ -62,17 +63,13 @@ pub(super) fn context(sweep: &Sweep) -> Value {
         title => format!("{} · queuebench", sweep.name()),
         crumbs => format!("queuebench · {}", sweep.name()),
         meta,
-        partial => whole.partial,
-        caveats => sweep.caveats(&lines),
-        notes => sweep.notes(),
-        lines,
-        details,
+        summary => sweep.summary(),
+        delivery => sweep.delivery_table().map(|table| plain_table("Delivery".to_owned(), table)),
         leading => charts(sweep, &sweep.leading(), "sweep"),
         secondary => charts(sweep, &sweep.secondary(), "more"),
         load => sweep.runs().next().map(page::load),
         subjects => subjects.collect::<Value>(),
         points => points.collect::<Value>(),
-        command => whole.command,
     }
 }
 
@@ -91,16 +88,23 @@ pub(super) fn charts(sweep: &Sweep, measures: &[Measure], prefix: &str) -> Vec<C
             let variants = Variant::for_widths(&caption, &Width::BOTH, &|caption, width| {
                 draw(caption, sweep, measure, &slice, width)
             });
-            let table = sweep.table(measure, slice.points);
-            let cell = |(value, interval): (String, String)| {
-                if interval.is_empty() { value } else { format!("{value} ({interval})") }
-            };
-            let rows = table.rows.into_iter().map(|row| row.into_iter().map(cell).collect()).collect();
             let caption = format!("{title} ({better} is better)");
-            charts.push(Chart { caption, variants, table: Table { caption: title, head: table.head, rows } });
+            charts.push(Chart {
+                caption,
+                variants,
+                table: plain_table(title, sweep.table(measure, slice.points)),
+            });
         }
     }
     charts
+}
+
+fn plain_table(caption: String, table: SummaryTable) -> Table {
+    let cell = |(value, interval): (String, String)| {
+        if interval.is_empty() { value } else { format!("{value} ({interval})") }
+    };
+    let rows = table.rows.into_iter().map(|row| row.into_iter().map(cell).collect()).collect();
+    Table { caption, head: table.head, rows }
 }
 
 fn draw(caption: &Caption<'_>, sweep: &Sweep, measure: &Measure, slice: &Slice<'_>, width: Width) -> String {
@@ -111,10 +115,8 @@ fn draw(caption: &Caption<'_>, sweep: &Sweep, measure: &Measure, slice: &Slice<'
     for (index, name) in names.iter().enumerate() {
         let shift = SPREAD * ((index as f64 + 0.5) / names.len() as f64 - 0.5);
         let line = slice.points.iter().zip(&positions).map(|(point, x)| {
-            let (run, subject) = (&point.run, point.run.subject(name)?);
-            let is_doubted = is_limited(subject, &measure.phase)
-                || subject.broke_promise()
-                || run.not_verified(subject).is_some();
+            let is_doubted =
+                is_limited(point.run.subject(name)?, &measure.phase) || !sweep.about(point, name)?.is_sound();
             Some((x + shift, point.figure(name, measure)?, is_doubted))
         });
         let line: Vec<_> = line.collect();

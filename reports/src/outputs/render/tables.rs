@@ -4,6 +4,7 @@ use serde::Serialize;
 
 use crate::{
     conclusion::{
+        Concluded,
         groups::groups,
         objective::{Judgement, Objective},
     },
@@ -21,12 +22,12 @@ use crate::{
         scale::{Figure, column_scale},
         unsent_share,
     },
-    text::{capitalized, figures::count},
+    text::capitalized,
     words::{
         columns::{CapacityCell, ProgramColumn, summary_columns},
         hold,
         key_settings::key_settings,
-        summary_table::describe_permitted_loss,
+        summary_table::{State, delivery},
         variants::label,
     },
 };
@@ -41,7 +42,7 @@ mod trials;
 
 pub(super) use consumers::consumers;
 pub(super) use faults::faults;
-pub(super) use gates::{GateRow, failed_gates, gates};
+pub(super) use gates::{GateRow, gates};
 pub(super) use ledger::{Ledger, backlog, ledger};
 pub(super) use pairs::{Pairs, comparison_state, pairs};
 pub(super) use settings::{Settings, environment, gib, harness_overhead, settings};
@@ -101,28 +102,6 @@ struct Cell {
     flag: Option<&'static str>,
 }
 
-/// A status, shown as a symbol and a word.
-#[derive(Debug, Serialize)]
-pub(super) struct State {
-    sign: &'static str,
-    word: String,
-    class: &'static str,
-}
-
-impl State {
-    fn good(word: impl Into<String>) -> Self {
-        Self { sign: "✓", word: word.into(), class: "good" }
-    }
-
-    fn bad(word: impl Into<String>) -> Self {
-        Self { sign: "✗", word: word.into(), class: "bad" }
-    }
-
-    fn plain(sign: &'static str, word: impl Into<String>) -> Self {
-        Self { sign, word: word.into(), class: "plain" }
-    }
-}
-
 /// The name cell of a subject.
 pub(super) fn name(subject: &Subject, palette: &Palette) -> Name {
     Name { name: subject.name.clone(), place: palette.place(&subject.name), how: how(subject) }
@@ -137,7 +116,7 @@ fn how(subject: &Subject) -> String {
     }
 }
 
-pub(super) fn answer(run: &Run, palette: &Palette) -> AnswerTable {
+pub(super) fn answer(run: &Concluded<'_>, palette: &Palette) -> AnswerTable {
     let columns = summary_columns(run);
     let row = |&(index, subject): &(usize, &Subject)| {
         let cells = columns.iter().flat_map(|(metric, phase)| {
@@ -169,7 +148,7 @@ pub(super) fn answer(run: &Run, palette: &Palette) -> AnswerTable {
             label: label(run, subject),
             settings: key_settings(run, subject),
             changed_defaults: subject.setup().changed_defaults,
-            verdict: verdict(run, subject),
+            verdict: delivery(run, subject),
             promise: promise(run, subject),
         }
     };
@@ -205,24 +184,24 @@ pub(super) fn answer(run: &Run, palette: &Palette) -> AnswerTable {
 }
 
 /// The table of an objective, with what the page adds to each row.
-pub(super) fn objective(run: &Run, objective: &Objective, palette: &Palette) -> minijinja::Value {
-    let row = |it: &Judgement<'_>| {
+pub(super) fn objective(run: &Concluded<'_>, objective: &Objective, palette: &Palette) -> minijinja::Value {
+    let row = |(subject, judgement): (&Subject, &Judgement)| {
         minijinja::context! {
-            subject => name(it.subject, palette),
-            label => label(run, it.subject),
-            settings => key_settings(run, it.subject),
-            changed_defaults => it.subject.setup().changed_defaults,
-            verdict => it.verdict,
+            subject => name(subject, palette),
+            label => label(run, subject),
+            settings => key_settings(run, subject),
+            changed_defaults => subject.setup().changed_defaults,
+            verdict => judgement.verdict,
         }
     };
     minijinja::context! {
         table => objective.table(run),
-        rows => objective.judge(run).iter().map(row).collect::<Vec<_>>(),
+        rows => run.judgements().into_iter().map(row).collect::<Vec<_>>(),
         explanations => objective.explanations(run),
     }
 }
 
-fn capacity_cell(run: &Run, index: usize) -> Option<Cell> {
+fn capacity_cell(run: &Concluded<'_>, index: usize) -> Option<Cell> {
     let CapacityCell { value, interval, flag, .. } = CapacityCell::of(run, &run.subjects[index])?;
     Some(Cell {
         figure: Some(Figure { value, interval }),
@@ -291,38 +270,8 @@ fn flag(run: &Run, subject: &Subject, phase: &str, metric: Metric) -> Option<&'s
     }
 }
 
-fn verdict(run: &Run, subject: &Subject) -> State {
-    if subject.trials.is_empty() {
-        return State::plain("–", "not measured");
-    }
-    let lost = subject.total(|delivery| delivery.lost);
-    if subject.broke_promise() {
-        return State::bad(if lost > 0 {
-            format!("{} lost", count(lost))
-        } else {
-            "promise broken".to_owned()
-        });
-    }
-    if run.not_verified(subject).is_some() {
-        return State::plain("?", "not verified");
-    }
-    // The run reports an undecided history as a warning.
-    let undecided = run.warnings.iter().any(|warning| {
-        warning.code == "consistency-undecided" && warning.subject.as_ref() == Some(&subject.name)
-    });
-    if undecided {
-        return State::plain("?", "undecided");
-    }
-    if lost > 0 {
-        State::plain("△", describe_permitted_loss(subject, lost))
-    } else {
-        State::good("none lost")
-    }
-}
-
-fn promise(run: &Run, subject: &Subject) -> String {
-    subject.trials.first().map_or_else(String::new, |trial| {
-        let promise = &trial.delivery.promise;
+fn promise(run: &Concluded<'_>, subject: &Subject) -> String {
+    run.about(subject).promise.as_ref().map_or_else(String::new, |promise| {
         if promise.ordered_per_key && run.consumers_compete() {
             format!("{}, in order for each consumer", promise.delivery)
         } else if promise.ordered_per_key {

@@ -367,6 +367,8 @@ fn a_search_for_the_highest_rate_is_answered_drawn_and_tabled() {
     let table = crate::outputs::terminal::summary(&run, None);
     assert!(table.contains("42,100") && table.contains("at least") && table.contains("none"), "{table}");
 
+    run.gates.clear();
+
     // An aborted search does not prove that no rate meets the objective.
     let broken_off = &mut run.capacity.as_mut().unwrap().subjects[2];
     (broken_off.limited_by, broken_off.probes[0].holds) = (CapacityLimit::Time, true);

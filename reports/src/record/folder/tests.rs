@@ -121,8 +121,8 @@ fn the_counts_of_a_run_of_0_1_2_include_its_hold() {
     folder.write_record(&run).unwrap();
     let lost_with = |hold: &[u8]| {
         folder.write("hold/result.json", hold).unwrap();
-        let subject = folder.record().unwrap().subjects.remove(0);
-        (subject.total(|it| it.lost), subject.lacks_trials())
+        let run = folder.record().unwrap();
+        (crate::conclusion::Conclusion::of(&run, &[]).subjects[0].counts.lost, run.subjects[0].lacks_trials())
     };
     assert_eq!(lost_with(&serde_json::to_vec(&hold).unwrap()), (250, false));
     assert_eq!(lost_with(b"{"), (0, true));

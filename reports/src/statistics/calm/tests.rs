@@ -64,7 +64,11 @@ fn warnings<'r>(run: &'r Run, code: &str) -> Vec<&'r str> {
 }
 
 fn caveats(run: &Run) -> String {
-    crate::conclusion::caveats::place(run, false).caveats.into_iter().map(|caveat| caveat.text).collect()
+    crate::conclusion::caveats::place(&crate::conclusion::Concluded::of(run), false)
+        .caveats
+        .into_iter()
+        .map(|caveat| caveat.text)
+        .collect()
 }
 
 #[test]
@@ -72,7 +76,7 @@ fn trials_are_left_out_for_the_machine_and_never_for_their_result() {
     let mut run = run_of(["DDD...", "SSSddd"]);
     summarize(&mut run);
     assert_eq!(figures(&run), [(500.0, 3), (50_000.0, 3)]);
-    let [text] = warnings(&run, DISTURBED_TRIALS)[..] else { panic!("{:?}", run.warnings) };
+    let [text] = warnings(&run, "disturbed-trials")[..] else { panic!("{:?}", run.warnings) };
     assert!(text.starts_with("The machine disturbed 6 of 12 trials (foreign CPU up to 60 %)."), "{text}");
     let pair = run.comparisons.iter().find(|it| it.metric == Metric::EndToEndP95.key()).unwrap();
     assert_eq!(pair.verdict, ComparisonVerdict::Better, "although no round was calm for both");

@@ -2,6 +2,7 @@
 
 use super::Line;
 use crate::{
+    conclusion::Concluded,
     record::{Run, Subject},
     statistics::Metric,
     text::distinct,
@@ -15,8 +16,8 @@ use crate::{
 const LABEL_CHARS_MAX: usize = 32;
 
 /// A line for each later variant and metric. A subject whose delivery is in doubt is compared with nobody.
-pub(super) fn lines(run: &Run, metrics: &[(Metric, String)]) -> Vec<Line> {
-    let is_sound = |subject: &Subject| !subject.broke_promise() && run.not_verified(subject).is_none();
+pub(super) fn lines(run: &Concluded<'_>, metrics: &[(Metric, String)]) -> Vec<Line> {
+    let is_sound = |subject: &Subject| run.about(subject).is_sound();
     let mut lines = Vec::new();
     for family in families(run).iter().filter(|family| is_sound(family[0])) {
         let names = names(run, family);

@@ -3,7 +3,10 @@
 use indexmap::IndexMap;
 
 use crate::{
-    conclusion::consumers::{limit, limit_in},
+    conclusion::{
+        Concluded, SubjectConclusion,
+        consumers::{limit, limit_in},
+    },
     facts::ConsumerFigures,
     record::{Run, Subject, Trial},
     statistics::{Metric, consumers_fell_behind, load::load_of, measured_phases, median},
@@ -16,9 +19,12 @@ use crate::{
 /// Work that takes this many times its plan shows the machine and not the subject.
 const STRETCHED: f64 = 1.1;
 
-pub(super) fn findings(run: &Run) -> Vec<String> {
-    let mut all: Vec<_> =
-        run.subjects.iter().flat_map(|it| [duplicates(it), delivery_limit(it)]).flatten().collect();
+pub(super) fn findings(run: &Concluded<'_>) -> Vec<String> {
+    let mut all: Vec<_> = run
+        .each()
+        .flat_map(|(subject, concluded)| [duplicates(subject, concluded), delivery_limit(subject, concluded)])
+        .flatten()
+        .collect();
     for phase in measured_phases(run) {
         let mut by_limit: IndexMap<String, Vec<String>> = IndexMap::new();
         for subject in run.subjects.iter().filter(|subject| consumers_fell_behind(run, subject, &phase)) {
@@ -44,9 +50,14 @@ pub(super) fn findings(run: &Run) -> Vec<String> {
             all.extend(limit(run, subject).map(|limit| format!("In {}, {limit}.", subject.name)));
         }
         all.extend(
-            [timeline(subject), stranded(subject), failures(subject), lateness(run, subject)]
-                .into_iter()
-                .flatten(),
+            [
+                timeline(subject),
+                stranded(subject),
+                failures(subject, run.about(subject)),
+                lateness(run, subject),
+            ]
+            .into_iter()
+            .flatten(),
         );
     }
     all.extend(stretch(run).into_iter().chain(order(run)));
@@ -54,10 +65,11 @@ pub(super) fn findings(run: &Run) -> Vec<String> {
 }
 
 /// The sentences on failures and on faults have their own count.
-fn duplicates(subject: &Subject) -> Option<String> {
-    let duplicated = subject.total_in_trials(|delivery| delivery.duplicated);
-    let is_said = failures(subject).is_some() || subject.trials.iter().any(|trial| !trial.faults.is_empty());
-    let received = count(subject.total_in_trials(|delivery| delivery.received));
+fn duplicates(subject: &Subject, concluded: &SubjectConclusion) -> Option<String> {
+    let duplicated = concluded.in_trials.duplicated;
+    let is_said =
+        failures(subject, concluded).is_some() || subject.trials.iter().any(|trial| !trial.faults.is_empty());
+    let received = count(concluded.in_trials.received);
     (duplicated > 0 && !is_said).then(|| {
         format!(
             "{} delivered messages more than once: {} duplicated, {received} distinct.",
@@ -67,15 +79,11 @@ fn duplicates(subject: &Subject) -> Option<String> {
     })
 }
 
-fn delivery_limit(subject: &Subject) -> Option<String> {
+fn delivery_limit(subject: &Subject, concluded: &SubjectConclusion) -> Option<String> {
     let limits: Vec<_> = subject.trials.iter().filter_map(Trial::delivery_limit).collect();
     let early: u64 = limits.iter().map(|limit| limit.early_dead_letters).sum();
-    let dropped: u64 = subject
-        .trials
-        .iter()
-        .filter_map(|trial| Some(trial.delivery_limit()?.used_up.min(trial.delivery.lost)))
-        .sum();
-    let effects = [(early, "dead-lettered with attempts left"), (dropped, "dropped")];
+
+    let effects = [(early, "dead-lettered with attempts left"), (concluded.dropped_at_limit, "dropped")];
     let effects: Vec<_> = effects
         .iter()
         .filter(|(jobs, _)| *jobs > 0)
@@ -88,7 +96,7 @@ fn delivery_limit(subject: &Subject) -> Option<String> {
     ))
 }
 
-fn failures(subject: &Subject) -> Option<String> {
+fn failures(subject: &Subject, concluded: &SubjectConclusion) -> Option<String> {
     let figures = subject.consumer_figures();
     let method = figures.first()?.retry_method.as_ref()?;
     let mover = if figures.first()?.server_moved_dead_letters { "the server" } else { "the consumers" };
@@ -98,8 +106,8 @@ fn failures(subject: &Subject) -> Option<String> {
         subject.name,
         sum(|it| it.done),
         sum(|it| it.dead_lettered),
-        count(subject.total_in_trials(|delivery| delivery.lost)),
-        count(subject.total_in_trials(|delivery| delivery.duplicated)),
+        count(concluded.in_trials.lost),
+        count(concluded.in_trials.duplicated),
         sum(|it| it.retries),
     ))
 }
@@ -186,7 +194,11 @@ mod tests {
                 longest_pause_us: 0.0,
             }]);
         }
-        assert!(findings(&run)[0].starts_with("kafka: p99 until done"), "{:?}", findings(&run));
+        assert!(
+            findings(&Concluded::of(&run))[0].starts_with("kafka: p99 until done"),
+            "{:?}",
+            findings(&Concluded::of(&run))
+        );
     }
 
     #[test]
@@ -196,6 +208,6 @@ mod tests {
         run.subjects[1].trials[0].phases[1].set_consumers(&figures);
         let wanted = "The client of nats cannot return the messages on their way to a consumer that leaves, so they \
                       waited 30 s.";
-        assert_eq!(findings(&run), [wanted]);
+        assert_eq!(findings(&Concluded::of(&run)), [wanted]);
     }
 }

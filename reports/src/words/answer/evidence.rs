@@ -1,11 +1,8 @@
-//! Says which subjects are not verified, and what went wrong with their servers, messages and clients.
-
-use std::collections::BTreeMap;
+//! Says what went wrong with single messages and with the clients.
 
 use crate::{
-    facts::Counted,
     record::{Run, Subject, Trial},
-    text::{capitalized, figures::count, plural},
+    text::figures::count,
 };
 
 mod messages;
@@ -13,30 +10,13 @@ mod messages;
 /// Fewer errors than this in every trial are not worth a sentence.
 const REPEATED: u64 = 3;
 
-/// Names the subjects that are not verified. With several, their warnings give the causes.
-pub(super) fn not_verified(run: &Run) -> Option<String> {
-    match &crate::conclusion::warnings::not_verified(run)[..] {
-        [] => None,
-        [one] => Some(one.text.clone()),
-        several => {
-            let names: Vec<&str> = several.iter().filter_map(|warning| warning.subject.as_deref()).collect();
-            Some(format!("{} are not verified.", crate::text::and(&names)))
-        }
-    }
-}
-
-/// The findings that explain all others.
-pub(super) fn causes(run: &Run) -> impl Iterator<Item = String> {
-    run.subjects.iter().flat_map(|it| [ended_server(it), queue_gone(it)]).flatten()
-}
-
 /// What became of single messages.
 pub(super) fn findings(run: &Run) -> Vec<String> {
-    let subjects = || run.subjects.iter();
-    let mut all: Vec<_> =
-        subjects().flat_map(|it| [where_messages_lie(it), file_of_stages(it)]).flatten().collect();
-    all.extend(subjects().filter_map(|subject| rejections(run, subject)));
-    all
+    run.subjects
+        .iter()
+        .flat_map(|subject| [where_messages_lie(subject), file_of_stages(subject)])
+        .flatten()
+        .collect()
 }
 
 pub(crate) fn where_messages_lie(subject: &Subject) -> Option<String> {
@@ -49,43 +29,6 @@ fn file_of_stages(subject: &Subject) -> Option<String> {
     let is_named =
         subject.trials.iter().filter_map(Trial::evidence).any(|it| it.file.as_ref() == Some(&file));
     (!is_named).then(|| format!("For {} messages of {}, see {file}.", fate.word(), subject.name))
-}
-
-fn ended_server(subject: &Subject) -> Option<String> {
-    let ended: Vec<_> = subject.trials.iter().flat_map(Trial::ended_servers).collect();
-    let first = ended.first()?;
-    let mut text = format!("{}, and {}.", capitalized(&first.to_string()), first.last_words());
-    text.extend(
-        (ended.len() > 1)
-            .then(|| format!(" Servers of {} ended {} times in all.", subject.name, ended.len())),
-    );
-    Some(text)
-}
-
-fn queue_gone(subject: &Subject) -> Option<String> {
-    let answers: Vec<_> = subject.trials.iter().filter_map(Trial::queue_gone).collect();
-    Some(format!(
-        "{} came back without its queue in {} of {}: {}.",
-        subject.name,
-        answers.len(),
-        plural(subject.trials.len(), "trial"),
-        answers.first()?
-    ))
-}
-
-fn rejections(run: &Run, subject: &Subject) -> Option<String> {
-    let mut by_reason = BTreeMap::<_, u64>::new();
-    for (reason, count) in subject.trials.iter().flat_map(Trial::rejections) {
-        *by_reason.entry(reason).or_default() += count;
-    }
-    let (reason, _) = by_reason.into_iter().max_by_key(|(_, count)| *count)?;
-    Some(format!(
-        "{} rejected {} of the {}, most often with: {}.",
-        subject.name,
-        count(subject.total_in_trials(|delivery| delivery.rejected)),
-        Counted::of(run).many(),
-        reason.trim_end_matches('.')
-    ))
 }
 
 /// Quotes a client's most frequent error, if errors repeated.
@@ -167,7 +110,12 @@ mod tests {
             trial.delivery.rejected = 9;
             trial.set_rejections(&[("OOM".to_owned(), 7), ("READONLY".to_owned(), 2)].into());
         });
-        assert_eq!(findings(&run), ["nats rejected 9 of the messages, most often with: OOM."]);
+        let headline = answer(&run).headline;
+        assert!(
+            headline.starts_with("nats rejected 9 of ")
+                && headline.contains("messages, most often with: OOM."),
+            "{headline}"
+        );
     }
 
     #[test]

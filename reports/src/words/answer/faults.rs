@@ -3,6 +3,7 @@
 use indexmap::IndexMap;
 
 use crate::{
+    conclusion::{Concluded, DeliveryState, FindingKind},
     facts::Counted,
     record::{Fault, Run, Subject, Trial},
     statistics::{FaultRecovery, Metric, load::rate_varies, median, phase_of, recovery_after},
@@ -12,24 +13,29 @@ use crate::{
 /// The shortest outage to report. A shorter one would print as 0.0 s.
 const MIN_OUTAGE_S: f64 = 0.05;
 
-/// Names the subjects that lost acknowledged messages in a power cut, whether or not that breaks their promise.
-pub(super) fn power_cut(run: &Run) -> Option<String> {
-    let was_cut = |trial: &Trial| trial.faults.iter().any(Fault::cut_power);
-    let hit = run.subjects.iter().filter(|subject| subject.trials.iter().any(was_cut));
-    let (lost, mut kept): (Vec<_>, Vec<_>) =
-        hit.partition(|subject| subject.trials.iter().any(|trial| trial.delivery.lost > 0));
-    kept.retain(|subject| run.not_verified(subject).is_none());
-    let names =
-        |subjects: &[&Subject]| and(&subjects.iter().map(|subject| &*subject.name).collect::<Vec<_>>());
-    let losers = format!("{} lost acknowledged {}", names(&lost), Counted::of(run).many());
-    let outcome = match (lost.len(), kept.len()) {
-        (0, 0) => return None,
-        (0, _) => format!("{} lost nothing", names(&kept)),
-        (_, 0) => losers,
-        (_, 1..=3) => format!("{losers}; {} lost none", names(&kept)),
-        (_, others) => format!("{losers}; the other {others} lost none"),
-    };
-    Some(format!("In a power cut, {outcome}."))
+/// The subjects that met such a fault and are proven to have lost nothing.
+fn kept_all<'r>(run: &Concluded<'r>, is_meant: fn(&Fault) -> bool) -> Vec<&'r str> {
+    let was_hit = |subject: &Subject| subject.trials.iter().flat_map(|trial| &trial.faults).any(is_meant);
+    let kept = run
+        .each()
+        .filter(|(subject, concluded)| was_hit(subject) && concluded.state == DeliveryState::NoneLost);
+    kept.map(|(subject, _)| subject.name.as_str()).collect()
+}
+
+/// The end of the sentence on allowed losses: who met a fault too, and lost none.
+pub(super) fn spared(run: &Concluded<'_>) -> Option<String> {
+    match &kept_all(run, |_| true)[..] {
+        [] => None,
+        few @ ([_] | [_, _] | [_, _, _]) => Some(format!("{} lost none", and(few))),
+        many => Some(format!("the other {} lost none", many.len())),
+    }
+}
+
+/// The answer to a power cut, unless the sentence on allowed losses gives it.
+pub(super) fn nothing_lost_in_power_cut(run: &Concluded<'_>) -> Option<String> {
+    let names = kept_all(run, Fault::cut_power);
+    let is_said = run.conclusion().has(FindingKind::AllowedLoss);
+    (!names.is_empty() && !is_said).then(|| format!("In a power cut, {} lost nothing.", and(&names)))
 }
 
 /// States how long the subjects were unavailable. This is the headline when there is no recovery time, as on a ramp,
@@ -124,7 +130,7 @@ fn recoveries(subject: &Subject) -> Vec<Vec<FaultRecovery>> {
 }
 
 /// Describes the faults that hit a subject and their effect; `None` if none did.
-pub(super) fn sentence(run: &Run, subject: &Subject) -> Option<String> {
+pub(super) fn sentence(run: &Concluded<'_>, subject: &Subject) -> Option<String> {
     // The `failover` module describes a cluster's node failures.
     if subject.trials.iter().any(|trial| !trial.deaths.is_empty()) {
         return None;
@@ -237,19 +243,25 @@ fn recovery(trials: &[Vec<FaultRecovery>]) -> String {
 }
 
 /// Formats the delivery counts, like `none lost, 12 duplicated, 3 reordered`.
-fn delivery_counts(run: &Run, subject: &Subject) -> String {
-    let mut counts = vec![(subject.total_in_trials(|delivery| delivery.lost), "lost")];
-    if Counted::of(run) == Counted::Messages {
-        counts.push((subject.total_in_trials(|delivery| delivery.duplicated), "duplicated"));
-        counts.push((subject.total_in_trials(|delivery| delivery.reordered), "reordered"));
+fn delivery_counts(run: &Concluded<'_>, subject: &Subject) -> String {
+    let concluded = run.about(subject);
+    let counts = concluded.in_trials;
+    let part = |messages: u64, label: &str| match messages {
+        0 => format!("none {label}"),
+        messages => format!("{} {label}", count(messages)),
+    };
+    let lost = match (counts.lost, concluded.state) {
+        (0, DeliveryState::NotVerified) => "loss not verified".to_owned(),
+        // The first lines have a loss in a hold or a witness queue.
+        (0, DeliveryState::Missing | DeliveryState::Broken) => {
+            "no loss in the load of these trials".to_owned()
+        }
+        (lost, _) => part(lost, "lost"),
+    };
+    match Counted::of(run) {
+        Counted::Messages => {
+            [lost, part(counts.duplicated, "duplicated"), part(counts.reordered, "reordered")].join(", ")
+        }
+        Counted::Operations => lost,
     }
-    let text: Vec<String> = counts
-        .into_iter()
-        .map(|(messages, label)| match messages {
-            0 if label == "lost" && run.not_verified(subject).is_some() => "loss not verified".to_owned(),
-            0 => format!("none {label}"),
-            messages => format!("{} {label}", count(messages)),
-        })
-        .collect();
-    text.join(", ")
 }

@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde::Serialize;
 
+use crate::conclusion::FindingKind;
+
 /// Like `Lowest p95 at 10,000/s: nats, 1.8 ms (kafka 3.4 ms).`
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Line {
@@ -13,9 +15,17 @@ pub(crate) struct Line {
     pub(crate) result: String,
     /// What follows the result, with its leading space and its full stop.
     pub(crate) rest: String,
+    /// The kind of the findings that it words, if it leads the answer.
+    pub(crate) kind: Option<FindingKind>,
     /// Whether more trials may give another result.
     #[serde(skip)]
     pub(crate) is_open: bool,
+}
+
+impl Line {
+    pub(crate) fn of(kind: FindingKind, sentence: String) -> Self {
+        Self { kind: Some(kind), ..Self::from(sentence) }
+    }
 }
 
 impl From<String> for Line {

@@ -124,7 +124,7 @@ impl Ranker<'_> {
             question: self.question(false),
             result: format!("not ranked for {}", and(&names)),
             rest: ", which did not accept all requests.".to_owned(),
-            is_open: false,
+            ..Line::default()
         })
     }
 }

@@ -9,7 +9,7 @@ use crate::{
         ranking::{imprecise, undecided},
         summarize,
     },
-    record::{ComparisonVerdict, Durability, LoadVerdict, Provisioner},
+    record::{ComparisonVerdict, DeliveryVerdict, Durability, LoadVerdict, Provisioner},
     sample,
     statistics::Metric,
 };

@@ -32,7 +32,7 @@ fn two(p95_ms: [f64; 3], differ: impl FnOnce(&mut Subject)) -> Run {
 const SLOWER: [f64; 3] = [292.0, 296.0, 300.0];
 
 fn lines(run: &Run) -> Vec<String> {
-    sentences(run).lines().iter().map(Line::to_string).collect()
+    sentences(&crate::conclusion::Concluded::of(run)).lines().iter().map(Line::to_string).collect()
 }
 
 #[track_caller]

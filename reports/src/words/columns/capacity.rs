@@ -1,9 +1,9 @@
 //! A subject's highest rate, as the tables of a capacity search show it.
 
 use crate::{
-    conclusion::{SubjectConclusion, Verdict},
+    conclusion::{Concluded, Verdict},
     facts::capacity::{highest_held, is_unfinished},
-    record::{Capacity, CapacityLimit, Run, Subject},
+    record::{Capacity, CapacityLimit, Subject},
     text::figures::rate,
 };
 
@@ -20,9 +20,9 @@ pub(crate) struct CapacityCell {
 
 impl CapacityCell {
     /// `None` if the run is no search.
-    pub(crate) fn of(run: &Run, subject: &Subject) -> Option<Self> {
+    pub(crate) fn of(run: &Concluded<'_>, subject: &Subject) -> Option<Self> {
         let found = run.capacity.as_ref()?.subjects.iter().find(|it| it.subject == subject.name);
-        let conclusion = SubjectConclusion::of(run, subject, None);
+        let conclusion = run.about(subject);
         if let Some((found, highest)) = found.zip(conclusion.highest_per_s) {
             let flag = why_at_least(found.limited_by);
             let interval = found.limit_ci95.filter(|_| flag.is_none());

@@ -2,7 +2,7 @@
 
 use crate::{
     conclusion::{
-        gate::Slo,
+        Concluded,
         objective::{Judgement, Objective, Verdict},
     },
     facts::AckPromise,
@@ -22,7 +22,7 @@ use crate::{
 type Cell = (String, String);
 
 impl Objective {
-    pub(crate) fn table(&self, run: &Run) -> SummaryTable {
+    pub(crate) fn table(&self, run: &Concluded<'_>) -> SummaryTable {
         let mut head = vec!["subject", "objective"];
         for condition in &self.conditions {
             head.push(condition.metric().title());
@@ -35,31 +35,37 @@ impl Objective {
             right_aligned: (0..head.len()).map(|at| (2..head.len() - 1).contains(&at)).collect(),
             head: head.into_iter().map(str::to_owned).collect(),
             secondary: Vec::new(),
-            rows: self.judge(run).iter().map(|judgement| self.row(run, judgement)).collect(),
+            rows: run
+                .judgements()
+                .into_iter()
+                .map(|(subject, judgement)| self.row(run, subject, judgement))
+                .collect(),
+            intervals_from: 1,
         }
     }
 
-    /// The phases from which the table takes a condition's figures.
-    pub(crate) fn shown_phases(&self, run: &Run, condition: &Slo) -> Vec<String> {
+    /// The phases from which the table takes the figures of the condition at `index`.
+    pub(crate) fn shown_phases(run: &Concluded<'_>, index: usize) -> Vec<String> {
+        let all = run.judgements();
+        let worst = || all.iter().filter_map(|(_, judgement)| judgement.worst[index].as_ref());
         let mut phases = measured_phases(run);
-        let all = self.judge(run);
-        phases
-            .retain(|phase| all.iter().filter_map(|it| it.worst(condition)).any(|(worst, _)| worst == phase));
+        phases.retain(|phase| worst().any(|(worst, _)| worst == phase));
         phases
     }
 
-    fn row(&self, run: &Run, judgement: &Judgement<'_>) -> Vec<Cell> {
-        let (subject, plain) = (judgement.subject, |text: String| (text, String::new()));
+    fn row(&self, run: &Run, subject: &Subject, judgement: &Judgement) -> Vec<Cell> {
+        let plain = |text: String| (text, String::new());
         let verdict = judgement.verdict.label();
         let held = |metric: Metric| Some(Scale::alone(metric.unit(), subject.hold()?.figure(metric)?));
         let lasted = super::hold::held(subject).filter(|_| judgement.verdict == Verdict::Met);
         let lasted = lasted.map(|hold| format!("held {}", span(hold.length_s)));
         let mut row = vec![plain(subject.name.clone()), (verdict.to_owned(), lasted.unwrap_or_default())];
-        for condition in &self.conditions {
-            let (metric, (phase, figure)) = (condition.metric(), judgement.worst(condition).unzip());
-            let phase = phase.unwrap_or(&self.phase);
+        for (condition, worst) in self.conditions.iter().zip(&judgement.worst) {
+            let metric = condition.metric();
+            let figure = worst.as_ref().map(|(_, figure)| *figure);
+            let phase = worst.as_ref().map_or(&self.phase, |(phase, _)| phase);
             let scale = column_scale(run, phase, metric);
-            let below = if phase == self.phase {
+            let below = if *phase == self.phase {
                 figure.and_then(|figure| scale.figure(&figure).interval)
             } else {
                 Some(format!("in {phase}"))
@@ -79,7 +85,7 @@ impl Objective {
                 .map(|(peak, hold)| format!("{peak} held{}", hold.at_rate())),
         };
         row.extend([
-            self.headroom_cell(judgement),
+            self.headroom_cell(subject, judgement),
             cores(usage.cpu_cores.filter(|_| !is_embedded)),
             cores(self.client_cores(subject)),
             (or_dash(usage.rss_peak_bytes.map(bytes)), memory.unwrap_or_default()),

@@ -4,24 +4,22 @@ use indexmap::IndexMap;
 
 use crate::{
     conclusion::{
+        Concluded,
         caveats::{Caveat, place, undecided},
         sweep::{Point, Sweep},
     },
-    facts::WarningCode,
-    record::Run,
     words::answer::Line,
 };
 
 impl Sweep {
-    /// Skipped subjects, failed gates, and what could change an answer with these `lines`.
+    /// Skipped subjects, and what could change an answer with these `lines`.
     pub(crate) fn caveats(&self, lines: &[Line]) -> Vec<Caveat> {
         let mut all = self.gathered(|run| {
             let skipped =
                 run.skipped.iter().map(|it| (format!("{} was skipped", it.subject), it.reason.clone()));
-            let failed = run.gates.iter().filter(|it| !it.holds);
-            let gates = failed.map(|it| (format!("gate {} failed", it.gate), it.to_string()));
+
             let caveats = place(run, false).caveats.into_iter().map(|it| (it.title, it.text));
-            skipped.chain(gates).chain(caveats).collect()
+            skipped.chain(caveats).collect()
         });
         all.extend(self.runs().next().and_then(|run| undecided(run, lines.iter().any(|line| line.is_open))));
         all
@@ -33,17 +31,17 @@ impl Sweep {
             let notes = place(run, false).notes.into_iter().filter(|_| run.trials().next().is_some());
             let titled = notes.map(|it| {
                 let about = it.subject.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
-                (format!("{}{about}", WarningCode::title_of(&it.code)), it.text.clone())
+                (format!("{}{about}", it.title()), it.text.clone())
             });
             titled.collect()
         })
     }
 
     /// Joins the titles and texts of all points. The first point with a title gives the text.
-    fn gathered(&self, of: fn(&Run) -> Vec<(String, String)>) -> Vec<Caveat> {
+    fn gathered(&self, of: fn(&Concluded<'_>) -> Vec<(String, String)>) -> Vec<Caveat> {
         let mut found = IndexMap::<_, (String, Vec<&Point>)>::new();
         for point in &self.points {
-            for (title, text) in of(&point.run) {
+            for (title, text) in of(&self.concluded(point)) {
                 found.entry(title).or_insert((text, Vec::new())).1.push(point);
             }
         }

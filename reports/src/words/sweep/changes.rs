@@ -1,17 +1,15 @@
 //! In a sweep of a subject's setting, says how each later value differs from the first.
 
 use crate::{
-    conclusion::sweep::{Measure, Point, Slice, Sweep, ignores},
+    conclusion::{
+        SubjectConclusion,
+        sweep::{Measure, Point, Slice, Sweep, ignores},
+    },
     record::Subject,
     words::{answer::Line, change::Pair},
 };
 
 impl Point {
-    /// The subject, unless its delivery is in doubt.
-    fn sound(&self, name: &str) -> Option<&Subject> {
-        self.run.subject(name).filter(|it| !it.broke_promise() && self.run.not_verified(it).is_none())
-    }
-
     fn has_load_of(&self, other: &Self) -> bool {
         let keys =
             [self, other].into_iter().filter_map(|it| it.run.profile.as_object()).flat_map(|it| it.keys());
@@ -37,16 +35,21 @@ impl Sweep {
         lines
     }
 
+    /// The subject, unless its delivery is in doubt at that point.
+    fn sound<'p>(&self, point: &'p Point, name: &str) -> Option<&'p Subject> {
+        point.run.subject(name).filter(|_| self.about(point, name).is_some_and(SubjectConclusion::is_sound))
+    }
+
     fn changes_of(&self, name: &str, slice: &Slice<'_>, measures: &[Measure]) -> Vec<Line> {
         let (key, first) = (self.axes[0].key.as_str(), &slice.points[0]);
-        let Some(from) = first.sound(name).filter(|it| !ignores(it, key)) else { return Vec::new() };
+        let Some(from) = self.sound(first, name).filter(|it| !ignores(it, key)) else { return Vec::new() };
         let key = ["subjects.", &format!("{name}."), "server_settings."]
             .iter()
             .fold(key, |key, prefix| key.strip_prefix(prefix).unwrap_or(key));
         let fixed = if slice.label.is_empty() { String::new() } else { format!(", at {}", slice.label) };
         let mut lines = Vec::new();
         for point in &slice.points[1..] {
-            let Some(to) = point.sound(name) else { continue };
+            let Some(to) = self.sound(point, name) else { continue };
             let question =
                 format!("From {name} with {key} = {} to {}{fixed}", first.values[0], point.values[0]);
             let pair = Pair { run: &point.run, from, to };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use queuebench_reports::gate::Slo;
-use queuebench_reports::objective::{Finding, Verdict};
+use queuebench_reports::objective::{Assessment, Verdict};
 use queuebench_reports::record::{
     Capacity, CapacityLimit, CapacitySearch, HoldResult, Incident, Probe, ProbeKind, Run, Stage, Subject,
 };
@@ -91,7 +91,7 @@ impl Schedule for Holds {
         let (mut told, mut is_overload) = (None, false);
         if !self.slo.is_empty() && !trial.phases.is_empty() {
             let step = (hold.rate_per_s.unwrap_or_default(), ProbeKind::Confirmation);
-            let Judged { finding: Finding { verdict, reasons, miss }, probe, line } =
+            let Judged { finding: Assessment { verdict, reasons, miss }, probe, line } =
                 probe::judge(&self.slo, cell, &turn.profile, step, trial, record);
             is_overload = verdict != Verdict::Met && !rates.is_empty();
             // No lower rate mends a broken promise.

@@ -1,7 +1,7 @@
 //! The verdict of a single trial at a chosen rate.
 
 use queuebench_reports::gate::Slo;
-use queuebench_reports::objective::{Finding, Objective, Verdict};
+use queuebench_reports::objective::{Assessment, Objective, Verdict};
 use queuebench_reports::record::{LoadVerdict, Probe, ProbeKind, Run, Trial};
 
 use crate::profile::Profile;
@@ -11,7 +11,7 @@ use crate::subject::Backend;
 
 /// A probe or a hold, judged.
 pub(super) struct Judged {
-    pub(super) finding: Finding,
+    pub(super) finding: Assessment,
     pub(super) probe: Probe,
     /// The same for the user.
     pub(super) line: String,

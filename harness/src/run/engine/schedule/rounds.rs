@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use queuebench_reports::answer::{Undecided, far_apart, imprecise, undecided};
 use queuebench_reports::record::Run;
-use queuebench_reports::statistics::{TRIALS_MIN, behind_in_calm_trials, short_of_calm_trials};
+
+use queuebench_reports::statistics::{TRIALS_MIN, WarningCode, behind_in_calm_trials, short_of_calm_trials};
 
 use super::{Extent, Purpose, Schedule, Step, Turn};
 use crate::profile::Profile;
@@ -151,7 +152,7 @@ impl Schedule for Rounds {
                  decide them.",
                 self.budget
             );
-            warning("budget-spent", None, text)
+            warning(WarningCode::BudgetSpent, None, text)
         }));
     }
 }

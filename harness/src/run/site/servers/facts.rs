@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use queuebench_reports::record::{Run, Skipped, Warning};
+use queuebench_reports::statistics::WarningCode;
 use queuebench_testcontainers::Storage;
 
 /// What has been learnt while servers were started.
@@ -41,7 +42,7 @@ impl Facts {
         let mut warnings = Vec::from_iter(self.describe_data(run));
         for (subject, failure) in &self.replaced {
             let text = format!("{subject} ran as a native server, because its container failed: {failure}");
-            warnings.push(warning("container-failed", Some(subject), text));
+            warnings.push(warning(WarningCode::ContainerFailed, Some(subject), text));
         }
         for Skipped { subject, .. } in &run.skipped {
             let failed = self.failed.get(subject);
@@ -50,7 +51,7 @@ impl Facts {
             if failed.is_some() || is_named {
                 let log = failed.and_then(Option::as_deref).unwrap_or(run_log);
                 warnings.push(warning(
-                    Skipped::WARNING,
+                    WarningCode::Skipped,
                     Some(subject),
                     format!("{subject} was skipped: see {}", finished(log).display()),
                 ));
@@ -83,7 +84,7 @@ impl Facts {
             memory?.filesystem,
             folder.display()
         );
-        Some(warning("data-in-memory", None, text))
+        Some(warning(WarningCode::DataInMemory, None, text))
     }
 }
 
@@ -100,8 +101,8 @@ pub(super) fn name_shared(run: &mut Run, users: &[&BTreeSet<String>]) {
     }
 }
 
-fn warning(code: &str, subject: Option<&String>, text: String) -> Warning {
-    Warning { code: code.to_owned(), subject: subject.cloned(), text }
+fn warning(code: WarningCode, subject: Option<&String>, text: String) -> Warning {
+    Warning { code: code.to_string(), subject: subject.cloned(), text }
 }
 
 /// Where a file of the run's folder is once the run has ended.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use queuebench_reports::histograms::{Histograms, Key, Kind, new_histogram};
 use queuebench_reports::record::{Latency, LoadVerdict, Phase, Subject, Trial, Warning};
+use queuebench_reports::statistics::WarningCode;
 
 use super::protocol::CpuUse;
 use crate::clock::{self, Nanos};
@@ -101,14 +102,14 @@ pub(crate) fn clock_warnings(subject: &Subject) -> Vec<Warning> {
     let measured = subject.trials.iter().flat_map(|trial| &trial.phases).filter(|phase| phase.measured);
     let (own, all): (Vec<_>, Vec<_>) = measured.partition(|phase| phase.extra.contains_key(OWN_ONLY));
     let (too_few, all): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| it.extra.contains_key(OWN_TOO_FEW));
-    let warning = |phases: &[&Phase], code: &str, effect: &str| {
+    let warning = |phases: &[&Phase], code: WarningCode, effect: &str| {
         let uncertainty = phases.iter().filter_map(|phase| phase.extra.get(UNCERTAINTY)?.as_u64()).max()?;
         let names: indexmap::IndexSet<&str> = phases.iter().map(|phase| phase.name.as_str()).collect();
         let (name, phases) = (&subject.name, Vec::from_iter(names).join(", "));
         let text = format!(
             "{name} in {phases}: the offsets between the shards' clocks are known within ±{uncertainty} µs. {effect}"
         );
-        Some(Warning { code: code.to_owned(), subject: Some(name.clone()), text })
+        Some(Warning { code: code.to_string(), subject: Some(name.clone()), text })
     };
     let corrected = "End-to-end latencies are corrected by the offsets, and are as uncertain.";
     let sampled = "That is above the --clock-tolerance, so end-to-end latency covers only the messages that a shard \
@@ -118,9 +119,9 @@ pub(crate) fn clock_warnings(subject: &Subject) -> Vec<Warning> {
          {corrected}"
     );
     let warnings = [
-        warning(&all, "clock-uncertainty", corrected),
-        warning(&own, "own-messages-timed", sampled),
-        warning(&too_few, "clock-tolerance-exceeded", &rough),
+        warning(&all, WarningCode::ClockUncertainty, corrected),
+        warning(&own, WarningCode::OwnMessagesTimed, sampled),
+        warning(&too_few, WarningCode::ClockToleranceExceeded, &rough),
     ];
     warnings.into_iter().flatten().collect()
 }

@@ -41,8 +41,8 @@ struct Figures {
 impl Sections<'_> {
     /// Takes what it shows out of `drawn`. `None` if nothing was measured.
     pub(super) fn first_screen(&self, drawn: &mut Vec<Section>) -> Option<Section> {
-        if let Some(objective) = Objective::of(self.run) {
-            return self.objective(&objective);
+        if let Some(objective) = self.run.objective() {
+            return self.objective(objective);
         }
         if let Some(at) = drawn.iter().position(|section| ["capacity", "events"].contains(&section.id)) {
             return Some(drawn.remove(at));
@@ -78,13 +78,12 @@ impl Sections<'_> {
     }
 
     fn objective(&self, objective: &Objective) -> Option<Section> {
-        let subjects: Vec<&Subject> = objective.judge(self.run).iter().map(|it| it.subject).collect();
+        let subjects: Vec<&Subject> = self.run.judgements().into_iter().map(|(subject, _)| subject).collect();
         let mut all = Vec::new();
-        for condition in &objective.conditions {
+        for (index, condition) in objective.conditions.iter().enumerate() {
             let (metric, limit) = (condition.metric(), Some(condition.limit()));
             all.extend(
-                objective
-                    .shown_phases(self.run, condition)
+                Objective::shown_phases(self.run, index)
                     .iter()
                     .map(|phase| self.figures(&subjects, phase, metric, limit)),
             );

@@ -1,9 +1,10 @@
 //! The effect of each fault on each subject.
 
 use crate::{
+    conclusion::{Concluded, ReadCount},
     facts::Counted,
     outputs::render::page::Table,
-    record::{Count, Fault, Run, Trial, Window},
+    record::{Fault, Trial, Window},
     statistics::{median, phase_of, recovery_after},
     text::{
         figures::{count, millis},
@@ -47,12 +48,12 @@ const COLUMNS: [Column; 9] = [
 ];
 
 /// Summed over all trials: a median would hide a loss.
-const COUNTS: [(&str, Count); 5] = [
-    ("Lost", |delivery| delivery.lost),
-    ("Duplicated", |delivery| delivery.duplicated),
-    ("Reordered", |delivery| delivery.reordered),
-    ("Rejected", |delivery| delivery.rejected),
-    ("Unknown", |delivery| delivery.unknown),
+const COUNTS: [(&str, ReadCount); 5] = [
+    ("Lost", |counts| counts.lost),
+    ("Duplicated", |counts| counts.duplicated),
+    ("Reordered", |counts| counts.reordered),
+    ("Rejected", |counts| counts.rejected),
+    ("Unknown", |counts| counts.unknown),
 ];
 
 /// The columns that mean nothing without consumers.
@@ -106,7 +107,7 @@ fn p95s(trial: &Trial, fault: &Fault, from_s: f64, to_s: f64) -> Vec<f64> {
 }
 
 /// A row for each subject and fault; `None` for a run without faults.
-pub(in crate::outputs::render) fn faults(run: &Run) -> Option<Table> {
+pub(in crate::outputs::render) fn faults(run: &Concluded<'_>) -> Option<Table> {
     let mut table = with_all_columns(run)?;
     if Counted::of(run) == Counted::Operations {
         while let Some(at) = table.head.iter().position(|heading| OF_QUEUES.contains(&heading.as_str())) {
@@ -118,7 +119,7 @@ pub(in crate::outputs::render) fn faults(run: &Run) -> Option<Table> {
     Some(table)
 }
 
-fn with_all_columns(run: &Run) -> Option<Table> {
+fn with_all_columns(run: &Concluded<'_>) -> Option<Table> {
     let mut rows = Vec::new();
     for subject in &run.subjects {
         for (index, first) in subject.trials.iter().take(1).flat_map(|trial| &trial.faults).enumerate() {
@@ -136,8 +137,8 @@ fn with_all_columns(run: &Run) -> Option<Table> {
                 cells[0].insert_str(0, "≥ ");
             }
             let counts = COUNTS.map(|(heading, of)| match index {
-                0 if heading == "Lost" && run.not_verified(subject).is_some() => "?".to_owned(),
-                0 => count(subject.total_in_trials(of)),
+                0 if heading == "Lost" && run.about(subject).not_verified().is_some() => "?".to_owned(),
+                0 => count(of(&run.about(subject).in_trials)),
                 _ => String::new(),
             });
             rows.push(
@@ -164,7 +165,7 @@ mod tests {
     #[test]
     fn a_row_shows_the_outage_and_the_latency_around_it() {
         let (mut run, _) = crate::sample::raw(1);
-        assert!(faults(&run).is_none());
+        assert!(faults(&Concluded::of(&run)).is_none());
         let trial = &mut run.subjects[1].trials[0];
         trial.faults.push(crate::sample::fault("power-cut", "nats", 5.0, 6.0));
         trial.delivery.lost = 1_234;
@@ -177,7 +178,7 @@ mod tests {
             };
             window.backlog = Some(if (6.0..7.0).contains(&window.start_s) { 800 } else { 2 });
         }
-        let row = &faults(&run).unwrap().rows[0];
+        let row = &faults(&Concluded::of(&run)).unwrap().rows[0];
         assert_eq!(row[6..], ["1.0", "1.0", "1.5", "2.00", "900", "1.00", "800", "0.0", "2.5"]);
         assert_eq!(row[..2], ["nats: power cut", "1,234"]);
     }

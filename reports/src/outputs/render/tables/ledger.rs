@@ -4,14 +4,11 @@ use serde::Serialize;
 
 use super::{Name, State, name, promise};
 use crate::{
-    conclusion::groups::groups,
-    facts::{Counted, Incident, Outcome},
+    conclusion::{Concluded, ReadCount, groups::groups},
+    facts::{Counted, Outcome},
     outputs::render::{page::Table, palette::Palette},
-    record::{Count, Run},
-    text::{
-        distinct,
-        figures::{count, significant},
-    },
+    record::Run,
+    text::figures::{count, significant},
 };
 
 /// The ledger's counts.
@@ -31,10 +28,10 @@ struct LedgerRow {
 }
 
 /// A count of the ledger and its name.
-type Field = (&'static str, Count);
+type Field = (&'static str, ReadCount);
 
 /// The outcomes of operations.
-fn operations_ledger(run: &Run, palette: &Palette) -> Ledger {
+fn operations_ledger(run: &Concluded<'_>, palette: &Palette) -> Ledger {
     let mut fields: Vec<Field> = vec![
         ("Done", |d| d.acknowledged),
         ("Refused", |d| d.rejected),
@@ -47,7 +44,7 @@ fn operations_ledger(run: &Run, palette: &Palette) -> Ledger {
     ledger_of(run, palette, &fields)
 }
 
-pub(in crate::outputs::render) fn ledger(run: &Run, palette: &Palette) -> Ledger {
+pub(in crate::outputs::render) fn ledger(run: &Concluded<'_>, palette: &Palette) -> Ledger {
     if Counted::of(run) == Counted::Operations {
         return operations_ledger(run, palette);
     }
@@ -62,38 +59,38 @@ pub(in crate::outputs::render) fn ledger(run: &Run, palette: &Palette) -> Ledger
         ("Corrupted", |d| d.corrupted),
         ("Stray", |d| d.stray),
     ];
-    if run.subjects.iter().any(|subject| subject.total(|d| d.resurrected) > 0) {
+    if run.each().any(|(_, concluded)| concluded.counts.resurrected > 0) {
         fields.push(("Resurrected", |d| d.resurrected));
     }
-    if run.subjects.iter().any(|subject| subject.total(|d| d.reordered_redelivered) > 0) {
+    if run.each().any(|(_, concluded)| concluded.counts.reordered_redelivered > 0) {
         let place = fields.iter().position(|(name, _)| *name == "Reordered").map_or(fields.len(), |i| i + 1);
         fields.insert(place, ("of these, redelivered", |d| d.reordered_redelivered));
     }
     ledger_of(run, palette, &fields)
 }
 
-fn ledger_of(run: &Run, palette: &Palette, fields: &[Field]) -> Ledger {
+fn ledger_of(run: &Concluded<'_>, palette: &Palette, fields: &[Field]) -> Ledger {
     let rows = groups(run)
         .into_iter()
         .flat_map(|group| group.subjects)
         .map(|(_, subject)| subject)
         .filter(|subject| !subject.trials.is_empty())
         .map(|subject| {
-            let violations = distinct(subject.trials.iter().flat_map(|trial| &trial.delivery.violations));
+            let concluded = run.about(subject);
             LedgerRow {
                 subject: name(subject, palette),
-                counts: fields.iter().map(|(_, field)| count(subject.total(*field))).collect(),
+                counts: fields.iter().map(|(_, field)| count(field(&concluded.counts))).collect(),
                 promise: promise(run, subject),
-                verdict: match run.outcome_of(subject) {
+                verdict: match concluded.outcome {
                     Some(Outcome::Kept) => State::good("kept"),
                     Some(Outcome::Broken) => State::bad("broken"),
                     _ => State::plain("?", "not verified"),
                 },
-                violations: violations
-                    .into_iter()
-                    .map(str::to_owned)
-                    .chain(subject.incident(Incident::Broken).map(str::to_owned))
-                    .chain(run.not_verified(subject))
+                violations: concluded
+                    .violations
+                    .iter()
+                    .cloned()
+                    .chain(concluded.not_verified().map(str::to_owned))
                     .collect(),
             }
         })

@@ -43,6 +43,9 @@ pub(in crate::outputs::render) fn trials(run: &Run, palette: &Palette) -> Trials
                 let response = &phase.response_us;
                 let load = match (phase.model, phase.load_verdict) {
                     (_, LoadVerdict::GeneratorLimited) => "harness-limited",
+                    (_, LoadVerdict::OfferedRateNotReached) if phase.is_short_by_failures() => {
+                        "requests failed"
+                    }
                     (_, LoadVerdict::OfferedRateNotReached) => "fell behind",
                     (Model::Closed, _) => "closed",
                     (Model::Open, _) => "as planned",

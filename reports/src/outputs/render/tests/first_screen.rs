@@ -174,7 +174,7 @@ fn only_a_failed_gate_stands_above_the_answer() {
     let (mut run, _) = sample::run();
     run.gates = "*.steady-2k.response_p95_us < 2ms".parse::<Gate>().unwrap().evaluate(&run, None).unwrap();
     let [page, _, markdown] = everywhere(&mut run);
-    assert_in_order(&page, &["Gate failed", "ms for kafka and", "ms for composite.", "<h1"]);
+    assert_in_order(&page, &["<h1", "Gate failed", "ms for kafka in", "ms for composite in", "</h1"]);
     assert_in_order(&markdown, &["Gate failed", "| subject"]);
     assert!(!page.contains("ms for nats"));
 }

@@ -6,6 +6,7 @@ use crate::{
     facts::{Evidence, Fate},
     record::{Fault, Trial},
     text::{and, figures::count, plural},
+    words::findings::fault_noun,
 };
 
 /// A fault takes a moment to strike, and answers are still on their way then. They count as before it.
@@ -79,10 +80,7 @@ fn places(fate: Fate, found: &[(&Trial, Evidence)]) -> Vec<Place> {
 fn fault_name(trial: &Trial, fault: &Fault) -> String {
     let kind = match fault.kind.as_str() {
         "kill-consumer" if trial.program().is_some() => "kill of a worker".to_owned(),
-        "kill-consumer" => "kill of a consumer".to_owned(),
-        "kill-producer" => "kill of a producer".to_owned(),
-        "cut-one-way" => "one-way cut".to_owned(),
-        other => other.replace('-', " "),
+        other => fault_noun(other),
     };
     match trial.faults.iter().filter(|other| other.kind == fault.kind).count() {
         1 => format!("the {kind}"),

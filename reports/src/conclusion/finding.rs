@@ -1,0 +1,234 @@
+//! One thing that a run shows, as typed values.
+
+use serde::Serialize;
+
+use crate::{
+    facts::{Counted, Stage},
+    record::{GateResult, Run, Subject},
+};
+
+/// What a [`Finding`] says. The kinds are ordered by gravity, the gravest first, and the answer leads in that order.
+///
+/// A later version may add a kind anywhere in that order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum FindingKind {
+    /// The subject broke its promise. The count is that of its lost messages, unless it was allowed to lose them.
+    PromiseBroken,
+    /// The run proves neither that the subject kept its promise nor that it broke it.
+    NotVerified,
+    /// The run was asked for a fault, and could inject it into no subject.
+    NoFaultInjected,
+    /// A server ended although the run did not stop it. The count says how often.
+    ServerEnded,
+    /// A server came back from a fault without its queue. The count is that of the trials.
+    QueueGone,
+    /// The subject lost acknowledged messages, and its promise or its durability class allows that.
+    AllowedLoss,
+    /// The same for the witness queue, which the run fills beside the load to see what a server keeps. These messages are
+    /// in no other count.
+    AllowedWitnessLoss,
+    /// Acknowledged messages had not arrived when the trial ended, and the subject does not promise that they will.
+    Undelivered,
+    /// A server reached a limit of its own.
+    ServerLimit,
+    /// The subject rejected messages. Those at a rate that the run only tried out do not count.
+    Rejections,
+    /// A consumer ended by itself and was started again. The count says how often.
+    ConsumerRestarts,
+    /// The subject missed the objective, or a search found no rate at which it meets it.
+    ObjectiveMissed,
+    /// A gate failed. The cause is the gate as written.
+    GateFailed,
+    /// The run shows neither that the subject meets the objective nor that it misses it.
+    ObjectiveNotJudged,
+    /// A gate passed only because the data is too uncertain to break it. The cause is the gate as written.
+    GateUndecided,
+    /// The subject did not get all of its load.
+    CutShort,
+    /// A value of the record could not be read, so a figure or an explanation is missing.
+    UnreadableValue,
+    /// In one metric, the subject beats some of its rivals and none beats it.
+    Lead,
+}
+
+/// One thing that a run shows. It prints as a sentence.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Finding {
+    pub(crate) kind: FindingKind,
+    pub(crate) subject: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) point: Option<usize>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) stage: Option<Stage>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) count: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) out_of: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) metric: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) value: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) cause: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) log: Option<LogQuote>,
+    #[serde(skip)]
+    pub(crate) counted: Counted,
+    /// How the count divides among the stages.
+    #[serde(skip)]
+    pub(crate) by_stage: Vec<StageCount>,
+    #[serde(skip)]
+    pub(crate) detail: Detail,
+}
+
+/// A few whole lines of a server's log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct LogQuote {
+    /// Like `logs/nats.log ends with`.
+    pub(crate) title: String,
+    pub(crate) lines: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct StageCount {
+    pub(crate) stage: Stage,
+    pub(crate) count: u64,
+}
+
+/// What only the sentence of some findings needs.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Detail {
+    None,
+    /// The loss itself broke the promise, in the trials that give the figures.
+    BrokenByLoss,
+    /// The promise broke in another trial, which the cause names.
+    BrokenElsewhere,
+    /// All of the loss was in trials with a power cut.
+    PowerCut,
+    /// All of the loss was in trials with this one kind of fault.
+    Fault(String),
+    /// The witness queue lost all that was acknowledged before the fault.
+    KeptNothing,
+    /// A worker that promises at-most-once was ended during a job.
+    EndedWorker,
+    Gate(GateResult),
+}
+
+impl Finding {
+    pub(super) fn new(kind: FindingKind, run: &Run, subject: Option<&Subject>) -> Self {
+        Self {
+            kind,
+            subject: subject.map(|subject| subject.name.clone()),
+            point: None,
+            stage: None,
+            count: None,
+            out_of: None,
+            metric: None,
+            value: None,
+            cause: None,
+            log: None,
+            counted: Counted::of(run),
+            by_stage: Vec::new(),
+            detail: Detail::None,
+        }
+    }
+
+    /// Adds to the count and to its stage.
+    pub(super) fn add_count(&mut self, more: StageCount) {
+        match self.by_stage.iter_mut().find(|known| known.stage == more.stage) {
+            Some(known) => known.count += more.count,
+            None => self.by_stage.push(more),
+        }
+        self.count = Some(self.count.unwrap_or(0) + more.count);
+        self.stage = (self.by_stage.len() == 1).then_some(more.stage);
+    }
+
+    /// What it says.
+    pub fn kind(&self) -> FindingKind {
+        self.kind
+    }
+
+    /// The name of its subject; `None` if it is about the whole run.
+    pub fn subject(&self) -> Option<&str> {
+        self.subject.as_deref()
+    }
+
+    /// The index of its point in a sweep, from 0; `None` in a run that is no sweep.
+    pub fn point(&self) -> Option<usize> {
+        self.point
+    }
+
+    /// The stage that showed it; `None` if several did, or the record does not tell.
+    pub fn stage(&self) -> Option<Stage> {
+        self.stage
+    }
+
+    /// How many messages it is about, over all stages, unless its [kind](FindingKind) counts something else.
+    pub fn count(&self) -> Option<u64> {
+        self.count
+    }
+
+    /// What the count is a part of: the acknowledged messages for a loss, and the attempted ones for rejections.
+    pub fn out_of(&self) -> Option<u64> {
+        self.out_of
+    }
+
+    /// The key of the metric of a gate or a lead, like `end_to_end_p95_us`.
+    pub fn metric(&self) -> Option<&str> {
+        self.metric.as_deref()
+    }
+
+    /// The figure of that metric, in the unit of its key.
+    pub fn value(&self) -> Option<f64> {
+        self.value
+    }
+
+    /// Why it happened, as far as the run has evidence. The words are for people, and may change.
+    pub fn cause(&self) -> Option<&str> {
+        self.cause.as_deref()
+    }
+}
+
+/// A finding over all the points that have it. A run that is no sweep has none.
+#[derive(Clone, Debug)]
+pub(crate) struct Gathered {
+    /// It has the sum of the counts, and the cause of the first point.
+    pub(crate) finding: Finding,
+    pub(crate) points: Vec<usize>,
+}
+
+impl Gathered {
+    /// Joins the findings of one kind and subject at different points. Their order stays.
+    pub(crate) fn all(findings: &[Finding]) -> Vec<Self> {
+        let mut all: Vec<Self> = Vec::new();
+        for finding in findings {
+            match all.iter_mut().find(|known| known.can_take(finding)) {
+                Some(known) => known.take(finding),
+                None => all.push(Self { finding: finding.clone(), points: Vec::from_iter(finding.point) }),
+            }
+        }
+        all
+    }
+
+    fn can_take(&self, other: &Finding) -> bool {
+        let is_new_point = other.point.is_some_and(|point| !self.points.contains(&point));
+        // A metric has no sum, and a limit may be the very setting that is swept.
+        let is_alike = other.metric.is_none()
+            && (other.kind != FindingKind::ServerLimit || other.cause == self.finding.cause);
+        is_new_point && is_alike && other.kind == self.finding.kind && other.subject == self.finding.subject
+    }
+
+    fn take(&mut self, other: &Finding) {
+        self.points.extend(other.point);
+        let sum = &mut self.finding;
+        for part in &other.by_stage {
+            sum.add_count(*part);
+        }
+        sum.out_of = sum.out_of.into_iter().chain(other.out_of).reduce(|a, b| a + b);
+        if sum.detail != other.detail && sum.kind != FindingKind::PromiseBroken {
+            sum.detail = Detail::None;
+        }
+    }
+}

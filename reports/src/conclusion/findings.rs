@@ -1,0 +1,297 @@
+//! Finds all that one run or point shows. A new kind of finding gets a function here.
+
+use std::collections::BTreeMap;
+
+use super::{
+    Counts, StageCounts, SubjectConclusion,
+    finding::{Detail, Finding, FindingKind, LogQuote, StageCount},
+    ranking::leaders::{Lead, leads},
+};
+use crate::{
+    facts::{Incident, Stage, Verdict, WarningCode},
+    record::{DeliveryVerdict, Fault, Run, Subject, Trial},
+    statistics::leading::ranking_metrics,
+    text::distinct,
+};
+
+/// In no order. `subjects` are the conclusions about the subjects of `run`.
+pub(super) fn of_run(run: &Run, subjects: &[SubjectConclusion]) -> Vec<Finding> {
+    let mut all = Vec::new();
+    for (subject, concluded) in run.subjects.iter().zip(subjects) {
+        let finder = Finder { run, subject, concluded };
+        all.extend(finder.broken_promise());
+        all.extend(finder.not_verified());
+        all.extend(finder.ended_server());
+        all.extend(finder.queue_gone());
+        all.extend(finder.allowed_loss());
+        all.extend(finder.allowed_witness_loss());
+        all.extend(finder.undelivered());
+        all.extend(finder.server_limits());
+        all.extend(finder.rejections());
+        all.extend(finder.consumer_restarts());
+        all.extend(finder.objective());
+        all.extend(finder.cut_short());
+        all.extend(finder.unreadable_values());
+    }
+    all.extend(no_fault_injected(run));
+    all.extend(gates(run));
+    all.extend(leaders(run));
+    all
+}
+
+/// Looks at one subject.
+struct Finder<'r> {
+    run: &'r Run,
+    subject: &'r Subject,
+    concluded: &'r SubjectConclusion,
+}
+
+impl Finder<'_> {
+    fn finding(&self, kind: FindingKind, cause: Option<String>) -> Finding {
+        Finding { cause, ..Finding::new(kind, self.run, Some(self.subject)) }
+    }
+
+    /// A finding with the sum of `count` over all stages; `None` if that is zero.
+    fn counting(
+        &self,
+        kind: FindingKind,
+        count: fn(&StageCounts) -> u64,
+        out_of: fn(&Counts) -> u64,
+    ) -> Option<Finding> {
+        let mut finding = self.finding(kind, None);
+        finding.out_of = Some(out_of(&self.concluded.counts));
+        for stage in self.concluded.stages.iter().filter(|stage| count(stage) > 0) {
+            finding.add_count(StageCount { stage: stage.stage, count: count(stage) });
+        }
+        finding.count.map(|_| finding)
+    }
+
+    /// A finding that counts what happened in the trials that give the figures.
+    fn counting_trials(&self, kind: FindingKind, cause: String, count: usize) -> Finding {
+        let mut finding = self.finding(kind, Some(cause));
+        let stage = if self.run.capacity.is_some() { Stage::Probes } else { Stage::Rounds };
+        finding.add_count(StageCount { stage, count: count as u64 });
+        finding
+    }
+
+    /// Whether its losses break its promise. A subject may break it in another way, and lose only what it may.
+    fn is_loss_forbidden(&self) -> bool {
+        self.concluded.is_broken()
+            && (self.subject.incident(Incident::Broken).is_some()
+                || self.subject.trials.iter().any(|trial| trial.delivery.may_be_broken_by_loss()))
+    }
+
+    fn broken_promise(&self) -> Option<Finding> {
+        if !self.concluded.is_broken() {
+            return None;
+        }
+        let kind = FindingKind::PromiseBroken;
+        let loss = self.counting(kind, |stage| stage.counts.lost, |counts| counts.acknowledged);
+        let mut finding =
+            loss.filter(|_| self.is_loss_forbidden()).unwrap_or_else(|| self.finding(kind, None));
+        let ledgers = self.subject.trials.iter().map(|trial| &trial.delivery);
+        let mut broken = ledgers.filter(|ledger| ledger.verdict == DeliveryVerdict::Violated);
+        let violations = broken.clone().next().map(|ledger| ledger.violations.join("; "));
+        finding.cause = violations.filter(|violations| !violations.is_empty());
+        if broken.any(|ledger| ledger.lost > 0 && ledger.may_be_broken_by_loss()) {
+            finding.detail = Detail::BrokenByLoss;
+        } else if let Some(incident) = self.subject.incident(Incident::Broken) {
+            finding.detail = Detail::BrokenElsewhere;
+            finding.cause = Some(incident.to_owned());
+        }
+        Some(finding)
+    }
+
+    fn not_verified(&self) -> Option<Finding> {
+        let cause = self.concluded.not_verified()?;
+        Some(self.finding(FindingKind::NotVerified, Some(cause.to_owned())))
+    }
+
+    fn ended_server(&self) -> Option<Finding> {
+        let ended: Vec<_> = self.subject.trials.iter().flat_map(Trial::ended_servers).collect();
+        let first = ended.first()?;
+        let mut finding = self.counting_trials(FindingKind::ServerEnded, first.to_string(), ended.len());
+        finding.log = quote(format!("logs/{}.log ends with", first.name), &first.last_lines);
+        Some(finding)
+    }
+
+    fn queue_gone(&self) -> Option<Finding> {
+        let answers: Vec<_> = self.subject.trials.iter().filter_map(Trial::queue_gone).collect();
+        let mut finding =
+            self.counting_trials(FindingKind::QueueGone, answers.first()?.clone(), answers.len());
+        finding.out_of = Some(self.subject.trials.len() as u64);
+        Some(finding)
+    }
+
+    fn allowed_loss(&self) -> Option<Finding> {
+        if self.is_loss_forbidden() {
+            return None;
+        }
+        let lost = |stage: &StageCounts| if stage.may_be_late { 0 } else { stage.counts.lost };
+        let mut finding = self.counting(FindingKind::AllowedLoss, lost, |counts| counts.acknowledged)?;
+        // The other stages have no faults, so no fault explains what was lost there.
+        if finding.stage == Some(Stage::Rounds) {
+            finding.detail = self.occasion_of_loss();
+        }
+        finding.cause = match &finding.detail {
+            Detail::PowerCut => Some("a power cut".to_owned()),
+            Detail::Fault(kind) => Some(format!("the fault `{kind}`")),
+            Detail::EndedWorker => Some("a worker ended during a job".to_owned()),
+            _ => None,
+        };
+        Some(finding)
+    }
+
+    /// What all the trials with a loss went through.
+    fn occasion_of_loss(&self) -> Detail {
+        let trials = || self.subject.trials.iter().filter(|trial| trial.delivery.lost > 0);
+        let ended_worker = |trial: &Trial| {
+            trial.delivery.promise.delivery == "at-most-once"
+                && trial.program().is_some_and(|program| program.interrupted > 0)
+        };
+        let kinds = distinct(trials().flat_map(|trial| &trial.faults).map(|fault| &fault.kind));
+        match kinds[..] {
+            _ if trials().all(|trial| trial.faults.iter().any(Fault::cut_power)) => Detail::PowerCut,
+            _ if trials().all(ended_worker) => Detail::EndedWorker,
+            [kind] if trials().all(|trial| !trial.faults.is_empty()) => Detail::Fault(kind.to_owned()),
+            _ => Detail::None,
+        }
+    }
+
+    fn allowed_witness_loss(&self) -> Option<Finding> {
+        let lost = self.subject.in_witness(|ledger| ledger.lost);
+        if lost == 0 || self.is_loss_forbidden() {
+            return None;
+        }
+        let mut finding = self.finding(FindingKind::AllowedWitnessLoss, None);
+        finding.add_count(StageCount { stage: Stage::Rounds, count: lost });
+        finding.out_of = Some(self.subject.in_witness(|ledger| ledger.acknowledged));
+        let mut witnesses = self.subject.trials.iter().filter_map(Trial::witness);
+        if witnesses.all(|witness| witness.before_fault > 0 && witness.delivery.lost >= witness.before_fault)
+        {
+            finding.detail = Detail::KeptNothing;
+        }
+        Some(finding)
+    }
+
+    fn undelivered(&self) -> Option<Finding> {
+        let late = |stage: &StageCounts| if stage.may_be_late { stage.counts.lost } else { 0 };
+        self.counting(FindingKind::Undelivered, late, |counts| counts.acknowledged)
+            .filter(|_| self.concluded.is_sound())
+    }
+
+    fn server_limits(&self) -> Vec<Finding> {
+        let limits = self.subject.server_limits().into_iter().map(|(stage, limit)| Finding {
+            stage: Some(stage),
+            log: quote(format!("The server of {} said", self.subject.name), &limit.log_lines),
+            ..self.finding(FindingKind::ServerLimit, Some(limit.to_string()))
+        });
+        limits.collect()
+    }
+
+    fn rejections(&self) -> Option<Finding> {
+        let rejected = |stage: &StageCounts| {
+            if stage.overload { 0 } else { stage.counts.rejected }
+        };
+        let mut finding = self.counting(FindingKind::Rejections, rejected, |counts| counts.attempted)?;
+        let mut by_reason = BTreeMap::<_, u64>::new();
+        for (reason, count) in self.subject.trials.iter().flat_map(Trial::rejections) {
+            *by_reason.entry(reason).or_default() += count;
+        }
+        finding.cause =
+            by_reason.into_iter().max_by_key(|(_, count)| *count).map(|(reason, _)| reason.to_owned());
+        Some(finding)
+    }
+
+    fn consumer_restarts(&self) -> Option<Finding> {
+        let finding = self.counting(FindingKind::ConsumerRestarts, |stage| stage.consumer_restarts, |_| 0)?;
+        Some(Finding { out_of: None, ..finding })
+    }
+
+    fn objective(&self) -> Option<Finding> {
+        let kind = match self.concluded.verdict? {
+            Verdict::Missed => FindingKind::ObjectiveMissed,
+            Verdict::NotJudged => FindingKind::ObjectiveNotJudged,
+            Verdict::Met | Verdict::CutShort => return None,
+        };
+        let reasons = &self.concluded.reasons;
+        Some(self.finding(kind, (!reasons.is_empty()).then(|| reasons.join("; "))))
+    }
+
+    fn cut_short(&self) -> Option<Finding> {
+        let cause = self.concluded.cut_short.clone()?;
+        Some(self.finding(FindingKind::CutShort, Some(cause)))
+    }
+
+    fn unreadable_values(&self) -> Vec<Finding> {
+        let values = self.subject.unreadable_details().into_iter();
+        values.map(|cause| self.finding(FindingKind::UnreadableValue, Some(cause))).collect()
+    }
+}
+
+/// The most lines that a finding quotes of a log.
+const QUOTED_LINES_MAX: usize = 5;
+
+fn quote(title: String, lines: &[String]) -> Option<LogQuote> {
+    let last = &lines[lines.len().saturating_sub(QUOTED_LINES_MAX)..];
+    (!last.is_empty()).then(|| LogQuote { title, lines: last.to_vec() })
+}
+
+fn no_fault_injected(run: &Run) -> Option<Finding> {
+    let mut measured = run.subjects.iter().filter(|subject| !subject.trials.is_empty()).peekable();
+    measured.peek()?;
+    let was_spared = |subject: &Subject| {
+        run.has_warning(WarningCode::FaultNotApplied, subject)
+            && subject.trials.iter().all(|trial| trial.faults.is_empty())
+    };
+    measured.all(was_spared).then(|| Finding::new(FindingKind::NoFaultInjected, run, None))
+}
+
+fn gates(run: &Run) -> Vec<Finding> {
+    let mut all = Vec::new();
+    for result in run.gates.iter().filter(|result| !result.holds || result.is_undecided()) {
+        let kind = if result.holds { FindingKind::GateUndecided } else { FindingKind::GateFailed };
+        all.push(Finding {
+            metric: Some(result.metric.clone()),
+            value: result.value,
+            cause: Some(result.gate.clone()),
+            detail: Detail::Gate(result.clone()),
+            ..Finding::new(kind, run, run.subject(&result.subject))
+        });
+    }
+    // A gate that fits neither the run nor its baseline fails without a result. A sweep has its results in its points.
+    let has_failed = run.verdicts.gate.as_deref() == Some("failed") && !run.subjects.is_empty();
+    if has_failed && run.gates.iter().all(|result| result.holds) {
+        all.push(Finding::new(FindingKind::GateFailed, run, None));
+    }
+    all
+}
+
+fn leaders(run: &Run) -> Vec<Finding> {
+    // After a search each subject was measured at its own rate.
+    if run.capacity.is_some() || run.subjects.len() < 2 {
+        return Vec::new();
+    }
+    let mut all = Vec::new();
+    let (events, usual) = ranking_metrics(run);
+    for (metric, phase) in events.into_iter().chain(usual) {
+        let mut names = Vec::new();
+        for (_, lead) in leads(run, &phase, metric) {
+            if let Lead::Held(leaders) = lead {
+                names.extend(leaders);
+            }
+        }
+        for subject in run.subjects.iter().filter(|subject| names.contains(&subject.name)) {
+            all.push(Finding {
+                stage: Some(Stage::Rounds),
+                metric: Some(metric.key().to_owned()),
+                value: subject.figure(&phase, metric).map(|figure| figure.median),
+                ..Finding::new(FindingKind::Lead, run, Some(subject))
+            });
+        }
+    }
+    all
+}
+
+#[cfg(test)]
+mod tests;

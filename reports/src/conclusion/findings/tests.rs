@@ -1,0 +1,212 @@
+use serde_json::json;
+
+use super::*;
+use crate::{
+    answer::answer,
+    conclusion::{Conclusion, Ending, gate::Gate, objective::Objective, summarize},
+    facts::{EndedServer, Witness},
+    record::{Delivery, LoadVerdict, Warning},
+    sample, terminal,
+};
+
+/// nats alone, after `change`.
+fn nats(trials: u32, change: impl FnOnce(&mut Run)) -> Run {
+    let (mut run, _) = sample::raw(trials);
+    run.subjects.retain(|subject| subject.name == "nats");
+    run.skipped.clear();
+    change(&mut run);
+    summarize(&mut run);
+    run
+}
+
+fn trial(run: &mut Run) -> &mut Trial {
+    &mut run.subjects[0].trials[0]
+}
+
+fn kinds(run: &Run) -> Vec<FindingKind> {
+    Conclusion::of(run, &[]).findings.iter().map(Finding::kind).collect()
+}
+
+fn judge(gate: &str, run: &mut Run, baseline: Option<&Run>) {
+    run.gates = gate.parse::<Gate>().unwrap().evaluate(run, baseline).unwrap();
+}
+
+#[test]
+fn an_allowed_loss_leads_under_any_fault() {
+    let run = nats(1, |run| {
+        trial(run).faults.push(sample::fault("rolling-restart", "nats", 14.0, 15.0));
+        trial(run).delivery.lost = 99;
+        trial(run).delivery.acknowledged = 15_000;
+    });
+    let headline = answer(&run).headline;
+    let wanted =
+        "With the rolling restart, nats lost 99 of 15,000 acknowledged messages, as allowed. Time to recover";
+    assert!(headline.starts_with(wanted), "{headline}");
+    assert_eq!(Conclusion::of(&run, &[]).ending, Ending::Done);
+}
+
+#[test]
+fn an_allowed_loss_is_not_blamed_for_a_promise_that_broke_in_another_way() {
+    let run = nats(1, |run| {
+        let ledger = &mut trial(run).delivery;
+        ledger.acknowledged = 5_000;
+        ledger.lost = 783;
+        ledger.verdict = DeliveryVerdict::Violated;
+        ledger.violations.push("2 messages arrived altered".to_owned());
+    });
+    assert_eq!(
+        answer(&run).headline,
+        "nats broke its delivery promise: 2 messages arrived altered. nats lost 783 of 5,000 acknowledged messages, as allowed."
+    );
+}
+
+#[test]
+fn a_loss_is_counted_over_all_stages() {
+    let run = nats(1, |run| {
+        let ledger = &mut trial(run).delivery;
+        ledger.acknowledged = 200;
+        ledger.lost = 5;
+        ledger.verdict = DeliveryVerdict::Violated;
+        let mut hold = run.subjects[0].with_only(run.subjects[0].trials[0].clone());
+        let mut held = hold.trials[0].clone();
+        held.delivery.lost = 37;
+        hold.count_trial(Stage::Holds, false, &held);
+        run.subjects[0].count_stage(&hold, "hold");
+    });
+    let finding = &Conclusion::of(&run, &[]).findings[0];
+    assert_eq!((finding.count(), finding.out_of(), finding.stage()), (Some(42), Some(400), None));
+    let wanted = "nats lost 42 of 400 acknowledged messages (5 in the rounds, 37 in the hold).";
+    assert_eq!(finding.to_string(), wanted);
+    assert_eq!(answer(&run).headline, wanted);
+}
+
+#[test]
+fn a_server_that_kept_nothing_has_not_lost_none() {
+    let mut run = nats(1, |run| {
+        let trial = trial(run);
+        let delivery = Delivery { acknowledged: 30, lost: 12, ..trial.delivery.clone() };
+        trial.faults.push(sample::fault("kill", "nats", 14.0, 15.0));
+        trial.set_witness(&Witness { delivery, not_verified: None, is_apart: true, before_fault: 12 });
+    });
+    let summary = terminal::summary_within(&run, None, 400);
+    let wanted =
+        "nats came back without its data: it lost 12 of 30 acknowledged messages in the witness queue";
+    assert!(summary.starts_with(wanted), "{summary}");
+    assert!(!summary.contains("none lost"), "{summary}");
+    assert_eq!(Conclusion::of(&run, &[]).subjects[0].counts.lost, 0, "the user's load lost nothing");
+    judge("nats.delivery.lost == 0", &mut run, None);
+    assert_eq!((run.gates[0].value, run.gates[0].holds), (Some(12.0), false));
+}
+
+#[test]
+fn rejections_are_not_called_falling_behind() {
+    for (one_in, falls_behind) in [(2, false), (10, true)] {
+        let run = nats(1, |run| {
+            let phase = &mut trial(run).phases[1];
+            phase.achieved_per_s /= 2.0;
+            phase.errors = phase.response_us.count / one_in;
+            phase.load_verdict = LoadVerdict::OfferedRateNotReached;
+        });
+        let is_said = run.warnings.iter().any(|warning| warning.text.contains("response times grow"));
+        assert_eq!(is_said, falls_behind);
+    }
+}
+
+#[test]
+fn only_a_kill_excuses_requests_without_an_answer_and_only_a_few() {
+    let objective = Objective {
+        conditions: vec!["end_to_end_p50_us < 5s".parse().unwrap()],
+        phase: "steady-2k".to_owned(),
+        rate_per_s: 2_000.0,
+        worker_limit_per_s: None,
+    };
+    for (fault, unknown, wanted) in
+        [("kill", 3, Verdict::Met), ("cut", 3, Verdict::Missed), ("kill", 8_000, Verdict::Missed)]
+    {
+        let run = nats(1, |run| {
+            objective.describe(&mut run.subjects[0]);
+            trial(run).faults.push(sample::fault(fault, "nats", 5.0, 6.0));
+            trial(run).phases[1].unknown = unknown;
+        });
+        let concluded = Conclusion::of(&run, &[]).subjects.remove(0);
+        assert_eq!(concluded.verdict, Some(wanted), "{fault}: {:?}", concluded.reasons);
+        assert!(
+            concluded.reasons.iter().all(|reason| reason.ends_with("got no answer")),
+            "{:?}",
+            concluded.reasons
+        );
+    }
+}
+
+#[test]
+fn a_gate_finds_another_version_in_its_baseline_unless_there_are_two() {
+    let mut baseline = nats(3, |run| run.subjects[0].name = "nats@2.10".to_owned());
+    let gate = "*.steady-2k.response_p95_us <= 10x baseline";
+    for name in ["nats", "nats@2.11", "new"] {
+        let mut run = nats(3, |run| run.subjects[0].name = name.to_owned());
+        judge(gate, &mut run, Some(&baseline));
+        assert!(run.gates[0].holds && kinds(&run).is_empty(), "{}", run.gates[0]);
+    }
+    baseline.subjects.push(Subject { name: "nats@2.9".to_owned(), ..baseline.subjects[0].clone() });
+    let mut run = nats(3, |_| ());
+    judge(gate, &mut run, Some(&baseline));
+    assert!(answer(&run).headline.contains("(the baseline has no such figure)"), "{:?}", answer(&run));
+}
+
+#[test]
+fn a_gate_that_passes_for_want_of_proof_says_so() {
+    for trials in [1, 3] {
+        let baseline = nats(trials, |_| ());
+        let mut run = baseline.clone();
+        judge("nats.steady-2k.response_p95_us <= 1.001x baseline", &mut run, Some(&baseline));
+        assert_eq!(kinds(&run), [FindingKind::GateUndecided]);
+        assert!(run.gates[0].holds && answer(&run).headline.starts_with("Gate not decided: nats.steady-2k"));
+    }
+}
+
+#[test]
+fn a_value_that_does_not_decode_is_named_and_is_not_zero() {
+    // The statistics were filled in before the damage.
+    let mut run = nats(1, |_| ());
+    run.subjects[0].settings.insert("stages".to_owned(), json!({ "ledgers": "many" }));
+    assert_eq!(Conclusion::of(&run, &[]).ending, Ending::NotVerified);
+    assert!(
+        answer(&run).headline.starts_with("nats is not verified: the record's value `stages` cannot be read")
+    );
+
+    let run = nats(1, |run| drop(trial(run).phases[1].extra.insert("evidence".to_owned(), json!(7))));
+    assert_eq!(kinds(&run), [FindingKind::UnreadableValue]);
+    assert!(answer(&run).details[0].contains("`evidence`"), "{:?}", answer(&run));
+}
+
+#[test]
+fn a_crash_test_without_a_crash_does_not_pass() {
+    let run = nats(1, |run| {
+        run.warnings.push(Warning::new(WarningCode::FaultNotApplied, Some("nats"), String::new()))
+    });
+    assert_eq!(kinds(&run), [FindingKind::NoFaultInjected]);
+    assert!(!Conclusion::of(&run, &[]).passed());
+}
+
+#[test]
+fn a_log_is_quoted_in_whole_lines() {
+    let line = format!("fatal: {}", "no room ".repeat(18));
+    let run = nats(1, |run| {
+        let last_lines = vec!["starting".to_owned(), line.clone()];
+        trial(run).set_ended_servers(&[EndedServer {
+            name: "nats".to_owned(),
+            how: "status 1".to_owned(),
+            last_lines,
+        }]);
+    });
+    let summary = terminal::summary(&run, None);
+    assert!(summary.contains(&format!("logs/nats.log ends with:\n  | starting\n  | {line}\n")), "{summary}");
+}
+
+#[test]
+fn restarts_of_a_consumer_are_told_and_can_be_gated() {
+    let mut run = nats(1, |run| trial(run).set_consumer_restarts(2));
+    assert!(answer(&run).headline.starts_with("A consumer of nats ended 2 times and was started again"));
+    judge("nats.delivery.consumer_restarts == 0", &mut run, None);
+    assert_eq!(kinds(&run), [FindingKind::ConsumerRestarts, FindingKind::GateFailed]);
+}

@@ -1,0 +1,51 @@
+//! Tells apart the requests without a response time: rejected, cut off by a kill, or left without an answer.
+
+use super::{measured_as, median};
+use crate::record::{Phase, Subject, Trial};
+
+/// A kill cuts off only the requests that are on their way. It does not explain more than this share of a phase.
+const CUT_OFF_SHARE_MAX: f64 = 0.1;
+
+/// Shares of the requests of a phase, as medians over all trials. Requests that a kill cut off are in none of them.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FailedShares {
+    pub(crate) rejected: f64,
+    /// Those, and the requests that got no answer.
+    pub(crate) all: f64,
+}
+
+pub(crate) fn failed_shares(subject: &Subject, phase: &str) -> FailedShares {
+    let median_of = |count: fn(&Trial, &Phase) -> u64| {
+        let shares =
+            measured_as(subject, phase).filter_map(|(trial, phase)| share(count(trial, phase), phase));
+        median(&shares.collect::<Vec<_>>()).unwrap_or(0.0)
+    };
+    FailedShares {
+        rejected: median_of(|_, phase| phase.errors),
+        all: median_of(|trial, phase| phase.errors + unanswered(trial, phase)),
+    }
+}
+
+fn share(count: u64, phase: &Phase) -> Option<f64> {
+    let ended = phase.response_us.count + phase.errors + phase.unknown;
+    (ended > 0).then(|| count as f64 / ended as f64)
+}
+
+/// The requests with an unknown outcome that no kill explains.
+fn unanswered(trial: &Trial, phase: &Phase) -> u64 {
+    let are_few = share(phase.unknown, phase) <= Some(CUT_OFF_SHARE_MAX);
+    if are_few && trial.was_killed_in(phase) { 0 } else { phase.unknown }
+}
+
+impl Phase {
+    /// Whether fewer requests ended than were offered. One that failed has ended too.
+    pub(crate) fn left_requests_waiting(&self) -> bool {
+        let failed_per_s = (self.errors + self.unknown) as f64 / self.length_s();
+        Self::falls_short(self.offered_per_s, self.achieved_per_s + failed_per_s)
+    }
+
+    /// Whether failed requests are the whole reason why too few were acknowledged. No request waits longer for that.
+    pub(crate) fn is_short_by_failures(&self) -> bool {
+        self.fell_short() && self.unsent() == 0 && !self.left_requests_waiting()
+    }
+}

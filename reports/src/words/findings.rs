@@ -1,0 +1,316 @@
+//! Words the findings, and puts the gravest of them at the top of the answer.
+
+use std::fmt;
+
+use indexmap::IndexMap;
+
+use super::answer::{Line, noun};
+use crate::{
+    conclusion::finding::{Detail, Finding, FindingKind, Gathered, StageCount},
+    facts::Stage,
+    statistics::{Metric, scale::Scale},
+    text::{and, capitalized, figures::count},
+};
+
+/// With more findings of one kind, the top of the answer leaves their causes to the details.
+const CAUSES_MAX: usize = 2;
+/// The line of a gate names at most so many figures.
+const FIGURES_MAX: usize = 5;
+
+/// Where the answer has a kind of finding.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    /// Above the sentence on the objective or the capacity.
+    First,
+    /// Between that sentence and the comparisons of speed.
+    Gates,
+    Details,
+    /// A sentence that covers all subjects at once says it.
+    Elsewhere,
+}
+
+fn place(kind: FindingKind) -> Place {
+    match kind {
+        FindingKind::PromiseBroken
+        | FindingKind::NotVerified
+        | FindingKind::NoFaultInjected
+        | FindingKind::QueueGone
+        | FindingKind::AllowedLoss
+        | FindingKind::AllowedWitnessLoss
+        | FindingKind::Undelivered
+        | FindingKind::ServerLimit
+        | FindingKind::Rejections
+        | FindingKind::ConsumerRestarts => Place::First,
+        FindingKind::GateFailed | FindingKind::GateUndecided => Place::Gates,
+        // The cause of "not verified" names an ended server already.
+        FindingKind::ServerEnded | FindingKind::UnreadableValue => Place::Details,
+        FindingKind::ObjectiveMissed
+        | FindingKind::ObjectiveNotJudged
+        | FindingKind::CutShort
+        | FindingKind::Lead => Place::Elsewhere,
+    }
+}
+
+/// The findings of a run or a sweep in words, each group with the gravest first.
+#[derive(Debug, Default)]
+pub(crate) struct Worded {
+    pub(crate) first: Vec<Line>,
+    pub(crate) gates: Vec<Line>,
+    pub(crate) details: Vec<String>,
+}
+
+/// A finding with the words for its points, like ` at consumers = 4`. They are empty in a run that is no sweep.
+struct Located<'f> {
+    finding: &'f Finding,
+    at: String,
+}
+
+impl Worded {
+    /// `name_points` words a list of points. `spared` says who or what lost nothing where others did, like
+    /// `nats lost none`.
+    pub(crate) fn of(
+        findings: &[Finding],
+        name_points: &dyn Fn(&[usize]) -> String,
+        spared: Option<&str>,
+    ) -> Self {
+        let gathered = Gathered::all(findings);
+        let mut worded = Self::default();
+        let mut spared = spared;
+        for alike in gathered.chunk_by(|a, b| a.finding.kind == b.finding.kind) {
+            let kind = alike[0].finding.kind;
+            let all: Vec<_> = alike
+                .iter()
+                .map(|one| Located { finding: &one.finding, at: name_points(&one.points) })
+                .collect();
+            let is_loss = matches!(kind, FindingKind::AllowedLoss | FindingKind::AllowedWitnessLoss);
+            match place(kind) {
+                Place::First if is_loss => {
+                    worded.first.push(Line::of(kind, allowed_losses(&all, spared.take())))
+                }
+                Place::First => worded.add_first(kind, &all),
+                Place::Gates => worded.gates.extend(gate_lines(kind, &all)),
+                Place::Details => worded.details.extend(all.iter().map(Located::sentence)),
+                Place::Elsewhere => {}
+            }
+        }
+        worded
+    }
+
+    fn add_first(&mut self, kind: FindingKind, all: &[Located<'_>]) {
+        // The cause of "not verified" is often long.
+        let causes_max = if kind == FindingKind::NotVerified { 1 } else { CAUSES_MAX };
+        if all.len() <= causes_max {
+            self.first.extend(all.iter().map(|one| Line::of(kind, one.sentence())));
+            return;
+        }
+        let text = if kind == FindingKind::NotVerified && all.iter().all(|one| one.at == all[0].at) {
+            let names: Vec<&str> = all.iter().map(Located::name).collect();
+            format!("{} are not verified{}", and(&names), all[0].at)
+        } else {
+            all.iter().map(Located::clause).collect::<Vec<_>>().join("; ")
+        };
+        self.first.push(Line::of(kind, text + "."));
+        self.details.extend(all.iter().filter(|one| !one.cause().is_empty()).map(Located::sentence));
+    }
+}
+
+/// One sentence for all subjects, like `In a power cut, nats lost 598 of 900 acknowledged messages, as allowed.`
+fn allowed_losses(all: &[Located<'_>], spared: Option<&str>) -> String {
+    let detail = &all[0].finding.detail;
+    let detail = if all.iter().all(|one| one.finding.detail == *detail) { detail } else { &Detail::None };
+    let opening = match detail {
+        Detail::PowerCut => "In a power cut, ".to_owned(),
+        Detail::EndedWorker => "With a worker ended during a job, ".to_owned(),
+        Detail::Fault(kind) => format!("With the {}, ", fault_noun(kind)),
+        _ => String::new(),
+    };
+    let allowed = if *detail == Detail::EndedWorker { "as at-most-once allows" } else { "as allowed" };
+    let spared = spared.map(|spared| format!("; {spared}")).unwrap_or_default();
+    let clauses: Vec<String> = all.iter().map(Located::clause).collect();
+    format!("{opening}{}, {allowed}{spared}.", clauses.join(", and "))
+}
+
+/// The kind of a fault as a noun, like `rolling restart`.
+pub(super) fn fault_noun(kind: &str) -> String {
+    match kind {
+        "kill-consumer" => "kill of a consumer".to_owned(),
+        "kill-producer" => "kill of a producer".to_owned(),
+        "cut-one-way" => "one-way cut".to_owned(),
+        other => other.replace('-', " "),
+    }
+}
+
+/// A line for each gate, with the figures that broke it or left it open.
+fn gate_lines(kind: FindingKind, all: &[Located<'_>]) -> Vec<Line> {
+    let mut by_gate = IndexMap::<_, Vec<&Located<'_>>>::new();
+    for one in all {
+        by_gate.entry(one.finding.cause()).or_default().push(one);
+    }
+    let has_failed = kind == FindingKind::GateFailed;
+    let advice = if has_failed {
+        ""
+    } else {
+        "; it passes for want of proof, and more trials in both runs may decide it"
+    };
+    let line = |(gate, results): (Option<&str>, Vec<&Located<'_>>)| {
+        let mut figures: Vec<String> = results.iter().filter_map(|one| one.gate_figure()).collect();
+        if figures.len() > FIGURES_MAX {
+            let more = figures.split_off(FIGURES_MAX).len();
+            figures.push(format!("{more} more"));
+        }
+        let (result, rest) = match gate {
+            Some(gate) => (gate.to_owned(), format!(", with {}{advice}.", and(&figures))),
+            None => ("a gate does not fit this run or its baseline".to_owned(), ".".to_owned()),
+        };
+        let question = if has_failed { "Gate failed" } else { "Gate not decided" };
+        Line { question: question.to_owned(), result, rest, kind: Some(kind), is_open: false }
+    };
+    by_gate.into_iter().map(line).collect()
+}
+
+impl Stage {
+    /// Like `in the hold`.
+    pub(super) fn place(self) -> &'static str {
+        match self {
+            Self::WarmUp => "in the warm-up",
+            Self::Rounds => "in the rounds",
+            Self::Probes => "in the search",
+            Self::Holds => "in the hold",
+        }
+    }
+}
+
+impl Located<'_> {
+    fn name(&self) -> &str {
+        self.finding.subject().unwrap_or("the run")
+    }
+
+    fn sentence(&self) -> String {
+        let text = format!("{}{}.", self.clause(), self.cause().trim_end_matches('.'));
+        // The name of a subject keeps its spelling.
+        if self.finding.subject.is_none() || self.finding.kind == FindingKind::ServerEnded {
+            capitalized(&text)
+        } else {
+            text
+        }
+    }
+
+    /// What happened, without its cause.
+    fn clause(&self) -> String {
+        let Self { finding, at } = self;
+        let name = self.name();
+        let things = finding.counted.many();
+        let cause = finding.cause().unwrap_or_default();
+        let number = count(finding.count.unwrap_or(0));
+        let share = format!("{number} of {}", count(finding.out_of.unwrap_or(0)));
+        let place = format!("{}{at}", stages(finding));
+        let loss = format!("{name} lost {share} acknowledged {things}{place}");
+        let broke = format!("broke its {}", finding.counted.promise());
+        match finding.kind {
+            FindingKind::PromiseBroken if finding.count.is_none() => format!("{name} {broke}{at}"),
+            FindingKind::PromiseBroken if finding.detail == Detail::BrokenByLoss => loss,
+            FindingKind::PromiseBroken => format!("{loss}, and {broke}"),
+            FindingKind::NotVerified => format!("{name} is not verified{at}"),
+            FindingKind::NoFaultInjected => {
+                format!("the fault could hit no subject{at}, so the run shows nothing about it")
+            }
+            FindingKind::ServerEnded if finding.count == Some(1) => format!("{cause}{at}"),
+            FindingKind::ServerEnded => format!("{cause}{at}. Servers of {name} ended {number} times in all"),
+            FindingKind::QueueGone => {
+                let trials = if finding.out_of == Some(1) { "trial" } else { "trials" };
+                format!("{name} came back without its queue in {share} {trials}{at}")
+            }
+            FindingKind::AllowedLoss if finding.detail == Detail::EndedWorker => {
+                format!("{name} lost {share} jobs{at}")
+            }
+            FindingKind::AllowedLoss => loss,
+            FindingKind::AllowedWitnessLoss => {
+                let who = if finding.detail == Detail::KeptNothing {
+                    format!("{name} came back without its data: it")
+                } else {
+                    name.to_owned()
+                };
+                format!("{who} lost {share} acknowledged messages in the witness queue{at}")
+            }
+            FindingKind::Undelivered => {
+                format!("{name} had not yet delivered {share} acknowledged {things}{place}")
+            }
+            FindingKind::ServerLimit => format!("{name} reached {cause}{place}"),
+            FindingKind::Rejections => format!("{name} rejected {share} {things}{place}"),
+            FindingKind::ConsumerRestarts => {
+                let times =
+                    if finding.count == Some(1) { "once".to_owned() } else { format!("{number} times") };
+                format!("A consumer of {name} ended {times}{place} and was started again")
+            }
+            FindingKind::ObjectiveMissed => format!("{name} misses the objective{at}"),
+            FindingKind::ObjectiveNotJudged => format!("{name} could not be judged{at}"),
+            FindingKind::GateFailed | FindingKind::GateUndecided => {
+                let lines = gate_lines(finding.kind, std::slice::from_ref(self));
+                lines[0].to_string().trim_end_matches('.').to_owned()
+            }
+            FindingKind::CutShort => format!("{name} was cut short{at}"),
+            FindingKind::UnreadableValue => format!("A figure of {name} is missing{at}"),
+            FindingKind::Lead => {
+                match finding.metric().and_then(|key| key.parse::<Metric>().ok()).zip(finding.value) {
+                    Some((metric, value)) => format!(
+                        "{name} leads in {}{at}, with {}",
+                        noun(metric),
+                        Scale::alone(metric.unit(), value)
+                    ),
+                    None => format!("{name} leads{at}"),
+                }
+            }
+        }
+    }
+
+    /// What follows the clause. It is empty if the cause is not known, or the clause has it.
+    fn cause(&self) -> String {
+        let cause = self.finding.cause().unwrap_or_default();
+        match (self.finding.kind, &self.finding.detail) {
+            (FindingKind::AllowedLoss | FindingKind::AllowedWitnessLoss, _) => ", as allowed".to_owned(),
+            (FindingKind::ConsumerRestarts, _) => {
+                format!("; the gate {}.delivery.consumer_restarts == 0 forbids that", self.name())
+            }
+            (FindingKind::ServerEnded | FindingKind::ServerLimit, _)
+            | (_, Detail::BrokenByLoss | Detail::Gate(_)) => String::new(),
+            _ if cause.is_empty() => String::new(),
+            (_, Detail::BrokenElsewhere) => format!(" {cause}"),
+            (FindingKind::Rejections, _) => format!(", most often with: {cause}"),
+            _ => format!(": {cause}"),
+        }
+    }
+
+    /// Like `3.6 ms for kafka in steady (limit 2.0 ms)`.
+    fn gate_figure(&self) -> Option<String> {
+        let Detail::Gate(result) = &self.finding.detail else { return None };
+        let [value, limit] = result.figures();
+        let value = if result.value.is_some() { value } else { "no proven figure".to_owned() };
+        let is_of_phase = result.metric.parse::<Metric>().is_ok();
+        let phase = if is_of_phase { format!(" in {}", result.phase) } else { String::new() };
+        let limit = match result.limit {
+            None if result.value.is_some() => " (the baseline has no such figure)".to_owned(),
+            _ if result.baseline.is_some() => format!(" (limit {limit})"),
+            _ => String::new(),
+        };
+        Some(format!("{value} for {}{phase}{}{limit}", result.subject, self.at))
+    }
+}
+
+/// Like ` in the hold`, or ` (5 in the rounds, 37 in the hold)`. The rounds alone need no words.
+fn stages(finding: &Finding) -> String {
+    match finding.stage {
+        Some(Stage::Rounds) => String::new(),
+        Some(stage) => format!(" {}", stage.place()),
+        None if finding.by_stage.is_empty() => String::new(),
+        None => {
+            let part = |part: &StageCount| format!("{} {}", count(part.count), part.stage.place());
+            format!(" ({})", finding.by_stage.iter().map(part).collect::<Vec<_>>().join(", "))
+        }
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&Located { finding: self, at: String::new() }.sentence())
+    }
+}

@@ -1,0 +1,139 @@
+//! All that the terminal, Markdown and the top of the page say about a run or a sweep.
+//!
+//! It is text only. An output that is given nothing else can neither count nor judge.
+
+use serde::Serialize;
+
+use super::{
+    answer::{Line, sentences},
+    hold,
+    summary_table::SummaryTable,
+};
+use crate::{
+    conclusion::{
+        Concluded, Conclusion,
+        caveats::{self, Caveat, is_routine},
+        finding::LogQuote,
+    },
+    facts::WarningCode,
+    record::Warning,
+    statistics::Metric,
+};
+
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct Summary {
+    pub(crate) title: String,
+    /// The top of every output, the gravest first.
+    pub(crate) lines: Vec<Line>,
+    pub(crate) caveats: Vec<Caveat>,
+    pub(crate) logs: Vec<LogQuote>,
+    pub(crate) is_partial: bool,
+    /// Cores, seed and start.
+    pub(crate) meta: Option<String>,
+    /// Each with its heading. A run has one, without a heading.
+    pub(crate) tables: Vec<(Option<String>, SummaryTable)>,
+    pub(crate) burst_note: Option<String>,
+    /// What happened, beyond the lines.
+    pub(crate) findings: Vec<String>,
+    /// The changes between variants for which the top has no room.
+    pub(crate) changes: Vec<Line>,
+    /// Each subject's key settings.
+    pub(crate) settings: Vec<String>,
+    /// All sentences besides the lines: the three above, and what the tables show too.
+    pub(crate) details: Vec<String>,
+    /// The result of each gate.
+    pub(crate) gates: Vec<String>,
+    pub(crate) notes: Vec<Note>,
+    /// Each subject with the reason.
+    pub(crate) skipped: Vec<(String, String)>,
+    pub(crate) command: String,
+}
+
+/// A warning that is no caveat.
+#[derive(Debug, Serialize)]
+pub(crate) struct Note {
+    pub(crate) title: String,
+    /// `None` in a sweep, whose notes join those of many points.
+    pub(crate) code: Option<String>,
+    pub(crate) text: String,
+    pub(crate) weight: Weight,
+}
+
+/// How much room a short summary gives a note.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub(crate) enum Weight {
+    /// It goes before the findings.
+    Grave,
+    Usual,
+    /// Its title is enough.
+    Routine,
+}
+
+impl Summary {
+    pub(crate) fn of_run(run: &Concluded<'_>) -> Self {
+        let said = sentences(run);
+        let lines = said.lines();
+        let placed = caveats::place(run, lines.iter().any(|line| line.is_open));
+        let compared =
+            if run.compared.is_empty() { String::new() } else { format!("compare {} · ", run.compared) };
+        Self {
+            title: format!("{compared}{}", run.profile_name()),
+            lines,
+            caveats: placed.caveats,
+            logs: logs(run.conclusion()),
+            is_partial: run.partial,
+            meta: Some(format!("{} cores · seed {} · {}", run.environment.cores, run.seed, run.started_at)),
+            tables: vec![(None, SummaryTable::of(run))],
+            burst_note: hold::burst_note(run),
+            findings: said.findings.clone(),
+            changes: said.changes.clone(),
+            settings: said.settings.clone(),
+            details: said.details(run),
+            gates: run.gates.iter().map(ToString::to_string).collect(),
+            notes: placed.notes.into_iter().map(|warning| Note::of(run, warning)).collect(),
+            skipped: run
+                .skipped
+                .iter()
+                .map(|skipped| (skipped.subject.clone(), skipped.reason.clone()))
+                .collect(),
+            command: run.command.clone(),
+        }
+    }
+}
+
+impl Note {
+    fn of(run: &Concluded<'_>, warning: &Warning) -> Self {
+        let weight = if warning.is(WarningCode::DeliveryViolated) {
+            Weight::Grave
+        } else if is_routine(run, warning) {
+            Weight::Routine
+        } else {
+            Weight::Usual
+        };
+        Self { title: warning.title(), code: Some(warning.code.clone()), text: warning.text.clone(), weight }
+    }
+}
+
+/// The first quote of each log.
+pub(super) fn logs(conclusion: &Conclusion) -> Vec<LogQuote> {
+    let mut logs: Vec<LogQuote> = Vec::new();
+    for log in conclusion.findings.iter().filter_map(|finding| finding.log.as_ref()) {
+        if logs.iter().all(|known| known.title != log.title) {
+            logs.push(log.clone());
+        }
+    }
+    logs
+}
+
+/// The run's table for a terminal, the fullest first. Memory goes first, then CPU. After a hold, memory stays.
+pub(crate) fn narrowing_tables(run: &Concluded<'_>) -> Vec<SummaryTable> {
+    let columns: &[fn(Metric) -> bool] = if hold::held(run).is_some() {
+        &[|_| true, |metric| metric == Metric::RssPeak || !metric.is_cost()]
+    } else {
+        &[|_| true, |metric| metric != Metric::RssPeak, |metric| !metric.is_cost()]
+    };
+    let table = |is_shown: &fn(Metric) -> bool| {
+        SummaryTable::with(run, &|metric| metric != Metric::EndToEndP99 && is_shown(metric))
+    };
+    columns.iter().map(table).collect()
+}

@@ -1,0 +1,95 @@
+//! The summary and the tables of a sweep.
+
+use crate::{
+    conclusion::{
+        DeliveryState,
+        caveats::Caveat,
+        sweep::{Measure, Point, Sweep},
+    },
+    statistics::scale::Scale,
+    text::{capitalized, or_dash},
+    words::{
+        key_settings::key_settings,
+        summary::{Note, Summary, Weight, logs},
+        summary_table::{SummaryTable, delivery},
+    },
+};
+
+impl Sweep {
+    pub(crate) fn summary(&self) -> Summary {
+        let (lines, findings) = self.sentences();
+        let settings: Vec<String> = self.settings().collect();
+        let of_measure =
+            |measure: &Measure| (Some(capitalized(&self.title(measure))), self.table(measure, &self.points));
+        let delivery = self.delivery_table().map(|table| (Some("Delivery".to_owned()), table));
+        let note = |Caveat { title, text }| Note { title, code: None, text, weight: Weight::Routine };
+        Summary {
+            title: self.name(),
+            caveats: self.caveats(&lines),
+            lines,
+            logs: logs(self.conclusion()),
+            is_partial: self.whole.partial,
+            tables: delivery.into_iter().chain(self.leading().iter().map(of_measure)).collect(),
+            details: [findings.clone(), settings.clone()].concat(),
+            findings,
+            settings,
+            notes: self.notes().into_iter().map(note).collect(),
+            command: self.whole.command.clone(),
+            ..Summary::default()
+        }
+    }
+
+    /// What became of the messages at each point; `None` if none was lost at any.
+    pub(crate) fn delivery_table(&self) -> Option<SummaryTable> {
+        let mut subjects = self.conclusion().points.iter().flat_map(|point| &point.subjects);
+        subjects
+            .find(|subject| !matches!(subject.state, DeliveryState::NoneLost | DeliveryState::NotMeasured))?;
+        Some(self.by_point(&self.points, &|point, name| {
+            let state =
+                point.run.subject(name).map(|subject| delivery(&self.concluded(point), subject).to_string());
+            (or_dash(state), String::new())
+        }))
+    }
+
+    /// `sweep of consumers × payload · standard`.
+    pub(crate) fn name(&self) -> String {
+        let keys: Vec<_> = self.axes.iter().map(|axis| axis.key.as_str()).collect();
+        format!("sweep of {} · {}", keys.join(" × "), self.whole.profile_name())
+    }
+
+    /// The settings that decide each subject's figures, at its first point.
+    fn settings(&self) -> impl Iterator<Item = String> {
+        self.subjects().into_iter().filter_map(|name| {
+            let settings = self.runs().find_map(|run| Some(key_settings(run, run.subject(name)?)))?;
+            (!settings.is_empty()).then(|| format!("{name} at its first point: {settings}."))
+        })
+    }
+
+    /// A row for each of `points`, and a column for each subject.
+    pub(crate) fn table(&self, measure: &Measure, points: &[Point]) -> SummaryTable {
+        let scale = Scale::of(measure.metric.unit(), self.figures(measure).map(|figure| figure.median));
+        self.by_point(points, &|point, name| {
+            let figure = point.figure(name, measure);
+            let interval = figure.and_then(|figure| scale.figure(&figure).interval);
+            (or_dash(figure.map(|figure| scale.labelled(&figure))), interval.unwrap_or_default())
+        })
+    }
+
+    fn by_point(&self, points: &[Point], cell: &dyn Fn(&Point, &str) -> (String, String)) -> SummaryTable {
+        let subjects = self.subjects();
+        let row = |point: &Point| {
+            let values = point.values.iter().map(|value| (value.clone(), String::new()));
+            values.chain(subjects.iter().map(|name| cell(point, name))).collect()
+        };
+        let keys = self.axes.iter().map(|axis| (axis.key.clone(), false));
+        let (head, right_aligned) =
+            keys.chain(subjects.iter().map(|name| ((*name).to_owned(), true))).unzip();
+        SummaryTable {
+            head,
+            right_aligned,
+            secondary: Vec::new(),
+            intervals_from: 0,
+            rows: points.iter().map(row).collect(),
+        }
+    }
+}

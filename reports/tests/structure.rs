@@ -1,0 +1,137 @@
+//! The crate keeps its shape: imports point one way, only the conclusion counts, and the manual lists every warning.
+
+use std::{
+    fmt::Write as _,
+    fs,
+    path::{Path, PathBuf},
+};
+
+use queuebench_reports::statistics::WarningCode;
+
+/// Each may import only from those before it.
+const FOLDERS: [&str; 7] = ["text", "record", "facts", "statistics", "conclusion", "words", "outputs"];
+/// What `lib.rs` takes from the crate below this one.
+const NUMERICS: [&str; 2] = ["histograms", "sort"];
+
+fn root() -> PathBuf {
+    PathBuf::from(env!("CARGO_MANIFEST_DIR"))
+}
+
+/// The code of a module and of those below it, without tests, comments and the re-exports of released paths.
+fn sources(module: &Path) -> Vec<(PathBuf, String)> {
+    let mut found = Vec::new();
+    let file = module.with_extension("rs");
+    if let Ok(text) = fs::read_to_string(&file) {
+        let before_tests = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+        let code: String = before_tests.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
+        let statements = code.split_inclusive(';').filter(|statement| !statement.contains("pub use crate::"));
+        found.push((file, statements.collect()));
+    }
+    for entry in fs::read_dir(module).into_iter().flatten().flatten() {
+        let path = entry.path();
+        if path.extension().is_some_and(|ending| ending == "rs") && !path.ends_with("tests.rs") {
+            found.extend(sources(&path.with_extension("")));
+        }
+    }
+    found
+}
+
+/// The first name of each path that begins with `crate::`, also within braces.
+fn imported(code: &str) -> Vec<&str> {
+    fn first_name(path: &str) -> &str {
+        path.trim_start().split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap_or_default()
+    }
+    let mut names = Vec::new();
+    for rest in code.split("crate::").skip(1) {
+        names.push(first_name(rest));
+        let mut depth = 0;
+        for (at, character) in rest.char_indices() {
+            match character {
+                '{' => depth += 1,
+                '}' => depth -= 1,
+                _ => {}
+            }
+            if depth == 0 {
+                break;
+            }
+            if depth == 1 && matches!(character, '{' | ',') {
+                names.push(first_name(&rest[at + 1..]));
+            }
+        }
+    }
+    names.retain(|name| !name.is_empty());
+    names
+}
+
+#[test]
+fn imports_point_one_way() {
+    assert_eq!(imported("use crate::{a::{b, c}, d}; crate::e::f(g, h)"), ["a", "d", "e"]);
+    let mut against = Vec::new();
+    for (index, folder) in FOLDERS.iter().enumerate() {
+        let files = sources(&root().join("src").join(folder));
+        assert!(files.len() > 1, "{folder} has no files");
+        for (file, code) in files {
+            let is_allowed = |name: &&str| FOLDERS[..=index].contains(name) || NUMERICS.contains(name);
+            let names = imported(&code).into_iter().filter(|name| !is_allowed(name));
+            against.extend(names.map(|name| format!("{} imports from {name}", file.display())));
+        }
+    }
+    assert!(against.is_empty(), "{against:#?}");
+}
+
+#[test]
+fn all_source_is_in_one_of_the_folders() {
+    for entry in fs::read_dir(root().join("src")).unwrap() {
+        let path = entry.unwrap().path();
+        let name = path.file_stem().unwrap().to_str().unwrap();
+        assert!(
+            name == "lib" || FOLDERS.contains(&name),
+            "{} belongs into one of {FOLDERS:?}",
+            path.display()
+        );
+    }
+}
+
+/// The functions that count and judge are private to the conclusion. The record's own fields cannot be, since they are
+/// released.
+#[test]
+fn words_and_outputs_read_no_ledger() {
+    let mut readers = Vec::new();
+    for folder in ["words", "outputs"] {
+        for (file, code) in sources(&root().join("src").join(folder)) {
+            let code: String = code.split_whitespace().collect();
+            let signs = ["trial.delivery", "it.delivery.", ".ledgers(", ".outcome_of(", ".witness("];
+            let found = signs.into_iter().filter(|sign| code.contains(sign));
+            readers.extend(found.map(|sign| format!("{} has `{sign}`: ask the conclusion", file.display())));
+        }
+    }
+    assert!(readers.is_empty(), "{readers:#?}");
+}
+
+#[test]
+fn the_manual_lists_every_warning() {
+    let mut page = "# Warnings
+
+Each entry of `warnings` in the [record](record.md) has one of these codes. The terminal and the page show its title.
+A later version may add codes.
+
+| code | title | meaning |
+|---|---|---|
+"
+    .to_owned();
+    let mut codes: Vec<_> = WarningCode::all().collect();
+    codes.sort_by_key(|code| code.as_str());
+    for code in codes {
+        assert_eq!(code.as_str().parse(), Ok(code), "two warnings share a code");
+        writeln!(page, "| `{code}` | {} | {} |", code.title(), code.meaning()).unwrap();
+    }
+    let path = root().join("../docs/reference/warnings.md");
+    if std::env::var_os("QUEUEBENCH_GENERATE").is_some() {
+        fs::write(&path, &page).unwrap();
+    }
+    let is_current = fs::read_to_string(path).is_ok_and(|stored| stored == page);
+    assert!(
+        is_current,
+        "docs/reference/warnings.md is out of date: run this test with QUEUEBENCH_GENERATE=1"
+    );
+}
